@@ -1,31 +1,32 @@
-//! Hostile certificates, private keys and SSH keys, as users upload them: read or refused, never a panic, and what was read can be shown.
+//! Fuzzes uploaded certificates, private keys and SSH keys. Parsing must not panic, and parsed SSH
+//! keys must round-trip.
 
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
 use tidegate_authn::{Certificate, SshKey};
 
-/// A certificate to which keys and chains are held.
-const OWN: &str = include_str!("../../tests/python/aws_api/expired.pem");
+/// The certificate that keys and chains are checked against.
+const FIXED_CERTIFICATE: &str = include_str!("../../tests/python/aws_api/expired.pem");
 
 fuzz_target!(|data: &[u8]| {
-    // The first byte says what the rest is.
+    // The first byte selects the input type.
     let Some((first, text)) = data.split_first() else { return };
     let Ok(text) = std::str::from_utf8(text) else { return };
     match *first {
         b's' => match SshKey::parse(text) {
             Ok(key) => {
-                let shown = key.to_open_ssh();
-                let again = SshKey::parse(&shown).expect("what was shown is read");
-                assert_eq!(again.fingerprint(), key.fingerprint());
+                let printed = key.to_open_ssh();
+                let reparsed = SshKey::parse(&printed).expect("what was shown is read");
+                assert_eq!(reparsed.fingerprint(), key.fingerprint());
             }
             Err(error) => assert!(!error.to_string().is_empty()),
         },
         b'k' => {
-            let own = Certificate::parse(OWN).expect("the certificate of the tests is read");
-            // Nobody has the key of it but who made it.
-            assert!(own.check_key(text).is_err());
-            let _ = own.check_chain(text);
+            let certificate = Certificate::parse(FIXED_CERTIFICATE).expect("the certificate of the tests is read");
+            // The fuzzer cannot produce the matching private key.
+            assert!(certificate.check_key(text).is_err());
+            let _ = certificate.check_chain(text);
         }
         _ => {
             if let Ok(certificate) = Certificate::parse(text) {

@@ -1,4 +1,4 @@
-//! Hostile text to the parser: it never panics, and what it accepts prints to a text that parses to the same policy.
+//! Fuzzes the policy parser. It must not panic, and accepted policies must round-trip through JSON.
 
 #![no_main]
 
@@ -15,15 +15,15 @@ const KINDS: [PolicyKind; 7] = [
     PolicyKind::ResourceControl,
 ];
 
-/// The first byte chooses the kind of the policy; the rest is its text.
+/// Splits the input into a policy kind (first byte) and the policy text.
 fn split(data: &[u8]) -> Option<(PolicyKind, &str)> {
     let (first, text) = data.split_first()?;
     let kind = KINDS[usize::from(*first) % KINDS.len()];
     Some((kind, std::str::from_utf8(text).ok()?))
 }
 
-fn same(one: &[Statement], other: &[Statement]) -> bool {
-    one.len() == other.len() && one.iter().zip(other).all(|(a, b)| a.says_the_same(b))
+fn are_equivalent(left: &[Statement], right: &[Statement]) -> bool {
+    left.len() == right.len() && left.iter().zip(right).all(|(a, b)| a.eq_ignoring_span(b))
 }
 
 fuzz_target!(|data: &[u8]| {
@@ -31,19 +31,19 @@ fuzz_target!(|data: &[u8]| {
     let document = match PolicyDocument::parse(text, kind) {
         Ok(document) => document,
         Err(error) => {
-            // An error that can't be shown would be found by whoever gets it.
+            // Formatting the error must not panic either.
             assert!(!error.to_string().is_empty());
             return;
         }
     };
     let printed = document.to_json();
-    let again = PolicyDocument::parse(&printed, kind)
+    let reparsed = PolicyDocument::parse(&printed, kind)
         .unwrap_or_else(|error| panic!("the printed text is refused: {error}\n{printed}"));
-    assert_eq!(again.version(), document.version(), "{printed}");
-    assert_eq!(again.id(), document.id(), "{printed}");
-    assert!(same(again.statements(), document.statements()), "{printed}");
-    assert_eq!(again.to_json(), printed);
-    // What was accepted can be compiled.
+    assert_eq!(reparsed.version(), document.version(), "{printed}");
+    assert_eq!(reparsed.id(), document.id(), "{printed}");
+    assert!(are_equivalent(reparsed.statements(), document.statements()), "{printed}");
+    assert_eq!(reparsed.to_json(), printed);
+    // Every accepted policy must compile.
     let compiled = CompiledPolicy::compile(PolicySource::Session(0), &document);
     assert_eq!(compiled.len(), document.statements().len());
 });

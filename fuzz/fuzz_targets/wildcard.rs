@@ -1,4 +1,4 @@
-//! The matcher of wildcards against one that is written straight from their definition.
+//! Differential fuzzing of the wildcard matcher against a naive reference implementation.
 
 #![no_main]
 
@@ -7,46 +7,47 @@ use std::collections::HashMap;
 use libfuzzer_sys::fuzz_target;
 use tidegate_policy::wildcard_matches;
 
-/// Beyond this the naive matcher's table costs more than it finds.
+/// Longer inputs make the naive matcher slow without finding more bugs.
 const LENGTH_MAX: usize = 64;
 
-/// Whether `pattern` from `p` on matches `text` from `t` on: a star is nothing or one character more, `?` is one character, and
-/// anything else is itself. Answers are kept, or a row of stars would take time without end.
+/// Returns `true` if `pattern[p..]` matches `text[t..]`. Memoized, since repeated `*` would
+/// otherwise take exponential time.
 fn naive(
     pattern: &[char],
     text: &[char],
     p: usize,
     t: usize,
-    known: &mut HashMap<(usize, usize), bool>,
+    memo: &mut HashMap<(usize, usize), bool>,
 ) -> bool {
-    if let Some(answer) = known.get(&(p, t)) {
-        return *answer;
+    if let Some(matches) = memo.get(&(p, t)) {
+        return *matches;
     }
-    let answer = match (pattern.get(p), text.get(t)) {
+    let matches = match (pattern.get(p), text.get(t)) {
         (None, rest) => rest.is_none(),
-        (Some('*'), None) => naive(pattern, text, p + 1, t, known),
+        (Some('*'), None) => naive(pattern, text, p + 1, t, memo),
         (Some('*'), Some(_)) => {
-            naive(pattern, text, p + 1, t, known) || naive(pattern, text, p, t + 1, known)
+            naive(pattern, text, p + 1, t, memo) || naive(pattern, text, p, t + 1, memo)
         }
         (Some(_), None) => false,
-        (Some(wanted), Some(found)) => {
-            (*wanted == '?' || wanted == found) && naive(pattern, text, p + 1, t + 1, known)
+        (Some(expected), Some(actual)) => {
+            (*expected == '?' || expected == actual) && naive(pattern, text, p + 1, t + 1, memo)
         }
     };
-    known.insert((p, t), answer);
-    answer
+    memo.insert((p, t), matches);
+    matches
 }
 
-/// Characters that meet each other often, one of them of two bytes and one of four.
-const FEW: [char; 8] = ['a', 'b', '*', '?', '/', ':', 'é', '𝄞'];
+/// A small alphabet that makes matches likely. Includes a two-byte and a four-byte character.
+const ALPHABET: [char; 8] = ['a', 'b', '*', '?', '/', ':', 'é', '𝄞'];
 
-/// The first byte says where the pattern ends, and by its lowest bit whether bytes stand for few characters or for themselves.
+/// Splits the input into a pattern and a text. The first byte sets the split point, and its lowest
+/// bit selects `ALPHABET` or raw UTF-8.
 fn split(data: &[u8]) -> Option<(String, String)> {
     let (first, rest) = data.split_first()?;
     let (pattern, text) = rest.split_at(usize::from(first >> 1) % (rest.len() + 1));
     if first & 1 == 0 {
-        let few = |bytes: &[u8]| bytes.iter().map(|b| FEW[usize::from(*b) % FEW.len()]).collect();
-        return Some((few(pattern), few(text)));
+        let to_alphabet = |bytes: &[u8]| bytes.iter().map(|b| ALPHABET[usize::from(*b) % ALPHABET.len()]).collect();
+        return Some((to_alphabet(pattern), to_alphabet(text)));
     }
     let read = |bytes: &[u8]| std::str::from_utf8(bytes).ok().map(str::to_owned);
     Some((read(pattern)?, read(text)?))

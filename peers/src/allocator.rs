@@ -1,7 +1,7 @@
-//! The allocator of a node with a count of the bytes that are held, which runs only while it is asked for.
+//! The node's allocator (mimalloc) with an optional count of live bytes.
 //!
-//! Counting costs more than allocating does; switched off it is one load and a branch that is always predicted, so that times are
-//! those of the bare allocator.
+//! Counting costs more than allocating, so it is off during timing. The remaining overhead is one
+//! load and a predictable branch.
 
 use std::{
     alloc::{GlobalAlloc, Layout},
@@ -11,15 +11,15 @@ use std::{
 use mimalloc::MiMalloc;
 
 #[global_allocator]
-static COUNTING: Counting = Counting;
+static COUNTING: CountingAllocator = CountingAllocator;
 
-static ON: AtomicBool = AtomicBool::new(false);
-static HELD: AtomicIsize = AtomicIsize::new(0);
+static ENABLED: AtomicBool = AtomicBool::new(false);
+static LIVE_BYTES: AtomicIsize = AtomicIsize::new(0);
 
-struct Counting;
+struct CountingAllocator;
 
-// SAFETY: every call is passed on as it came; counting does not touch the memory.
-unsafe impl GlobalAlloc for Counting {
+// SAFETY: every call is forwarded unchanged, and counting does not touch the memory.
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size().cast_signed());
         unsafe { MiMalloc.alloc(layout) }
@@ -30,28 +30,28 @@ unsafe impl GlobalAlloc for Counting {
         unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
-    unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
+    unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
         count(-layout.size().cast_signed());
-        unsafe { MiMalloc.dealloc(memory, layout) }
+        unsafe { MiMalloc.dealloc(ptr, layout) }
     }
 
-    unsafe fn realloc(&self, memory: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+    unsafe fn realloc(&self, ptr: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(size.cast_signed() - layout.size().cast_signed());
-        unsafe { MiMalloc.realloc(memory, layout, size) }
+        unsafe { MiMalloc.realloc(ptr, layout, size) }
     }
 }
 
 fn count(bytes: isize) {
-    if ON.load(Relaxed) {
-        HELD.fetch_add(bytes, Relaxed);
+    if ENABLED.load(Relaxed) {
+        LIVE_BYTES.fetch_add(bytes, Relaxed);
     }
 }
 
-/// What `make` made, and the bytes that it asked for and did not give back.
-pub(crate) fn bytes_held<T>(make: impl FnOnce() -> T) -> (T, isize) {
-    HELD.store(0, Relaxed);
-    ON.store(true, Relaxed);
-    let made = make();
-    ON.store(false, Relaxed);
-    (made, HELD.load(Relaxed))
+/// Calls `build` and returns its result with the net number of bytes that it allocated.
+pub(crate) fn measure_retained<T>(build: impl FnOnce() -> T) -> (T, isize) {
+    LIVE_BYTES.store(0, Relaxed);
+    ENABLED.store(true, Relaxed);
+    let value = build();
+    ENABLED.store(false, Relaxed);
+    (value, LIVE_BYTES.load(Relaxed))
 }

@@ -1,4 +1,4 @@
-//! What is measured of an engine, the same for every one of them.
+//! The common benchmark interface for all engines.
 
 mod casbin;
 mod cedar;
@@ -16,51 +16,51 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{allocator::bytes_held, policy::Policy, workload::Question};
+use crate::{allocator::measure_retained, policy::Policy, workload::TestRequest};
 
-/// A policy engine. Nothing in it may remember a request.
+/// A policy engine. Implementations must not cache requests or decisions.
 pub(crate) trait Engine: Sized {
-    /// What it is called in a table.
+    /// Display name in the report.
     const NAME: &'static str;
-    /// What it loads: text in its own language.
+    /// Policies in the engine's own language.
     type Source;
     /// A request in the engine's own types.
     type Request;
 
-    /// The policies in the engine's language. Not measured.
+    /// Translates policies into the engine's language. Not timed.
     fn translate(policies: &[Policy]) -> Self::Source;
 
-    /// Parses and compiles.
+    /// Parses and compiles the policies.
     fn load(source: &Self::Source) -> Result<Self, Box<dyn Error>>;
 
-    /// Everything between the values of a question and the call that decides.
-    fn request(&self, question: &Question) -> Self::Request;
+    /// Builds the engine's request from plain values.
+    fn request(&self, input: &TestRequest) -> Self::Request;
 
-    /// Whether the request is allowed.
+    /// Returns `true` if the request is allowed.
     fn decide(&mut self, request: &Self::Request) -> bool;
 }
 
-/// An engine with a set of policies: the operations that are timed, each as one call for many requests, so that what is measured
-/// holds no call that the compiler can't see through.
+/// A type-erased engine with loaded policies. Each method times a whole batch, which keeps dynamic
+/// dispatch out of the measurement.
 pub(crate) trait Runner {
     fn name(&self) -> &'static str;
 
-    /// Whether it allows this one.
-    fn answer(&mut self, question: &Question) -> bool;
+    /// Decides one request, untimed.
+    fn is_allowed(&mut self, input: &TestRequest) -> bool;
 
-    /// Builds the requests that [`Runner::decide`] is timed with.
-    fn prepare(&mut self, questions: &[Question]);
+    /// Builds the requests for [`Runner::decide`].
+    fn prepare(&mut self, inputs: &[TestRequest]);
 
-    /// Time to decide these of the prepared requests.
-    fn decide(&mut self, which: Range<usize>) -> Duration;
+    /// Times deciding a range of the prepared requests.
+    fn decide(&mut self, range: Range<usize>) -> Duration;
 
-    /// Time to build these requests, decide and drop them.
-    fn build_and_decide(&mut self, questions: &[Question]) -> Duration;
+    /// Times building, deciding and dropping the requests.
+    fn build_and_decide(&mut self, inputs: &[TestRequest]) -> Duration;
 
-    /// Time to load the policies once; dropping them again does not count.
+    /// Times loading the policies once, excluding the drop.
     fn load(&self) -> Duration;
 
-    /// Bytes that the loaded policies hold.
+    /// Returns the heap bytes retained by the loaded policies.
     fn bytes(&self) -> isize;
 }
 
@@ -71,7 +71,7 @@ struct Loaded<E: Engine> {
 }
 
 impl<E: Engine> Loaded<E> {
-    fn fresh(&self) -> E {
+    fn reload(&self) -> E {
         E::load(&self.source).expect("it was loaded before")
     }
 }
@@ -81,27 +81,27 @@ impl<E: Engine> Runner for Loaded<E> {
         E::NAME
     }
 
-    fn answer(&mut self, question: &Question) -> bool {
-        let request = self.engine.request(question);
+    fn is_allowed(&mut self, input: &TestRequest) -> bool {
+        let request = self.engine.request(input);
         self.engine.decide(&request)
     }
 
-    fn prepare(&mut self, questions: &[Question]) {
-        self.prepared = questions.iter().map(|q| self.engine.request(q)).collect();
+    fn prepare(&mut self, inputs: &[TestRequest]) {
+        self.prepared = inputs.iter().map(|q| self.engine.request(q)).collect();
     }
 
-    fn decide(&mut self, which: Range<usize>) -> Duration {
+    fn decide(&mut self, range: Range<usize>) -> Duration {
         let start = Instant::now();
-        for request in &self.prepared[which] {
+        for request in &self.prepared[range] {
             black_box(self.engine.decide(black_box(request)));
         }
         start.elapsed()
     }
 
-    fn build_and_decide(&mut self, questions: &[Question]) -> Duration {
+    fn build_and_decide(&mut self, inputs: &[TestRequest]) -> Duration {
         let start = Instant::now();
-        for question in questions {
-            let request = self.engine.request(black_box(question));
+        for input in inputs {
+            let request = self.engine.request(black_box(input));
             black_box(self.engine.decide(black_box(&request)));
         }
         start.elapsed()
@@ -109,19 +109,19 @@ impl<E: Engine> Runner for Loaded<E> {
 
     fn load(&self) -> Duration {
         let start = Instant::now();
-        let engine = black_box(self.fresh());
+        let engine = black_box(self.reload());
         let elapsed = start.elapsed();
         drop(engine);
         elapsed
     }
 
     fn bytes(&self) -> isize {
-        bytes_held(|| self.fresh()).1
+        measure_retained(|| self.reload()).1
     }
 }
 
-/// An engine that a set is loaded into, or the reason why it can't be.
-type Load = fn(&[Policy]) -> Result<Box<dyn Runner>, String>;
+/// Loads policies into an engine, or returns the reason it cannot.
+type Loader = fn(&[Policy]) -> Result<Box<dyn Runner>, String>;
 
 fn load<E: Engine + 'static>(policies: &[Policy]) -> Result<Box<dyn Runner>, String> {
     let source = E::translate(policies);
@@ -129,11 +129,11 @@ fn load<E: Engine + 'static>(policies: &[Policy]) -> Result<Box<dyn Runner>, Str
     Ok(Box::new(Loaded { source, engine, prepared: Vec::new() }))
 }
 
-/// All engines, in the order of the tables. The first is what the others are compared with.
-pub(crate) const ALL: &[Load] = &[
+/// All engines in report order. The first is the baseline.
+pub(crate) const ALL: &[Loader] = &[
     load::<tidegate::Composed>,
-    load::<tidegate::EffectAlone>,
-    load::<tidegate::PolicyByPolicy>,
+    load::<tidegate::EffectOnly>,
+    load::<tidegate::PerPolicy>,
     load::<plain::Plain>,
     load::<iam::Iam>,
     #[cfg(feature = "rustfs")]

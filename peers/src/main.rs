@@ -1,4 +1,5 @@
-//! Deciding in process, Tidegate beside other policy engines: one run, one core, in turns.
+//! Benchmarks Tidegate's in-process policy evaluation against other engines, interleaved on one
+//! core.
 
 mod allocator;
 mod engine;
@@ -13,44 +14,49 @@ use clap::Parser;
 
 use crate::{measure::Plan, workload::Shape};
 
-/// Numbers of policies of eight statements.
+/// Policy counts to measure. Each policy has eight statements.
 const POLICIES: [usize; 3] = [1, 10, 50];
 
-/// Measures engines side by side and prints Markdown.
+/// Benchmark policy engines and print the results as Markdown
 #[derive(Debug, Parser)]
 struct Options {
-    /// Distinct requests of a cell; half of them are allowed.
+    /// Distinct requests per workload, half of which are allowed
     #[arg(long, default_value_t = 100_000)]
     requests: usize,
-    /// Rounds; in each every engine has a turn, and another one begins.
+    /// Number of rounds
+    ///
+    /// Every engine runs once per round, and the order rotates.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// The most seconds of a turn. An engine that can't answer all requests in them gets another part of them in each round.
+    /// Time limit per engine and round
+    ///
+    /// An engine that is too slow for all requests gets a different slice of them in each round.
     #[arg(long, default_value_t = 1.0)]
     seconds: f64,
-    /// Where the requests come from.
+    /// Seed for request generation
     #[arg(long, default_value_t = 7)]
     seed: u64,
-    /// Only the engines whose name holds this text, or one of several with commas between them, and Tidegate composed, which the
-    /// ratios need.
+    /// Comma-separated substrings of the engine names to run
+    ///
+    /// "Tidegate, composed" always runs, because it is the baseline for ratios.
     #[arg(long, default_value = "")]
     only: String,
 }
 
-/// Fails where Tidegate, the first of all engines, answered otherwise than it must.
+/// Fails if Tidegate, the first engine, returns a wrong decision.
 fn main() -> ExitCode {
     let options = Options::parse();
     let plan = Plan {
         requests: options.requests.max(8),
         rounds: options.rounds.max(1),
-        turn: Duration::from_secs_f64(options.seconds),
+        time_limit: Duration::from_secs_f64(options.seconds),
         seed: options.seed,
     };
     let mut cells = Vec::new();
     for shape in Shape::ALL {
         for policies in POLICIES {
             eprintln!("{}, {policies} policies", shape.title());
-            cells.push(measure::cell(shape, policies, plan, &options.only));
+            cells.push(measure::measure_cell(shape, policies, plan, &options.only));
         }
     }
     let flags =
@@ -60,6 +66,6 @@ fn main() -> ExitCode {
         plan.requests, plan.rounds, options.seconds, plan.seed
     );
     report::print(&cells, &command, plan.requests);
-    let wrong = cells.iter().filter_map(|cell| cell.rows.first()).any(|row| row.wrong > 0);
-    if wrong { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+    let has_mismatch = cells.iter().filter_map(|cell| cell.rows.first()).any(|row| row.mismatches > 0);
+    if has_mismatch { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }

@@ -1,11 +1,10 @@
-//! A policy in types: what the workloads are written in, and what is translated into the languages of the other engines.
+//! A typed policy model that defines the workloads and is translated for each engine.
 //!
-//! Three conditions are enough for the workloads: the region is one of a list, the address lies in one of some networks, and whether
-//! the caller used a second factor.
+//! The workloads need only three conditions: region, source network and MFA.
 
 use serde::{Deserialize, Serialize};
 
-/// A policy of one caller.
+/// An identity policy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Policy {
@@ -13,14 +12,12 @@ pub(crate) struct Policy {
     pub(crate) statement: Vec<Statement>,
 }
 
-/// What a statement does when it matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Effect {
     Allow,
     Deny,
 }
 
-/// One statement.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Statement {
@@ -32,7 +29,7 @@ pub(crate) struct Statement {
     pub(crate) condition: Condition,
 }
 
-/// When a statement matches: all that is given must hold.
+/// The conditions of a statement. All that are present must be true.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Condition {
     #[serde(rename = "StringEquals", default, skip_serializing_if = "Option::is_none")]
@@ -66,36 +63,35 @@ impl Condition {
         self.region.is_none() && self.address.is_none() && self.mfa.is_none()
     }
 
-    /// The regions, where they are limited.
+    /// Returns the required regions, if restricted.
     pub(crate) fn regions(&self) -> Option<&[String]> {
         self.region.as_ref().map(|region| &*region.any_of)
     }
 
-    /// The networks, where they are limited.
+    /// Returns the required source networks, if restricted.
     pub(crate) fn networks(&self) -> Option<&[String]> {
         self.address.as_ref().map(|address| &*address.any_of)
     }
 
-    /// Whether there must be a second factor or must be none; `None` where it does not matter.
+    /// Returns the required MFA state, if restricted.
     pub(crate) fn mfa(&self) -> Option<bool> {
         self.mfa.as_ref().map(|mfa| mfa.present == "true")
     }
 }
 
 impl Policy {
-    /// Eight statements under the names `S1` to `S8`.
     pub(crate) fn new(statements: Vec<Statement>) -> Self {
         Self { version: "2012-10-17".to_owned(), statement: statements }
     }
 
-    /// The policy as a user writes it.
-    pub(crate) fn text(&self) -> String {
+    /// Serializes the policy as AWS policy JSON.
+    pub(crate) fn to_json(&self) -> String {
         serde_json::to_string(self).expect("a policy is plain data")
     }
 }
 
 impl Statement {
-    /// A statement without conditions.
+    /// Creates a statement without conditions.
     pub(crate) fn new(
         number: usize,
         effect: Effect,
@@ -111,21 +107,21 @@ impl Statement {
         }
     }
 
-    /// The same, only in these regions.
+    /// Restricts the statement to these regions.
     pub(crate) fn in_regions(mut self, regions: &[&str]) -> Self {
         let any_of = regions.iter().map(|region| (*region).to_owned()).collect();
         self.condition.region = Some(Region { any_of });
         self
     }
 
-    /// The same, only from these networks.
+    /// Restricts the statement to these source networks.
     pub(crate) fn on_networks(mut self, networks: &[&str]) -> Self {
         let any_of = networks.iter().map(|network| (*network).to_owned()).collect();
         self.condition.address = Some(Address { any_of });
         self
     }
 
-    /// The same, only with or only without a second factor.
+    /// Restricts the statement to sessions with or without MFA.
     pub(crate) fn with_mfa(mut self, present: bool) -> Self {
         self.condition.mfa = Some(Mfa { present: present.to_string() });
         self

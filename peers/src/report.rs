@@ -1,4 +1,5 @@
-//! The tables, in Markdown: medians of the rounds, the least and the most in brackets, and ratios to the first engine.
+//! Markdown tables with the median over rounds, the range in parentheses and the ratio to the first
+//! engine.
 
 use crate::{
     measure::{Cell, Row},
@@ -11,7 +12,7 @@ fn median(values: &[f64]) -> f64 {
     sorted.get(sorted.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-fn number(value: f64) -> String {
+fn format_number(value: f64) -> String {
     match value {
         v if v < 10.0 => format!("{v:.2}"),
         v if v < 100.0 => format!("{v:.1}"),
@@ -19,27 +20,27 @@ fn number(value: f64) -> String {
     }
 }
 
-/// `(least to most)`.
-fn range(values: &[f64]) -> String {
-    let least = values.iter().copied().fold(f64::INFINITY, f64::min);
-    let most = values.iter().copied().fold(0.0, f64::max);
-    format!("({} to {})", number(least), number(most))
+/// Formats `(min to max)`.
+fn format_range(values: &[f64]) -> String {
+    let min = values.iter().copied().fold(f64::INFINITY, f64::min);
+    let max = values.iter().copied().fold(0.0, f64::max);
+    format!("({} to {})", format_number(min), format_number(max))
 }
 
-/// `median (least to most)`.
-fn spread(values: &[f64]) -> String {
-    format!("{} {}", number(median(values)), range(values))
+/// Formats `median (min to max)`.
+fn format_spread(values: &[f64]) -> String {
+    format!("{} {}", format_number(median(values)), format_range(values))
 }
 
-/// How many times what the first engine took in the same round.
+/// Returns the per-round ratios to the first engine.
 fn ratios(values: &[f64], first: &[f64]) -> Vec<f64> {
     values.iter().zip(first).map(|(value, first)| value / first).collect()
 }
 
 type Column = fn(&Row) -> &Vec<f64>;
 
-/// A table of one measure for one shape: engines down, numbers of policies across.
-fn table(cells: &[&Cell], measure: Column) {
+/// Prints one metric for one shape, with a row per engine and columns per policy count.
+fn print_table(cells: &[&Cell], measure: Column) {
     print!("| engine |");
     for cell in cells {
         print!(" K = {} | ratio |", cell.policies);
@@ -61,9 +62,9 @@ fn table(cells: &[&Cell], measure: Column) {
                     let ratios = ratios(values, measure(first));
                     print!(
                         " {} | **{}** {} |",
-                        spread(values),
-                        number(median(&ratios)),
-                        range(&ratios)
+                        format_spread(values),
+                        format_number(median(&ratios)),
+                        format_range(&ratios)
                     );
                 }
                 _ => print!(" left out | |"),
@@ -74,41 +75,41 @@ fn table(cells: &[&Cell], measure: Column) {
     println!();
 }
 
-/// Prints everything.
+/// Prints the full report.
 pub(crate) fn print(cells: &[Cell], command: &str, requests: usize) {
     println!("    {command}\n");
     for shape in Shape::ALL {
         let cells: Vec<&Cell> = cells.iter().filter(|cell| cell.shape == shape).collect();
         println!("### {}\n", shape.title());
         println!("µs a decision, the request built before:\n");
-        table(&cells, |row| &row.decide);
+        print_table(&cells, |row| &row.decide);
         println!("µs a decision with building the request from its plain values:\n");
-        table(&cells, |row| &row.build_and_decide);
+        print_table(&cells, |row| &row.build_and_decide);
         println!("µs to load the set (parse and compile):\n");
-        table(&cells, |row| &row.load);
-        bytes(&cells);
+        print_table(&cells, |row| &row.load);
+        print_memory(&cells);
     }
-    answers(cells, requests);
+    print_verification(cells, requests);
 }
 
-fn bytes(cells: &[&Cell]) {
+fn print_memory(cells: &[&Cell]) {
     let Some(cell) = cells.last() else { return };
     let Some(first) = cell.rows.first() else { return };
     println!(
         "| engine | KiB held, K = {} | ratio | to the {:.0} KiB of JSON |\n|---|---|---|---|",
         cell.policies,
-        cell.text as f64 / 1024.0
+        cell.json_bytes as f64 / 1024.0
     );
     for row in &cell.rows {
         let ratio = row.bytes as f64 / first.bytes as f64;
-        let text = row.bytes as f64 / cell.text as f64;
-        println!("| {} | {:.0} | **{ratio:.2}** | {text:.1} |", row.name, row.bytes as f64 / 1024.0);
+        let json_ratio = row.bytes as f64 / cell.json_bytes as f64;
+        println!("| {} | {:.0} | **{ratio:.2}** | {json_ratio:.1} |", row.name, row.bytes as f64 / 1024.0);
     }
     println!();
 }
 
-/// How many answers were compared, and each that was not as it must be.
-fn answers(cells: &[Cell], requests: usize) {
+/// Prints how many decisions were verified, and any mismatches.
+fn print_verification(cells: &[Cell], requests: usize) {
     println!("### Answers\n");
     println!(
         "Every request that is timed was answered before and its answer compared with the effect that it must have.\n"
@@ -117,18 +118,18 @@ fn answers(cells: &[Cell], requests: usize) {
     println!("| shape | K | engine | checked | otherwise |\n|---|---|---|---|---|");
     for cell in cells {
         let shape = cell.shape.title().split(' ').next().unwrap_or_default();
-        for row in cell.rows.iter().filter(|row| row.checked < requests || row.wrong > 0) {
-            let Row { name, checked, wrong, .. } = row;
+        for row in cell.rows.iter().filter(|row| row.verify < requests || row.mismatches > 0) {
+            let Row { name, verify: checked, mismatches: wrong, .. } = row;
             println!("| {shape} | {} | {name} | {checked} | {wrong} |", cell.policies);
         }
         wrong
-            .extend(cell.rows.iter().filter_map(|row| Some((row.name, row.first_wrong.as_ref()?))));
-        for reason in &cell.left_out {
+            .extend(cell.rows.iter().filter_map(|row| Some((row.name, row.first_mismatch.as_ref()?))));
+        for reason in &cell.skipped {
             println!("| {shape} | {} | left out: {reason} | | |", cell.policies);
         }
     }
     println!("| all the others | | | {requests} | 0 |\n");
-    for (name, question) in wrong {
-        println!("- {name} answers otherwise, for instance: `{question:?}`");
+    for (name, input) in wrong {
+        println!("- {name} answers otherwise, for instance: `{input:?}`");
     }
 }

@@ -1,4 +1,4 @@
-//! What is decided: policies in three shapes, and seeded requests with the effect that they must have.
+//! Benchmark workloads: three policy shapes, and seeded requests with their expected effects.
 
 mod exact;
 mod mixed;
@@ -11,33 +11,34 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::policy::Policy;
 
-/// A request as it comes off a wire: plain values that no engine has looked at.
+/// A request as plain values, before any engine-specific parsing.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Question {
+pub(crate) struct TestRequest {
     pub(crate) action: &'static str,
     pub(crate) resource: String,
     pub(crate) region: &'static str,
     pub(crate) address: String,
     pub(crate) mfa: bool,
-    /// Whether it must be allowed.
+    /// The expected decision.
     pub(crate) allowed: bool,
 }
 
-/// What the policies look like.
+/// The style of a workload's policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
-    /// Exact actions beside wildcards, few resources, conditions: that of `testdata/decision-workload`.
+    /// Exact and wildcard actions, few resources and some conditions. Matches
+    /// `testdata/decision-workload`.
     Mixed,
-    /// Exact actions, 16 resources a statement, few conditions.
+    /// Exact actions, 16 resources per statement and few conditions.
     Exact,
-    /// Wildcards in front, within and behind, two conditions a statement, two denies.
+    /// Leading, inner and trailing wildcards, two conditions per statement and two denies.
     Wild,
 }
 
 impl Shape {
     pub(crate) const ALL: [Self; 3] = [Self::Mixed, Self::Exact, Self::Wild];
 
-    /// What it is called in a heading.
+    /// Returns the heading for the report.
     pub(crate) fn title(self) -> &'static str {
         match self {
             Self::Mixed => "(a) the workload of `testdata/decision-workload`",
@@ -46,7 +47,7 @@ impl Shape {
         }
     }
 
-    /// `count` policies of eight statements.
+    /// Generates `count` policies of eight statements each.
     pub(crate) fn policies(self, count: usize) -> Vec<Policy> {
         let policy = match self {
             Self::Mixed => mixed::policy,
@@ -56,44 +57,45 @@ impl Shape {
         (0..count).map(|team| policy(&format!("team{team}"))).collect()
     }
 
-    /// `count` requests to `policies` policies, all different, half of them allowed, in an order without a pattern.
-    pub(crate) fn questions(self, policies: usize, count: usize, seed: u64) -> Vec<Question> {
+    /// Generates `count` distinct, shuffled requests against `policies` policies. Half of them are
+    /// allowed.
+    pub(crate) fn requests(self, policies: usize, count: usize, seed: u64) -> Vec<TestRequest> {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
-        let question = match self {
-            Self::Mixed => mixed::question,
-            Self::Exact => exact::question,
-            Self::Wild => wild::question,
+        let fill_request = match self {
+            Self::Mixed => mixed::fill_request,
+            Self::Exact => exact::fill_request,
+            Self::Wild => wild::fill_request,
         };
-        let mut known = HashSet::with_capacity(count);
-        let mut questions = Vec::with_capacity(count);
-        while questions.len() < count {
+        let mut seen = HashSet::with_capacity(count);
+        let mut requests = Vec::with_capacity(count);
+        while requests.len() < count {
             let team = format!("team{}", random.random_range(0..policies));
-            let kind = questions.len() % 8;
-            let mut draft = Draft::new(&mut random);
-            question(&mut draft, kind, &team);
-            if known.insert(draft.question.clone()) {
-                questions.push(draft.question);
+            let kind = requests.len() % 8;
+            let mut builder = RequestBuilder::new(&mut random);
+            fill_request(&mut builder, kind, &team);
+            if seen.insert(builder.request.clone()) {
+                requests.push(builder.request);
             }
         }
-        questions.shuffle(&mut random);
-        questions
+        requests.shuffle(&mut random);
+        requests
     }
 }
 
-/// A question being drawn: from within 10.0.0.0/8, in `us-east-1`, without a second factor, allowed, unless a kind says otherwise.
-struct Draft {
-    question: Question,
-    /// Six digits that make names different.
+/// Builds a request. The default is allowed, from 10.0.0.0/8, in `us-east-1` and without MFA.
+struct RequestBuilder {
+    request: TestRequest,
+    /// Six random digits that make names unique.
     number: String,
-    /// A small number that chooses among listed resources.
+    /// A small random number that selects one of the listed resources.
     choice: usize,
 }
 
-impl Draft {
+impl RequestBuilder {
     fn new(random: &mut ChaCha8Rng) -> Self {
         let [b, c] = [random.random_range(0..256), random.random_range(0..256)];
         Self {
-            question: Question {
+            request: TestRequest {
                 action: "",
                 resource: String::new(),
                 region: "us-east-1",
@@ -106,29 +108,29 @@ impl Draft {
         }
     }
 
-    fn ask(&mut self, action: &'static str, resource: &str) -> &mut Self {
-        self.question.action = action;
-        self.question.resource = format!("arn:aws:s3:::{resource}");
+    fn target(&mut self, action: &'static str, resource: &str) -> &mut Self {
+        self.request.action = action;
+        self.request.resource = format!("arn:aws:s3:::{resource}");
         self
     }
 
-    fn at(&mut self, address: &str) -> &mut Self {
-        address.clone_into(&mut self.question.address);
+    fn source_ip(&mut self, address: &str) -> &mut Self {
+        address.clone_into(&mut self.request.address);
         self
     }
 
     fn region(&mut self, region: &'static str) -> &mut Self {
-        self.question.region = region;
+        self.request.region = region;
         self
     }
 
     fn mfa(&mut self) -> &mut Self {
-        self.question.mfa = true;
+        self.request.mfa = true;
         self
     }
 
     fn denied(&mut self) {
-        self.question.allowed = false;
+        self.request.allowed = false;
     }
 }
 
@@ -137,20 +139,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mixed_shape_is_that_of_the_test_data() {
+    fn mixed_shape_matches_test_data() {
         let text = include_str!("../../crates/policy/testdata/decision-workload/k10/policies.json");
         let expected: serde_json::Value = serde_json::from_str(text).unwrap();
         assert_eq!(serde_json::to_value(Shape::Mixed.policies(10)).unwrap(), expected);
     }
 
     #[test]
-    fn questions_are_distinct_half_allowed_and_the_same_for_a_seed() {
+    fn requests_are_distinct_balanced_and_deterministic() {
         for shape in Shape::ALL {
-            let questions = shape.questions(1, 20_000, 7);
-            assert_eq!(questions.iter().filter(|q| q.allowed).count(), 10_000);
-            assert_eq!(questions.iter().collect::<HashSet<_>>().len(), 20_000);
-            assert_eq!(questions, shape.questions(1, 20_000, 7));
-            assert_ne!(questions, shape.questions(1, 20_000, 8));
+            let requests = shape.requests(1, 20_000, 7);
+            assert_eq!(requests.iter().filter(|q| q.allowed).count(), 10_000);
+            assert_eq!(requests.iter().collect::<HashSet<_>>().len(), 20_000);
+            assert_eq!(requests, shape.requests(1, 20_000, 7));
+            assert_ne!(requests, shape.requests(1, 20_000, 8));
         }
     }
 }

@@ -1,4 +1,7 @@
-//! Clusters of real processes, for benchmarks that run real binaries and real clients.
+//! A harness that runs Tidegate nodes as child processes, for end-to-end benchmarks.
+//!
+//! [`Cluster`] generates the configuration with `tidegate dev`, starts and kills nodes, and
+//! connects clients to them.
 
 use std::{
     collections::BTreeMap,
@@ -19,14 +22,14 @@ use tidegate_proto::{
     sts::v1::{GetCallerIdentityRequest, sts_service_client::StsServiceClient},
 };
 
-/// Whatever went wrong.
-pub type Failure = Box<dyn Error + Send + Sync>;
+/// Any error.
+pub type BoxError = Box<dyn Error + Send + Sync>;
 
-/// How often a node is asked whether it serves yet.
-const ASK_EVERY: Duration = Duration::from_millis(20);
-/// Questions until it is given up: two minutes.
-const ASKS_MAX: u32 = 6_000;
-/// Bytes of a node's log that an error shows.
+/// Interval between readiness checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum number of readiness checks (two minutes).
+const MAX_POLLS: u32 = 6_000;
+/// Number of trailing bytes of a node's log to include in an error.
 const LOG_BYTES: usize = 2_000;
 
 #[derive(Clone, Debug, Deserialize)]
@@ -45,11 +48,11 @@ struct Profile {
     endpoints: Vec<Endpoint>,
 }
 
-/// A cluster whose nodes are processes. They end with the value.
+/// A cluster of child processes, which are killed on drop.
 #[derive(Debug)]
 pub struct Cluster {
     binary: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
     profile: Profile,
     processes: BTreeMap<u64, Child>,
 }
@@ -64,70 +67,66 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    /// Writes keys, certificates and settings of five nodes into `folder` and starts none of them.
-    pub fn lay_out(binary: &Path, folder: &Path) -> Result<Self, Failure> {
+    /// Writes keys, certificates and configuration for five nodes into `dir`, without starting
+    /// them.
+    pub fn create(binary: &Path, dir: &Path) -> Result<Self, BoxError> {
         let args = ["dev", "--base-port", "0", "--write-configs-only", "--data"];
-        let made = Command::new(binary).args(args).arg(folder).stdout(Stdio::null()).status();
-        let made = made.map_err(|e| {
+        let status = Command::new(binary).args(args).arg(dir).stdout(Stdio::null()).status();
+        let status = status.map_err(|e| {
             format!(
                 "`{}` can't be run ({e}); build it with `cargo build --release`",
                 binary.display()
             )
         })?;
-        if !made.success() {
+        if !status.success() {
             return Err("the cluster could not be laid out".into());
         }
-        let profile = toml::from_str(&fs::read_to_string(folder.join("profile.toml"))?)?;
-        Ok(Self {
-            binary: binary.into(),
-            folder: folder.into(),
-            profile,
-            processes: BTreeMap::new(),
-        })
+        let profile = toml::from_str(&fs::read_to_string(dir.join("profile.toml"))?)?;
+        Ok(Self { binary: binary.into(), dir: dir.into(), profile, processes: BTreeMap::new() })
     }
 
-    /// Where the settings of a node stand.
-    pub fn settings(&self, node: u64) -> PathBuf {
-        self.folder.join(format!("n{node}.toml"))
+    /// Returns the path of a node's configuration file.
+    pub fn config_path(&self, node: u64) -> PathBuf {
+        self.dir.join(format!("n{node}.toml"))
     }
 
-    /// Leaves only these nodes in the settings of each of them; all of them vote.
-    pub fn keep(&self, nodes: &[u64]) -> Result<(), Failure> {
+    /// Reconfigures the cluster to consist of only `nodes`, all of them voters.
+    pub fn retain_nodes(&self, nodes: &[u64]) -> Result<(), BoxError> {
         for node in nodes {
-            let path = self.settings(*node);
-            let mut settings: toml::Table = toml::from_str(&fs::read_to_string(&path)?)?;
-            if let Some(peers) = settings.get_mut("peers").and_then(toml::Value::as_array_mut) {
+            let path = self.config_path(*node);
+            let mut config: toml::Table = toml::from_str(&fs::read_to_string(&path)?)?;
+            if let Some(peers) = config.get_mut("peers").and_then(toml::Value::as_array_mut) {
                 let number = |p: &toml::Value| p.get("node").and_then(toml::Value::as_integer);
                 peers.retain(|p| {
                     number(p).is_some_and(|n| nodes.iter().any(|k| i64::try_from(*k) == Ok(n)))
                 });
             }
-            if let Some(founding) = settings.get_mut("founding").and_then(toml::Value::as_table_mut)
+            if let Some(bootstrap) = config.get_mut("founding").and_then(toml::Value::as_table_mut)
             {
                 let voters =
                     nodes.iter().filter_map(|n| i64::try_from(*n).ok()).map(toml::Value::Integer);
-                founding.insert("voters".to_owned(), toml::Value::Array(voters.collect()));
+                bootstrap.insert("voters".to_owned(), toml::Value::Array(voters.collect()));
             }
-            fs::write(&path, toml::to_string(&settings)?)?;
+            fs::write(&path, toml::to_string(&config)?)?;
         }
         Ok(())
     }
 
-    /// Starts a node. Its log goes into the folder.
-    pub fn start(&mut self, node: u64) -> Result<(), Failure> {
+    /// Starts a node, logging to a file in the cluster's directory.
+    pub fn start(&mut self, node: u64) -> Result<(), BoxError> {
         let log = fs::File::options()
             .create(true)
             .append(true)
-            .open(self.folder.join(format!("n{node}.log")))?;
+            .open(self.dir.join(format!("n{node}.log")))?;
         let mut command = Command::new(&self.binary);
-        command.args(["node", "--config"]).arg(self.settings(node));
+        command.args(["node", "--config"]).arg(self.config_path(node));
         let child = command.stderr(log).stdout(Stdio::null()).spawn()?;
         self.processes.insert(node, child);
         Ok(())
     }
 
-    /// Ends a node at once.
-    pub fn kill(&mut self, node: u64) -> Result<(), Failure> {
+    /// Kills a node.
+    pub fn kill(&mut self, node: u64) -> Result<(), BoxError> {
         if let Some(mut child) = self.processes.remove(&node) {
             child.kill()?;
             child.wait()?;
@@ -135,8 +134,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Resident memory of a node, in bytes, as the kernel counts it.
-    pub fn resident(&self, node: u64) -> Result<u64, Failure> {
+    /// Returns a node's resident set size in bytes.
+    pub fn resident_bytes(&self, node: u64) -> Result<u64, BoxError> {
         let child = self.processes.get(&node).ok_or("the node does not run")?;
         let status = fs::read_to_string(format!("/proc/{}/status", child.id()))?;
         let line = status.lines().find_map(|l| l.strip_prefix("VmRSS:")).ok_or("no VmRSS")?;
@@ -144,26 +143,26 @@ impl Cluster {
         Ok(kilobytes * 1024)
     }
 
-    /// The client address of a node, `https://host:port`.
-    pub fn address(&self, node: u64) -> Result<String, Failure> {
+    /// Returns a node's gRPC address, `https://host:port`.
+    pub fn address(&self, node: u64) -> Result<String, BoxError> {
         let name = format!("n{node}");
         let found = self.profile.endpoints.iter().find(|e| e.node == name);
         Ok(found.ok_or("no such node")?.address.clone())
     }
 
-    /// The address of a node for clients of AWS, `host:port`.
-    pub fn aws_address(&self, node: u64) -> Result<String, Failure> {
+    /// Returns the address of a node's AWS endpoint, `host:port`.
+    pub fn aws_address(&self, node: u64) -> Result<String, BoxError> {
         let name = format!("n{node}");
         let found = self.profile.endpoints.iter().find(|e| e.node == name).ok_or("no such node")?;
         Ok(found.aws.trim_start_matches("https://").to_owned())
     }
 
-    /// The authority's certificate, PEM.
-    pub fn authority(&self) -> Result<String, Failure> {
+    /// Returns the CA certificate as PEM.
+    pub fn ca_pem(&self) -> Result<String, BoxError> {
         Ok(fs::read_to_string(&self.profile.ca)?)
     }
 
-    /// The operator's root user.
+    /// Returns the credentials of the operator's root user.
     pub fn operator(&self) -> Credentials {
         Credentials {
             access_key_id: self.profile.access_key_id.clone(),
@@ -172,18 +171,18 @@ impl Cluster {
         }
     }
 
-    /// Calls this cluster with another's access key from now on: it was restored from that one's backup.
-    pub fn take_keys_of(&mut self, other: &Self) {
+    /// Switches to the credentials of `other`, for a cluster restored from its backup.
+    pub fn use_credentials_of(&mut self, other: &Self) {
         self.profile.access_key_id.clone_from(&other.profile.access_key_id);
         self.profile.secret_access_key.clone_from(&other.profile.secret_access_key);
     }
 
-    /// A connection of its own to a node that serves, as the operator. Waits until it does.
-    pub async fn client(&self, node: u64) -> Result<Client, Failure> {
-        let (address, authority) = (self.address(node)?, self.authority()?);
-        for _ in 0..ASKS_MAX {
+    /// Waits until a node is ready and returns a new operator connection to it.
+    pub async fn client(&self, node: u64) -> Result<Client, BoxError> {
+        let (address, ca_pem) = (self.address(node)?, self.ca_pem()?);
+        for _ in 0..MAX_POLLS {
             if let Ok(client) =
-                Client::connect(std::slice::from_ref(&address), &authority, self.operator()).await
+                Client::connect(std::slice::from_ref(&address), &ca_pem, self.operator()).await
             {
                 let request = client.sign(
                     "/tidegate.sts.v1.StsService/GetCallerIdentity",
@@ -197,20 +196,21 @@ impl Cluster {
                     return Ok(client);
                 }
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        // A temporary folder goes with this error, and takes the log along.
-        let log = fs::read_to_string(self.folder.join(format!("n{node}.log"))).unwrap_or_default();
-        let end = log.get(log.floor_char_boundary(log.len().saturating_sub(LOG_BYTES))..);
-        Err(format!("n{node} does not serve; its log ends in:\n{}", end.unwrap_or_default()).into())
+        // Include the log in the error, because the temporary directory is about to be deleted.
+        let log = fs::read_to_string(self.dir.join(format!("n{node}.log"))).unwrap_or_default();
+        let tail = log.get(log.floor_char_boundary(log.len().saturating_sub(LOG_BYTES))..);
+        Err(format!("n{node} does not serve; its log ends in:\n{}", tail.unwrap_or_default())
+            .into())
     }
 }
 
-/// How a node sees the cluster.
-pub async fn status(client: &Client) -> Result<GetReplicationStatusResponse, Failure> {
+/// Returns a node's replication status.
+pub async fn status(client: &Client) -> Result<GetReplicationStatusResponse, BoxError> {
     let path = "/tidegate.propagation.v1.PropagationService/GetReplicationStatus";
     let request = client.sign(path, GetReplicationStatusRequest {})?;
-    let answer =
+    let response =
         PropagationServiceClient::new(client.channel()).get_replication_status(request).await?;
-    Ok(answer.into_inner())
+    Ok(response.into_inner())
 }

@@ -1,12 +1,12 @@
-//! `cargo xtask generate`: writes the Rust code of the protocol files into `crates/proto`.
+//! `cargo xtask generate`: generates the Rust code in `crates/proto` from the `.proto` files.
 
 use std::{path::Path, process::Command};
 
-/// Makes the test write the files that it otherwise checks.
+/// Makes the test write the files instead of checking them.
 const WRITE: &str = "TIDEGATE_GENERATE";
 
-/// Lets the test `protocol` write the code. A test does it so that the protocol compiler is a
-/// dependency of tests alone, and the other commands of this tool start without it.
+/// Runs the `protocol` test in write mode. Using a test keeps the protobuf compiler a
+/// dev-dependency, so the other commands do not have to build it.
 pub(crate) fn generate(root: &Path) -> bool {
     let status = Command::new("cargo")
         .args(["test", "--quiet", "--workspace", "--test", "protocol"])

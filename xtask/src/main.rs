@@ -1,6 +1,6 @@
 //! Development tasks: the test tiers beyond `cargo test`, repository checks and code generation.
 
-mod catalogue;
+mod catalog;
 mod generate;
 mod runner;
 mod tidy;
@@ -72,7 +72,7 @@ fn main() -> ExitCode {
         Command::Fix => run(&[tiers::FIX], &[], true),
         Command::Tidy => tidy::report(&root),
         Command::Generate => generate::generate(&root),
-        Command::Catalogue { source } => catalogue::pack(&root, &source),
+        Command::Catalogue { source } => catalog::pack(&root, &source),
     };
     if success { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -3,6 +3,7 @@
 mod cycles;
 mod docs;
 mod imports;
+mod public_docs;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,28 +12,28 @@ use std::{
     process::Command,
 };
 
-/// Lines of a file. A file that is longer does more than one thing.
+/// Maximum lines per file. A longer file probably does more than one thing.
 const LINES_MAX: usize = 600;
 
-/// What pure crates may not depend on: whatever waits, touches the disk, or knows the time.
+/// Crates that pure crates must not depend on, because they do I/O or read the clock.
 const IMPURE: [&str; 6] = ["tokio", "tonic", "sled", "openraft", "hyper-util", "tempfile"];
 
-/// The code that `cargo xtask generate` writes. No convention holds for it.
+/// The output of `cargo xtask generate`, which is exempt from all checks.
 const GENERATED: &str = "crates/proto/src/generated";
 
 /// The crates that make up a running node.
 const SERVER_CRATES: [&str; 7] =
     ["net", "cluster", "audit-log", "controllers", "api", "frontend", "node"];
 
-/// A file of the tree, its path relative to the root.
+/// A file in the repository. The path is relative to the root.
 struct Source {
     path: PathBuf,
     text: String,
 }
 
-fn walk(folder: &Path, found: &mut Vec<PathBuf>) -> io::Result<()> {
+fn walk(dir: &Path, found: &mut Vec<PathBuf>) -> io::Result<()> {
     let mut entries: Vec<PathBuf> =
-        fs::read_dir(folder)?.map(|e| e.map(|e| e.path())).collect::<Result<_, _>>()?;
+        fs::read_dir(dir)?.map(|e| e.map(|e| e.path())).collect::<Result<_, _>>()?;
     entries.sort();
     for path in entries {
         let name = path.file_name().and_then(|n| n.to_str()).unwrap_or_default();
@@ -57,40 +58,40 @@ fn sources(root: &Path) -> io::Result<Vec<Source>> {
     Ok(paths.into_iter().filter_map(read).collect())
 }
 
-/// The Rust files that people write.
-fn rust(sources: &[Source]) -> impl Iterator<Item = &Source> {
-    let written = |s: &&Source| !s.path.starts_with(GENERATED);
-    sources.iter().filter(|s| s.path.extension().is_some_and(|e| e == "rs")).filter(written)
+/// Returns the handwritten Rust files.
+fn rust_sources(sources: &[Source]) -> impl Iterator<Item = &Source> {
+    let is_handwritten = |s: &&Source| !s.path.starts_with(GENERATED);
+    sources.iter().filter(|s| s.path.extension().is_some_and(|e| e == "rs")).filter(is_handwritten)
 }
 
-/// Every file says in its first line what it is for, and is short enough to do one thing.
-fn shape(sources: &[Source]) -> Vec<String> {
-    let mut broken = Vec::new();
-    for source in rust(sources) {
+/// Requires every file to start with a module doc comment and to stay within the line limit.
+fn file_headers_and_length(sources: &[Source]) -> Vec<String> {
+    let mut violations = Vec::new();
+    for source in rust_sources(sources) {
         let path = source.path.display();
         if !source.text.starts_with("//!") && !source.text.starts_with("#![") {
-            broken.push(format!(
+            violations.push(format!(
                 "{path}: the first line must be a `//!` sentence on what the file is for"
             ));
         }
         let lines = source.text.lines().count();
         if lines > LINES_MAX {
-            broken.push(format!(
+            violations.push(format!(
                 "{path}: {lines} lines are more than {LINES_MAX}: split it by purpose"
             ));
         }
     }
-    broken
+    violations
 }
 
-/// Nothing is left for later without a place where it is kept.
-fn left_over(sources: &[Source]) -> Vec<String> {
-    let words = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("dbg", "!(")];
-    let mut broken = Vec::new();
-    for source in rust(sources) {
+/// Rejects to-do markers and debugging macros.
+fn leftover_markers(sources: &[Source]) -> Vec<String> {
+    let markers = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("dbg", "!(")];
+    let mut violations = Vec::new();
+    for source in rust_sources(sources) {
         for (number, line) in source.text.lines().enumerate() {
-            if let Some(word) = words.iter().find(|w| line.contains(**w)) {
-                broken.push(format!(
+            if let Some(word) = markers.iter().find(|w| line.contains(**w)) {
+                violations.push(format!(
                     "{}:{}: `{word}` is left over",
                     source.path.display(),
                     number + 1
@@ -98,71 +99,68 @@ fn left_over(sources: &[Source]) -> Vec<String> {
             }
         }
     }
-    broken
+    violations
 }
 
 /// Rejects task-local state: per-request state is passed explicitly.
 fn task_locals(sources: &[Source]) -> Vec<String> {
     // Matching the name alone also catches a renaming import.
     const MACRO: &str = concat!("task", "_local");
-    let mut broken = Vec::new();
-    for source in rust(sources) {
+    let mut violations = Vec::new();
+    for source in rust_sources(sources) {
         for (number, line) in (1..).zip(source.text.lines()) {
             let mut words = line.split(|c: char| !c.is_alphanumeric() && c != '_');
             if !line.trim_start().starts_with("//") && words.any(|word| word == MACRO) {
                 let path = source.path.display();
-                broken.push(format!("{path}:{number}: pass state explicitly, not by `{MACRO}!`"));
+                violations
+                    .push(format!("{path}:{number}: pass state explicitly, not by `{MACRO}!`"));
             }
         }
     }
-    broken
+    violations
 }
 
-/// The module that a line declares.
-fn module(line: &str) -> Option<&str> {
+/// Returns the name of the module that a line declares.
+fn declared_module(line: &str) -> Option<&str> {
     let line = line.trim_start();
     let line = line.strip_prefix("pub(crate) ").or(line.strip_prefix("pub ")).unwrap_or(line);
     line.strip_prefix("mod ")?.strip_suffix(';')
 }
 
-/// No file lies in a crate's `src` that no module names.
+/// Reports files in a crate's `src` that no `mod` declaration includes.
 fn dead_files(sources: &[Source]) -> Vec<String> {
     let texts: BTreeMap<&Path, &str> =
-        rust(sources).map(|s| (s.path.as_path(), s.text.as_str())).collect();
-    let mut broken = Vec::new();
+        rust_sources(sources).map(|s| (s.path.as_path(), s.text.as_str())).collect();
+    let mut violations = Vec::new();
     for path in texts.keys().filter(|p| p.components().any(|c| c.as_os_str() == "src")) {
         let stem = path.file_stem().and_then(|s| s.to_str()).unwrap_or_default();
-        let Some(folder) = path.parent() else { continue };
-        if folder.ends_with("bin") || ["lib", "main"].contains(&stem) {
+        let Some(dir) = path.parent() else { continue };
+        if dir.ends_with("bin") || ["lib", "main"].contains(&stem) {
             continue;
         }
-        let (name, folder) = if stem == "mod" {
+        let (name, dir) = if stem == "mod" {
             (
-                folder.file_name().and_then(|n| n.to_str()).unwrap_or_default(),
-                folder.parent().unwrap_or(folder),
+                dir.file_name().and_then(|n| n.to_str()).unwrap_or_default(),
+                dir.parent().unwrap_or(dir),
             )
         } else {
-            (stem, folder)
+            (stem, dir)
         };
-        let parents = [
-            folder.join("lib.rs"),
-            folder.join("main.rs"),
-            folder.join("mod.rs"),
-            folder.with_extension("rs"),
-        ];
+        let parents =
+            [dir.join("lib.rs"), dir.join("main.rs"), dir.join("mod.rs"), dir.with_extension("rs")];
         let known = parents
             .iter()
             .filter_map(|p| texts.get(p.as_path()))
-            .any(|t| t.lines().any(|line| module(line) == Some(name)));
+            .any(|t| t.lines().any(|line| declared_module(line) == Some(name)));
         if !known {
-            broken.push(format!("{}: no module names it", path.display()));
+            violations.push(format!("{}: no module names it", path.display()));
         }
     }
-    broken
+    violations
 }
 
-/// The rows of the table of crates in docs/reference/crates.md: name, kind, and what it may import.
-fn table(text: &str) -> Vec<(String, String, String)> {
+/// Parses the table in docs/reference/crates.md into name, kind and allowed imports.
+fn parse_crate_table(text: &str) -> Vec<(String, String, String)> {
     let row = |line: &str| {
         let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
         match cells.as_slice() {
@@ -175,72 +173,75 @@ fn table(text: &str) -> Vec<(String, String, String)> {
     text.lines().filter_map(row).collect()
 }
 
-/// Direct dependencies of each crate, without those of its tests.
+/// Returns each crate's direct dependencies, excluding dev and build dependencies.
 fn dependencies(root: &Path) -> Option<BTreeMap<String, BTreeSet<String>>> {
-    let answer = Command::new("cargo")
+    let output = Command::new("cargo")
         .args(["metadata", "--no-deps", "--format-version", "1"])
         .current_dir(root)
         .output()
         .ok()?;
-    let metadata: serde_json::Value = serde_json::from_slice(&answer.stdout).ok()?;
+    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
     let mut all = BTreeMap::new();
     for package in metadata.get("packages")?.as_array()? {
         let name = package.get("name")?.as_str()?;
-        let kept = package
+        let normal = package
             .get("dependencies")?
             .as_array()?
             .iter()
             .filter(|d| d.get("kind").is_some_and(serde_json::Value::is_null));
-        let names = kept.filter_map(|d| d.get("name")?.as_str().map(str::to_owned)).collect();
+        let names = normal.filter_map(|d| d.get("name")?.as_str().map(str::to_owned)).collect();
         all.insert(name.strip_prefix("tidegate-").unwrap_or(name).to_owned(), names);
     }
     Some(all)
 }
 
-/// The crates depend on each other just as docs/reference/crates.md says, and pure ones on nothing that waits.
+/// Requires the crate graph to match docs/reference/crates.md, and pure crates to avoid I/O
+/// dependencies.
 fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
-    let Some(real) = dependencies(root) else {
+    let Some(actual) = dependencies(root) else {
         return vec!["`cargo metadata` gave no answer".to_owned()];
     };
-    let rows = table(architecture);
+    let rows = parse_crate_table(architecture);
     let known: BTreeSet<String> = rows.iter().map(|(name, ..)| name.clone()).collect();
-    let mut broken = Vec::new();
+    let mut violations = Vec::new();
     for name in
-        real.keys().filter(|n| !known.contains(*n) && !["xtask", "tests"].contains(&n.as_str()))
+        actual.keys().filter(|n| !known.contains(*n) && !["xtask", "tests"].contains(&n.as_str()))
     {
-        broken.push(format!("docs/reference/crates.md: the crate `{name}` is not in the table"));
+        violations
+            .push(format!("docs/reference/crates.md: the crate `{name}` is not in the table"));
     }
     let mut above = BTreeSet::new();
     for (name, kind, imports) in rows {
-        let Some(depends) = real.get(&name) else {
-            broken.push(format!("docs/reference/crates.md: there is no crate `{name}`"));
+        let Some(depends) = actual.get(&name) else {
+            violations.push(format!("docs/reference/crates.md: there is no crate `{name}`"));
             continue;
         };
-        let ours: BTreeSet<String> =
+        let internal: BTreeSet<String> =
             depends.iter().filter_map(|d| d.strip_prefix("tidegate-").map(str::to_owned)).collect();
         let allowed: BTreeSet<String> = match imports.as_str() {
             "none" => BTreeSet::new(),
             "all above" => above.clone(),
             list => list.split(", ").map(str::to_owned).collect(),
         };
-        for import in ours.difference(&allowed) {
-            broken.push(format!(
+        for import in internal.difference(&allowed) {
+            violations.push(format!(
                 "crates/{name}: it imports `{import}`, which docs/reference/crates.md does not allow"
             ));
         }
-        for import in allowed.difference(&ours).filter(|_| imports != "all above") {
-            broken.push(format!("docs/reference/crates.md: `{name}` does not import `{import}`"));
+        for import in allowed.difference(&internal).filter(|_| imports != "all above") {
+            violations
+                .push(format!("docs/reference/crates.md: `{name}` does not import `{import}`"));
         }
-        for bad in IMPURE.iter().filter(|bad| kind == "pure" && depends.contains(**bad)) {
-            broken.push(format!("crates/{name}: it is pure and can't depend on `{bad}`"));
+        for impure in IMPURE.iter().filter(|impure| kind == "pure" && depends.contains(**impure)) {
+            violations.push(format!("crates/{name}: it is pure and can't depend on `{impure}`"));
         }
         above.insert(name);
     }
-    broken
+    violations
 }
 
-/// Every metric and every setting is explained to whoever operates a node.
-fn documented(sources: &[Source]) -> Vec<String> {
+/// Requires every metric and setting to be documented in the operations guide.
+fn undocumented_metrics_and_settings(sources: &[Source]) -> Vec<String> {
     let text = |path: &str| {
         sources.iter().find(|s| s.path == Path::new(path)).map_or("", |s| s.text.as_str())
     };
@@ -252,7 +253,7 @@ fn documented(sources: &[Source]) -> Vec<String> {
         let (name, _) = line.strip_prefix("    pub ")?.split_once(": ")?;
         (!name.contains(' ')).then(|| name.to_owned())
     };
-    // What a file can't say is a matter of the command line.
+    // Fields that serde skips are set on the command line, not in the config file.
     let file = text("crates/cluster/src/config.rs").replace("#[serde(skip)]\n    pub ", "");
     let tls = text("crates/net/src/tls.rs").split("pub struct TlsFiles").nth(1).unwrap_or_default();
     let file = file + tls.split("\n}").next().unwrap_or_default();
@@ -260,15 +261,15 @@ fn documented(sources: &[Source]) -> Vec<String> {
     let missing =
         metrics.chain(settings).filter(|(_, name)| !operations.contains(&format!("`{name}`")));
     missing
-        .map(|(what, name)| {
-            format!("docs/guides/operations.md: the {what} `{name}` is not explained")
+        .map(|(kind, name)| {
+            format!("docs/guides/operations.md: the {kind} `{name}` is not explained")
         })
         .collect()
 }
 
-/// Requires every `*_MAX` count in [`SERVER_CRATES`] to be listed in `docs/reference/limits.md`, with its
-/// name and its file. `crates/net/src/tls.rs` is written as `net/tls.rs` there.
-fn limited(sources: &[Source]) -> Vec<String> {
+/// Requires every `*_MAX` count in [`SERVER_CRATES`] to be listed in `docs/reference/limits.md`,
+/// with its name and its file. `crates/net/src/tls.rs` is written as `net/tls.rs` there.
+fn undocumented_limits(sources: &[Source]) -> Vec<String> {
     let page = sources.iter().find(|s| s.path == Path::new("docs/reference/limits.md"));
     let page = page.map_or("", |page| page.text.as_str());
     let constant = |line: &str| {
@@ -277,18 +278,18 @@ fn limited(sources: &[Source]) -> Vec<String> {
         let counts = ["usize", "u32", "(usize"].iter().any(|kind| rest.starts_with(kind));
         (counts && name.ends_with("_MAX")).then(|| name.to_owned())
     };
-    let told = |file: &str, name: &str| {
+    let is_listed = |file: &str, name: &str| {
         page.lines()
             .any(|row| row.contains(&format!("`{file}`")) && row.contains(&format!("`{name}`")))
     };
-    let of_node = rust(sources).filter_map(|source| {
+    let server_files = rust_sources(sources).filter_map(|source| {
         let (name, file) = source.path.to_str()?.strip_prefix("crates/")?.split_once("/src/")?;
         let is_test = file.contains("tests") || file == "registry/coverage.rs";
         (SERVER_CRATES.contains(&name) && !is_test).then(|| (format!("{name}/{file}"), source))
     });
-    let all = of_node
+    let all = server_files
         .flat_map(|(file, s)| s.text.lines().filter_map(constant).map(move |n| (file.clone(), n)));
-    all.filter(|(file, name)| !told(file, name))
+    all.filter(|(file, name)| !is_listed(file, name))
         .map(|(file, name)| format!("docs/reference/limits.md: `{name}` of `{file}` is missing"))
         .collect()
 }
@@ -297,7 +298,7 @@ fn limited(sources: &[Source]) -> Vec<String> {
 /// line is a comment with the file's path; indentation is ignored.
 fn excerpts(sources: &[Source]) -> Vec<String> {
     let normalize = |code: &str| code.lines().map(str::trim).collect::<Vec<_>>().join("\n");
-    let mut broken = Vec::new();
+    let mut violations = Vec::new();
     for page in sources.iter().filter(|s| s.path.extension().is_some_and(|e| e == "md")) {
         for block in page.text.split("```rust\n").skip(1) {
             let block = block.split("```").next().unwrap_or_default();
@@ -308,15 +309,15 @@ fn excerpts(sources: &[Source]) -> Vec<String> {
             };
             let source = sources.iter().find(|source| source.path == Path::new(path));
             if !source.is_some_and(|source| normalize(&source.text).contains(&normalize(code))) {
-                broken.push(format!("{}: an excerpt differs from {path}", page.path.display()));
+                violations.push(format!("{}: an excerpt differs from {path}", page.path.display()));
             }
         }
     }
-    broken
+    violations
 }
 
-/// Each message of the peer door has its row in the table that says whom to believe.
-fn believed(sources: &[Source]) -> Vec<String> {
+/// Requires every peer RPC to have a row in the authorization table of ADR 0015.
+fn undocumented_peer_rpcs(sources: &[Source]) -> Vec<String> {
     const TABLE: &str = "docs/adr/0015-authorize-every-peer-rpc.md";
     let text = |path: &str| {
         let found = sources.iter().find(|s| s.path == Path::new(path));
@@ -329,15 +330,17 @@ fn believed(sources: &[Source]) -> Vec<String> {
     missing.map(|m| format!("{TABLE}: who may send `{m}`, and what proves it?")).collect()
 }
 
-/// Each crate takes the workspace's lints, but for the one that is generated and those that stand outside the workspace.
+/// Requires every handwritten workspace crate to inherit the workspace lints.
 fn lints(sources: &[Source]) -> Vec<String> {
     let manifests =
         sources.iter().filter(|s| s.path.ends_with("Cargo.toml") && s.text.contains("[package]"));
-    let loose = manifests.filter(|s| {
+    let unlinted = manifests.filter(|s| {
         !s.text.contains("[lints]\nworkspace = true")
             && !["fuzz", "peers", "crates/proto"].iter().any(|p| s.path.starts_with(p))
     });
-    loose.map(|s| format!("{}: it does not take the workspace's lints", s.path.display())).collect()
+    unlinted
+        .map(|s| format!("{}: it does not take the workspace's lints", s.path.display()))
+        .collect()
 }
 
 /// Returns whether a file contains a `#[test]` or `#[tokio::test]` function.
@@ -359,58 +362,58 @@ fn has_doctest(text: &str) -> bool {
 
 /// Reports tests that never run because their target sets `test = false` or `doctest = false`.
 fn disabled_tests(sources: &[Source]) -> Vec<String> {
-    let mut broken = Vec::new();
+    let mut violations = Vec::new();
     for manifest in sources.iter().filter(|s| s.path.ends_with("Cargo.toml")) {
         for section in manifest.text.split("\n[") {
             let path = section.lines().find_map(|l| l.strip_prefix("path = \"")?.strip_suffix('"'));
             let scope = match path.map(Path::new) {
                 _ if section.starts_with("lib]") => Path::new("src"),
                 // A binary owns its folder, unless it shares `src` with the library.
-                Some(path) => {
-                    path.parent().filter(|folder| !folder.ends_with("src")).unwrap_or(path)
-                }
+                Some(path) => path.parent().filter(|dir| !dir.ends_with("src")).unwrap_or(path),
                 None => continue,
             };
             let scope = manifest.path.with_file_name(scope);
-            for source in rust(sources).filter(|s| s.path.starts_with(&scope)) {
+            for source in rust_sources(sources).filter(|s| s.path.starts_with(&scope)) {
                 let disables = |key: &str| section.contains(&format!("\n{key} = false"));
                 let path = source.path.display();
                 if disables("test") && has_unit_test(&source.text) {
-                    broken.push(format!("{path}: tests never run; remove `test = false`"));
+                    violations.push(format!("{path}: tests never run; remove `test = false`"));
                 }
                 if disables("doctest") && has_doctest(&source.text) {
-                    broken.push(format!("{path}: examples never run; remove `doctest = false`"));
+                    violations
+                        .push(format!("{path}: examples never run; remove `doctest = false`"));
                 }
             }
         }
     }
-    broken
+    violations
 }
 
-/// Everything that breaks a convention, a line each.
-fn broken(root: &Path) -> io::Result<Vec<String>> {
+/// Runs all checks and returns one line per violation.
+fn violations(root: &Path) -> io::Result<Vec<String>> {
     let sources = sources(root)?;
     let architecture = fs::read_to_string(root.join("docs/reference/crates.md"))?;
-    let mut all = shape(&sources);
-    all.extend(left_over(&sources));
+    let mut all = file_headers_and_length(&sources);
+    all.extend(leftover_markers(&sources));
     all.extend(dead_files(&sources));
     all.extend(docs::links(root, &sources));
     all.extend(docs::summary(&sources));
+    all.extend(public_docs::undocumented_items(&sources));
     all.extend(excerpts(&sources));
     all.extend(crate_graph(root, &architecture));
     all.extend(cycles::check(&sources, cycles::EXCEPTIONS));
     all.extend(task_locals(&sources));
-    all.extend(documented(&sources));
-    all.extend(limited(&sources));
-    all.extend(believed(&sources));
+    all.extend(undocumented_metrics_and_settings(&sources));
+    all.extend(undocumented_limits(&sources));
+    all.extend(undocumented_peer_rpcs(&sources));
     all.extend(lints(&sources));
     all.extend(disabled_tests(&sources));
     Ok(all)
 }
 
-/// Prints what breaks a convention; whether nothing does.
+/// Prints all violations. Returns `true` if there are none.
 pub(crate) fn report(root: &Path) -> bool {
-    match broken(root) {
+    match violations(root) {
         Ok(all) => {
             for line in &all {
                 println!("{line}");

@@ -1,10 +1,11 @@
-//! Compares the generated code in `crates/proto` with `proto/`; for `cargo xtask generate` it
+//! Checks that the generated code in `crates/proto` matches `proto/`. With `cargo xtask generate`,
 //! writes the code instead.
 //!
-//! The code is checked in so that building Tidegate does not compile a protocol compiler. This is
-//! a test of `xtask`, not of `crates/proto`: it must run while the generated code does not compile.
+//! The code is checked in so that building Tidegate does not build a protobuf compiler. This test
+//! belongs to `xtask`, not `crates/proto`, because it must run even when the generated code does
+//! not compile.
 
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use std::{
     env, fs,
@@ -13,11 +14,12 @@ use std::{
 
 use prost::Message;
 
-/// Set by `cargo xtask generate`: the test then writes the files that it otherwise checks.
+/// Set by `cargo xtask generate` to write the files instead of checking them.
 const WRITE: &str = "TIDEGATE_GENERATE";
 
-/// Messages that no log may show. They hold signatures, new secrets, and keys to sign with.
-const SECRET: [&str; 12] = [
+/// Messages that contain signatures, secrets or signing keys. They get no derived `Debug`, so that
+/// they cannot be logged.
+const SECRET_MESSAGES: [&str; 12] = [
     ".tidegate.iam.v1.CreatedAccessKey",
     ".tidegate.iam.v1.PutSignInProviderRequest",
     ".tidegate.iam.v1.SetRootPasswordRequest",
@@ -32,37 +34,37 @@ const SECRET: [&str; 12] = [
     ".tidegate.peer.v1.DayKey",
 ];
 
-/// All protocol files below a folder, in the order of their names.
-fn protocols(folder: &Path) -> Vec<PathBuf> {
+/// Recursively lists the `.proto` files in a directory, sorted.
+fn proto_files(dir: &Path) -> Vec<PathBuf> {
     let mut entries: Vec<PathBuf> =
-        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     entries.sort();
-    let below = |path: PathBuf| if path.is_dir() { protocols(&path) } else { vec![path] };
+    let expand = |path: PathBuf| if path.is_dir() { proto_files(&path) } else { vec![path] };
     entries
         .into_iter()
-        .flat_map(below)
+        .flat_map(expand)
         .filter(|p| p.extension() == Some("proto".as_ref()))
         .collect()
 }
 
-/// Generates the code and the descriptors into a folder.
-fn generate(into: &Path) {
+/// Generates the code and descriptors into a directory.
+fn generate(out_dir: &Path) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto");
-    let descriptors = protox::compile(protocols(&root), [&root]).unwrap();
-    fs::write(into.join("descriptors.bin"), descriptors.encode_to_vec()).unwrap();
+    let descriptors = protox::compile(proto_files(&root), [&root]).unwrap();
+    fs::write(out_dir.join("descriptors.bin"), descriptors.encode_to_vec()).unwrap();
     tonic_prost_build::configure()
-        .out_dir(into)
+        .out_dir(out_dir)
         .bytes(".")
         .btree_map(".")
         .build_transport(true)
-        .skip_debug(SECRET)
+        .skip_debug(SECRET_MESSAGES)
         .compile_fds(descriptors)
         .unwrap();
 }
 
-/// The names and contents of the files in a folder.
-fn contents(folder: &Path) -> Vec<(String, Vec<u8>)> {
-    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
+/// Returns the names and contents of a directory's files.
+fn contents(dir: &Path) -> Vec<(String, Vec<u8>)> {
+    let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap());
     let mut all: Vec<_> = entries
         .map(|e| (e.file_name().into_string().unwrap(), fs::read(e.path()).unwrap()))
         .collect();
@@ -71,7 +73,7 @@ fn contents(folder: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn the_generated_code_is_that_of_the_protocol_files() {
+fn generated_code_is_up_to_date() {
     let checked_in = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/proto/src/generated");
     if env::var_os(WRITE).is_some() {
         for (name, _) in contents(&checked_in) {

@@ -1,10 +1,10 @@
-//! Establishes who sent a request: Signature Version 4, or a console session.
+//! Authenticates requests by Signature Version 4 or by console session.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::request::Parts;
-use tidegate_authn::{AuthnError, HttpRequest, Presented, UNSIGNED_PAYLOAD, payload_hash};
+use tidegate_authn::{AuthnError, HttpRequest, RequestSignature, UNSIGNED_PAYLOAD, payload_hash};
 use tidegate_aws_protocol::GLOBAL_REGION;
 use tidegate_cluster::Cluster;
 use tidegate_service::{Caller, Reason, ServiceError, authenticate};
@@ -30,7 +30,7 @@ const GRPC_PREFIX_BYTES: usize = 5;
 pub(crate) struct Authenticated {
     pub(crate) caller: Caller,
     /// `None` for a console session.
-    pub(crate) signature: Option<Presented>,
+    pub(crate) signature: Option<RequestSignature>,
 }
 
 /// Verifies a request's credentials. Returns `None` for an unsigned operation.
@@ -64,7 +64,7 @@ pub async fn verify_signature(
     head: &RequestHead,
     body: &Bytes,
     timeout: Duration,
-) -> Result<(Caller, Presented), ApiError> {
+) -> Result<(Caller, RequestSignature), ApiError> {
     let (cluster, parts) = (&api.cluster, &head.parts);
     let grpc_header = |name: &str| header(parts, name);
     let aws_header = |name: &str| joined_header(parts, name);
@@ -77,7 +77,7 @@ pub async fn verify_signature(
         }
         Protocol::Grpc => {
             let context = condition_keys(api, head, endpoint_region(cluster, head));
-            (Presented::read(&grpc_header)?, context)
+            (RequestSignature::parse(&grpc_header)?, context)
         }
         Protocol::Browser => return Err(AuthnError::MissingAuthenticationToken.into()),
     };
@@ -101,13 +101,13 @@ pub async fn verify_signature(
     } else {
         signature.verify(&key.key, parts.uri.path(), &grpc_header, now)?;
     }
-    api.signing_keys.keep(key);
+    api.signing_keys.insert(key);
     Ok((caller, signature))
 }
 
 /// Parses the signature of an AWS request without verifying it.
-pub fn read_aws_signature(parts: &Parts, body: &[u8]) -> Result<Presented, AuthnError> {
-    Presented::read_http(&as_signed(parts, body, &|name| joined_header(parts, name)))
+pub fn read_aws_signature(parts: &Parts, body: &[u8]) -> Result<RequestSignature, AuthnError> {
+    RequestSignature::parse_http(&as_signed(parts, body, &|name| joined_header(parts, name)))
 }
 
 fn as_signed<'a>(
@@ -134,14 +134,14 @@ fn condition_keys(api: &Api, head: &RequestHead, region: &str) -> tidegate_polic
 fn check_scope(
     cluster: &Cluster,
     head: &RequestHead,
-    signature: &Presented,
+    signature: &RequestSignature,
 ) -> Result<(), AuthnError> {
     let service = head.operation.service;
     if service != Service::CloudTrail {
         return signature
             .check_scope(service.name(), &[endpoint_region(cluster, head), GLOBAL_REGION]);
     }
-    if !signature.signs(TARGET_HEADER) {
+    if !signature.signs_header(TARGET_HEADER) {
         return Err(AuthnError::IncompleteSignature("'X-Amz-Target' must be a 'SignedHeader'"));
     }
     // Any of the cluster's regions: `validate-logs` finds files by its client's region.
@@ -156,7 +156,7 @@ fn check_scope(
 pub(crate) async fn read_grpc_body(
     api: &Api,
     head: &RequestHead,
-    signature: Option<&Presented>,
+    signature: Option<&RequestSignature>,
     payload: &mut Payload,
 ) -> Result<(), ApiError> {
     let signed_hash = signature.filter(|signature| signature.signs_payload());
@@ -203,7 +203,7 @@ fn check_unsigned_payload(api: &Api, head: &RequestHead) -> Result<(), ServiceEr
 pub(crate) fn retry_key(
     head: &RequestHead,
     caller: &Caller,
-    signature: Option<&Presented>,
+    signature: Option<&RequestSignature>,
     body: &[u8],
 ) -> Option<String> {
     let invocation = header(&head.parts, INVOCATION_ID_HEADER).filter(|id| !id.is_empty());

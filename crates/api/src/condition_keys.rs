@@ -6,7 +6,7 @@ use arc_swap::ArcSwapOption;
 use http::request::Parts;
 use tidegate_cluster::Cluster;
 use tidegate_policy::Context;
-use tidegate_service::general_keys;
+use tidegate_service::default_context_keys;
 
 use crate::request::joined_header;
 
@@ -31,11 +31,11 @@ impl GlobalKeys {
         if let Some(keys) = self.0.load_full().filter(|keys| keys.second == second) {
             return keys;
         }
-        let decisions = Arc::new(general_keys(now));
+        let decisions = Arc::new(default_context_keys(now));
         let requests = Context::default()
             .with("aws:SecureTransport", cluster.platform.tls())
             .with("aws:RequestedRegion", cluster.region.as_str())
-            .over(Arc::clone(&decisions));
+            .with_fallback(Arc::clone(&decisions));
         let keys = Arc::new(Keys { second, decisions, requests: Arc::new(requests) });
         self.0.store(Some(Arc::clone(&keys)));
         keys
@@ -54,7 +54,8 @@ impl GlobalKeys {
         address: IpAddr,
         region: &str,
     ) -> Context {
-        let mut context = Context::default().over(Arc::clone(&self.current(cluster).requests));
+        let mut context =
+            Context::default().with_fallback(Arc::clone(&self.current(cluster).requests));
         if region != cluster.region.as_str() {
             context.insert("aws:RequestedRegion", region);
         }

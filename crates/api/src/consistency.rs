@@ -5,16 +5,16 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tidegate_cluster::{
     Cluster,
-    gossip::{Input, oldest},
+    gossip::{GossipInput, max_staleness},
 };
-use tidegate_model::region::LastUses;
+use tidegate_model::node_local::LastUses;
 use tidegate_net::platform::random_id;
 use tidegate_policy::AccountId;
-use tidegate_replica::{Clock, GroupId, Scope};
+use tidegate_replica::{Clock, CoverageScope, GroupId};
 use tidegate_service::{Reason, ServiceError, Token, View};
 use tokio::sync::oneshot;
 
-/// How often [`wait_for_all_nodes`] polls. Acknowledgements take about this long.
+/// How often [`wait_for_all_nodes`] polls. Acknowledgments take about this long.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// How recent a read must be.
@@ -42,34 +42,35 @@ pub fn parse_tokens<'t>(
     let view = cluster.views.load();
     let mut positions = Clock::default();
     for token in tokens {
-        positions.join(&Token::read_in(&cluster.cluster_key, &view, token)?.positions);
+        positions.join(&Token::decode_in_view(&cluster.cluster_key, &view, token)?.positions);
     }
     Ok(positions)
 }
 
 fn too_stale(cluster: &Cluster, message: String) -> ServiceError {
-    ServiceError::new(Reason::TooStale, message).with("node", cluster.me)
+    ServiceError::new(Reason::TooStale, message).with_detail("node", cluster.me)
 }
 
-/// Returns the error for a view that did not reach `wanted` in time, with the position it has.
-pub fn not_propagated(cluster: &Cluster, wanted: &Clock) -> ServiceError {
+/// Returns the error for a view that did not reach `required` in time, with its current position.
+pub fn not_propagated(cluster: &Cluster, required: &Clock) -> ServiceError {
     let view = cluster.views.load();
-    if let Err(dropped) = view.check_positions(wanted) {
+    if let Err(dropped) = view.check_positions(required) {
         return dropped;
     }
     let message = format!("{} has not yet what was asked for", cluster.me);
-    let behind = wanted.iter().find(|(origin, index)| view.positions.get(*origin) < *index);
-    let Some((origin, wanted)) = behind else {
+    let behind = required.iter().find(|(origin, index)| view.positions.get(*origin) < *index);
+    let Some((origin, required)) = behind else {
         // The view caught up after the deadline.
-        return ServiceError::new(Reason::NotYetPropagated, message).with("node", cluster.me);
+        return ServiceError::new(Reason::NotYetPropagated, message)
+            .with_detail("node", cluster.me);
     };
     let position = view.positions.get(origin);
-    let message = format!("{message}: {origin} is at {position} of {wanted}");
+    let message = format!("{message}: {origin} is at {position} of {required}");
     ServiceError::new(Reason::NotYetPropagated, message)
-        .with("node", cluster.me)
-        .with("origin", origin)
-        .with("position", position)
-        .with("wanted", wanted)
+        .with_detail("node", cluster.me)
+        .with_detail("origin", origin)
+        .with_detail("position", position)
+        .with_detail("wanted", required)
 }
 
 /// A view together with its freshness. The freshness is loaded first, so the view can only be newer
@@ -111,7 +112,7 @@ impl ReadView {
     ///
     /// # Errors
     /// `NotYetPropagated`, `TooStale` or `NoQuorum`.
-    pub async fn of_groups(
+    pub async fn for_groups(
         cluster: &Cluster,
         consistency: &Consistency,
         groups: &[GroupId],
@@ -127,9 +128,9 @@ impl ReadView {
         Ok(view)
     }
 
-    /// Like [`Self::of_groups`], for the groups of one account. A strong read of an account that
-    /// is being migrated confirms with both groups.
-    pub async fn of_account(
+    /// Like [`Self::for_groups`], for the Raft groups of one account. A strong read of an account
+    /// that is being migrated confirms with both groups.
+    pub async fn for_account(
         cluster: &Cluster,
         consistency: &Consistency,
         account: AccountId,
@@ -139,7 +140,7 @@ impl ReadView {
         let deadline = cluster.platform.monotonic() + timeout;
         loop {
             let remaining = deadline.saturating_sub(cluster.platform.monotonic());
-            let view = Self::of_groups(cluster, consistency, &groups, remaining).await?;
+            let view = Self::for_groups(cluster, consistency, &groups, remaining).await?;
             let current = view.groups_of(account);
             let is_confirmed = current.iter().all(|group| groups.contains(group));
             if is_confirmed || !matches!(consistency, Consistency::Strong) {
@@ -151,11 +152,11 @@ impl ReadView {
 
     /// Returns the last-used data as of `now`, in milliseconds since the Unix epoch.
     pub fn last_uses(&self, now: u64) -> LastUses<'_> {
-        self.view.region.uses(now)
+        self.view.region.usage(now)
     }
 
     fn staleness(&self, cluster: &Cluster, groups: &[GroupId]) -> Option<Duration> {
-        oldest(&self.freshness, cluster.platform.monotonic(), groups)
+        max_staleness(&self.freshness, cluster.platform.monotonic(), groups)
     }
 
     /// Rejects a view that is older than `limits.staleness_hard_ms`.
@@ -188,7 +189,7 @@ pub async fn wait_for_positions(
     positions: &Clock,
     timeout: Duration,
 ) -> Result<(), ServiceError> {
-    let view = cluster.views.covering(positions, timeout).await;
+    let view = cluster.views.wait_for(positions, timeout).await;
     view.map(drop).ok_or_else(|| not_propagated(cluster, positions))
 }
 
@@ -202,7 +203,10 @@ pub(crate) async fn wait_for_all_nodes(
     loop {
         let (reply, response) = oneshot::channel();
         let positions = positions.clone();
-        cluster.gossip.tell(Input::Coverage { positions, scope: Scope::All, reply }).await;
+        cluster
+            .gossip
+            .send(GossipInput::Coverage { positions, scope: CoverageScope::All, reply })
+            .await;
         let coverage = response.await.map_err(|_| {
             ServiceError::new(Reason::Internal, "the gossip of this node has stopped")
         })?;
@@ -217,7 +221,7 @@ pub(crate) async fn wait_for_all_nodes(
                 missing.join(", ")
             );
             let error = ServiceError::new(Reason::NotYetPropagated, message);
-            return Err(error.with("node", cluster.me));
+            return Err(error.with_detail("node", cluster.me));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -238,10 +242,10 @@ async fn wait_for(
             if staleness.is_some_and(|age| age <= *bound) {
                 return Ok(());
             }
-            let known = staleness
+            let current_bound = staleness
                 .map_or_else(|| "not known".to_owned(), |age| format!("{} ms", age.as_millis()));
             let message = format!(
-                "the view of {} may be older than {} ms: its staleness bound is {known}",
+                "the view of {} may be older than {} ms: its staleness bound is {current_bound}",
                 cluster.me,
                 bound.as_millis()
             );

@@ -71,7 +71,7 @@ pub struct Context {
 }
 
 #[derive(Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct State {
     options: RequestOptions,
     /// Identifies the request across retries and forwarding, if anything does.
@@ -165,7 +165,7 @@ impl Context {
 
     /// Returns true if the cluster runs in development mode.
     pub fn is_development(&self) -> bool {
-        Cluster::development(&self.api.cluster.views.load())
+        Cluster::is_development(&self.api.cluster.views.load())
     }
 
     /// Returns the node's limits and work queues.
@@ -178,7 +178,7 @@ impl Context {
         &self.api.cluster.cluster_key
     }
 
-    /// Returns this node's id.
+    /// Returns this node's ID.
     pub fn node(&self) -> NodeId {
         self.api.cluster.me
     }
@@ -221,7 +221,7 @@ impl Context {
         random_id(self.api.cluster.platform.as_ref())
     }
 
-    /// Encrypts a secret for storage. `owner` is the id or ARN that it belongs to.
+    /// Encrypts a secret for storage. `owner` is the ID or ARN that it belongs to.
     pub fn seal_secret(&self, owner: &str, secret: &[u8]) -> Result<Vec<u8>, ServiceError> {
         self.api.cluster.seal_secret(owner, secret)
     }
@@ -257,14 +257,14 @@ impl Context {
         })
     }
 
-    /// Asks the pipeline to forward the request to a voter of `group`. The handler should return
-    /// the error; whatever it returns is discarded.
+    /// Makes the pipeline forward the request to a voter of `group`. The handler should return the
+    /// error; whatever it returns is discarded.
     pub fn forward_to(&self, group: GroupId) -> ServiceError {
         self.state.lock().forward = Some(Target { group, is_optional: false });
         must_forward()
     }
 
-    /// Asks the pipeline to replace the handler's response with that of a voter of `group`, if one
+    /// Makes the pipeline replace the handler's response with that of a voter of `group`, if one
     /// can be reached.
     pub fn prefer_voter(&self, group: GroupId) {
         self.state.lock().forward = Some(Target { group, is_optional: true });

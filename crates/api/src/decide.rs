@@ -2,8 +2,8 @@
 //!
 //! A tenant chooses both the policies and the request, so the cost of a decision is not known in
 //! advance. Evaluation starts on the serving thread under a small work limit, which ordinary
-//! requests never reach. What is left when it runs out is evaluated in [`Queue::Decisions`], where
-//! it is cancelled with its request.
+//! requests never reach. Any remainder is evaluated in [`Queue::Decisions`], where it is canceled
+//! with its request.
 
 mod external_id;
 mod record;
@@ -14,8 +14,8 @@ use std::{sync::Arc, time::Duration};
 use tidegate_policy::{Budget, Exhausted, Explanation, WorkLimit};
 use tidegate_replica::GroupId;
 use tidegate_service::{
-    Answered, Caller, Insight, QUESTIONS_MAX, Reason, ServiceError, View, explain_question,
-    insight, other_account,
+    AuthorizationResponse, BATCH_REQUESTS_MAX, Caller, DetailLevel, Reason, ServiceError, View,
+    detail_level, explain_request, other_account,
 };
 
 use self::external_id::limit_guesses;
@@ -33,7 +33,7 @@ pub const INLINE_STEPS: u64 = 1_000_000;
 const YIELD_STEPS: u64 = INLINE_STEPS / 16;
 /// The work that a request or a whole batch may do in a queue: a few seconds.
 pub(crate) const QUEUED_STEPS: u64 = 2_000_000_000;
-/// Larger batches go to the queue at once.
+/// Larger batches go directly to the queue.
 const INLINE_BATCH_SIZE: usize = 128;
 
 /// The view that a batch is decided on.
@@ -47,16 +47,16 @@ pub struct DecisionView {
 #[derive(Debug)]
 pub struct Decisions {
     /// One result for each request, in order. A deny is not an error.
-    pub results: Vec<Result<Answered, ServiceError>>,
+    pub results: Vec<Result<AuthorizationResponse, ServiceError>>,
     /// The freshness of the view that all of them were decided on.
     pub metadata: ConsistencyMetadata,
 }
 
 /// A decision with its reasons.
 #[derive(Debug)]
-pub struct Explained {
+pub struct ExplainedDecision {
     /// The decision, which a quarantine overrides.
-    pub answered: Answered,
+    pub outcome: AuthorizationResponse,
     /// The evaluation of the policies.
     pub explanation: Explanation,
     /// The view that it was decided on.
@@ -69,7 +69,7 @@ pub struct Explained {
 struct Batch {
     view: ReadView,
     requests: Vec<AuthorizationRequest>,
-    results: Vec<Result<Answered, ServiceError>>,
+    results: Vec<Result<AuthorizationResponse, ServiceError>>,
 }
 
 impl Api {
@@ -90,10 +90,11 @@ impl Api {
         self.decide_in(caller, view, requests).await
     }
 
-    /// The first half of [`Self::decide`], for a stream that waits for several views at once.
+    /// The first half of [`Self::decide`], for a stream that waits for several views concurrently.
     ///
     /// # Errors
-    /// `TooLarge` if there are too many requests, and the errors of [`ReadView::of_groups`].
+    ///
+    /// `TooLarge` if there are too many requests, and the errors of [`ReadView::for_groups`].
     pub async fn decision_view(
         &self,
         caller: &Caller,
@@ -101,16 +102,17 @@ impl Api {
         consistency: &Consistency,
         timeout: Duration,
     ) -> Result<DecisionView, ServiceError> {
-        if requests.len() > QUESTIONS_MAX {
-            let message = format!("{} questions are more than {QUESTIONS_MAX}", requests.len());
+        if requests.len() > BATCH_REQUESTS_MAX {
+            let message =
+                format!("{} questions are more than {BATCH_REQUESTS_MAX}", requests.len());
             return Err(ServiceError::new(Reason::TooLarge, message));
         }
         let cluster = &self.cluster;
         let deadline = cluster.platform.monotonic() + timeout;
-        let mut view = ReadView::of_account(cluster, consistency, caller.account, timeout).await?;
+        let mut view = ReadView::for_account(cluster, consistency, caller.account, timeout).await?;
         if let Some(groups) = groups_across_accounts(&view, caller, requests) {
             let remaining = deadline.saturating_sub(cluster.platform.monotonic());
-            view = Box::pin(ReadView::of_groups(cluster, consistency, &groups, remaining)).await?;
+            view = Box::pin(ReadView::for_groups(cluster, consistency, &groups, remaining)).await?;
         }
         Ok(DecisionView { view, is_strong: matches!(consistency, Consistency::Strong) })
     }
@@ -128,7 +130,7 @@ impl Api {
         requests: Vec<AuthorizationRequest>,
     ) -> Result<Decisions, ServiceError> {
         let DecisionView { view, is_strong } = view;
-        self.revalidate_asker(caller, &view)?;
+        self.revalidate_caller(caller, &view)?;
         let mut batch = Batch { view, results: Vec::with_capacity(requests.len()), requests };
         let limit = WorkLimit::new(INLINE_STEPS);
         let is_inline = batch.requests.len() <= INLINE_BATCH_SIZE;
@@ -142,36 +144,37 @@ impl Api {
         }
         let Batch { view, requests, mut results } = batch;
         let allowed = requests.iter().zip(&results).filter_map(|(request, result)| {
-            result.as_ref().is_ok_and(|answered| answered.decision.is_allowed()).then_some(request)
+            result.as_ref().is_ok_and(|outcome| outcome.decision.is_allowed()).then_some(request)
         });
         let groups = reported_groups(&view, caller, allowed);
         let metadata = view.metadata(&self.cluster, &groups)?;
         for (request, result) in requests.iter().zip(&mut results) {
             match result {
-                Ok(answered) => record::audit(self, caller, request, answered, &metadata),
+                Ok(outcome) => record::audit(self, caller, request, outcome, &metadata),
                 // No view is more recent, so retrying cannot help.
-                Err(error) if is_strong => error.may_be_behind = false,
+                Err(error) if is_strong => error.may_be_stale = false,
                 Err(_) => {}
             }
         }
         Ok(Decisions { results, metadata })
     }
 
-    /// Checks that the caller of an idle stream may still ask for decisions.
+    /// Checks that the caller of an idle stream may still request decisions.
     ///
     /// # Errors
+    ///
     /// As for [`Self::decide_in`].
-    pub fn check_may_ask(&self, caller: &mut Caller) -> Result<(), ServiceError> {
-        self.revalidate_asker(caller, &self.cluster.views.load())?;
+    pub fn check_stream_caller(&self, caller: &mut Caller) -> Result<(), ServiceError> {
+        self.revalidate_caller(caller, &self.cluster.views.load())?;
         let limit = WorkLimit::new(INLINE_STEPS);
-        let result = insight(caller, limit.budget());
+        let result = detail_level(caller, limit.budget());
         // A check that is too expensive here is repeated for the next request anyway.
         if limit.budget().is_exhausted() { Ok(()) } else { result.map(drop) }
     }
 
-    fn revalidate_asker(&self, caller: &mut Caller, view: &View) -> Result<(), ServiceError> {
+    fn revalidate_caller(&self, caller: &mut Caller, view: &View) -> Result<(), ServiceError> {
         self.cluster.check_ready()?;
-        caller.renew(view, self.cluster.platform.wall())
+        caller.revalidate(view, self.cluster.platform.wall())
     }
 
     async fn evaluate_in_queue(
@@ -197,14 +200,14 @@ impl Api {
         batch: &mut Batch,
         budget: Budget<'_>,
     ) -> Result<(), ServiceError> {
-        let insight = match insight(caller, budget) {
+        let detail_level = match detail_level(caller, budget) {
             Err(_) if budget.is_exhausted() => return Ok(()),
             result => result?,
         };
         let global_keys = self.global_keys.for_decisions(&self.cluster);
         for request in batch.requests.iter().skip(batch.results.len()) {
             let result =
-                self.evaluate_one(&batch.view, caller, insight, &global_keys, request, budget);
+                self.evaluate_one(&batch.view, caller, detail_level, &global_keys, request, budget);
             if budget.is_exhausted() {
                 break;
             }
@@ -217,37 +220,39 @@ impl Api {
         &self,
         view: &View,
         caller: &Caller,
-        insight: Insight,
+        detail_level: DetailLevel,
         global_keys: &Arc<tidegate_policy::Context>,
         request: &AuthorizationRequest,
         budget: Budget<'_>,
-    ) -> Result<Answered, ServiceError> {
+    ) -> Result<AuthorizationResponse, ServiceError> {
         let cluster = &self.cluster;
         let _span = tracing::info_span!("decision", node = %cluster.me).entered();
         let (start, now) = (cluster.platform.monotonic(), cluster.platform.wall());
-        let question = request.validate(&cluster.cluster_key, global_keys, budget)?;
-        let decide = || tidegate_service::decide(view, caller, insight, &question, now, budget);
-        let is_denied = |answered: &Answered| !answered.decision.is_allowed();
-        let answered = limit_guesses(self, view, caller, &question, decide, is_denied)?;
+        let validated = request.validate(&cluster.cluster_key, global_keys, budget)?;
+        let decide =
+            || tidegate_service::decide(view, caller, detail_level, &validated, now, budget);
+        let is_denied = |outcome: &AuthorizationResponse| !outcome.decision.is_allowed();
+        let outcome = limit_guesses(self, view, caller, &validated, decide, is_denied)?;
         if let Some((service, _)) = request.action.split_once(':') {
-            self.usage.accesses.note(&answered.subject.principal, service, now);
+            self.usage.accesses.record(&outcome.subject.principal, service, now);
         }
         let duration = cluster.platform.monotonic().saturating_sub(start);
         cluster.metrics.decision_duration.observe(duration.as_secs_f64());
-        record::count(cluster, &answered);
-        Ok(answered)
+        record::count(cluster, &outcome);
+        Ok(outcome)
     }
 }
 
 /// Decides one request and explains why. The operation's row must be `Expensive`.
 ///
 /// # Errors
+///
 /// `AccessDenied` without `tidegate:Explain` on the principal; `LimitExceeded` if it takes too much
-/// work or is cancelled; the errors of a decision.
+/// work or is canceled; the errors of a decision.
 pub async fn explain(
     cx: &Context,
     request: &AuthorizationRequest,
-) -> Result<Explained, ServiceError> {
+) -> Result<ExplainedDecision, ServiceError> {
     let mut view = cx.view().await?;
     if let Some(groups) = groups_across_accounts(&view, cx.caller()?, [request]) {
         view = cx.view_of(&groups).await?;
@@ -255,11 +260,11 @@ pub async fn explain(
         cx.note_read(&view, &view.groups_of(cx.caller()?.account));
     }
     let caller = cx.revalidate(&view)?;
-    let (answered, explanation) = explain_in(cx, &view, &caller, request)?;
-    let allowed = answered.decision.is_allowed().then_some(request);
+    let (outcome, explanation) = explain_in(cx, &view, &caller, request)?;
+    let allowed = outcome.decision.is_allowed().then_some(request);
     cx.note_read(&view, &reported_groups(&view, &caller, allowed));
-    record::count(cx.cluster()?, &answered);
-    Ok(Explained { answered, explanation, view, caller })
+    record::count(cx.cluster()?, &outcome);
+    Ok(ExplainedDecision { outcome, explanation, view, caller })
 }
 
 /// Like [`explain`], on a given view and without updating metrics. The console uses it to repeat a
@@ -269,16 +274,16 @@ pub fn explain_in(
     view: &View,
     caller: &Caller,
     request: &AuthorizationRequest,
-) -> Result<(Answered, Explanation), ServiceError> {
+) -> Result<(AuthorizationResponse, Explanation), ServiceError> {
     debug_assert!(cx.operation().queue().is_some(), "an explanation must run in a queue");
     let api = cx.api()?;
     let is_cancelled = || cx.is_cancelled();
     let limit = WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled);
     let global_keys = api.global_keys.for_decisions(&api.cluster);
-    let question = request.validate(cx.cluster_key(), &global_keys, limit.budget())?;
-    let explain = || explain_question(view, caller, &question, cx.now(), limit.budget());
-    let is_denied = |(answered, _): &(Answered, _)| !answered.decision.is_allowed();
-    limit_guesses(api, view, caller, &question, explain, is_denied)
+    let validated = request.validate(cx.cluster_key(), &global_keys, limit.budget())?;
+    let explain = || explain_request(view, caller, &validated, cx.now(), limit.budget());
+    let is_denied = |(outcome, _): &(AuthorizationResponse, _)| !outcome.decision.is_allowed();
+    limit_guesses(api, view, caller, &validated, explain, is_denied)
 }
 
 /// Returns the Raft groups that a response's token and staleness bound cover. Another account's

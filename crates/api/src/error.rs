@@ -10,10 +10,10 @@ use tidegate_service::{Reason, ServiceError};
 /// A failed request, in the form of each protocol. AWS protocols report an error code, and gRPC
 /// reports a [`Reason`]; whichever the error was created with determines the other.
 #[derive(Clone, Debug)]
-pub struct ApiError(Box<Forms>);
+pub struct ApiError(Box<Representations>);
 
 #[derive(Clone, Debug)]
-struct Forms {
+struct Representations {
     aws: AwsError,
     service: ServiceError,
 }
@@ -31,7 +31,7 @@ impl ApiError {
 
     /// Creates the error for a request that exceeds a concurrency limit.
     pub fn throttled() -> Self {
-        Self(Box::new(Forms {
+        Self(Box::new(Representations {
             aws: AwsError::new(Code::Throttling, "Rate exceeded"),
             service: ServiceError::new(Reason::Overloaded, "too many requests are in progress"),
         }))
@@ -73,7 +73,7 @@ impl core::error::Error for ApiError {}
 
 impl From<ServiceError> for ApiError {
     fn from(service: ServiceError) -> Self {
-        Self(Box::new(Forms { aws: service.clone().into(), service }))
+        Self(Box::new(Representations { aws: service.clone().into(), service }))
     }
 }
 
@@ -85,7 +85,7 @@ impl From<Rejection> for ApiError {
 
 impl From<AuthnError> for ApiError {
     fn from(error: AuthnError) -> Self {
-        Self(Box::new(Forms { aws: error.clone().into(), service: error.into() }))
+        Self(Box::new(Representations { aws: error.clone().into(), service: error.into() }))
     }
 }
 
@@ -93,7 +93,7 @@ impl From<AwsError> for ApiError {
     fn from(aws: AwsError) -> Self {
         let mut service = ServiceError::new(reason(aws.code), aws.message.clone());
         service.denial.clone_from(&aws.denial);
-        Self(Box::new(Forms { aws, service }))
+        Self(Box::new(Representations { aws, service }))
     }
 }
 
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_forms_agree_on_whose_fault_it_is() {
+    fn round_trip_preserves_client_error_flag() {
         for code in Code::ALL.iter().filter(|code| **code != Code::Throttling) {
             let round_trip = AwsError::from(ApiError::new(*code, "why").service().clone());
             assert_eq!(round_trip.code.row().2, code.row().2, "{code:?}");

@@ -16,8 +16,8 @@ use core::time::Duration;
 use tidegate_authn::merkle;
 use tidegate_cluster::{
     Cluster,
-    peer_authz::hears,
-    peers::CallError,
+    peer_authz::is_reachable,
+    peers::PeerCallError,
     router::{LEADER_RETRY, no_quorum, unknown_outcome},
 };
 use tidegate_proto::peer::v1::{CarriedCall, CarryRequest, CarryResponse, Door};
@@ -31,7 +31,8 @@ pub use self::encoding::{
 
 /// How long one voter gets before the next is tried. Doubled after each round, for slow links.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
-/// A sign-in fails at once if the node has not heard from the account's group for this long.
+/// A sign-in fails immediately if the node has had no contact with the account's Raft group for
+/// this long.
 const PARTITIONED_AFTER: Duration = Duration::from_secs(3);
 
 /// Where a request is forwarded to.
@@ -93,8 +94,8 @@ pub(crate) async fn send(
                     break;
                 }
                 Ok(response) => return Ok(Some(response)),
-                Err(CallError::Unknown(_) | CallError::Connect(..)) => no_quorum(group),
-                Err(CallError::Status(status)) if was_not_processed(&status) => {
+                Err(PeerCallError::Unknown(_) | PeerCallError::Connect(..)) => no_quorum(group),
+                Err(PeerCallError::Status(status)) if was_not_processed(&status) => {
                     ServiceError::new(Reason::NotReady, format!("{node}: {}", status.message()))
                 }
                 Err(_) => unknown_outcome(group),
@@ -116,7 +117,7 @@ async fn send_to(
     node: NodeId,
     request: &CarriedCall,
     timeout: Duration,
-) -> Result<CarryResponse, CallError> {
+) -> Result<CarryResponse, PeerCallError> {
     let request = CarryRequest { call: Some(request.clone()) };
     cluster.peers.call(node, timeout, |mut client| async move { client.carry(request).await }).await
 }
@@ -128,7 +129,10 @@ fn voters(cluster: &Cluster, group: GroupId, source: Option<&String>) -> Vec<Nod
     voters.retain(|node| *node != cluster.me);
     if let Some(source) = source {
         voters.sort_by_cached_key(|voter| {
-            (!hears(cluster, *voter), merkle::leaf([source.as_bytes(), &voter.0.to_be_bytes()]))
+            (
+                !is_reachable(cluster, *voter),
+                merkle::leaf([source.as_bytes(), &voter.0.to_be_bytes()]),
+            )
         });
     }
     voters
@@ -138,7 +142,7 @@ fn is_partitioned(cluster: &Cluster, group: GroupId) -> bool {
     // In a large cluster, a group's updates may arrive only through relays.
     let age = cluster.gossip.staleness(cluster.platform.monotonic(), &[group]);
     age.is_none_or(|age| age > PARTITIONED_AFTER)
-        && !cluster.candidates(group).into_iter().any(|voter| hears(cluster, voter))
+        && !cluster.candidates(group).into_iter().any(|voter| is_reachable(cluster, voter))
 }
 
 /// Returns true if the voter rejected the request without looking at it.

@@ -1,12 +1,12 @@
 //! Fetches and caches the public keys of OIDC providers.
 //!
-//! [`KeyShelf`] decides when to fetch; this module does the I/O. Keys are cached per account,
+//! [`JwksCacheEntry`] decides when to fetch; this module does the I/O. Keys are cached per account,
 //! because each account's thumbprints determine which certificates it trusts.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use tidegate_authn::{Discovery, JwkSet, Jws, KeyShelf, KeyStep, KeyTimes};
+use tidegate_authn::{Discovery, JwkSet, JwksAction, JwksCacheEntry, JwksCachePolicy, Jws};
 use tokio::sync::Semaphore;
 
 use tidegate_cluster::config;
@@ -16,40 +16,40 @@ use tidegate_net::{
     platform::Platform,
 };
 
-/// Providers of accounts whose keys a node keeps. Past it the one goes that was of use longest ago.
+/// Maximum cached issuers per node. Beyond it, the least recently used one is evicted.
 const ISSUERS_MAX: usize = 4_096;
 
-/// Calls that may wait for the keys of one provider, and for those of all together: a slow one must not take the places of everybody else's
-/// calls, of which a node has about a thousand.
-const WAITING_MAX: (usize, usize) = (32, 256);
-/// The same for all providers of one account.
-const WAITING_OF_ACCOUNT_MAX: usize = 64;
-/// Providers of one account that are asked at once: slow ones must not keep others' from being asked.
-const ASKED_OF_ACCOUNT_MAX: usize = 4;
-/// Providers of one account whose keys a node keeps.
-const ISSUERS_OF_ACCOUNT_MAX: usize = 128;
+/// Maximum requests waiting for keys, per issuer and in total. A slow provider must not use up the
+/// node's roughly 1,000 request slots.
+const WAITERS_MAX: (usize, usize) = (32, 256);
+/// Maximum requests of one account waiting for keys.
+const WAITERS_PER_ACCOUNT_MAX: usize = 64;
+/// Maximum concurrent fetches per account, so that its slow providers cannot block other accounts.
+const FETCHES_PER_ACCOUNT_MAX: usize = 4;
+/// Maximum cached issuers per account.
+const ISSUERS_PER_ACCOUNT_MAX: usize = 128;
 
-/// Whose provider: the account's number, and the issuer as its tokens have it.
-type Name = (u64, String);
+/// An account ID and an issuer URL as it appears in tokens.
+type IssuerKey = (u64, String);
 
-/// One provider of one account.
+/// The cache entry for one provider of one account.
 #[derive(Debug)]
-struct Issuer {
-    shelf: Mutex<KeyShelf>,
-    /// Why the provider's keys could not be had the last time.
-    failed: Mutex<Option<FetchError>>,
-    /// Whoever asks the provider; the others wait for what he brings.
-    turn: tokio::sync::Mutex<()>,
-    places: Semaphore,
+struct IssuerEntry {
+    cache: Mutex<JwksCacheEntry>,
+    /// The error of the last fetch, if it failed.
+    last_error: Mutex<Option<FetchError>>,
+    /// Held while fetching, so that concurrent requests share the result.
+    fetch_lock: tokio::sync::Mutex<()>,
+    waiters: Semaphore,
 }
 
-impl Default for Issuer {
+impl Default for IssuerEntry {
     fn default() -> Self {
         Self {
-            shelf: Mutex::default(),
-            failed: Mutex::default(),
-            turn: tokio::sync::Mutex::default(),
-            places: Semaphore::new(WAITING_MAX.0),
+            cache: Mutex::default(),
+            last_error: Mutex::default(),
+            fetch_lock: tokio::sync::Mutex::default(),
+            waiters: Semaphore::new(WAITERS_MAX.0),
         }
     }
 }
@@ -58,29 +58,30 @@ impl Default for Issuer {
 #[derive(Debug)]
 pub struct JwksCache {
     fetcher: Arc<Fetcher>,
-    times: KeyTimes,
+    times: JwksCachePolicy,
     platform: Arc<dyn Platform>,
-    known: Mutex<BTreeMap<Name, Arc<Issuer>>>,
-    places: Semaphore,
-    waiting: Arc<FairLimiter>,
-    asked: Arc<FairLimiter>,
-    /// Requests for people who sign in. Strangers can cause them, so they never delay the keys.
-    sign_ins: (Arc<FairLimiter>, Semaphore),
+    entries: Mutex<BTreeMap<IssuerKey, Arc<IssuerEntry>>>,
+    waiters: Semaphore,
+    account_waiters: Arc<FairLimiter>,
+    account_fetches: Arc<FairLimiter>,
+    /// Per-account and total limits on sign-in requests. Unauthenticated clients can cause these,
+    /// so they must not delay key fetches.
+    sign_in_limits: (Arc<FairLimiter>, Semaphore),
 }
 
 impl JwksCache {
     /// Creates an empty cache.
     pub(crate) fn new(
-        settings: &config::Federation,
+        settings: &config::FederationConfig,
         platform: Arc<dyn Platform>,
     ) -> Result<Self, tidegate_net::tls::TlsError> {
-        let times = KeyTimes {
-            fresh: Duration::from_millis(settings.keys_fresh_ms),
-            age_max: Duration::from_millis(settings.keys_age_ms_max),
-            retry: Duration::from_millis(settings.keys_retry_ms),
+        let times = JwksCachePolicy {
+            refresh_after: Duration::from_millis(settings.keys_fresh_ms),
+            max_age: Duration::from_millis(settings.keys_age_ms_max),
+            retry_interval: Duration::from_millis(settings.keys_retry_ms),
         };
-        let places = Semaphore::new(WAITING_MAX.1);
-        let fetcher = Arc::new(Fetcher::trusting(
+        let waiters = Semaphore::new(WAITERS_MAX.1);
+        let fetcher = Arc::new(Fetcher::new(
             settings.ca.as_deref(),
             settings.private_providers,
             Arc::clone(&platform),
@@ -89,39 +90,43 @@ impl JwksCache {
             fetcher,
             times,
             platform,
-            known: Mutex::default(),
-            places,
-            waiting: FairLimiter::new(WAITING_OF_ACCOUNT_MAX),
-            asked: FairLimiter::new(ASKED_OF_ACCOUNT_MAX),
-            sign_ins: (
-                FairLimiter::new(ASKED_OF_ACCOUNT_MAX),
-                Semaphore::new(4 * ASKED_OF_ACCOUNT_MAX),
+            entries: Mutex::default(),
+            waiters,
+            account_waiters: FairLimiter::new(WAITERS_PER_ACCOUNT_MAX),
+            account_fetches: FairLimiter::new(FETCHES_PER_ACCOUNT_MAX),
+            sign_in_limits: (
+                FairLimiter::new(FETCHES_PER_ACCOUNT_MAX),
+                Semaphore::new(4 * FETCHES_PER_ACCOUNT_MAX),
             ),
         })
     }
 
-    fn issuer(&self, name: &Name) -> Arc<Issuer> {
-        let mut known = self.known.lock();
-        if let Some(issuer) = known.get(name) {
+    fn entry(&self, name: &IssuerKey) -> Arc<IssuerEntry> {
+        let mut entries = self.entries.lock();
+        if let Some(issuer) = entries.get(name) {
             return Arc::clone(issuer);
         }
-        let own = known.range((name.0, String::new())..(name.0 + 1, String::new()));
-        if own.clone().count() >= ISSUERS_OF_ACCOUNT_MAX {
-            let oldest = own.min_by_key(|(_, issuer)| issuer.shelf.lock().touched());
+        let account_entries = entries.range((name.0, String::new())..(name.0 + 1, String::new()));
+        if account_entries.clone().count() >= ISSUERS_PER_ACCOUNT_MAX {
+            let oldest =
+                account_entries.min_by_key(|(_, issuer)| issuer.cache.lock().last_updated());
             if let Some(oldest) = oldest.map(|(name, _)| name.clone()) {
-                known.remove(&oldest);
+                entries.remove(&oldest);
             }
-        } else if known.len() >= ISSUERS_MAX {
-            let oldest = known.iter().min_by_key(|(_, issuer)| issuer.shelf.lock().touched());
+        } else if entries.len() >= ISSUERS_MAX {
+            let oldest =
+                entries.iter().min_by_key(|(_, issuer)| issuer.cache.lock().last_updated());
             if let Some(oldest) = oldest.map(|(name, _)| name.clone()) {
-                known.remove(&oldest);
+                entries.remove(&oldest);
             }
         }
-        Arc::clone(known.entry(name.clone()).or_default())
+        Arc::clone(entries.entry(name.clone()).or_default())
     }
 
-    /// The keys with which a token of `issuer` may be signed, for an account that trusts the provider's certificates by `thumbprints`, too.
-    /// `development`: a provider on this machine may be asked without TLS.
+    /// Returns the signing keys of `issuer` for verifying `jws`, fetching them if necessary.
+    ///
+    /// `thumbprints` identify additional certificates that the account trusts. If `development` is
+    /// set, a loopback provider may be reached without TLS.
     pub async fn keys(
         &self,
         account: u64,
@@ -130,50 +135,52 @@ impl JwksCache {
         development: bool,
         jws: &Jws,
     ) -> Result<Arc<JwkSet>, FetchError> {
-        let known = self.issuer(&(account, issuer.to_owned()));
-        if let KeyStep::Use(keys) = self.step(&known, jws) {
+        let entry = self.entry(&(account, issuer.to_owned()));
+        if let JwksAction::Use(keys) = self.step(&entry, jws) {
             return Ok(keys);
         }
-        let places = (known.places.try_acquire(), self.places.try_acquire());
-        let (Ok(_one), Ok(_all)) = places else { return Err(FetchError::Soon) };
-        let _waits = self.waiting.take(account).ok_or(FetchError::Soon)?;
-        let (fetcher, known) = (Arc::clone(&self.fetcher), Arc::clone(&known));
+        let permits = (entry.waiters.try_acquire(), self.waiters.try_acquire());
+        let (Ok(_issuer_permit), Ok(_total_permit)) = permits else { return Err(FetchError::Soon) };
+        let _account_permit = self.account_waiters.try_acquire(account).ok_or(FetchError::Soon)?;
+        let (fetcher, entry) = (Arc::clone(&self.fetcher), Arc::clone(&entry));
         let (platform, times) = (Arc::clone(&self.platform), self.times);
         let (issuer, jws) = (issuer.to_owned(), jws.clone());
-        let asked = Arc::clone(&self.asked);
-        // On a task of its own: a caller who hangs up takes the answer from nobody else.
-        let asking = tokio::spawn(async move {
-            let _turn = known.turn.lock().await;
-            let step =
-                known.shelf.lock().step(&times, platform.monotonic(), |keys| keys.knows(&jws));
-            let held = match step {
-                KeyStep::Use(keys) => return Ok(keys),
-                KeyStep::Refuse => {
-                    return Err(known.failed.lock().unwrap_or(FetchError::Soon));
+        let account_fetches = Arc::clone(&self.account_fetches);
+        // Spawned so that one caller disconnecting does not cancel the fetch for the others.
+        let task = tokio::spawn(async move {
+            let _guard = entry.fetch_lock.lock().await;
+            let step = entry
+                .cache
+                .lock()
+                .next_action(&times, platform.monotonic(), |keys| keys.has_key_for(&jws));
+            let stale = match step {
+                JwksAction::Use(keys) => return Ok(keys),
+                JwksAction::Refuse => {
+                    return Err(entry.last_error.lock().unwrap_or(FetchError::Soon));
                 }
-                KeyStep::Ask(held) => held,
+                JwksAction::Ask(stale) => stale,
             };
-            let _share = asked.take(account).ok_or(FetchError::Soon)?;
-            known.shelf.lock().asking(platform.monotonic());
-            match fetched(&fetcher, &issuer, &thumbprints, development).await {
+            let _permit = account_fetches.try_acquire(account).ok_or(FetchError::Soon)?;
+            entry.cache.lock().record_fetch(platform.monotonic());
+            match fetch_keys(&fetcher, &issuer, &thumbprints, development).await {
                 Ok(keys) => {
                     let keys = Arc::new(keys);
-                    known.shelf.lock().put(Arc::clone(&keys), platform.monotonic());
-                    *known.failed.lock() = None;
+                    entry.cache.lock().put(Arc::clone(&keys), platform.monotonic());
+                    *entry.last_error.lock() = None;
                     Ok(keys)
                 }
                 Err(error) => {
                     tracing::warn!(%issuer, %error, "the keys of an identity provider can't be fetched");
-                    *known.failed.lock() = Some(error);
-                    held.ok_or(error)
+                    *entry.last_error.lock() = Some(error);
+                    stale.ok_or(error)
                 }
             }
         });
-        asking.await.unwrap_or(Err(FetchError::Soon))
+        task.await.unwrap_or(Err(FetchError::Soon))
     }
 
     /// Sends one request to a provider for a sign-in.
-    pub async fn ask(
+    pub async fn sign_in_request(
         &self,
         account: u64,
         url: &str,
@@ -181,18 +188,24 @@ impl JwksCache {
         thumbprints: &[String],
         development: bool,
     ) -> Result<Vec<u8>, FetchError> {
-        let (shares, places) = &self.sign_ins;
-        let _place = shares.take(account).zip(places.try_acquire().ok()).ok_or(FetchError::Soon)?;
+        let (per_account, total) = &self.sign_in_limits;
+        let _permits = per_account
+            .try_acquire(account)
+            .zip(total.try_acquire().ok())
+            .ok_or(FetchError::Soon)?;
         self.fetcher.request(url, post, thumbprints, development).await
     }
 
-    fn step(&self, issuer: &Issuer, jws: &Jws) -> KeyStep {
-        issuer.shelf.lock().step(&self.times, self.platform.monotonic(), |keys| keys.knows(jws))
+    fn step(&self, issuer: &IssuerEntry, jws: &Jws) -> JwksAction {
+        issuer
+            .cache
+            .lock()
+            .next_action(&self.times, self.platform.monotonic(), |keys| keys.has_key_for(jws))
     }
 }
 
-/// The keys that an issuer publishes, by way of its discovery document.
-async fn fetched(
+/// Fetches an issuer's keys through its discovery document.
+async fn fetch_keys(
     fetcher: &Fetcher,
     issuer: &str,
     thumbprints: &[String],

@@ -4,8 +4,9 @@
 //! limits, executes, forwards and audits it according to the operation's row in the [`registry`].
 //! The handler, in [`ops`], receives a [`Context`] and reaches account state through it.
 //!
-//! Invariants:
-//! - A request succeeds only after a permission check has passed, unless its row says otherwise.
+//! # Invariants
+//!
+//! - A request succeeds only after a permission check has passed, unless its row exempts it.
 //! - A change and its audit record commit in the same Raft log entry.
 //! - A node serves every write that it has acknowledged, unless a propagation model delays it.
 //! - Expensive operations never run on the serving threads.

@@ -16,7 +16,7 @@ use tidegate_net::{
 };
 
 pub use self::{
-    attempts::Attempts,
+    attempts::AttemptLimiter,
     parser_pool::ParserPool,
     queues::{Cancellation, WorkQueues},
 };
@@ -45,7 +45,7 @@ pub struct Limits {
     /// Parsing of unauthenticated input.
     pub parsers: ParserPool,
     /// Failed guesses of MFA codes and passwords.
-    pub attempts: Attempts,
+    pub attempts: AttemptLimiter,
 }
 
 impl Limits {
@@ -58,7 +58,7 @@ impl Limits {
             backups: FairQueue::default(),
             password_hashes: FairQueue::default(),
             parsers: ParserPool::default(),
-            attempts: Attempts::default(),
+            attempts: AttemptLimiter::default(),
         }
     }
 
@@ -78,7 +78,7 @@ impl Limits {
         B: http_body::Body<Data = Bytes>,
         B::Error: Into<Box<dyn core::error::Error + Send + Sync>>,
     {
-        let slot = self.bodies.take(source).ok_or_else(ApiError::throttled)?;
+        let slot = self.bodies.try_acquire(source).ok_or_else(ApiError::throttled)?;
         let malformed = |message: String| ApiError::new(Code::MalformedInput, message);
         tokio::select! {
             biased;
@@ -90,7 +90,7 @@ impl Limits {
                 )),
                 Err(error) => Err(malformed(format!("the body is incomplete: {error}"))),
             },
-            () = slot.gone() => Err(ApiError::throttled()),
+            () = slot.evicted() => Err(ApiError::throttled()),
             () = tokio::time::sleep(timeout) => {
                 Err(malformed("the body did not arrive in time".to_owned()))
             }

@@ -4,7 +4,7 @@
 //! declares how it is authenticated, scheduled and audited.
 
 use tidegate_audit::PermissionChange;
-use tidegate_policy::catalogue::{self, AccessLevel};
+use tidegate_policy::catalog::{self, AccessLevel};
 
 /// The service that an operation's audit records are attributed to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,7 +74,7 @@ pub enum Queue {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flag {
     /// CPU-bound. The handler runs on a blocking thread, one request per account at a time, and is
-    /// cancelled when the client disconnects.
+    /// canceled when the client disconnects.
     Expensive(Queue),
     /// Not signed. The handler authenticates the caller from a proof in the request, such as an
     /// identity token or a password.
@@ -131,7 +131,7 @@ impl Operation {
     /// Returns a placeholder for an operation that is not in the registry. The request is still
     /// authenticated and audited before its codec rejects it.
     pub fn unsupported(service: Service, name: Option<&'static str>) -> Self {
-        let action = name.and_then(|name| catalogue::action(&format!("{}:{name}", service.name())));
+        let action = name.and_then(|name| catalog::action(&format!("{}:{name}", service.name())));
         let kind = match action.map(|action| action.access_level) {
             Some(AccessLevel::List | AccessLevel::Read) => Kind::Read,
             _ => Kind::Write,

@@ -12,14 +12,14 @@ fn internal(error: impl core::fmt::Display) -> ServiceError {
 }
 
 /// Runs `work` on a blocking thread once the account has a permit.
-async fn queued<T: Send + 'static>(
+async fn run_queued<T: Send + 'static>(
     cx: &Context,
     account: &AccountState,
     password: &str,
     work: impl FnOnce(&Secret) -> T + Send + 'static,
 ) -> Result<T, ServiceError> {
     let (platform, password) = (&cx.cluster()?.platform, Secret::new(password.to_owned()));
-    let permit = cx.limits().password_hashes.of(account.id().as_u64()).await;
+    let permit = cx.limits().password_hashes.acquire(account.id().as_u64()).await;
     let job = blocking::run(platform.as_ref(), move || {
         let _permit = permit;
         work(&password)
@@ -38,7 +38,7 @@ pub async fn is_recent(
     let login = account.password(user).into_iter();
     let hashes = login.flat_map(|login| core::iter::once(&login.hash).chain(&login.previous));
     let hashes: Vec<String> = hashes.take(count).cloned().collect();
-    queued(cx, account, password, move |password| {
+    run_queued(cx, account, password, move |password| {
         hashes.iter().any(|hash| verify_password(password, hash).is_ok())
     })
     .await
@@ -53,12 +53,12 @@ pub async fn is_current(
 ) -> Result<Option<bool>, ServiceError> {
     let (attempts, secret) =
         (&cx.limits().attempts, format!("password of {}", user.to_ascii_lowercase()));
-    if !attempts.take(account.id(), &secret, cx.monotonic()) {
+    if !attempts.try_attempt(account.id(), &secret, cx.monotonic()) {
         return Ok(None);
     }
     let is_correct = is_recent(cx, account, user, password, 1).await?;
     if is_correct {
-        attempts.right(account.id(), &secret);
+        attempts.record_success(account.id(), &secret);
     }
     Ok(Some(is_correct))
 }
@@ -66,26 +66,27 @@ pub async fn is_current(
 /// Hashes a user's new password.
 ///
 /// # Errors
+///
 /// `PasswordPolicyViolation` if it violates the account's password policy or is one of the user's
-/// last `remembered` passwords.
+/// last `history_size` passwords.
 pub async fn hash(
     cx: &Context,
     account: &AccountState,
     user: &str,
     password: &str,
-    remembered: usize,
+    history_size: usize,
 ) -> Result<String, ServiceError> {
     let reject = |message| Err(ServiceError::new(Reason::PasswordPolicyViolation, message));
     if let Some(violation) = account.password_violation(user, password) {
         return reject(violation);
     }
-    if remembered > 0 && is_recent(cx, account, user, password, remembered).await? {
-        return reject(match remembered {
+    if history_size > 0 && is_recent(cx, account, user, password, history_size).await? {
+        return reject(match history_size {
             1 => "Password can't be the same as before".to_owned(),
-            _ => format!("Password can't be one of the last {remembered} passwords"),
+            _ => format!("Password can't be one of the last {history_size} passwords"),
         });
     }
     let salt = cx.random_id();
-    let hashed = queued(cx, account, password, move |password| hash_password(password, &salt));
+    let hashed = run_queued(cx, account, password, move |password| hash_password(password, &salt));
     hashed.await?.map_err(internal)
 }

@@ -166,12 +166,12 @@ async fn authenticate(api: &Api, cx: &Context, payload: &mut Payload) -> Result<
     let identified = cx.audit().identify(&mut caller);
     identified.map_err(|error| ApiError::new(Code::Throttling, error.message))?;
     if let Some(connection) = &head.source.connection {
-        connection.belongs_to(caller.account.as_u64());
+        connection.assign_to_account(caller.account.as_u64());
     }
     if head.protocol == Protocol::Grpc {
         authenticate::read_grpc_body(api, head, signature.as_ref(), payload).await?;
         // The credentials may have been revoked while the body was arriving.
-        caller.renew(&api.cluster.views.load(), cx.now())?;
+        caller.revalidate(&api.cluster.views.load(), cx.now())?;
     }
     let retry_key = authenticate::retry_key(head, &caller, signature.as_ref(), &payload.bytes());
     cx.set_caller(caller, retry_key);
@@ -185,11 +185,11 @@ fn limit(api: &Api, cx: &Context) -> Result<Option<Permit>, ApiError> {
         return Ok(None);
     }
     let caller = cx.caller()?;
-    api.usage.note_credentials(caller, operation.namespace, cx.now());
-    let permit = api.limits.requests.take(caller.account.as_u64());
+    api.usage.record_credentials(caller, operation.namespace, cx.now());
+    let permit = api.limits.requests.try_acquire(caller.account.as_u64());
     let permit = permit.ok_or_else(ApiError::throttled)?;
     check_session(&caller.reference, operation.namespace, operation.name)?;
-    api.usage.accesses.note_operation(&caller.resolved.principal, operation, cx.now());
+    api.usage.accesses.record_operation(&caller.resolved.principal, operation, cx.now());
     Ok(Some(permit))
 }
 
@@ -239,10 +239,10 @@ async fn forward(
         || (cx.operation().kind == Kind::Write && cx.reads_own_writes());
     let token = response.headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
     if let Some(token) = token.filter(|_| must_wait) {
-        let waited = async { cx.wait_for_write(&parse_tokens(&api.cluster, [token])?).await }.await;
+        let result = async { cx.wait_for_write(&parse_tokens(&api.cluster, [token])?).await }.await;
         // A sign-in step cannot be repeated, and its cookie makes the next request wait instead.
         if cx.head().protocol != Protocol::Browser {
-            waited?;
+            result?;
         }
     }
     Ok(Some(response))
@@ -276,5 +276,9 @@ pub fn count_error(api: &Api, protocol: Protocol, error: &ApiError) {
         Protocol::Aws => error.aws().code.row().0,
         Protocol::Grpc | Protocol::Browser => error.service().reason.row().0,
     };
-    api.cluster.metrics.refused.get_or_create(&ReasonLabel { reason: reason.to_owned() }).inc();
+    api.cluster
+        .metrics
+        .rejected_requests
+        .get_or_create(&ReasonLabel { reason: reason.to_owned() })
+        .inc();
 }

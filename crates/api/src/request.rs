@@ -63,7 +63,7 @@ impl Source {
         Self {
             address: peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.address),
             tls: peer.map(|peer| Arc::clone(&peer.tls)).unwrap_or_default(),
-            connection: peer.and_then(|peer| peer.place.clone()),
+            connection: peer.and_then(|peer| peer.slot.clone()),
             permits: None,
             forwarded: None,
         }
@@ -83,7 +83,7 @@ pub struct RequestHead {
     pub source: Source,
     /// The request id that the response reports; empty if the protocol has none.
     pub request_id: String,
-    /// How long the client waits, if it said so. The node's own limit applies too.
+    /// The client's timeout, if it specified one. The node's own limit also applies.
     pub timeout: Option<Duration>,
     /// The caller of a console session, whose cookie replaces a signature.
     pub session: Option<Caller>,

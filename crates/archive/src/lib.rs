@@ -1,24 +1,28 @@
-//! One node's copy of the audit trail on disk: the only crate that names `SQLite`.
+//! One node's on-disk copy of the audit log, with its search index. This is the only crate that
+//! uses `SQLite`.
 //!
-//! The one idea: blocks are stored as they were signed, in the order of their arrival, and the index is
-//! cut into epochs. A write touches only the small index of the last epoch, however long the trail is.
-//! Searches pass over old epochs by summaries, which are made later.
+//! [`Archive`] stores blocks exactly as they were signed, in order of arrival. The index is divided
+//! into *segments*, so a write touches only the small index of the newest segment, however large
+//! the log is. Consecutive segments form a *segment group*, whose summary is built in the
+//! background and lets searches skip old segments. The SQL schema calls a segment an `epoch` and a
+//! segment group an `era`.
 //!
-//! Invariants:
-//! - a block, its index and the facts that come with it are stored together, and durably;
-//! - a block is stored once, and its row never names another one;
-//! - an index row that fails its checksum is never used: the query reads the blocks instead;
-//! - memory does not grow with the trail.
+//! # Invariants
+//!
+//! - A block, its index and any accompanying [`Fact`]s are stored atomically and durably.
+//! - A block is stored once, and its row number is never reused.
+//! - An index row that fails its checksum is never used; the query reads the blocks instead.
+//! - Memory use does not grow with the size of the log.
 
-mod eras;
+mod digests;
 mod ids;
 mod lists;
-mod notes;
 mod recent;
 mod runs;
 mod schema;
 mod search;
 mod signers;
+mod summaries;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -35,26 +39,26 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use rusqlite::{Connection, OptionalExtension as _, Params, Row};
-use tidegate_audit::{Attribute, BadBlock, Block, Event, Found, Index, Name};
+use tidegate_audit::{Attribute, Block, BlockId, BlockIndex, Event, InvalidBlock, LoggedEvent};
 
-pub use notes::KnownDigest;
-pub use search::{Cursor, Page};
+pub use digests::KnownDigest;
+pub use search::{SearchCursor, SearchPage};
 
-/// One call of [`Archive::events`] looks at so many blocks.
-const BLOCKS_AT_ONCE: u32 = 4_096;
+/// Maximum number of blocks that one call to [`Archive::events`] examines.
+const SCAN_BLOCKS_MAX: u32 = 4_096;
 
-/// The archive could not be read or written. Nothing was changed.
+/// An error reading or writing the archive. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// The disk is full or fails.
+    /// A database error, such as a full or failing disk.
     #[error("the file of the audit trail can't be used: {0}")]
     Database(#[from] rusqlite::Error),
-    /// The block of this row is not what was stored.
+    /// The block in this row is corrupt.
     #[error("block {0} of the audit trail is damaged at this node: ask again in a minute")]
     Damaged(u64),
-    /// A block can't be decoded.
+    /// A block cannot be decoded.
     #[error(transparent)]
-    Block(#[from] BadBlock),
+    Block(#[from] InvalidBlock),
     /// An index row failed its checksum. Queries handle this by reading the blocks.
     #[error("a row of the audit search index is damaged")]
     DamagedIndex,
@@ -74,21 +78,21 @@ pub enum ArchiveError {
 
 type Result<T> = core::result::Result<T, ArchiveError>;
 
-/// A node's own note, such as the cursor of a sink: a name and a value.
+/// A node-local key-value pair, such as a sink's cursor.
 pub type Fact = (String, Vec<u8>);
 
-/// The trail of one node. Every method may wait for the disk.
+/// One node's audit log archive. Every method can block on disk I/O.
 #[derive(Debug)]
 pub struct Archive {
     writer: Mutex<Connection>,
-    /// Searches use it, so that they hold up no write. An archive in memory has none.
+    /// A separate connection so that searches do not block writes. `None` for an in-memory archive.
     reader: Option<Mutex<Connection>>,
-    recent: Mutex<recent::Recent>,
+    recent: Mutex<recent::RecentEvents>,
     /// Set when an index row fails its checksum.
     index_damaged: AtomicBool,
 }
 
-/// All rows of a query.
+/// Returns all rows of a query.
 fn rows<T>(db: &Connection, sql: &str, values: impl Params) -> Result<Vec<T>>
 where
     T: for<'r> TryFrom<&'r Row<'r>, Error = rusqlite::Error>,
@@ -97,7 +101,7 @@ where
     Ok(statement.query_map(values, |row| T::try_from(row))?.collect::<rusqlite::Result<_>>()?)
 }
 
-/// The first column of a query's first row.
+/// Returns the first column of a query's first row.
 fn value<T: rusqlite::types::FromSql>(
     db: &Connection,
     sql: &str,
@@ -110,31 +114,31 @@ fn run(db: &Connection, sql: &str, values: impl Params) -> Result<usize> {
     Ok(db.prepare_cached(sql)?.execute(values)?)
 }
 
-/// Reads a block, and holds it against its name. `None`: it has expired.
-fn block(db: &Connection, row: u64) -> Result<Option<Block>> {
-    let found = rows::<(Name, Vec<u8>)>(
+/// Reads a block and verifies it against its id. Returns `None` if it has expired.
+fn load_block(db: &Connection, row: u64) -> Result<Option<Block>> {
+    let found = rows::<(BlockId, Vec<u8>)>(
         db,
         "SELECT name, bytes FROM blocks JOIN bodies USING (row) WHERE row = ?",
         [row],
     )?;
     let Some((name, bytes)) = found.into_iter().next() else { return Ok(None) };
-    let block = Block::decode(Bytes::from(bytes)).ok().filter(|block| block.name() == name);
-    Ok(Some(block.ok_or(ArchiveError::Damaged(row))?))
+    let loaded = Block::decode(Bytes::from(bytes)).ok().filter(|loaded| loaded.id() == name);
+    Ok(Some(loaded.ok_or(ArchiveError::Damaged(row))?))
 }
 
-/// Computes the index of a block from its events. `None`: the block has expired.
-fn reindex(db: &Connection, row: u64) -> Result<Option<Index>> {
-    let opened = match block(db, row) {
+/// Rebuilds a block's index from its events. Returns `None` if the block has expired.
+fn reindex(db: &Connection, row: u64) -> Result<Option<BlockIndex>> {
+    let decoded = match load_block(db, row) {
         Err(ArchiveError::Damaged(_)) => return Err(ArchiveError::DamagedIndex),
-        block => block?.map(Block::open).transpose().map_err(|_| ArchiveError::DamagedIndex)?,
+        loaded => loaded?.map(Block::open).transpose().map_err(|_| ArchiveError::DamagedIndex)?,
     };
-    Ok(opened.map(|opened| opened.index))
+    Ok(decoded.map(|decoded| decoded.index))
 }
 
-/// Returns the rows of an epoch's blocks, within a range, that have an event of the account.
+/// Returns the rows of a segment's blocks, within a range, that have an event of the account.
 fn rows_of_account(
     db: &Connection,
-    epoch: u64,
+    segment: u64,
     within: &RangeInclusive<u64>,
     account: u64,
 ) -> Result<BTreeSet<u64>> {
@@ -142,9 +146,9 @@ fn rows_of_account(
     for term in ["Management", "Data"].map(|name| Attribute::Category.term(account, name)) {
         let condition = "epoch = ? AND term = ? AND row BETWEEN ? AND ?";
         let small =
-            table::TERMS.select(db, condition, (epoch, term, within.start(), within.end()))?;
+            table::TERMS.select(db, condition, (segment, term, within.start(), within.end()))?;
         found.extend(small.into_iter().map(|([.., row], _)| row.cast_unsigned()));
-        lists::visit(db, (epoch, term), within, |row, _| {
+        lists::visit(db, (segment, term), within, |row, _| {
             found.insert(row);
         })?;
     }
@@ -163,45 +167,46 @@ fn blocks_of_account(
     let db = db.transaction()?;
     let sql = "SELECT row, epoch, blocks.newest >= ?, is_indexed FROM blocks
         CROSS JOIN epochs USING (epoch) WHERE row > ? AND row <= ? ORDER BY row LIMIT ?";
-    let blocks: Vec<(u64, u64, bool, bool)> = rows(&db, sql, (since, after, upto, BLOCKS_AT_ONCE))?;
-    let mut wanted = Vec::new();
-    for of_epoch in blocks.chunk_by(|one, other| one.1 == other.1) {
-        let Some((&(first, epoch, _, is_indexed), &(last, ..))) =
-            of_epoch.first().zip(of_epoch.last())
+    let blocks: Vec<(u64, u64, bool, bool)> =
+        rows(&db, sql, (since, after, upto, SCAN_BLOCKS_MAX))?;
+    let mut candidates = Vec::new();
+    for segment_blocks in blocks.chunk_by(|one, other| one.1 == other.1) {
+        let Some((&(first, segment, _, is_indexed), &(last, ..))) =
+            segment_blocks.first().zip(segment_blocks.last())
         else {
             continue;
         };
         let indexed = if is_indexed && account != 0 {
-            archive.if_intact(rows_of_account(&db, epoch, &(first..=last), account))?
+            archive.if_intact(rows_of_account(&db, segment, &(first..=last), account))?
         } else {
             None
         };
-        wanted.extend(of_epoch.iter().map(|&(row, _, is_new, _)| {
+        candidates.extend(segment_blocks.iter().map(|&(row, _, is_new, _)| {
             (row, is_new && indexed.as_ref().is_none_or(|rows| rows.contains(&row)))
         }));
     }
-    Ok(wanted)
+    Ok(candidates)
 }
 
 impl Archive {
-    /// Opens the file, or makes it. Without `fsync` a power cut may lose or damage it.
+    /// Opens or creates the archive file. Without `fsync`, a power failure can lose or corrupt it.
     pub fn open(file: &Path, fsync: bool) -> Result<Self> {
         // The schema check comes first: any other statement would create a write-ahead log.
-        let archive = Self::over(Connection::open(file)?)?;
+        let archive = Self::from_connection(Connection::open(file)?)?;
         let synchronous = if fsync { "FULL" } else { "OFF" };
         archive.writer.lock().pragma_update(None, "synchronous", synchronous)?;
         Ok(Self { reader: Some(Mutex::new(Connection::open(file)?)), ..archive })
     }
 
-    /// An archive for a node without a disk. It keeps only the last epochs.
+    /// Creates an in-memory archive, which retains only the newest segments.
     pub fn in_memory() -> Result<Self> {
-        Self::over(Connection::open_in_memory()?)
+        Self::from_connection(Connection::open_in_memory()?)
     }
 
-    fn over(mut db: Connection) -> Result<Self> {
+    fn from_connection(mut db: Connection) -> Result<Self> {
         db.set_prepared_statement_cache_capacity(64);
         schema::prepare(&mut db)?;
-        // 8 MiB hold the index of the last epochs.
+        // 8 MiB is enough to cache the index of the newest segments.
         db.execute_batch("PRAGMA cache_size = -8192; PRAGMA journal_size_limit = 16777216; PRAGMA temp_store = MEMORY")?;
         let (recent, index_damaged) = Default::default();
         Ok(Self { writer: Mutex::new(db), reader: None, recent, index_damaged })
@@ -225,37 +230,43 @@ impl Archive {
         self.reader.as_ref().unwrap_or(&self.writer).lock()
     }
 
-    /// The value of a fact.
+    /// Returns the value of a fact.
     pub fn fact(&self, name: &str) -> Result<Option<Vec<u8>>> {
         value(&self.writer.lock(), "SELECT value FROM facts WHERE name = ?", [name])
     }
 
-    /// Up to `limit` facts whose names begin with `prefix` and lie behind `after`.
+    /// Returns up to `limit` facts whose names start with `prefix` and sort after `after`.
     pub fn facts(&self, prefix: &str, after: &str, limit: usize) -> Result<Vec<Fact>> {
         let sql = "SELECT name, value FROM facts WHERE name > max(?1, ?2) AND name < ?1 || '~' ORDER BY name LIMIT ?3";
         rows(&self.writer.lock(), sql, (prefix, after, limit))
     }
 
-    /// Forgets a damaged block, so that a peer's copy can take its place. Its bytes stay in the file.
+    /// Unlists a damaged block so that a peer's copy can replace it. Its bytes remain in the file.
     pub fn set_aside(&self, row: u64) -> Result<()> {
         let db = self.writer.lock();
         run(&db, "DELETE FROM digests WHERE row = ?", [row])?;
         run(&db, "DELETE FROM blocks WHERE row = ?", [row]).map(drop)
     }
 
-    /// The row of the block that arrived last.
-    pub fn end(&self) -> Result<u64> {
+    /// Returns the row of the most recently stored block, or 0 if there is none.
+    pub fn last_row(&self) -> Result<u64> {
         Ok(value(&self.writer.lock(), "SELECT row FROM blocks ORDER BY row DESC LIMIT 1", [])?
             .unwrap_or(0))
     }
 
-    /// The rows and names of the blocks behind a row. If that row has another name, this file was
-    /// replaced since the asker saw it, and the list begins anew.
-    pub fn names_after(&self, row: u64, name: &[u8], limit: usize) -> Result<Vec<(u64, Name)>> {
+    /// Returns the rows and ids of the blocks after `row`. If `name` is not the id in that row, the
+    /// file was replaced since the peer's last request, and the listing restarts from the
+    /// beginning.
+    pub fn block_ids_after(
+        &self,
+        row: u64,
+        name: &[u8],
+        limit: usize,
+    ) -> Result<Vec<(u64, BlockId)>> {
         let db = self.writer.lock();
         let known = value(&db, "SELECT row FROM blocks WHERE name = ?", [name])?;
         let after = if known == Some(row) { row } else { 0 };
-        // With a bare limit SQLite compiles the statement anew for each call.
+        // With a bare `LIMIT ?`, SQLite recompiles the statement on every call.
         rows(
             &db,
             "SELECT row, name FROM blocks WHERE row > ? ORDER BY row LIMIT ? + 0",
@@ -263,21 +274,21 @@ impl Archive {
         )
     }
 
-    /// Those of these names whose blocks are not here.
-    pub fn lacking(&self, names: Vec<Bytes>) -> Result<Vec<Bytes>> {
-        let (mut db, mut lacking) = (self.writer.lock(), Vec::new());
-        // Outside a transaction each name would lock the file anew.
+    /// Returns the ids of the blocks that are not stored here.
+    pub fn missing_blocks(&self, names: Vec<Bytes>) -> Result<Vec<Bytes>> {
+        let (mut db, mut missing) = (self.writer.lock(), Vec::new());
+        // Without a transaction, each lookup would lock the file again.
         let db = db.transaction()?;
         for name in names {
             if value::<u64>(&db, "SELECT row FROM blocks WHERE name = ?", [&name[..]])?.is_none() {
-                lacking.push(name);
+                missing.push(name);
             }
         }
-        Ok(lacking)
+        Ok(missing)
     }
 
-    /// An encoded block, for a peer.
-    pub fn encoded(&self, name: &[u8]) -> Result<Option<Vec<u8>>> {
+    /// Returns an encoded block, for replication.
+    pub fn encoded_block(&self, name: &[u8]) -> Result<Option<Vec<u8>>> {
         value(
             &self.writer.lock(),
             "SELECT bytes FROM blocks JOIN bodies USING (row) WHERE name = ?",
@@ -285,22 +296,22 @@ impl Archive {
         )
     }
 
-    /// Drops the items whose call has just been stored. `call` gives the called node and the term of
-    /// the event's id. [`Self::signers`] knows of the others.
-    pub fn drop_just_stored<T>(&self, items: &mut Vec<T>, call: impl Fn(&T) -> (u64, i64)) {
-        self.recent.lock().retain_unknown(items, call);
+    /// Removes the items whose event was stored recently. `create_access_key` returns an item's
+    /// serving node and event id term. Use [`Self::signers`] to check the remaining items.
+    pub fn drop_just_stored<T>(&self, items: &mut Vec<T>, key_of: impl Fn(&T) -> (u64, i64)) {
+        self.recent.lock().retain_unknown(items, key_of);
     }
 
-    /// The events of the blocks behind row `after` and up to row `upto`, in the order of their arrival:
-    /// those of one account from the time `since` on, or with account 0 those of all. It stops when it
-    /// has read `bytes_max`, and gives the row up to which it has come.
+    /// Returns the events in rows `after` (exclusive) to `upto` (inclusive), in order of arrival,
+    /// and the last row read. Only events of `account` from time `since` on are included; account 0
+    /// means all accounts. Stops after reading `bytes_max` bytes.
     pub fn events(
         &self,
         after: u64,
         upto: u64,
         (account, since): (u64, u64),
         bytes_max: usize,
-    ) -> Result<(Vec<Found>, u64)> {
+    ) -> Result<(Vec<LoggedEvent>, u64)> {
         let listed = blocks_of_account(self, (after, upto), account, since)?;
         let (mut events, mut bytes, mut reached) = (Vec::new(), 0, upto);
         for (row, is_wanted) in listed {
@@ -308,12 +319,12 @@ impl Archive {
             if !is_wanted {
                 continue;
             }
-            let Some(block) = block(&self.reader(), row)? else { continue };
-            for (place, encoded) in (0..).zip(block.contents()?.events) {
-                bytes += encoded.len().max(size_of::<Found>());
-                let event = Event::decode(&encoded[..]).map_err(|_| BadBlock)?;
+            let Some(loaded) = load_block(&self.reader(), row)? else { continue };
+            for (position, encoded) in (0..).zip(loaded.contents()?.events) {
+                bytes += encoded.len().max(size_of::<LoggedEvent>());
+                let event = Event::decode(&encoded[..]).map_err(|_| InvalidBlock)?;
                 if (account == 0 || account == event.account) && event.time >= since {
-                    events.push(block.found(place, event));
+                    events.push(loaded.logged_event(position, event));
                 }
             }
             if bytes >= bytes_max {

@@ -1,26 +1,27 @@
-//! Remembers the calls that were stored last. Every voter asks for each change a moment later, and
-//! this spares it the search.
+//! A cache of recently stored event ids. Every voter looks up each change shortly after it is
+//! applied, and this avoids an index search.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use tidegate_audit::{Kind, Opened};
+use tidegate_audit::{BlockKind, DecodedBlock};
 
-/// Ids that are remembered: one megabyte.
+/// One megabyte of ids.
 const IDS_MAX: usize = 1 << 17;
-/// Runs that are remembered.
 const RUNS_MAX: usize = 512;
 
-/// Runs of calls that were stored together, the oldest first: their signer, and the sorted terms of their ids.
+/// Runs of events that were stored together, oldest first: the signer and the sorted id terms.
 #[derive(Debug, Default)]
-pub(crate) struct Recent {
+pub(crate) struct RecentEvents {
     runs: VecDeque<(u64, Vec<i64>)>,
     ids: usize,
 }
 
-impl Recent {
-    pub(crate) fn note(&mut self, blocks: &[Opened]) {
+impl RecentEvents {
+    pub(crate) fn record(&mut self, blocks: &[DecodedBlock]) {
         let mut runs = BTreeMap::<u64, Vec<i64>>::new();
-        for Opened { block, index, .. } in blocks.iter().filter(|b| b.block.kind() == Kind::Calls) {
+        for DecodedBlock { block, index, .. } in
+            blocks.iter().filter(|b| b.block.kind() == BlockKind::Calls)
+        {
             runs.entry(block.node).or_default().extend(&index.ids);
         }
         for (node, mut ids) in runs {
@@ -33,12 +34,12 @@ impl Recent {
         }
     }
 
-    /// Keeps the items whose signer and term it does not know.
-    pub(crate) fn retain_unknown<T>(&self, items: &mut Vec<T>, call: impl Fn(&T) -> (u64, i64)) {
-        // Calls that were applied together are mostly in one run.
+    /// Retains the items whose signer and term are not in the cache.
+    pub(crate) fn retain_unknown<T>(&self, items: &mut Vec<T>, key_of: impl Fn(&T) -> (u64, i64)) {
+        // Requests that were applied together are usually in the same run.
         let mut last = self.runs.back();
         items.retain(|item| {
-            let (node, term) = call(item);
+            let (node, term) = key_of(item);
             let has = |run: &&(u64, Vec<i64>)| run.0 == node && run.1.binary_search(&term).is_ok();
             let found = last.filter(has).or_else(|| self.runs.iter().rev().find(has));
             last = found.or(last);

@@ -77,7 +77,7 @@ mod tests {
         Connection::open(&file).unwrap().execute_batch(pragmas).unwrap();
         for _ in 0..2 {
             let archive = Archive::open(&file, false).unwrap();
-            assert_eq!(archive.end().unwrap(), 0);
+            assert_eq!(archive.last_row().unwrap(), 0);
             assert_eq!(value(&archive.reader(), "PRAGMA auto_vacuum", []).unwrap(), Some(2));
         }
     }

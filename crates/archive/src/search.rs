@@ -1,120 +1,136 @@
 //! Finds the newest events that match a filter.
 //!
-//! Blocks of many nodes arrive in any order. So epochs and blocks wait in one heap under the time of
-//! their newest event, and the search opens them until none can hold a newer event than the page has.
+//! Blocks from different nodes arrive in any order. The search keeps segments and blocks in one
+//! heap, keyed by the time of their newest event, and opens them until none can contain an event
+//! that belongs on the page.
 
 use std::collections::{BTreeMap, BinaryHeap};
 
 use prost::Message as _;
 use rusqlite::Connection;
-use tidegate_audit::{Attribute, BadBlock, Event, Filter, Found};
+use tidegate_audit::{Attribute, Event, Filter, InvalidBlock, LoggedEvent};
 
-use crate::{Archive, Result, block, eras::Sieve, ids, lists, rows, table::TERMS, value};
+use crate::{
+    Archive, Result, ids, lists, load_block, rows, summaries::SegmentFilter, table::TERMS, value,
+};
 
-/// A page ends early after so many blocks.
-const BLOCKS_OF_PAGE: usize = if cfg!(test) { 8 } else { 512 };
-/// Blocks of one node that a page opens. No honest node has so many that reach up to one cursor.
-const OF_NODE_MAX: usize = if cfg!(test) { 64 } else { 2_048 };
-/// A page ends at this size, well below the 4 MiB that gRPC clients take.
+/// A page ends early after opening this many blocks.
+const BLOCKS_PER_PAGE_MAX: usize = if cfg!(test) { 8 } else { 512 };
+/// Maximum number of one node's blocks that a page opens. An honest node never has this many that
+/// overlap one cursor.
+const BLOCKS_PER_NODE_MAX: usize = if cfg!(test) { 64 } else { 2_048 };
+/// Size limit of a page, well below the 4 MiB that gRPC clients accept.
 const PAGE_BYTES: usize = 256 << 10;
-/// So many blocks are looked up one by one. A scan would read the 64 or more of a full epoch.
+/// Up to this many blocks are looked up individually. A scan would read the 64 or more blocks of a
+/// full segment.
 const PROBES_MAX: usize = if cfg!(test) { 2 } else { 16 };
 
-/// Rows of blocks, each with the places of some of its events.
-type Places = BTreeMap<u64, Vec<u8>>;
+/// Event positions by block row.
+type Positions = BTreeMap<u64, Vec<u8>>;
 
-/// A place in the order of events: a time, and a hash among the events of that millisecond.
-pub type Cursor = (u64, u64);
+/// A position in the event order: a time, and a hash that orders events within that millisecond.
+pub type SearchCursor = (u64, u64);
 
-/// Some events, the newest first.
+/// A page of events, newest first.
 #[derive(Debug, Default)]
-pub struct Page {
-    /// The events. A page may be short or empty though more follow.
-    pub events: Vec<Found>,
-    /// The next page has the events below this place; `None`: there are no more.
-    pub next: Option<Cursor>,
+pub struct SearchPage {
+    /// The events. A page can be short or empty even if more follow.
+    pub events: Vec<LoggedEvent>,
+    /// The cursor for the next page; `None` on the last page.
+    pub next: Option<SearchCursor>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Closed {
+enum Candidate {
     Epoch(u64),
-    Block { row: u64, node: u64, places: Vec<u8> },
+    Block { row: u64, node: u64, positions: Vec<u8> },
 }
 
-/// The events of an epoch that have a row with this term in `terms`.
-fn scan(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
-    let found = TERMS.select(db, "epoch = ? AND term = ?", (epoch, term))?;
-    Ok(found.into_iter().map(|([.., row], places)| (row.cast_unsigned(), places)).collect())
+/// Returns a segment's events that have this term in the `terms` table.
+fn scan(db: &Connection, segment: u64, term: i64) -> Result<Positions> {
+    let found = TERMS.select(db, "epoch = ? AND term = ?", (segment, term))?;
+    Ok(found.into_iter().map(|([.., row], positions)| (row.cast_unsigned(), positions)).collect())
 }
 
-/// All events of an epoch that have a term.
-fn with_term(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
-    let mut found = scan(db, epoch, term)?;
-    lists::visit(db, (epoch, term), &lists::ALL, |row, packed| {
-        found.insert(row, packed.places());
+/// Returns all of a segment's events that have a term.
+fn with_term(db: &Connection, segment: u64, term: i64) -> Result<Positions> {
+    let mut found = scan(db, segment, term)?;
+    lists::visit(db, (segment, term), &lists::ALL_ROWS, |row, packed| {
+        found.insert(row, packed.positions());
     })?;
     Ok(found)
 }
 
-/// The same for the term of an id, which may be in a bucket or may wait for one.
-fn with_id(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
-    let mut found = scan(db, epoch, term)?;
-    let waiting = lists::waiting_ids(db, epoch, |id| id == term)?;
-    for (_, row, place) in ids::within(db, epoch, &(term..=term))?.into_iter().chain(waiting) {
-        found.entry(row).or_default().push(place);
+/// Like [`with_term`], for an id term, which can be in a bucket or still staged.
+fn with_id(db: &Connection, segment: u64, term: i64) -> Result<Positions> {
+    let mut found = scan(db, segment, term)?;
+    let waiting = lists::staged_ids(db, segment, |id| id == term)?;
+    for (_, row, position) in
+        ids::find_in_range(db, segment, &(term..=term))?.into_iter().chain(waiting)
+    {
+        found.entry(row).or_default().push(position);
     }
     Ok(found)
 }
 
-/// The terms that a search follows.
-struct Wanted {
+/// The index terms of a search.
+struct SearchTerms {
     terms: Vec<i64>,
-    /// True if the only one is that of an id. No other term would narrow it.
+    /// True if the only term is an event id, which no other term would narrow.
     is_id: bool,
 }
 
-impl Wanted {
-    fn of(filter: &Filter) -> Self {
+impl SearchTerms {
+    fn from_filter(filter: &Filter) -> Self {
         let id = filter.attributes.iter().find(|(attribute, _)| *attribute == Attribute::EventId);
-        let named = id.map_or(&filter.attributes[..], core::slice::from_ref);
-        let terms = named.iter().map(|(attribute, value)| attribute.term(filter.account, value));
+        let attributes = id.map_or(&filter.attributes[..], core::slice::from_ref);
+        let terms =
+            attributes.iter().map(|(attribute, value)| attribute.term(filter.account, value));
         Self { terms: terms.collect(), is_id: id.is_some() }
     }
 }
 
-/// Keeps the events that also have this term.
-fn narrow(db: &Connection, epoch: u64, term: i64, found: &mut Places) -> Result<()> {
+/// Retains the events that also have this term.
+fn intersect(db: &Connection, segment: u64, term: i64, found: &mut Positions) -> Result<()> {
     let condition = "epoch = ? AND term = ? AND row = ?";
     let Some((first, last)) = found.keys().next().zip(found.keys().next_back()) else {
         return Ok(());
     };
     let has_scanned = found.len() > PROBES_MAX;
-    let mut known = if has_scanned { scan(db, epoch, term)? } else { Places::new() };
-    lists::visit(db, (epoch, term), &(*first..=*last), |row, packed| {
-        known.extend(found.contains_key(&row).then(|| (row, packed.places())));
+    let mut with_term_positions =
+        if has_scanned { scan(db, segment, term)? } else { Positions::new() };
+    lists::visit(db, (segment, term), &(*first..=*last), |row, packed| {
+        with_term_positions.extend(found.contains_key(&row).then(|| (row, packed.positions())));
     })?;
-    for (row, places) in &mut *found {
-        let others = match known.remove(row) {
-            None if !has_scanned => TERMS.get(db, condition, (epoch, term, row))?,
+    for (row, positions) in &mut *found {
+        let others = match with_term_positions.remove(row) {
+            None if !has_scanned => TERMS.get(db, condition, (segment, term, row))?,
             others => others,
         };
         let others = others.unwrap_or_default();
-        places.retain(|place| others.binary_search(place).is_ok());
+        positions.retain(|position| others.binary_search(position).is_ok());
     }
-    found.retain(|_, places| !places.is_empty());
+    found.retain(|_, positions| !positions.is_empty());
     Ok(())
 }
 
-/// The events of an epoch that have all terms; `None`: there are no terms. It moves the first term to
-/// the end if that is in many blocks, so that later epochs begin with a rare one.
-fn matching(db: &Connection, epoch: u64, wanted: &mut Wanted) -> Result<Option<Places>> {
-    let terms = &mut wanted.terms;
+/// Returns a segment's events that have all terms, or `None` if there are no terms. If the first
+/// term is common, it is rotated to the end so that later segments start with a rarer one.
+fn matching(
+    db: &Connection,
+    segment: u64,
+    search_terms: &mut SearchTerms,
+) -> Result<Option<Positions>> {
+    let terms = &mut search_terms.terms;
     let Some((first, rest)) = terms.split_first() else { return Ok(None) };
-    let mut found =
-        if wanted.is_id { with_id(db, epoch, *first) } else { with_term(db, epoch, *first) }?;
+    let mut found = if search_terms.is_id {
+        with_id(db, segment, *first)
+    } else {
+        with_term(db, segment, *first)
+    }?;
     let is_common = found.len() > PROBES_MAX;
     for term in rest {
-        narrow(db, epoch, *term, &mut found)?;
+        intersect(db, segment, *term, &mut found)?;
     }
     if is_common {
         terms.rotate_left(1);
@@ -122,20 +138,21 @@ fn matching(db: &Connection, epoch: u64, wanted: &mut Wanted) -> Result<Option<P
     Ok(Some(found))
 }
 
-/// The blocks of an epoch that may hold a match between two times, with the places of those events.
+/// Returns a segment's blocks that might have a match in the time range, with the positions of
+/// those events.
 fn candidates(
     archive: &Archive,
-    epoch: u64,
-    wanted: &mut Wanted,
+    segment: u64,
+    search_terms: &mut SearchTerms,
     (from, to): (u64, u64),
-) -> Result<Vec<(u64, Closed)>> {
-    // Outside a transaction each probe would lock the file anew.
+) -> Result<Vec<(u64, Candidate)>> {
+    // Without a transaction, each probe would lock the file again.
     let mut db = archive.reader();
     let db = db.transaction()?;
-    // Without an intact index, every block of the epoch is a candidate.
-    let is_indexed = value(&db, "SELECT is_indexed FROM epochs WHERE epoch = ?", [epoch])?;
+    // Without an intact index, every block in the segment is a candidate.
+    let is_indexed = value(&db, "SELECT is_indexed FROM epochs WHERE epoch = ?", [segment])?;
     let mut found = if is_indexed == Some(true) {
-        archive.if_intact(matching(&db, epoch, wanted))?.flatten()
+        archive.if_intact(matching(&db, segment, search_terms))?.flatten()
     } else {
         None
     };
@@ -149,88 +166,95 @@ fn candidates(
     } else {
         let sql =
             "SELECT newest, row, node FROM blocks WHERE epoch = ? AND newest >= ? AND oldest <= ?";
-        blocks = rows(&db, sql, (epoch, from, to))?;
+        blocks = rows(&db, sql, (segment, from, to))?;
     }
-    let closed = |(newest, row, node)| {
-        let places = match &mut found {
+    let candidate = |(newest, row, node)| {
+        let positions = match &mut found {
             Some(found) => found.remove(&row)?,
             None => (0..=u8::MAX).collect(),
         };
-        Some((newest, Closed::Block { row, node, places }))
+        Some((newest, Candidate::Block { row, node, positions }))
     };
-    Ok(blocks.into_iter().filter_map(closed).collect())
+    Ok(blocks.into_iter().filter_map(candidate).collect())
 }
 
-fn page(best: BTreeMap<Cursor, Found>, limit: usize, stopped: Option<Cursor>) -> Page {
+fn build_page(
+    best: BTreeMap<SearchCursor, LoggedEvent>,
+    limit: usize,
+    stopped: Option<SearchCursor>,
+) -> SearchPage {
     let (mut events, mut bytes, mut last) = (Vec::new(), 0, None);
-    for (place, found) in best.into_iter().rev().take_while(|(place, _)| Some(*place) >= stopped) {
+    for (cursor, found) in best.into_iter().rev().take_while(|(cursor, _)| Some(*cursor) >= stopped)
+    {
         if events.len() == limit || bytes >= PAGE_BYTES {
-            return Page { events, next: last };
+            return SearchPage { events, next: last };
         }
         bytes += found.event.encoded_len();
-        last = Some(place);
+        last = Some(cursor);
         events.push(found);
     }
-    Page { events, next: stopped }
+    SearchPage { events, next: stopped }
 }
 
 impl Archive {
-    /// Up to `limit` events below a cursor. Where several nodes have recorded one act, it gives the
-    /// event of a node that `is_trusted`, and a whole one before a recovered one.
+    /// Returns up to `limit` events older than the cursor. If several nodes recorded the same
+    /// event, prefers the copy from a node that `is_trusted`, and then an original over a recovered
+    /// one.
     pub fn search(
         &self,
         filter: &Filter,
-        below: Option<Cursor>,
+        before: Option<SearchCursor>,
         limit: usize,
         is_trusted: impl Fn(u64) -> bool,
-    ) -> Result<Page> {
-        let below = below.unwrap_or((u64::MAX, 0));
-        let last = if below.1 == 0 { below.0.saturating_sub(1) } else { below.0 };
+    ) -> Result<SearchPage> {
+        let before = before.unwrap_or((u64::MAX, 0));
+        let last = if before.1 == 0 { before.0.saturating_sub(1) } else { before.0 };
         let times = (
             (*filter.times.start()).min(u64::MAX / 2),
             last.min(*filter.times.end()).min(u64::MAX / 2),
         );
-        let mut wanted = Wanted::of(filter);
+        let mut search_terms = SearchTerms::from_filter(filter);
         let sql = "SELECT newest, epoch FROM epochs WHERE newest >= ? AND oldest <= ?";
-        let epochs = rows(&self.reader(), sql, times)?.into_iter();
-        let mut heap: BinaryHeap<(u64, Closed)> =
-            epochs.map(|(newest, epoch)| (newest, Closed::Epoch(epoch))).collect();
-        let (mut best, mut opened) = (BTreeMap::<Cursor, Found>::new(), 0);
-        let (mut of_nodes, mut sieve) = (BTreeMap::new(), Sieve::default());
-        let rank = |found: &Found| (is_trusted(found.node), !found.is_recovered);
-        while let Some((newest, closed)) = heap.pop() {
+        let segments = rows(&self.reader(), sql, times)?.into_iter();
+        let mut heap: BinaryHeap<(u64, Candidate)> =
+            segments.map(|(newest, segment)| (newest, Candidate::Epoch(segment))).collect();
+        let (mut best, mut opened) = (BTreeMap::<SearchCursor, LoggedEvent>::new(), 0);
+        let (mut blocks_by_node, mut segment_filter) = (BTreeMap::new(), SegmentFilter::default());
+        let rank = |found: &LoggedEvent| (is_trusted(found.node), !found.is_recovered);
+        while let Some((newest, candidate)) = heap.pop() {
             if best.len() > limit
                 && best.first_key_value().is_some_and(|((time, _), _)| *time > newest)
             {
                 break;
             }
-            if opened >= BLOCKS_OF_PAGE && newest < times.1 {
-                return Ok(page(best, limit, Some((newest + 1, 0))));
+            if opened >= BLOCKS_PER_PAGE_MAX && newest < times.1 {
+                return Ok(build_page(best, limit, Some((newest + 1, 0))));
             }
-            let (row, node, places) = match closed {
-                Closed::Block { row, node, places } => (row, node, places),
-                Closed::Epoch(epoch) => {
-                    if sieve.passes(self, epoch, &wanted.terms)? {
-                        heap.extend(candidates(self, epoch, &mut wanted, times)?);
+            let (row, node, positions) = match candidate {
+                Candidate::Block { row, node, positions } => (row, node, positions),
+                Candidate::Epoch(segment) => {
+                    if segment_filter.may_match(self, segment, &search_terms.terms)? {
+                        heap.extend(candidates(self, segment, &mut search_terms, times)?);
                     }
                     continue;
                 }
             };
-            let of_node = of_nodes.entry(node).or_insert(0);
-            *of_node += 1;
-            if *of_node > OF_NODE_MAX {
+            let node_blocks = blocks_by_node.entry(node).or_insert(0);
+            *node_blocks += 1;
+            if *node_blocks > BLOCKS_PER_NODE_MAX {
                 continue;
             }
             opened += usize::from(newest < times.1);
-            let Some(block) = block(&self.reader(), row)? else { continue };
+            let Some(block) = load_block(&self.reader(), row)? else { continue };
             let encoded = block.contents()?.events;
-            for (place, bytes) in
-                places.into_iter().filter_map(|at| Some((at, encoded.get(usize::from(at))?)))
+            for (position, bytes) in positions
+                .into_iter()
+                .filter_map(|index| Some((index, encoded.get(usize::from(index))?)))
             {
-                let event = Event::decode(&bytes[..]).map_err(|_| BadBlock)?;
-                let cursor = filter.matches(&event).then(|| (event.time, event.essence()));
-                let Some(cursor) = cursor.filter(|cursor| *cursor < below) else { continue };
-                let found = block.found(place.into(), event);
+                let event = Event::decode(&bytes[..]).map_err(|_| InvalidBlock)?;
+                let cursor = filter.matches(&event).then(|| (event.time, event.content_hash()));
+                let Some(cursor) = cursor.filter(|cursor| *cursor < before) else { continue };
+                let found = block.logged_event(position.into(), event);
                 if best.get(&cursor).is_none_or(|other| rank(&found) > rank(other)) {
                     best.insert(cursor, found);
                 }
@@ -239,6 +263,6 @@ impl Archive {
                 }
             }
         }
-        Ok(page(best, limit, None))
+        Ok(build_page(best, limit, None))
     }
 }

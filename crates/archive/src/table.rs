@@ -12,17 +12,17 @@ use crate::{ArchiveError, Result, run};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Table<const N: usize>(&'static str);
 
-/// Keyed by epoch, term and block row.
+/// Keyed by segment, term and block row.
 pub(crate) const TERMS: Table<3> = Table("terms");
-/// Keyed by epoch, term and first block row.
+/// Keyed by segment, term and first block row.
 pub(crate) const LISTS: Table<3> = Table("lists");
-/// Keyed by epoch, bucket and block row.
+/// Keyed by segment, bucket and block row.
 pub(crate) const IDS: Table<3> = Table("ids");
-/// Keyed by era.
+/// Keyed by segment group.
 pub(crate) const ERAS: Table<1> = Table("eras");
-/// Keyed by era and term.
+/// Keyed by segment group and term.
 pub(crate) const SUMMARIES: Table<2> = Table("summaries");
-/// Keyed by era and first term.
+/// Keyed by segment group and first term.
 pub(crate) const RUNS: Table<2> = Table("runs");
 
 /// Returns the checksum of a row.

@@ -1,23 +1,24 @@
-//! Adds blocks, and lets old ones go.
+//! Appends blocks and expires old ones.
 
 use prost::Message as _;
 use rusqlite::Connection;
-use tidegate_audit::{Kind, Opened};
+use tidegate_audit::{BlockKind, DecodedBlock};
 
 use crate::{
-    Archive, Fact, Result, block, eras, ids, lists, notes, rows, run, table::TERMS, value,
+    Archive, Fact, Result, digests, ids, lists, load_block, rows, run, summaries, table::TERMS,
+    value,
 };
 
 const BLOCK_WEIGHT: usize = 3;
-/// An epoch expires as a whole, so it ends after a day.
-const EPOCH_MILLIS: u64 = 86_400_000;
-/// Epochs of an archive in memory.
-const EPOCHS_IN_MEMORY: u32 = 8;
-/// Minutes with failed authentications that are kept of each node: a week of an unbroken attack.
-pub(crate) const STRANGERS_MAX: u32 = if cfg!(test) { 3 } else { 10_080 };
+/// A segment expires as a unit, so it spans at most a day.
+const SEGMENT_MILLIS: u64 = 86_400_000;
+/// Number of segments that an in-memory archive retains.
+const SEGMENTS_IN_MEMORY: u32 = 8;
+/// Failed-authentication blocks retained per node: one per minute for a week of continuous attack.
+pub(crate) const FAILURE_BLOCKS_MAX: u32 = if cfg!(test) { 3 } else { 10_080 };
 
-/// Puts a block with these times into the last epoch, or begins one.
-fn epoch(
+/// Assigns a block with this time range to the last segment, or starts a new one.
+fn assign_segment(
     archive: &Archive,
     db: &Connection,
     (oldest, newest): (u64, u64),
@@ -26,59 +27,61 @@ fn epoch(
 ) -> Result<u64> {
     let sql = "UPDATE epochs SET oldest = min(oldest, ?1), newest = max(newest, ?2), weight = weight + ?3
         WHERE epoch = (SELECT max(epoch) FROM epochs) AND is_indexed AND weight < ?5 AND abs(?4 - began) < ?6";
-    if run(db, sql, (oldest, newest, weight, now, eras::EPOCH_WEIGHT, EPOCH_MILLIS))? == 0 {
+    if run(db, sql, (oldest, newest, weight, now, summaries::SEGMENT_WEIGHT, SEGMENT_MILLIS))? == 0
+    {
         lists::merge(archive, db)?;
         run(db, "INSERT INTO epochs VALUES (NULL, ?, ?, ?, ?, 1)", (now, oldest, newest, weight))?;
     }
-    Ok(lists::last_epoch(db)?.unwrap_or_default())
+    Ok(lists::last_segment(db)?.unwrap_or_default())
 }
 
-fn insert(archive: &Archive, db: &Connection, opened: &Opened, now: u64) -> Result<bool> {
-    let Opened { block, name, index, .. } = opened;
+fn insert(archive: &Archive, db: &Connection, decoded: &DecodedBlock, now: u64) -> Result<bool> {
+    let DecodedBlock { block, id: name, index, .. } = decoded;
     if value::<u64>(db, "SELECT row FROM blocks WHERE name = ?", [name])?.is_some() {
         return Ok(false);
     }
     let (oldest, newest) = index.times.unwrap_or((block.sealed, block.sealed));
-    let epoch = epoch(archive, db, (oldest, newest), index.ids.len() + BLOCK_WEIGHT, now)?;
+    let segment =
+        assign_segment(archive, db, (oldest, newest), index.ids.len() + BLOCK_WEIGHT, now)?;
     run(
         db,
         "INSERT INTO blocks VALUES (NULL, ?, ?, ?, ?, ?, ?)",
-        (name, epoch, block.node, block.kind, oldest, newest),
+        (name, segment, block.node, block.kind, oldest, newest),
     )?;
     let row = db.last_insert_rowid();
     run(db, "INSERT INTO bodies VALUES (?, ?)", (row, block.encode_to_vec()))?;
-    let add = |term, places: &[u8]| TERMS.put(db, [epoch.cast_signed(), term, row], places);
-    let is_large = block.kind() == Kind::Calls && index.ids.len() >= ids::EVENTS_MIN;
-    if is_large && lists::may_wait(index) {
-        lists::wait(db, row, index)?;
+    let add = |term, positions: &[u8]| TERMS.put(db, [segment.cast_signed(), term, row], positions);
+    let is_large = block.kind() == BlockKind::Calls && index.ids.len() >= ids::EVENTS_MIN;
+    if is_large && lists::can_stage(index) {
+        lists::stage(db, row, index)?;
     } else if is_large {
-        ids::insert(db, epoch, row, &index.ids)?;
-        for (term, places) in index.others() {
-            add(term, places)?;
+        ids::insert(db, segment, row, &index.ids)?;
+        for (term, positions) in index.other_terms() {
+            add(term, positions)?;
         }
     } else {
-        for (term, places) in index.terms() {
-            add(term, &places)?;
+        for (term, positions) in index.terms() {
+            add(term, &positions)?;
         }
     }
-    notes::insert(db, row, opened)?;
-    if block.kind() == Kind::Strangers {
-        trim_strangers(db, block.node)?;
+    digests::insert(db, row, decoded)?;
+    if block.kind() == BlockKind::Strangers {
+        trim_failure_blocks(db, block.node)?;
     }
     Ok(true)
 }
 
-/// Failed authentications have a place of fixed size: the oldest minute gives way.
-fn trim_strangers(db: &Connection, node: u64) -> Result<()> {
+/// Caps the number of failed-authentication blocks by deleting the oldest.
+fn trim_failure_blocks(db: &Connection, node: u64) -> Result<()> {
     let sql = "SELECT row, epoch FROM blocks WHERE kind = 2 AND node = ? ORDER BY newest DESC LIMIT 1 OFFSET ?";
-    for (row, epoch) in rows::<(u64, u64)>(db, sql, (node, STRANGERS_MAX))? {
-        // The terms of a damaged block go with their epoch.
-        let opened = block(db, row).ok().flatten().and_then(|block| block.open().ok());
-        for (term, _) in opened.iter().flat_map(|opened| opened.index.terms()) {
+    for (row, segment) in rows::<(u64, u64)>(db, sql, (node, FAILURE_BLOCKS_MAX))? {
+        // A damaged block's terms remain until their segment expires.
+        let decoded = load_block(db, row).ok().flatten().and_then(|block| block.open().ok());
+        for (term, _) in decoded.iter().flat_map(|decoded| decoded.index.terms()) {
             let sql = "DELETE FROM terms WHERE epoch = ? AND term = ? AND row = ?";
-            // A block that has left the index may not be in the summary, and the term is then another's.
-            if run(db, sql, (epoch, term, row))? > 0 {
-                eras::forget(db, epoch, term)?;
+            // If the block is no longer indexed, the summary's term may belong to another block.
+            if run(db, sql, (segment, term, row))? > 0 {
+                summaries::remove_term(db, segment, term)?;
             }
         }
         run(db, "DELETE FROM bodies WHERE row = ?", [row])?;
@@ -87,15 +90,15 @@ fn trim_strangers(db: &Connection, node: u64) -> Result<()> {
     Ok(())
 }
 
-/// Deletes the index of an epoch. Queries then read all of its blocks.
-pub(crate) fn drop_index(db: &Connection, epoch: u64) -> Result<()> {
+/// Deletes a segment's index. Queries then read all of its blocks.
+pub(crate) fn drop_index(db: &Connection, segment: u64) -> Result<()> {
     for table in ["terms", "ids", "lists"] {
-        run(db, &format!("DELETE FROM {table} WHERE epoch = ?"), [epoch])?;
+        run(db, &format!("DELETE FROM {table} WHERE epoch = ?"), [segment])?;
     }
-    if lists::last_epoch(db)? == Some(epoch) {
+    if lists::last_segment(db)? == Some(segment) {
         run(db, "DELETE FROM waiting", [])?;
     }
-    run(db, "UPDATE epochs SET is_indexed = 0 WHERE epoch = ?", [epoch]).map(drop)
+    run(db, "UPDATE epochs SET is_indexed = 0 WHERE epoch = ?", [segment]).map(drop)
 }
 
 impl Archive {
@@ -104,60 +107,63 @@ impl Archive {
     pub(crate) fn or_drop_index<T>(
         &self,
         db: &Connection,
-        epoch: u64,
+        segment: u64,
         read: Result<Vec<T>>,
     ) -> Result<Vec<T>> {
-        self.if_intact(read)?.map_or_else(|| drop_index(db, epoch).map(|()| Vec::new()), Ok)
+        self.if_intact(read)?.map_or_else(|| drop_index(db, segment).map(|()| Vec::new()), Ok)
     }
 
-    /// Stores blocks and facts, all or none. Says of each block whether it is new.
-    /// `now` is in milliseconds since the Unix epoch.
-    pub fn append(&self, blocks: &[Opened], facts: &[Fact], now: u64) -> Result<Vec<bool>> {
+    /// Stores blocks and facts atomically. Returns, for each block, whether it was new. `now` is in
+    /// milliseconds since the Unix epoch.
+    pub fn append(&self, blocks: &[DecodedBlock], facts: &[Fact], now: u64) -> Result<Vec<bool>> {
         let mut db = self.writer.lock();
         let db = db.transaction()?;
         let new =
-            blocks.iter().map(|opened| insert(self, &db, opened, now)).collect::<Result<_>>()?;
+            blocks.iter().map(|decoded| insert(self, &db, decoded, now)).collect::<Result<_>>()?;
         for (name, value) in facts {
             run(&db, "REPLACE INTO facts VALUES (?, ?)", (name, value))?;
         }
         db.commit()?;
-        self.recent.lock().note(blocks);
+        self.recent.lock().record(blocks);
         Ok(new)
     }
 
-    /// Drops the index of one epoch from before `search_from`, and all of one from before `keep_from`.
-    /// False if there was none.
+    /// Drops the index of one segment older than `search_from`, and deletes one segment older than
+    /// `keep_from`. Returns false if there was nothing to do.
     pub fn expire(&self, search_from: u64, keep_from: u64) -> Result<bool> {
         let mut db = self.writer.lock();
         let db = db.transaction()?;
-        // An event with a time in the far future does not keep its epoch.
+        // An event with a time far in the future does not keep its segment alive.
         let sql =
             "SELECT epoch FROM epochs WHERE is_indexed AND min(newest, began + ?) < ? LIMIT 1";
-        let cold: Option<u64> = value(&db, sql, (EPOCH_MILLIS, search_from))?;
+        let unsearchable: Option<u64> = value(&db, sql, (SEGMENT_MILLIS, search_from))?;
         let sql = "SELECT epoch FROM epochs WHERE min(newest, began + ?) < ?
             OR (? AND epoch <= (SELECT max(epoch) FROM epochs) - ?) LIMIT 1";
-        let over: Option<u64> =
-            value(&db, sql, (EPOCH_MILLIS, keep_from, self.reader.is_none(), EPOCHS_IN_MEMORY))?;
-        for epoch in cold.into_iter().chain(over) {
-            drop_index(&db, epoch)?;
+        let expired: Option<u64> = value(
+            &db,
+            sql,
+            (SEGMENT_MILLIS, keep_from, self.reader.is_none(), SEGMENTS_IN_MEMORY),
+        )?;
+        for segment in unsearchable.into_iter().chain(expired) {
+            drop_index(&db, segment)?;
         }
-        let had_summary = eras::expire(&db)?;
-        if let Some(epoch) = over {
+        let had_summary = summaries::expire(&db)?;
+        if let Some(segment) = expired {
             for table in ["bodies", "digests", "witnesses", "blocks"] {
                 run(
                     &db,
                     &format!(
                         "DELETE FROM {table} WHERE row IN (SELECT row FROM blocks WHERE epoch = ?)"
                     ),
-                    [epoch],
+                    [segment],
                 )?;
             }
-            run(&db, "DELETE FROM epochs WHERE epoch = ?", [epoch])?;
+            run(&db, "DELETE FROM epochs WHERE epoch = ?", [segment])?;
             run(&db, "DELETE FROM statuses WHERE time < ?", [keep_from])?;
-            // Gives the pages back to the file system, one for each row of its answer.
+            // Returns free pages to the file system. The pragma frees one page per result row.
             rows::<()>(&db, "PRAGMA incremental_vacuum", [])?;
         }
         db.commit()?;
-        Ok(had_summary || cold.or(over).is_some())
+        Ok(had_summary || unsearchable.or(expired).is_some())
     }
 }

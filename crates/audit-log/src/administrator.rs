@@ -5,14 +5,14 @@ use tidegate_model::AccountState;
 
 /// Records in the event the first affected resource that can grant permissions in `account`. Does
 /// nothing if one is already recorded, or if the operation does not change permissions.
-pub fn note_administrator(event: &mut Event, account: &AccountState) {
+pub fn flag_administrator_change(event: &mut Event, account: &AccountState) {
     let is_version = match event.permission_change() {
         PermissionChange::None => return,
         PermissionChange::IdentityPolicies => false,
         PermissionChange::PolicyDocument => true,
     };
     let is_changed = |arn: &&String| (resource_type(arn) == "AWS::IAM::Policy") == is_version;
-    let grants = event.resources.iter().any(|arn| account.grants_rights(arn));
+    let grants = event.resources.iter().any(|arn| account.policy_can_grant(arn));
     let found = event
         .resources
         .iter()

@@ -9,7 +9,7 @@ use tidegate_audit::{Attribute, Event, Identity};
 pub const DAY_MILLIS: u64 = 86_400_000;
 
 /// Backlog size at which requests wait for the writer.
-const CROWDED_BYTES: usize = 4 << 20;
+const BACKPRESSURE_BYTES: usize = 4 << 20;
 /// Maximum backlog size. The second half is reserved for vital events.
 const BYTES_MAX: usize = 64 << 20;
 
@@ -35,15 +35,15 @@ impl Budget {
     pub(crate) fn has_room(&self, owner: u64, now: u64) -> bool {
         // A time beyond the maximum debt was recorded under a wrong clock.
         let empty = now + DAY_MILLIS..=now + DAY_MILLIS + DEBT_MILLIS;
-        self.full_at.get(&owner).is_none_or(|at| !empty.contains(&(at / 1_000)))
+        self.full_at.get(&owner).is_none_or(|full_at| !empty.contains(&(full_at / 1_000)))
     }
 
     pub(crate) fn spend(&mut self, owner: u64, bytes: usize, now: u64) {
         let cost = (bytes as u64).saturating_mul(DAY_MILLIS * 1_000) / self.bytes_max;
-        let (at, last) =
+        let (full_at, last) =
             (self.full_at.entry(owner).or_default(), (now + DAY_MILLIS + DEBT_MILLIS) * 1_000);
-        let from = if (now * 1_000..=last).contains(at) { *at } else { now * 1_000 };
-        *at = from.saturating_add(cost).min(last - DEBT_MILLIS * 500);
+        let from = if (now * 1_000..=last).contains(full_at) { *full_at } else { now * 1_000 };
+        *full_at = from.saturating_add(cost).min(last - DEBT_MILLIS * 500);
     }
 }
 
@@ -60,13 +60,13 @@ pub struct Payer {
 
 impl Payer {
     /// Returns the payer of a request whose caller is not authenticated yet.
-    pub fn nobody(time: u64) -> Self {
+    pub fn unauthenticated(time: u64) -> Self {
         Self { time, ..Self::default() }
     }
 
     /// Returns the payer for an authenticated caller in `account`.
-    pub fn of(account: u64, who: &Identity, time: u64) -> Self {
-        let principal = Attribute::Principal.term(account, who.principal()).cast_unsigned();
+    pub fn new(account: u64, identity: &Identity, time: u64) -> Self {
+        let principal = Attribute::Principal.term(account, identity.principal()).cast_unsigned();
         Self { account, principal: Some(principal), time }
     }
 }
@@ -85,7 +85,7 @@ pub(crate) struct Backlog {
     /// Requests throttled since the last alarm, by account.
     pub(crate) throttled: BTreeMap<u64, u64>,
     /// True while the disk has only its reserve left.
-    pub(crate) is_low: bool,
+    pub(crate) is_disk_low: bool,
     /// Events dropped since the last alarm, by account.
     pub(crate) dropped: BTreeMap<u64, u64>,
     /// Events dropped since the last block. They leave a gap in the sequence numbers.
@@ -97,12 +97,12 @@ impl Backlog {
         Self {
             events: Vec::new(),
             bytes: 0,
-            is_low: false,
+            is_disk_low: false,
             dropped: BTreeMap::new(),
             throttled: BTreeMap::new(),
             gap: 0,
             accounts: Budget::new(daily_bytes_max),
-            // One caller can't use up its account.
+            // One caller cannot exhaust its account's quota.
             principals: Budget::new(daily_bytes_max / 2),
             decisions: Budget::new(daily_bytes_max),
             sign_ins: Budget::new(daily_bytes_max.div_ceil(64)),
@@ -112,9 +112,9 @@ impl Backlog {
     /// Returns `false` if the request must be throttled because its caller or account is over
     /// quota. The root user and quarantines are exempt from the account quota, so that they can
     /// stop a flood.
-    pub(crate) fn admits(&mut self, payer: Payer, who: &Identity, operation: &str) -> bool {
+    pub(crate) fn admits(&mut self, payer: Payer, identity: &Identity, operation: &str) -> bool {
         let Payer { account, principal, time } = payer;
-        let is_exempt = who.kind == "Root" || operation == "Quarantine";
+        let is_exempt = identity.kind == "Root" || operation == "Quarantine";
         let admits = principal.is_none_or(|principal| self.principals.has_room(principal, time))
             && (is_exempt || self.accounts.has_room(account, time));
         if !admits {
@@ -125,11 +125,11 @@ impl Backlog {
 
     /// Forgets the callers whose buckets are full.
     pub(crate) fn sweep(&mut self, now: u64) {
-        self.principals.full_at.retain(|_, at| *at / 1_000 > now);
+        self.principals.full_at.retain(|_, full_at| *full_at / 1_000 > now);
     }
 
     /// Adds an encoded event without charging a budget.
-    pub(crate) fn keep(&mut self, event: Vec<u8>) {
+    pub(crate) fn push_uncharged(&mut self, event: Vec<u8>) {
         self.bytes += event.len() + INDEX_BYTES;
         self.events.push(event);
     }
@@ -137,8 +137,8 @@ impl Backlog {
     /// Charges the event of a sign-in attempt to its budget. Returns `false` if there is no room.
     pub(crate) fn reserve_sign_in(&mut self, event: &Event, is_counted: bool) -> bool {
         let (owner, bytes) = (if is_counted { event.account } else { 0 }, event.encoded_len());
-        let has_room = self.bytes < CROWDED_BYTES / 2
-            && !self.is_low
+        let has_room = self.bytes < BACKPRESSURE_BYTES / 2
+            && !self.is_disk_low
             && self.sign_ins.has_room(owner, event.time);
         if has_room {
             self.sign_ins.spend(owner, bytes, event.time);
@@ -148,7 +148,7 @@ impl Backlog {
 
     /// Adds an event. Events of changes, issued credentials and alarms are vital.
     pub(crate) fn push(&mut self, event: &Event, is_vital: bool) {
-        let mut payer = Payer::of(event.account, &event.identity, event.time);
+        let mut payer = Payer::new(event.account, &event.identity, event.time);
         payer.principal.take_if(|_| event.is_data);
         self.push_encoded(event.encode_to_vec(), payer, is_vital);
     }
@@ -160,7 +160,7 @@ impl Backlog {
             self.bytes < BYTES_MAX
         } else {
             self.bytes < BYTES_MAX / 2
-                && !self.is_low
+                && !self.is_disk_low
                 && (principal.is_some() || self.decisions.has_room(account, time))
         };
         if !has_room {
@@ -174,20 +174,20 @@ impl Backlog {
         } else {
             self.decisions.spend(account, event.len(), time);
         }
-        self.keep(event);
+        self.push_uncharged(event);
     }
 
-    pub(crate) fn is_crowded(&self) -> bool {
-        self.bytes >= CROWDED_BYTES
+    pub(crate) fn needs_backpressure(&self) -> bool {
+        self.bytes >= BACKPRESSURE_BYTES
     }
 
     /// Takes the events. Also returns the gap before them and the size to pass to
-    /// [`Self::written`].
+    /// [`Self::mark_written`].
     pub(crate) fn take(&mut self) -> (Vec<Vec<u8>>, u64, usize) {
         (core::mem::take(&mut self.events), core::mem::take(&mut self.gap), self.bytes)
     }
 
-    pub(crate) fn written(&mut self, bytes: usize) {
+    pub(crate) fn mark_written(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 }
@@ -196,19 +196,19 @@ impl Backlog {
 mod tests {
     use super::*;
 
-    fn event(account: u64, who: &str, time: u64) -> Event {
+    fn event(account: u64, caller: &str, time: u64) -> Event {
         let identity =
-            Identity { kind: who.into(), principal_id: who.into(), ..Default::default() };
+            Identity { kind: caller.into(), principal_id: caller.into(), ..Default::default() };
         Event { account, identity, time, request: "x".repeat(1_000), ..Event::default() }
     }
 
     #[test]
-    fn a_flood_is_throttled_without_dropping_events() {
+    fn throttles_flood_without_dropping_events() {
         let mut backlog = Backlog::new(100_000);
-        let mut flood = |account, who, time| {
-            let operation = if who == "guard" { "Quarantine" } else { "GetUser" };
-            let event = event(account, who, time);
-            let payer = Payer::of(account, &event.identity, time);
+        let mut flood = |account, identity, time| {
+            let operation = if identity == "guard" { "Quarantine" } else { "GetUser" };
+            let event = event(account, identity, time);
+            let payer = Payer::new(account, &event.identity, time);
             (0..500)
                 .filter(|_| {
                     backlog
@@ -236,8 +236,8 @@ mod tests {
     }
 
     #[test]
-    fn the_reserve_is_for_vital_events() {
-        let mut backlog = Backlog { is_low: true, ..Backlog::new(100_000) };
+    fn reserve_is_for_vital_events() {
+        let mut backlog = Backlog { is_disk_low: true, ..Backlog::new(100_000) };
         backlog.push(&event(1, "ada", 0), false);
         backlog.push(&event(2, "ada", 0), true);
         let (events, gap, _) = backlog.take();

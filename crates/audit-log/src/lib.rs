@@ -1,6 +1,6 @@
 //! Writes, replicates, searches and exports the audit log.
 //!
-//! Every node signs its own events into blocks, and pulls the blocks of all other nodes. The log is
+//! Every node signs its own events into blocks and pulls the blocks of all other nodes. The log is
 //! a set of signed blocks, so it needs no consensus, and a compromised node cannot alter another
 //! node's events. See `docs/adr/0018-sign-audit-logs-per-node.md`.
 //!

@@ -15,8 +15,8 @@ use std::{
 use parking_lot::Mutex;
 use tidegate_archive::{Archive, ArchiveError};
 use tidegate_audit::{
-    Event, Failures, Identity,
-    alarms::{self, Alarm, Rule, Watch},
+    Event, FailureCounts, Identity,
+    alarms::{self, Alarm, AlarmDetector, Rule},
 };
 use tidegate_authn::NodeKey;
 use tidegate_cluster::{Cluster, config::audit::OnFailure};
@@ -49,7 +49,7 @@ const FOLLOWERS_MAX: usize = 8;
 pub enum OpenError {
     /// The archive cannot be created or read.
     #[error(
-        "`{}`: {why}. If it is damaged, move it and the files `-wal` and `-shm` away: the node \
+        "`{}`: {reason}. If it is damaged, move it and the files `-wal` and `-shm` away: the node \
          then fetches the trail from the others",
         path.display()
     )]
@@ -57,7 +57,7 @@ pub enum OpenError {
         /// Path of the archive.
         path: PathBuf,
         /// The underlying error.
-        why: String,
+        reason: String,
     },
     /// The CA certificates in `audit.ca` cannot be loaded.
     #[error(transparent)]
@@ -69,7 +69,7 @@ pub enum OpenError {
 pub(crate) struct PeerProgress {
     /// This node has every block that the peer had at this time.
     pub(crate) complete_at: Option<u64>,
-    /// Whether the peer's last page of block names was full.
+    /// Whether the peer's last page of block ids was full.
     pub(crate) is_behind: bool,
 }
 
@@ -83,7 +83,7 @@ pub struct AuditLog {
     pub(crate) key: Arc<NodeKey>,
     pub(crate) backlog: Mutex<Backlog>,
     /// Wakes the writer before its next interval.
-    pub(crate) hurry: Notify,
+    pub(crate) wake_writer: Notify,
     /// The next sequence number. Locked while a block is written, to keep blocks in order.
     pub(crate) sequence: Mutex<u64>,
     /// Whether the previous run ended without writing all of its events.
@@ -91,18 +91,18 @@ pub struct AuditLog {
     /// Whether writes to the archive are failing.
     pub(crate) is_failing: AtomicBool,
     /// Problems to report in the next periodic alarm.
-    pub(crate) troubles: Mutex<BTreeSet<&'static str>>,
+    pub(crate) problems: Mutex<BTreeSet<&'static str>>,
     /// Number of corrupt blocks found. Each one restarts replication from the peers' first block.
     pub(crate) damaged: AtomicU64,
     /// Monotonic time of the last durable event that only this node has.
-    pub(crate) last_kept: Mutex<Option<Duration>>,
+    pub(crate) last_persisted: Mutex<Option<Duration>>,
     /// Failed authentications since the last periodic summary.
-    pub(crate) failures: Mutex<Failures>,
+    pub(crate) failures: Mutex<FailureCounts>,
     /// State of the alarm rules.
-    pub(crate) watch: Mutex<Watch>,
+    pub(crate) alarm_detector: Mutex<AlarmDetector>,
     pub(crate) peers: Mutex<BTreeMap<u64, PeerProgress>>,
     /// Daily quota of bytes pulled from each read replica.
-    pub(crate) pulled: Mutex<Budget>,
+    pub(crate) pull_budget: Mutex<Budget>,
     pub(crate) pulls: Arc<FairLimiter>,
     pub(crate) searches: FairQueue,
     followers: Arc<FairLimiter>,
@@ -125,36 +125,35 @@ impl AuditLog {
         let settings = &config.audit;
         let directory = settings.directory_of(config.node).unwrap_or_else(|| config.data.clone());
         let path = directory.join(FILE);
-        let unusable = |why: String| OpenError::Archive { path: path.clone(), why };
+        let open_error = |reason: String| OpenError::Archive { path: path.clone(), reason };
         let folder = platform.engine().is_none().then_some(directory);
         let archive = if let Some(folder) = &folder {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(folder);
-            created.map_err(|e| unusable(e.to_string()))?;
+            created.map_err(|e| open_error(e.to_string()))?;
             Archive::open(&path, config.store.fsync)
         } else {
             Archive::in_memory()
         };
-        let archive = archive.map_err(|e| unusable(e.to_string()))?;
+        let archive = archive.map_err(|e| open_error(e.to_string()))?;
         let (sequence, had_unclean_shutdown) = sequence::resume(&archive, platform.real_wall().0)
-            .map_err(|e| unusable(e.to_string()))?;
-        let egress =
-            |private| Fetcher::trusting(settings.ca.as_deref(), private, Arc::clone(platform));
+            .map_err(|e| open_error(e.to_string()))?;
+        let egress = |private| Fetcher::new(settings.ca.as_deref(), private, Arc::clone(platform));
         Ok(Self {
             archive: Arc::new(archive),
             folder,
             key,
             backlog: Mutex::new(Backlog::new(settings.daily_bytes_max)),
-            hurry: Notify::new(),
+            wake_writer: Notify::new(),
             sequence: Mutex::new(sequence),
             had_unclean_shutdown,
             is_failing: AtomicBool::new(false),
-            troubles: Mutex::default(),
+            problems: Mutex::default(),
             damaged: AtomicU64::new(0),
-            last_kept: Mutex::default(),
+            last_persisted: Mutex::default(),
             failures: Mutex::default(),
-            watch: Mutex::default(),
+            alarm_detector: Mutex::default(),
             peers: Mutex::default(),
-            pulled: Mutex::new(Budget::new(settings.daily_bytes_max)),
+            pull_budget: Mutex::new(Budget::new(settings.daily_bytes_max)),
             pulls: FairLimiter::new(PULLS_MAX),
             searches: FairQueue::default(),
             followers: FairLimiter::new(FOLLOWERS_MAX),
@@ -171,7 +170,7 @@ impl AuditLog {
 
     /// Runs blocking `work` on the archive. A corrupt block that it finds is set aside and pulled
     /// from the peers again.
-    pub async fn with<T: Send + 'static>(
+    pub async fn with_archive<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Archive) -> Result<T, ArchiveError> + Send + 'static,
     ) -> Result<T, ServiceError> {
@@ -180,30 +179,30 @@ impl AuditLog {
             Err(ArchiveError::Damaged(row)) => {
                 archive.set_aside(row).and(Err(ArchiveError::Damaged(row)))
             }
-            done => done,
+            result => result,
         };
-        let done = match self.folder {
+        let result = match self.folder {
             None => work(),
             Some(_) => tokio::task::spawn_blocking(work).await.map_err(internal)?,
         };
-        if let Err(ArchiveError::Damaged(_)) = done {
+        if let Err(ArchiveError::Damaged(_)) = result {
             self.damaged.fetch_add(1, Ordering::AcqRel);
-            self.troubles
+            self.problems
                 .lock()
                 .insert("a damaged block was set aside, and is fetched from the other nodes");
         }
-        done.map_err(internal)
+        result.map_err(internal)
     }
 
     /// Reserves one of the account's event streams. Returns `None` if all are in use.
     pub fn follower_permit(&self, account: u64) -> Option<Permit> {
-        self.followers.take(account)
+        self.followers.try_acquire(account)
     }
 
     /// Gives peers time to pull the latest session events, because this node may never restart.
     pub async fn before_stop(&self) {
-        self.hurry.notify_one();
-        let last = *self.last_kept.lock();
+        self.wake_writer.notify_one();
+        let last = *self.last_persisted.lock();
         if let Some(last) = last {
             let now = self.cluster.platform.monotonic();
             tokio::time::sleep((last + PULLED_WITHIN).saturating_sub(now)).await;
@@ -234,7 +233,7 @@ impl AuditLog {
     ///
     /// # Errors
     /// `DiskFull`, unless the operator chose to only raise an alarm.
-    pub fn unrecorded(&self) -> Result<(), ServiceError> {
+    pub fn apply_failure_policy(&self) -> Result<(), ServiceError> {
         if self.cluster.config.audit.on_failure == OnFailure::Alarm {
             return Ok(());
         }
@@ -243,9 +242,9 @@ impl AuditLog {
         Err(ServiceError::new(Reason::DiskFull, message))
     }
 
-    /// Fails like [`Self::unrecorded`] while writes to the archive are failing.
+    /// Fails like [`Self::apply_failure_policy`] while writes to the archive are failing.
     pub fn check_writable(&self) -> Result<(), ServiceError> {
-        if self.is_failing.load(Ordering::Acquire) { self.unrecorded() } else { Ok(()) }
+        if self.is_failing.load(Ordering::Acquire) { self.apply_failure_policy() } else { Ok(()) }
     }
 
     /// Raises an alarm that no recorded event has caused.
@@ -260,18 +259,22 @@ impl AuditLog {
         let rule = format!("{:?}", alarm.rule);
         cluster.metrics.audit_alarms.get_or_create(&RuleLabel { rule: rule.clone() }).inc();
         // Root logins and denials are routine in development mode.
-        if !cause.is_empty() && Cluster::development(&cluster.views.load()) {
+        if !cause.is_empty() && Cluster::is_development(&cluster.views.load()) {
             tracing::info!(rule, account, cause, what = message, "an alarm of the audit trail");
         } else {
             tracing::warn!(rule, account, cause, what = message, "an alarm of the audit trail");
         }
-        let facts = [("rule", rule), ("message", tidegate_audit::cut(&message)), ("cause", cause)];
+        let facts = [
+            ("rule", rule),
+            ("message", tidegate_audit::truncate_text(&message)),
+            ("cause", cause),
+        ];
         let event = Event {
             id: self.random_id().to_vec().into(),
             time: self.now(),
             account,
             service: "tidegate".to_owned(),
-            name: alarms::EVENT.to_owned(),
+            name: alarms::EVENT_NAME.to_owned(),
             region: cluster.region.to_string(),
             identity: Identity {
                 kind: "AWSService".to_owned(),

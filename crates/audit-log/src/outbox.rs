@@ -14,7 +14,7 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
-use tidegate_audit::{Event, Kind, Pending, PendingRow, PendingRows};
+use tidegate_audit::{BlockKind, Event, OutboxEvent, OutboxRow, OutboxRowBuilder};
 use tidegate_cluster::audit_outbox::{SCAN_ROWS, put, scan, written_at};
 use tidegate_policy::AccountId;
 use tidegate_service::ServiceError;
@@ -45,10 +45,10 @@ const RESCAN_INTERVAL: Duration = Duration::from_secs(10);
 /// Writes a complete event to the outbox and waits until it is durable.
 pub(crate) async fn persist(log: &AuditLog, event: &Event) -> Result<(), ServiceError> {
     let encoded =
-        event.fitted(EVENT_BYTES_MAX).ok_or_else(|| internal("audit event is too large"))?;
+        event.encode_within(EVENT_BYTES_MAX).ok_or_else(|| internal("audit event is too large"))?;
     let (mut batch, mut undo) = (Batch::default(), Batch::default());
-    let mut rows = PendingRows::default();
-    rows.push(Pending { event: encoded, node: log.cluster.me.0, ..Pending::default() });
+    let mut rows = OutboxRowBuilder::default();
+    rows.push(OutboxEvent { event: encoded, node: log.cluster.me.0, ..OutboxEvent::default() });
     for key in put(&mut batch, log.now(), &event.id, rows) {
         undo.delete(Tree::Local, key);
     }
@@ -61,7 +61,7 @@ pub(crate) async fn persist(log: &AuditLog, event: &Event) -> Result<(), Service
         return Err(internal("the disk is full"));
     }
     engine.apply(&batch).map_err(internal)?;
-    *log.last_kept.lock() = Some(log.cluster.platform.monotonic());
+    *log.last_persisted.lock() = Some(log.cluster.platform.monotonic());
     let Err(error) = log.cluster.store.committer().try_sync().await else { return Ok(()) };
     engine.apply(&undo).map_err(internal)?;
     Err(internal(error))
@@ -70,31 +70,36 @@ pub(crate) async fn persist(log: &AuditLog, event: &Event) -> Result<(), Service
 /// The destination of the outbox.
 trait Destination {
     /// Returns the events that are not in the audit log, each with the kind of block it belongs in.
-    fn missing(&self, events: Vec<Pending>) -> Result<Vec<(Kind, Event)>, ServiceError>;
+    fn missing(&self, events: Vec<OutboxEvent>) -> Result<Vec<(BlockKind, Event)>, ServiceError>;
 
     /// Signs the events and returns once they are durable.
-    fn append(&self, events: Vec<(Kind, Event)>) -> Result<(), ServiceError>;
+    fn append(&self, events: Vec<(BlockKind, Event)>) -> Result<(), ServiceError>;
 
     /// Raises an alarm for an outbox row that cannot be decoded.
     fn report_corrupt_row(&self);
 }
 
 impl Destination for AuditLog {
-    fn missing(&self, mut events: Vec<Pending>) -> Result<Vec<(Kind, Event)>, ServiceError> {
+    fn missing(
+        &self,
+        mut events: Vec<OutboxEvent>,
+    ) -> Result<Vec<(BlockKind, Event)>, ServiceError> {
         let archive = &self.archive;
-        archive.drop_just_stored(&mut events, |it| (it.node, it.event_term().unwrap_or_default()));
-        let decode = |it: Pending| Some((Event::decode_checked(&it.event).ok()?, it));
+        archive.drop_just_stored(&mut events, |entry| {
+            (entry.node, entry.event_term().unwrap_or_default())
+        });
+        let decode = |entry: OutboxEvent| Some((Event::decode_checked(&entry.event).ok()?, entry));
         let events: Vec<_> = events.into_iter().filter_map(decode).collect();
         let signers = archive.signers(events.iter().map(|(event, _)| event)).map_err(internal)?;
         let (mut missing, mut changes) = (Vec::new(), Vec::new());
-        for ((mut event, pending), signers) in events.into_iter().zip(signers) {
-            if signers.contains(&(pending.node, Kind::Calls)) {
+        for ((mut event, outbox_event), signers) in events.into_iter().zip(signers) {
+            if signers.contains(&(outbox_event.node, BlockKind::Calls)) {
                 continue;
             }
-            if pending.place.is_empty() {
-                missing.push((Kind::Calls, event));
+            if outbox_event.log_position.is_empty() {
+                missing.push((BlockKind::Calls, event));
             } else {
-                pending.complete(&mut event);
+                outbox_event.complete(&mut event);
                 changes.push(event);
             }
         }
@@ -106,30 +111,36 @@ impl Destination for AuditLog {
             // Only a voter's copy counts. A read replica that forwarded the request knows the
             // event id, and must not be able to suppress the record.
             let account = AccountId::from_u64(event.account).ok();
-            let is_voter = |node| account.is_some_and(|id| view.directory.speaks_for(node, id));
-            if signers.into_iter().any(|(node, kind)| kind == Kind::Recovered && is_voter(node)) {
+            let is_voter =
+                |node| account.is_some_and(|id| view.directory.is_authoritative_for(node, id));
+            if signers
+                .into_iter()
+                .any(|(node, kind)| kind == BlockKind::Recovered && is_voter(node))
+            {
                 continue;
             }
             // The serving node saw the account only before the change.
             let after = account.and_then(|id| view.account(id).ok());
             if let Some(after) = after {
-                administrator::note_administrator(&mut event, after);
+                administrator::flag_administrator_change(&mut event, after);
             }
-            missing.push((Kind::Recovered, event));
+            missing.push((BlockKind::Recovered, event));
         }
         Ok(missing)
     }
 
-    fn append(&self, mut events: Vec<(Kind, Event)>) -> Result<(), ServiceError> {
-        for kind in [Kind::Calls, Kind::Recovered] {
-            let events = events.extract_if(.., |(of, _)| *of == kind).map(|(_, event)| event);
+    fn append(&self, mut events: Vec<(BlockKind, Event)>) -> Result<(), ServiceError> {
+        for kind in [BlockKind::Calls, BlockKind::Recovered] {
+            let events = events
+                .extract_if(.., |(event_kind, _)| *event_kind == kind)
+                .map(|(_, event)| event);
             blocks::write_now(self, kind, events).map_err(internal)?;
         }
         Ok(())
     }
 
     fn report_corrupt_row(&self) {
-        self.troubles.lock().insert("a corrupt row of the audit outbox was discarded");
+        self.problems.lock().insert("a corrupt row of the audit outbox was discarded");
     }
 }
 
@@ -171,7 +182,7 @@ impl Drainer {
         }
         let pass = Pass {
             now: log.now(),
-            uptime: log.cluster.platform.monotonic().saturating_sub(log.cluster.own.started),
+            uptime: log.cluster.platform.monotonic().saturating_sub(log.cluster.health.started),
             grace_period: GRACE_PERIOD
                 + GRACE_STAGGER * u32::try_from(log.cluster.me.0 % 3).unwrap_or(0),
             is_behind: pull::is_behind(log),
@@ -198,8 +209,8 @@ impl Drainer {
                 if budget == 0 || age < MIN_AGE {
                     break;
                 }
-                budget = budget.saturating_sub(PendingRow::bytes(&row));
-                let events = PendingRow::unpack(&row).inspect_err(|_| log.report_corrupt_row());
+                budget = budget.saturating_sub(OutboxRow::bytes(&row));
+                let events = OutboxRow::unpack(&row).inspect_err(|_| log.report_corrupt_row());
                 let missing = log.missing(events.unwrap_or_default())?;
                 if !missing.is_empty() && !pass.is_overdue(age) {
                     break;

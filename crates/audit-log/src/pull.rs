@@ -1,7 +1,7 @@
 //! Replicates every node's blocks to every other node.
 //!
-//! A node asks each peer for the names of the blocks that the peer has stored, and fetches those
-//! that it lacks. The log is a set, so a block that one peer withholds still arrives from another.
+//! A node lists the ids of the blocks that each peer has stored and fetches those that it lacks.
+//! The log is a set, so a block that one peer withholds still arrives from another.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use prost::Message as _;
 use tidegate_archive::ArchiveError;
-use tidegate_audit::{Block, Contents, Kind, Opened};
+use tidegate_audit::{Block, BlockContents, BlockKind, DecodedBlock};
 use tidegate_cluster::peer_authz::{self, PULL_BLOCKS_MAX};
 use tidegate_proto::peer::v1::{BlockPlace, PullTrailRequest, PullTrailResponse};
 use tidegate_replica::{GroupId, NodeId};
@@ -28,16 +28,16 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The shorter interval used while this node is behind the peer.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
-/// Timeout for listing block names.
+/// Timeout for listing block ids.
 const LIST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout for fetching blocks.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 /// A peer's events may be missing if this node has not caught up with it for this long.
 const GAP_MILLIS: u64 = 5_000;
-/// No more blocks are added to a response of this size.
+/// A response stops growing once it reaches this size.
 const RESPONSE_BYTES: usize = 512 << 10;
 /// Events buffered before they are stored.
-const EVENTS_AT_ONCE: usize = 4_096;
+const STORE_BATCH_EVENTS: usize = 4_096;
 
 /// Returns whether a directory voter has many blocks that this node has not listed yet.
 pub(crate) fn is_behind(log: &AuditLog) -> bool {
@@ -45,7 +45,7 @@ pub(crate) fn is_behind(log: &AuditLog) -> bool {
     log.peers
         .lock()
         .iter()
-        .any(|(node, p)| p.is_behind && view.directory.votes(*node, GroupId::DIRECTORY))
+        .any(|(node, p)| p.is_behind && view.directory.is_trusted_voter(*node, GroupId::DIRECTORY))
 }
 
 /// Returns the nodes whose latest events may be missing here, each with its region and the time up
@@ -55,28 +55,32 @@ pub fn gaps(log: &AuditLog) -> Vec<(NodeId, String, Option<u64>)> {
     let others = view.directory.nodes().filter(|node| node.id != log.cluster.me.0);
     let known = others
         .map(|n| (NodeId(n.id), n.region.clone(), peers.get(&n.id).and_then(|p| p.complete_at)));
-    known.filter(|(.., at)| at.is_none_or(|at| log.now().abs_diff(at) > GAP_MILLIS)).collect()
+    known
+        .filter(|(.., complete_at)| {
+            complete_at.is_none_or(|complete_at| log.now().abs_diff(complete_at) > GAP_MILLIS)
+        })
+        .collect()
 }
 
-/// Handles a peer's request for block names or blocks.
+/// Handles a peer's request for block ids or blocks.
 pub async fn handle(
     log: &AuditLog,
     peer: NodeId,
     request: PullTrailRequest,
 ) -> Result<PullTrailResponse, ServiceError> {
-    let permit = log.pulls.take(peer.0);
+    let permit = log.pulls.try_acquire(peer.0);
     let permit = permit
         .ok_or_else(|| ServiceError::new(Reason::Overloaded, "this node pulls too much at once"))?;
-    let work = log.with(move |archive| {
+    let work = log.with_archive(move |archive| {
         let (_permit, mut response, mut bytes) = (permit, PullTrailResponse::default(), 0);
         if request.wanted.is_empty() {
             let BlockPlace { row, name } = request.after.unwrap_or_default();
-            let names = archive.names_after(row, &name, PULL_BLOCKS_MAX)?.into_iter();
+            let names = archive.block_ids_after(row, &name, PULL_BLOCKS_MAX)?.into_iter();
             response.places =
                 names.map(|(row, name)| BlockPlace { row, name: name.to_vec().into() }).collect();
         }
         for name in &request.wanted {
-            let block = archive.encoded(name)?.unwrap_or_default();
+            let block = archive.encoded_block(name)?.unwrap_or_default();
             bytes += block.len();
             response.blocks.push(block.into());
             if bytes >= RESPONSE_BYTES {
@@ -89,26 +93,27 @@ pub async fn handle(
 }
 
 /// Stores blocks, together with this node's countersignature of digests from other regions.
-fn append(log: &AuditLog, mut blocks: Vec<Opened>) -> Result<(), ArchiveError> {
+fn append(log: &AuditLog, mut blocks: Vec<DecodedBlock>) -> Result<(), ArchiveError> {
     let view = log.cluster.views.load();
     let is_remote =
         |node| view.directory.node(node).is_some_and(|n| n.region != log.cluster.config.region);
     let digests =
         blocks.iter().filter(|b| !b.contents.digests.is_empty() && is_remote(b.block.node));
-    let witnessed: Vec<Bytes> = digests.map(|b| b.name.to_vec().into()).collect();
+    let witnessed: Vec<Bytes> = digests.map(|b| b.id.to_vec().into()).collect();
     if !witnessed.is_empty() {
-        blocks.push(blocks::notes(
+        blocks.push(blocks::metadata_block(
             log,
-            Kind::Witness,
-            Contents { witnessed, ..Contents::default() },
+            BlockKind::Witness,
+            BlockContents { witnessed, ..BlockContents::default() },
         ));
     }
     let now = log.now();
     let new = log.archive.append(&blocks, &[], now)?;
-    let mut watch = log.watch.lock();
-    for event in blocks.iter().zip(new).filter(|(_, is_new)| *is_new).flat_map(|(b, _)| &b.refusals)
+    let mut detector = log.alarm_detector.lock();
+    for event in
+        blocks.iter().zip(new).filter(|(_, is_new)| *is_new).flat_map(|(b, _)| &b.alarm_events)
     {
-        watch.observe(event, false, now);
+        detector.observe(event, false, now);
     }
     Ok(())
 }
@@ -117,11 +122,11 @@ fn append(log: &AuditLog, mut blocks: Vec<Opened>) -> Result<(), ArchiveError> {
 fn store(log: &AuditLog, from: NodeId, received: Vec<(Bytes, Bytes)>) -> Result<(), ArchiveError> {
     let (mut accepted, mut events) = (Vec::new(), 0);
     for (name, bytes) in received.into_iter().filter(|(_, bytes)| !bytes.is_empty()) {
-        let block = Block::decode(bytes)
-            .ok()
-            .filter(|block| peer_authz::admits_block(&log.cluster.views.load(), from, block));
+        let block = Block::decode(bytes).ok().filter(|block| {
+            peer_authz::accepts_audit_block(&log.cluster.views.load(), from, block)
+        });
         let Some(mut opened) =
-            block.and_then(|block| block.open().ok()).filter(|b| b.name[..] == name)
+            block.and_then(|block| block.open().ok()).filter(|b| b.id[..] == name)
         else {
             tracing::debug!(%from, "a block of the audit trail was refused");
             continue;
@@ -131,12 +136,12 @@ fn store(log: &AuditLog, from: NodeId, received: Vec<(Bytes, Bytes)>) -> Result<
         let bytes = unpacked + INDEX_BYTES * (1 + opened.index.ids.len());
         // The archive only needs the index, so free the decoded events early.
         opened.contents.events = Vec::new();
-        log.pulled.lock().spend(from.0, bytes, log.now());
+        log.pull_budget.lock().spend(from.0, bytes, log.now());
         if opened.block.sealed >= log.days_ago(log.cluster.config.audit.keep_days) {
             events += opened.index.ids.len().max(unpacked >> 10);
             accepted.push(opened);
         }
-        if events >= EVENTS_AT_ONCE {
+        if events >= STORE_BATCH_EVENTS {
             append(log, core::mem::take(&mut accepted))?;
             events = 0;
         }
@@ -164,13 +169,14 @@ async fn fetch(
 ) -> Result<(), ServiceError> {
     while !wanted.is_empty() {
         // Some may have arrived from another peer in the meantime.
-        wanted = log.with(|archive| archive.lacking(wanted)).await?;
+        wanted = log.with_archive(|archive| archive.missing_blocks(wanted)).await?;
         if wanted.is_empty() {
             break;
         }
-        let is_voter = log.cluster.views.load().directory.votes(peer.0, GroupId::DIRECTORY);
-        let has_room = is_voter || log.pulled.lock().has_room(peer.0, log.now());
-        let is_low = log.backlog.lock().is_low;
+        let is_voter =
+            log.cluster.views.load().directory.is_trusted_voter(peer.0, GroupId::DIRECTORY);
+        let has_room = is_voter || log.pull_budget.lock().has_room(peer.0, log.now());
+        let is_low = log.backlog.lock().is_disk_low;
         if is_low || !has_room {
             return Err(internal("there is no room for its blocks"));
         }
@@ -181,31 +187,33 @@ async fn fetch(
         }
         let (received, shared) =
             (wanted.drain(..blocks.len()).zip(blocks).collect(), Arc::clone(log));
-        log.with(move |_| store(&shared, peer, received)).await?;
+        log.with_archive(move |_| store(&shared, peer, received)).await?;
     }
     Ok(())
 }
 
-/// Pulls one page of block names and the missing blocks. Returns whether the page was full.
+/// Pulls one page of block ids and the missing blocks. Returns whether the page was full.
 async fn pull_page(
     log: &Arc<AuditLog>,
     peer: NodeId,
     cursor: &mut BlockPlace,
 ) -> Result<bool, ServiceError> {
     let request = PullTrailRequest { after: Some(cursor.clone()), wanted: Vec::new() };
-    let mut places = send(log, peer, request).await?.places;
-    if places.len() > PULL_BLOCKS_MAX
-        || places.iter().any(|place| place.name.len() != size_of::<tidegate_audit::Name>())
+    let mut positions = send(log, peer, request).await?.places;
+    if positions.len() > PULL_BLOCKS_MAX
+        || positions
+            .iter()
+            .any(|position| position.name.len() != size_of::<tidegate_audit::BlockId>())
     {
         return Err(internal("its list is beyond the bounds"));
     }
-    let is_full = places.len() == PULL_BLOCKS_MAX;
-    fetch(log, peer, places.iter().map(|place| place.name.clone()).collect()).await?;
-    if let Some(last) = places.pop() {
+    let is_full = positions.len() == PULL_BLOCKS_MAX;
+    fetch(log, peer, positions.iter().map(|position| position.name.clone()).collect()).await?;
+    if let Some(last) = positions.pop() {
         // Checkpoint once per page: a restart lists at most one page again.
         if last.row / PULL_BLOCKS_MAX as u64 != cursor.row / PULL_BLOCKS_MAX as u64 {
             let fact = (format!("peer/{peer}"), last.encode_to_vec());
-            log.with(|archive| archive.append(&[], &[fact], 0)).await?;
+            log.with_archive(|archive| archive.append(&[], &[fact], 0)).await?;
         }
         *cursor = last;
     }
@@ -216,11 +224,11 @@ fn is_trusted_peer(log: &AuditLog, node: u64) -> bool {
     let view = log.cluster.views.load();
     node != log.cluster.me.0
         && view.directory.node(node).is_some()
-        && !view.directory.is_distrusted(node)
+        && !view.directory.is_revoked(node)
 }
 
 async fn follow(log: &Arc<AuditLog>, peer: NodeId) {
-    let known = log.with(move |archive| archive.fact(&format!("peer/{peer}"))).await;
+    let known = log.with_archive(move |archive| archive.fact(&format!("peer/{peer}"))).await;
     let mut cursor = known
         .ok()
         .flatten()
@@ -232,9 +240,9 @@ async fn follow(log: &Arc<AuditLog>, peer: NodeId) {
         if core::mem::replace(&mut damaged, log.damaged.load(Ordering::Acquire)) != damaged {
             cursor = BlockPlace::default();
         }
-        let done = pull_page(log, peer, &mut cursor).await;
-        progress.is_behind = matches!(done, Ok(true));
-        match done {
+        let result = pull_page(log, peer, &mut cursor).await;
+        progress.is_behind = matches!(result, Ok(true));
+        match result {
             Ok(false) => progress.complete_at = Some(started),
             Ok(true) => {}
             Err(error) => tracing::debug!(%peer, %error, "its audit trail was not pulled"),

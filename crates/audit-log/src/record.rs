@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::sync::atomic::Ordering;
 
 use prost::Message as _;
-use tidegate_audit::{Event, Failure, Identity};
+use tidegate_audit::{AuthenticationFailure, Event, Identity};
 use tidegate_aws_protocol::Code;
 use tidegate_service::ServiceError;
 
@@ -30,8 +30,8 @@ impl AuditLog {
     pub fn append_data_event(&self, event: &Event) {
         let mut backlog = self.backlog.lock();
         backlog.push(event, false);
-        if backlog.is_crowded() {
-            self.hurry.notify_one();
+        if backlog.needs_backpressure() {
+            self.wake_writer.notify_one();
         }
     }
 
@@ -54,7 +54,7 @@ impl AuditLog {
 
     /// Queues an event that [`Self::reserve_unauthenticated`] has accepted.
     pub fn append_reserved(&self, event: &Event) {
-        self.backlog.lock().keep(event.encode_to_vec());
+        self.backlog.lock().push_uncharged(event.encode_to_vec());
     }
 
     /// Counts a request that failed before its caller was known. The counts are written as one
@@ -71,7 +71,8 @@ impl AuditLog {
             .and_then(|account| view.account(account).ok())
             .filter(|state| state.access_key(access_key).is_some())
             .map(|state| state.id().as_u64());
-        let failure = Failure { address, access_key, account, error_code, time: self.now() };
+        let failure =
+            AuthenticationFailure { address, access_key, account, error_code, time: self.now() };
         self.failures.lock().count(failure);
     }
 
@@ -87,17 +88,18 @@ impl AuditLog {
         if outbox::persist(self, event).await.is_ok() {
             return Ok(());
         }
-        self.troubles.lock().insert("its store has not taken records that must be durable");
-        if can_reject { self.unrecorded() } else { Ok(()) }
+        self.problems.lock().insert("its store has not taken records that must be durable");
+        if can_reject { self.apply_failure_policy() } else { Ok(()) }
     }
 
     /// Delays the calling request, for at most a second, while the backlog is full.
     pub async fn backpressure(&self) {
         for _ in 0..BACKPRESSURE_POLLS {
-            if !self.backlog.lock().is_crowded() || self.is_failing.load(Ordering::Acquire) {
+            if !self.backlog.lock().needs_backpressure() || self.is_failing.load(Ordering::Acquire)
+            {
                 return;
             }
-            self.hurry.notify_one();
+            self.wake_writer.notify_one();
             tokio::time::sleep(BACKPRESSURE_INTERVAL).await;
         }
     }

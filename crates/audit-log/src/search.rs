@@ -1,7 +1,7 @@
 //! Authorizes and runs searches of the audit log, for every protocol.
 
 use tidegate_archive::{Archive, ArchiveError};
-use tidegate_audit::{Attribute, Filter, Found, SinkStatus};
+use tidegate_audit::{Attribute, Filter, LoggedEvent, SinkStatus};
 use tidegate_authn::{Mac, merkle};
 use tidegate_policy::AccountId;
 use tidegate_service::{Caller, Reason, ServiceError, check, is_operator};
@@ -15,9 +15,9 @@ const VALUE_BYTES_MAX: usize = 2_000;
 /// A search without an end time reaches this far into the future, to allow for clock skew.
 const AHEAD_MILLIS: u64 = 900_000;
 
-/// Proof that the caller may read an account's audit events.
+/// Proof that the caller is authorized to read an account's audit events.
 #[derive(Clone, Copy, Debug)]
-pub struct Reader {
+pub struct AuditReader {
     account: AccountId,
     requester: AccountId,
 }
@@ -39,23 +39,27 @@ pub struct Search {
 
 /// Returns a validation error whose details name the `CloudTrail` exception.
 pub fn invalid(exception: &str, message: impl Into<String>) -> ServiceError {
-    ServiceError::new(Reason::ValidationError, message).with("exception", exception)
+    ServiceError::new(Reason::ValidationError, message).with_detail("exception", exception)
 }
 
-impl Reader {
-    /// Authorizes `action` on `resource` in the caller's own account. If `named` is another
-    /// account, the caller must be an operator with `tidegate:ReadTrail` on it.
-    pub fn admit(
+impl AuditReader {
+    /// Authorizes `action` on `resource` in the caller's own account. If `requested_account` is
+    /// another account, the caller must be an operator with `tidegate:ReadTrail` on it.
+    pub fn authorize(
         log: &AuditLog,
         caller: &Caller,
-        named: &str,
+        requested_account: &str,
         action: &str,
         resource: &str,
     ) -> Result<Self, ServiceError> {
         let freshness = log.cluster.gossip.freshness.load_full();
         let view = log.cluster.views.load();
         log.cluster.check_staleness_ceiling(&freshness, &view.groups_of(caller.account))?;
-        let account = if named.is_empty() { Ok(caller.account) } else { named.parse() };
+        let account = if requested_account.is_empty() {
+            Ok(caller.account)
+        } else {
+            requested_account.parse()
+        };
         let account = account
             .map_err(|_| ServiceError::new(Reason::ValidationError, "an account has 12 digits"))?;
         if account == caller.account {
@@ -82,20 +86,23 @@ impl Reader {
 
     /// Validates a search and converts it to a filter on the account's events.
     pub fn filter(self, log: &AuditLog, search: &Search) -> Result<Filter, ServiceError> {
-        let wrong = |message: String| invalid("InvalidLookupAttributesException", message);
+        let invalid_attributes =
+            |message: String| invalid("InvalidLookupAttributesException", message);
         if search.attributes.len() > ATTRIBUTES_MAX {
-            return Err(wrong(format!("A search takes at most {ATTRIBUTES_MAX} attributes.")));
+            return Err(invalid_attributes(format!(
+                "A search takes at most {ATTRIBUTES_MAX} attributes."
+            )));
         }
-        let read = |(key, value): &(String, String)| match Attribute::named(key) {
+        let read = |(key, value): &(String, String)| match Attribute::from_name(key) {
             Some(attribute) if (1..=VALUE_BYTES_MAX).contains(&value.len()) => {
                 Ok((attribute, value.clone()))
             }
-            Some(_) => {
-                Err(wrong(format!("The value of {key} needs 1 to {VALUE_BYTES_MAX} bytes.")))
-            }
-            None => Err(wrong(format!(
+            Some(_) => Err(invalid_attributes(format!(
+                "The value of {key} needs 1 to {VALUE_BYTES_MAX} bytes."
+            ))),
+            None => Err(invalid_attributes(format!(
                 "An attribute is one of {}.",
-                Attribute::NAMED.map(|a| a.0).join(", ")
+                Attribute::NAMES.map(|a| a.0).join(", ")
             ))),
         };
         let mut attributes = search.attributes.iter().map(read).collect::<Result<Vec<_>, _>>()?;
@@ -119,13 +126,13 @@ impl Reader {
 
     /// Runs `work` under the requester's queue permit. The permit is held until the work ends, even
     /// if the client disconnects.
-    pub async fn in_turn<T: Send + 'static>(
+    pub async fn run_queued<T: Send + 'static>(
         self,
         log: &AuditLog,
         work: impl FnOnce(&Archive) -> Result<T, ArchiveError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        let permit = log.searches.of(self.requester.as_u64()).await;
-        log.with(move |archive| {
+        let permit = log.searches.acquire(self.requester.as_u64()).await;
+        log.with_archive(move |archive| {
             let _permit = permit;
             work(archive)
         })
@@ -137,33 +144,34 @@ impl Reader {
         self,
         log: &AuditLog,
         search: &Search,
-    ) -> Result<(Vec<Found>, String), ServiceError> {
+    ) -> Result<(Vec<LoggedEvent>, String), ServiceError> {
         let (filter, limit) = (self.filter(log, search)?, search.limit);
         let mac = Mac::new(&log.cluster.cluster_key, "audit page v1");
         let parameters =
             serde_json::json!([filter.account, search.attributes, search.start, search.end]);
         let parameters = merkle::leaf([parameters.to_string().as_bytes()]);
         let read = || {
-            let payload = mac.read(&search.token).ok()?;
+            let payload = mac.decode(&search.token).ok()?;
             let (time, rest) = payload.strip_prefix(&parameters)?.split_first_chunk()?;
             Some((u64::from_be_bytes(*time), u64::from_be_bytes(*rest.first_chunk()?)))
         };
-        let foreign = || {
+        let invalid_token = || {
             invalid(
                 "InvalidNextTokenException",
                 "The token belongs to a search with other parameters.",
             )
         };
-        let cursor = (!search.token.is_empty()).then(|| read().ok_or_else(foreign)).transpose()?;
+        let cursor =
+            (!search.token.is_empty()).then(|| read().ok_or_else(invalid_token)).transpose()?;
         let view = log.cluster.views.load();
-        let page = self.in_turn(log, move |archive| {
+        let page = self.run_queued(log, move |archive| {
             archive.search(&filter, cursor, limit, |node| {
-                view.directory.speaks_for(node, self.account)
+                view.directory.is_authoritative_for(node, self.account)
             })
         });
         let page = page.await?;
         let token = page.next.map(|(time, hash)| {
-            mac.write_word(|salt| {
+            mac.encode_without_leading_hyphen(|salt| {
                 [&parameters[..], &time.to_be_bytes(), &hash.to_be_bytes(), &salt.to_be_bytes()]
                     .concat()
             })

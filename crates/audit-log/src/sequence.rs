@@ -15,8 +15,8 @@ pub(crate) fn sequence_fact(next: u64, is_last: bool) -> Fact {
 /// is reused.
 pub(crate) fn resume(archive: &Archive, now: u64) -> Result<(u64, bool), ArchiveError> {
     let fact = archive.fact(SEQUENCE)?.unwrap_or_default();
-    let known = fact.first_chunk().copied().map_or(0, u64::from_be_bytes);
-    let next = if fact.len() > 8 { known } else { (known + 1).max(now.saturating_mul(1_000)) };
+    let stored = fact.first_chunk().copied().map_or(0, u64::from_be_bytes);
+    let next = if fact.len() > 8 { stored } else { (stored + 1).max(now.saturating_mul(1_000)) };
     // A node with a full disk must still start and serve decisions.
     if let Err(error) = archive.append(&[], &[sequence_fact(next, false)], now) {
         tracing::warn!(%error, "the start is not noted in the audit trail");

@@ -13,8 +13,8 @@ use std::{
 use tidegate_audit::{SinkStatus, alarms::Rule};
 use tidegate_authn::payload_hash;
 use tidegate_cluster::Cluster;
-pub use tidegate_cluster::config::audit::Target;
-use tidegate_model::{ResourceKind, resource::Body};
+pub use tidegate_cluster::config::audit::SinkTarget;
+use tidegate_model::{ResourceKind, resource::ResourceBody};
 use tidegate_policy::{AccountId, wildcard_matches};
 use tidegate_replica::GroupId;
 use tidegate_service::ServiceError;
@@ -42,17 +42,19 @@ struct Sink {
     account: u64,
     /// Time of the first event to deliver.
     since: u64,
-    target: Target,
+    target: SinkTarget,
     secret_file: Option<PathBuf>,
 }
 
 /// Rejects a target that the operator does not allow accounts to use. The egress client checks the
 /// resolved address separately.
-pub fn check_allowed(log: &AuditLog, target: &Target) -> Result<(), String> {
+pub fn check_allowed(log: &AuditLog, target: &SinkTarget) -> Result<(), String> {
     if !matches!(&*target.kind, "s3" | "webhook") {
         return Err("an account's sink is of the kind s3 or webhook".to_owned());
     }
-    if !target.address.starts_with("https://") && !Cluster::development(&log.cluster.views.load()) {
+    if !target.address.starts_with("https://")
+        && !Cluster::is_development(&log.cluster.views.load())
+    {
         return Err("an account's sink needs https".to_owned());
     }
     let host = target.host();
@@ -73,21 +75,23 @@ pub fn check_allowed(log: &AuditLog, target: &Target) -> Result<(), String> {
 
 /// Returns the nodes that have been unreachable for [`UNREACHABLE_AFTER`].
 fn unreachable(log: &AuditLog) -> Vec<u64> {
-    let running = log.cluster.platform.monotonic().saturating_sub(log.cluster.own.started);
-    let age =
-        |at: Option<u64>| at.map_or(running, |at| Duration::from_millis(log.now().abs_diff(at)));
+    let uptime = log.cluster.platform.monotonic().saturating_sub(log.cluster.health.started);
+    let age = |complete_at: Option<u64>| {
+        complete_at
+            .map_or(uptime, |complete_at| Duration::from_millis(log.now().abs_diff(complete_at)))
+    };
     pull::gaps(log)
         .into_iter()
-        .filter(|(.., at)| age(*at) >= UNREACHABLE_AFTER)
+        .filter(|(.., complete_at)| age(*complete_at) >= UNREACHABLE_AFTER)
         .map(|(node, ..)| node.0)
         .collect()
 }
 
 /// Returns the operator's sinks whose node is unreachable or not a member, each with that node.
 async fn orphaned(log: &AuditLog) -> BTreeSet<(String, u64)> {
-    let reported = log.with(|archive| archive.statuses(0)).await.unwrap_or_default();
+    let reported = log.with_archive(|archive| archive.statuses(0)).await.unwrap_or_default();
     let (view, unreachable) = (log.cluster.views.load(), unreachable(log));
-    let named = log
+    let configured = log
         .cluster
         .config
         .audit
@@ -95,7 +99,7 @@ async fn orphaned(log: &AuditLog) -> BTreeSet<(String, u64)> {
         .iter()
         .filter(|sink| view.directory.node(sink.node).is_none());
     let reported = reported.into_iter().filter(|(node, ..)| unreachable.contains(node));
-    named
+    configured
         .map(|sink| (sink.name.clone(), sink.node))
         .chain(reported.map(|(node, _, status)| (status.name, node)))
         .collect()
@@ -108,9 +112,9 @@ pub async fn statuses(
     account: AccountId,
 ) -> Result<Vec<(u64, SinkStatus)>, ServiceError> {
     let since = log.now().saturating_sub(3 * REPORT_MILLIS);
-    let known = log.with(move |archive| archive.statuses(account.as_u64())).await?;
+    let reported = log.with_archive(move |archive| archive.statuses(account.as_u64())).await?;
     let (unreachable, mut all) = (unreachable(log), Vec::new());
-    for (node, time, mut status) in known {
+    for (node, time, mut status) in reported {
         if unreachable.contains(&node) {
             status.error = format!("n{node} delivers it, and is not heard");
         } else if time < since {
@@ -140,23 +144,22 @@ fn operator_sinks(log: &AuditLog) -> impl Iterator<Item = Sink> {
     })
 }
 
-/// Returns the accounts' sinks if this node delivers to them, which the trusted directory voter
-/// with the lowest id does.
+/// Returns the accounts' sinks if this node is responsible for them. That node is the non-revoked
+/// directory voter with the lowest id.
 fn account_sinks(log: &AuditLog) -> Option<Vec<Sink>> {
     let view = log.cluster.views.load();
     let voters = view.directory.placement(GroupId::DIRECTORY)?.voters.iter();
-    if voters.filter(|node| !view.directory.is_distrusted(**node)).min() != Some(&log.cluster.me.0)
-    {
+    if voters.filter(|node| !view.directory.is_revoked(**node)).min() != Some(&log.cluster.me.0) {
         return None;
     }
     let accounts = view.groups.values().flat_map(tidegate_model::GroupState::accounts);
     let stored = accounts.flat_map(|state| {
         state.resources(ResourceKind::AuditSink).map(|r| (state.id().as_u64(), &r.value))
     });
-    let opened = stored.filter_map(|(account, resource)| {
-        let Some(Body::AuditSink(sink)) = &resource.body else { return None };
-        let plain = log.cluster.cluster_key.open_secret(&resource.id, &sink.sealed).ok()?;
-        let (since, target) = serde_json::from_slice(&plain).ok()?;
+    let decrypted = stored.filter_map(|(account, resource)| {
+        let Some(ResourceBody::AuditSink(sink)) = &resource.body else { return None };
+        let plaintext = log.cluster.cluster_key.open_secret(&resource.id, &sink.sealed).ok()?;
+        let (since, target) = serde_json::from_slice(&plaintext).ok()?;
         Some(Sink {
             id: format!("{account}-{}", resource.id),
             account,
@@ -165,11 +168,11 @@ fn account_sinks(log: &AuditLog) -> Option<Vec<Sink>> {
             secret_file: None,
         })
     });
-    Some(opened.collect())
+    Some(decrypted.collect())
 }
 
 /// Encrypts the settings of an account's new sink, bound to the sink's id.
-pub fn seal(log: &AuditLog, id: &str, target: &Target) -> Result<Vec<u8>, ServiceError> {
+pub fn seal(log: &AuditLog, id: &str, target: &SinkTarget) -> Result<Vec<u8>, ServiceError> {
     log.cluster.seal_secret(id, &serde_json::to_vec(&(log.now(), target)).map_err(internal)?)
 }
 
@@ -179,7 +182,7 @@ pub async fn run(log: Arc<AuditLog>) {
         tokio::time::sleep(RECONCILE_INTERVAL / 4).await;
     }
     let mut orphans = BTreeSet::new();
-    let shared = Arc::new(delivery::Shared::default());
+    let shared = Arc::new(delivery::DeliveryShared::default());
     let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, AbortHandle>::new());
     loop {
         let sinks = operator_sinks(&log).chain(account_sinks(&log).unwrap_or_default());

@@ -8,7 +8,7 @@ use std::{
 use parking_lot::Mutex;
 use prost::Message as _;
 use tidegate_archive::ArchiveError;
-use tidegate_audit::{Event, Kind, Unsealed, alarms::Rule};
+use tidegate_audit::{BlockKind, Event, UnsealedEvents, alarms::Rule};
 
 use crate::{
     backlog::DAY_MILLIS,
@@ -21,19 +21,19 @@ use crate::{
 /// Events of read requests are durable after this interval plus one write.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
 /// Failed authentications and dropped events are reported this often.
-const MINUTE: Duration = Duration::from_mins(1);
+const REPORT_INTERVAL: Duration = Duration::from_mins(1);
 /// Name of the fact that stores the retention clock.
-const AGE: &str = "age";
-/// The most that the retention clock advances per [`MINUTE`].
-const AGE_STEP_MAX_MILLIS: u64 = 600_000;
+const RETENTION_CLOCK_FACT: &str = "age";
+/// The most that the retention clock advances per [`REPORT_INTERVAL`].
+const RETENTION_STEP_MAX_MILLIS: u64 = 600_000;
 
 /// Advances the retention clock. Its steps are bounded and it never goes back, so a wall clock that
 /// jumps years ahead does not empty the log.
-fn advance_age(before: Option<u64>, now: u64) -> u64 {
-    before.map_or(now, |before| now.clamp(before, before.saturating_add(AGE_STEP_MAX_MILLIS)))
+fn advance_retention_clock(before: Option<u64>, now: u64) -> u64 {
+    before.map_or(now, |before| now.clamp(before, before.saturating_add(RETENTION_STEP_MAX_MILLIS)))
 }
 
-/// A handle to the writer's state, shared by [`run`] and [`end`].
+/// A handle to the writer's state, shared by [`run`] and [`shutdown`].
 #[derive(Clone, Debug, Default)]
 pub struct Writer(Arc<Mutex<State>>);
 
@@ -41,11 +41,11 @@ pub struct Writer(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     /// Events that could not be written yet, and their size in the backlog.
-    unwritten: (Unsealed, usize),
+    unwritten: (UnsealedEvents, usize),
     /// The monotonic time of the last report.
-    reported: Duration,
+    last_report: Duration,
     /// The retention clock: the time by which events expire.
-    age: u64,
+    retention_clock: u64,
     has_expired: bool,
     has_summarized: bool,
     outbox: Drainer,
@@ -63,42 +63,42 @@ impl State {
     }
 
     fn write_unwritten(&mut self, log: &AuditLog) -> Result<(), ArchiveError> {
-        write(log, Kind::Calls, &self.unwritten.0)?;
-        log.backlog.lock().written(core::mem::take(&mut self.unwritten).1);
+        write(log, BlockKind::Calls, &self.unwritten.0)?;
+        log.backlog.lock().mark_written(core::mem::take(&mut self.unwritten).1);
         Ok(())
     }
 
     /// Writes the counts of failed authentications, and reports dropped events.
-    fn end_minute(log: &AuditLog) -> Result<(), ArchiveError> {
-        let (dropped, throttled, is_low) = {
+    fn write_periodic_report(log: &AuditLog) -> Result<(), ArchiveError> {
+        let (dropped, throttled, is_disk_low) = {
             let mut backlog = log.backlog.lock();
             backlog.sweep(log.now());
             (
                 core::mem::take(&mut backlog.dropped),
                 core::mem::take(&mut backlog.throttled),
-                backlog.is_low,
+                backlog.is_disk_low,
             )
         };
-        let lost = |account, what: &str| {
-            log.report(Rule::RecordsLost, account, format!("{}: {what}", log.cluster.me));
+        let report_loss = |account, detail: &str| {
+            log.report(Rule::RecordsLost, account, format!("{}: {detail}", log.cluster.me));
         };
         for (account, count) in dropped {
-            lost(account, &format!("{count} records got no room"));
+            report_loss(account, &format!("{count} records got no room"));
         }
         for (account, count) in throttled {
-            lost(
+            report_loss(
                 account,
                 &format!(
                     "{count} calls were throttled by audit.daily_bytes_max, and have no record"
                 ),
             );
         }
-        let troubles = core::mem::take(&mut *log.troubles.lock());
+        let problems = core::mem::take(&mut *log.problems.lock());
         let low = "the disk is below audit.reserve_bytes, so it records no reads and pulls nothing";
-        for trouble in troubles.into_iter().chain(is_low.then_some(low)) {
-            lost(log.operator(), trouble);
+        for problem in problems.into_iter().chain(is_disk_low.then_some(low)) {
+            report_loss(log.operator(), problem);
         }
-        if is_low {
+        if is_disk_low {
             return Ok(());
         }
         let mut events = log.failures.lock().take(log.operator());
@@ -106,26 +106,33 @@ impl State {
             (event.id, event.region) =
                 (log.random_id().to_vec().into(), log.cluster.region.to_string());
         }
-        write_now(log, Kind::Strangers, events.into_iter())
+        write_now(log, BlockKind::Strangers, events.into_iter())
     }
 
     fn maintain(&mut self, log: &AuditLog) -> Result<(), ArchiveError> {
         let (settings, archive) = (&log.cluster.config.audit, &log.archive);
-        let is_due = log.cluster.platform.monotonic() >= self.reported + MINUTE;
+        let is_due = log.cluster.platform.monotonic() >= self.last_report + REPORT_INTERVAL;
         if is_due {
-            self.reported = log.cluster.platform.monotonic();
+            self.last_report = log.cluster.platform.monotonic();
         }
-        let ended = if is_due { Self::end_minute(log) } else { Ok(()) };
+        let result = if is_due { Self::write_periodic_report(log) } else { Ok(()) };
         if is_due {
-            let known = archive.fact(AGE)?.and_then(|fact| fact.first_chunk().copied());
-            self.age = advance_age(known.map(u64::from_be_bytes), log.now());
+            let stored =
+                archive.fact(RETENTION_CLOCK_FACT)?.and_then(|fact| fact.first_chunk().copied());
+            self.retention_clock =
+                advance_retention_clock(stored.map(u64::from_be_bytes), log.now());
         }
         if core::mem::take(&mut self.has_expired) || is_due {
-            let ago =
-                |days: u32| self.age.min(log.now()).saturating_sub(u64::from(days) * DAY_MILLIS);
+            let ago = |days: u32| {
+                self.retention_clock.min(log.now()).saturating_sub(u64::from(days) * DAY_MILLIS)
+            };
             self.has_expired =
                 archive.expire(ago(settings.search_days), ago(settings.keep_days))?;
-            archive.append(&[], &[(AGE.to_owned(), self.age.to_be_bytes().to_vec())], 0)?;
+            archive.append(
+                &[],
+                &[(RETENTION_CLOCK_FACT.to_owned(), self.retention_clock.to_be_bytes().to_vec())],
+                0,
+            )?;
         }
         if is_due && archive.take_index_damage() {
             tracing::warn!(
@@ -133,21 +140,21 @@ impl State {
                  are slower; check this node's disk"
             );
         }
-        let is_low = log.backlog.lock().is_low;
-        if (core::mem::take(&mut self.has_summarized) || is_due) && !is_low {
+        let is_disk_low = log.backlog.lock().is_disk_low;
+        if (core::mem::take(&mut self.has_summarized) || is_due) && !is_disk_low {
             self.has_summarized = archive.summarize()?;
         }
-        ended
+        result
     }
 
     fn pass(&mut self, log: &AuditLog) {
         let free = log.folder.as_ref().and_then(|folder| fs4::available_space(folder).ok());
-        log.backlog.lock().is_low =
+        log.backlog.lock().is_disk_low =
             free.is_some_and(|free| free < log.cluster.config.audit.reserve_bytes);
-        let written = self.flush(log);
-        let was_failing = log.is_failing.swap(written.is_err(), Ordering::AcqRel);
-        log.cluster.metrics.audit_failing.set(written.is_err().into());
-        match written {
+        let result = self.flush(log);
+        let was_failing = log.is_failing.swap(result.is_err(), Ordering::AcqRel);
+        log.cluster.metrics.audit_failing.set(result.is_err().into());
+        match result {
             Err(error) if !was_failing => {
                 log.report(
                     Rule::RecordsLost,
@@ -178,9 +185,9 @@ pub async fn run(log: Arc<AuditLog>, writer: Writer) {
         log.report(Rule::RecordsLost, log.operator(), message);
     }
     loop {
-        let _woken = tokio::time::timeout(FLUSH_INTERVAL, log.hurry.notified()).await;
+        let _woken = tokio::time::timeout(FLUSH_INTERVAL, log.wake_writer.notified()).await;
         let (shared, writer) = (Arc::clone(&log), writer.clone());
-        let pass = log.with(move |_| {
+        let pass = log.with_archive(move |_| {
             writer.0.lock().pass(&shared);
             Ok(())
         });
@@ -193,19 +200,19 @@ pub async fn run(log: Arc<AuditLog>, writer: Writer) {
 }
 
 /// Flushes the remaining events and records a clean shutdown.
-pub async fn end(log: &Arc<AuditLog>, writer: Writer) {
+pub async fn shutdown(log: &Arc<AuditLog>, writer: Writer) {
     let shared = Arc::clone(log);
-    let ended = log.with(move |archive| {
+    let result = log.with_archive(move |archive| {
         let (log, mut writer) = (&shared, writer.0.lock());
         if log.operator() != 0 {
             writer.flush(log)?;
-            State::end_minute(log)?;
+            State::write_periodic_report(log)?;
             // Both may have raised alarms.
             writer.flush(log)?;
         }
         archive.append(&[], &[sequence_fact(*log.sequence.lock(), true)], log.now())
     });
-    if let Err(error) = ended.await {
+    if let Err(error) = result.await {
         tracing::warn!(%error, "the last records were not written");
     }
 }

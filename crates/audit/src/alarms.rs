@@ -1,60 +1,64 @@
-//! Small rules that pick the events that a person should look at.
+//! Alarm rules: detect audit events that need human attention.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use crate::{Event, Failure, uuid};
+use crate::{AuthenticationFailure, Event, uuid};
 
-/// The name of an alarm's own event.
-pub const EVENT: &str = "Alarm";
-/// The fact of an event that changes an administrator's policies. It names the entity.
+/// The event name of an alarm.
+pub const EVENT_NAME: &str = "Alarm";
+/// The fact set on an event that changes an administrator's policies. Its value is the entity's
+/// ARN.
 pub const ADMINISTRATOR: &str = "administrator";
-/// The fact of an event whose key was not used for [`QUIET_DAYS`]. It gives the days.
-pub const QUIET: &str = "quietDays";
-/// The fact of such an event if it comes from a new network.
+/// The fact set when an access key was unused for [`DORMANT_DAYS`]. Its value is the number of
+/// days.
+pub const DORMANT: &str = "quietDays";
+/// The fact set when a dormant key is used from a new network.
 pub const NEW_NETWORK: &str = "newNetwork";
-/// The fact of a failed sign-in. It gives a keyed hash of the name: people type passwords there.
-pub const TRIED_NAME: &str = "nameHash";
-/// The fact of a root recovery request. It gives the time from which the recovery can be completed.
+/// The fact set on a failed sign-in. Its value is a keyed hash of the user name, because users
+/// sometimes type passwords into that field.
+pub const NAME_HASH: &str = "nameHash";
+/// The fact set on a root recovery request. Its value is the earliest time at which the recovery
+/// can be completed.
 pub const RECOVERY_DUE: &str = "recoveryDue";
-/// PCI DSS 8.2.6 calls an account inactive after so many days.
-pub const QUIET_DAYS: u64 = 90;
+/// Days without use after which a key is dormant (PCI DSS 8.2.6).
+pub const DORMANT_DAYS: u64 = 90;
 
-/// Rules count within this time, and report one subject once in it.
+/// The window in which rules count events. Each subject raises at most one alarm per window.
 const WINDOW_MILLIS: u64 = 600_000;
-/// Refusals of one principal that raise the alarm.
-const REFUSALS: usize = 20;
-/// Names from one network that raise the alarm.
-const NAMES: usize = 10;
-/// Subjects that are counted. Past it the table begins anew.
+/// Number of denials for one principal that raises an alarm.
+const DENIALS_THRESHOLD: usize = 20;
+/// Number of distinct names from one network that raises an alarm.
+const NAMES_THRESHOLD: usize = 10;
+/// Maximum number of tracked subjects. The table is cleared when it fills up.
 const SUBJECTS_MAX: usize = 16_384;
 
-/// A rule.
+/// An alarm rule. The variant's name is the alarm's name in records and metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// A root user has called.
+    /// A root user made a request.
     RootUsed,
-    /// A sink takes no records.
+    /// Delivery to a sink is failing.
     SinkFailed,
-    /// A node can't write its records, or has lost some.
+    /// A node cannot write audit records or has lost some.
     RecordsLost,
-    /// The policies of somebody who can grant rights have changed.
+    /// The policies of a principal that can grant permissions changed.
     AdministratorChanged,
-    /// One principal was denied often.
+    /// One principal was denied many times.
     ManyRefusals,
-    /// One network has failed to authenticate under many names.
+    /// One network failed to authenticate with many different names.
     ManyNamesTried,
-    /// A key is used from a new network after a long quiet.
+    /// A long-unused access key was used from a new network.
     DormantKeyUsed,
-    /// A quarantine has begun or was lifted.
+    /// A quarantine was created or lifted.
     Quarantine,
-    /// An old refresh token or a used authorization code was shown again.
+    /// An old refresh token or a redeemed authorization code was reused.
     TokenReused,
-    /// The recovery of a root user was ordered or completed.
+    /// The recovery of a root user was requested or completed.
     RootRecovery,
 }
 
 impl Rule {
-    /// All of them.
+    /// All rules.
     pub const ALL: [Self; 10] = [
         Self::RootUsed,
         Self::SinkFailed,
@@ -72,17 +76,17 @@ impl Rule {
 /// A raised alarm.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alarm {
-    /// Its rule.
+    /// The rule that raised it.
     pub rule: Rule,
-    /// The account that it concerns.
+    /// The affected account.
     pub account: u64,
-    /// A sentence for people.
+    /// A human-readable description.
     pub message: String,
-    /// The id of the event that raised it; empty: none did.
+    /// The id of the event that raised it; empty if there is none.
     pub cause: String,
 }
 
-/// The /24 or /48 of an address.
+/// Returns the /24 (IPv4) or /48 (IPv6) network of an address.
 pub fn network(address: &str) -> String {
     match address.parse() {
         Ok(IpAddr::V4(ip)) => format!("{}/24", ip & std::net::Ipv4Addr::from_bits(!0xff)),
@@ -94,22 +98,22 @@ pub fn network(address: &str) -> String {
 #[derive(Debug, Default)]
 struct Window {
     start: u64,
-    /// Hashes of the different things that were counted.
-    seen: Vec<i64>,
+    /// Hashes of the distinct items counted.
+    items: Vec<i64>,
     is_raised: bool,
 }
 
-/// The memory of the rules at one node.
+/// The state of the alarm rules at one node.
 #[derive(Debug, Default)]
-pub struct Watch(BTreeMap<(Rule, i64), Window>);
+pub struct AlarmDetector(BTreeMap<(Rule, i64), Window>);
 
 fn hash(account: u64, text: &str) -> i64 {
     let term = |text: &str| crate::Attribute::Principal.term(account, text);
     if text.contains('/') { term(&text.replace('/', ":")) } else { term(text) }
 }
 
-/// The alarm for a change that has succeeded.
-fn of_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
+/// Returns the alarm for a successful change, if any.
+fn alarm_for_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
     let recovery = |status: &str| {
         let Event { account, address, .. } = event;
         let message =
@@ -130,14 +134,14 @@ fn of_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
     Some((rule, format!("{caller} called {} on {target}", event.name)))
 }
 
-/// True if a rule counts this event together with those of other nodes.
-pub(crate) fn counts_everywhere(event: &Event) -> bool {
+/// Returns true if a rule counts this event together with those of other nodes.
+pub(crate) fn is_counted_cluster_wide(event: &Event) -> bool {
     event.is_denied() && !event.is_data
-        || event.name == Failure::EVENT
-        || event.facts.contains_key(TRIED_NAME)
+        || event.name == AuthenticationFailure::EVENT_NAME
+        || event.facts.contains_key(NAME_HASH)
 }
 
-impl Watch {
+impl AlarmDetector {
     fn window(&mut self, rule: Rule, subject: i64, now: u64) -> &mut Window {
         if self.0.len() >= SUBJECTS_MAX {
             self.0.clear();
@@ -149,73 +153,76 @@ impl Watch {
         window
     }
 
-    /// Runs the rules on an event. The events of all nodes count, but a node raises alarms only for
-    /// its own: `is_own`. `now` is in milliseconds since the Unix epoch.
+    /// Runs the rules on an event. Events from all nodes are counted, but alarms are raised only
+    /// for this node's own (`is_own`). `now` is in milliseconds since the Unix epoch.
     pub fn observe(&mut self, event: &Event, is_own: bool, now: u64) -> Vec<Alarm> {
-        let Event { identity: who, name, address, .. } = event;
-        let (account, tried) = (event.account, event.facts.get(TRIED_NAME));
-        // A node that catches up sees the events of days within seconds.
+        let Event { identity, name, address, .. } = event;
+        let (account, name_hash) = (event.account, event.facts.get(NAME_HASH));
+        // A node that is catching up receives days of events within seconds.
         if !is_own && now.abs_diff(event.time) > WINDOW_MILLIS {
             return Vec::new();
         }
-        let mut is_due = |rule, subject, item: &str, enough: usize| {
+        let mut should_raise = |rule, subject, item: &str, threshold: usize| {
             let (window, item) = (self.window(rule, subject, now), hash(0, item));
-            if window.seen.len() < enough && !window.seen.contains(&item) {
-                window.seen.push(item);
+            if window.items.len() < threshold && !window.items.contains(&item) {
+                window.items.push(item);
             }
             is_own
-                && window.seen.len() >= enough
+                && window.items.len() >= threshold
                 && !core::mem::replace(&mut window.is_raised, true)
         };
-        let mut raised = Vec::new();
-        let caller = if who.arn.is_empty() { &who.principal_id } else { &who.arn };
-        if who.kind == "Root"
-            && tried.is_none()
-            && is_due(Rule::RootUsed, hash(account, address), "", 1)
+        let mut triggered = Vec::new();
+        let caller = if identity.arn.is_empty() { &identity.principal_id } else { &identity.arn };
+        if identity.kind == "Root"
+            && name_hash.is_none()
+            && should_raise(Rule::RootUsed, hash(account, address), "", 1)
         {
-            raised.push((Rule::RootUsed, format!("the root user called {name} from {address}")));
+            triggered.push((Rule::RootUsed, format!("the root user called {name} from {address}")));
         }
         if event.is_denied()
             && !event.is_data
             && !event.is_report
-            && is_due(
+            && should_raise(
                 Rule::ManyRefusals,
-                hash(account, who.principal()),
+                hash(account, identity.principal()),
                 &uuid(&event.id),
-                REFUSALS,
+                DENIALS_THRESHOLD,
             )
         {
-            raised.push((
+            triggered.push((
                 Rule::ManyRefusals,
-                format!("{caller} was denied {REFUSALS} times within ten minutes"),
+                format!("{caller} was denied {DENIALS_THRESHOLD} times within ten minutes"),
             ));
         }
-        if (name == Failure::EVENT || tried.is_some())
-            && is_due(
+        if (name == AuthenticationFailure::EVENT_NAME || name_hash.is_some())
+            && should_raise(
                 Rule::ManyNamesTried,
                 hash(0, &network(address)),
-                tried.unwrap_or(&who.access_key),
-                NAMES,
+                name_hash.unwrap_or(&identity.access_key),
+                NAMES_THRESHOLD,
             )
         {
-            raised.push((
+            triggered.push((
                 Rule::ManyNamesTried,
-                format!("{} failed to authenticate under {NAMES} names", network(address)),
+                format!(
+                    "{} failed to authenticate under {NAMES_THRESHOLD} names",
+                    network(address)
+                ),
             ));
         }
         if let Some(network) = event.facts.get(NEW_NETWORK)
-            && is_due(Rule::DormantKeyUsed, hash(0, &who.access_key), "", 1)
+            && should_raise(Rule::DormantKeyUsed, hash(0, &identity.access_key), "", 1)
         {
-            let key = &who.access_key;
-            raised.push((
+            let key = &identity.access_key;
+            triggered.push((
                 Rule::DormantKeyUsed,
-                format!("{key} of {caller} is used from {network} after {QUIET_DAYS} quiet days"),
+                format!("{key} of {caller} is used from {network} after {DORMANT_DAYS} quiet days"),
             ));
         }
         if is_own && event.error_code.is_empty() {
-            raised.extend(of_change(event, caller));
+            triggered.extend(alarm_for_change(event, caller));
         }
-        raised
+        triggered
             .into_iter()
             .map(|(rule, message)| Alarm { rule, account, message, cause: uuid(&event.id) })
             .collect()
@@ -226,9 +233,9 @@ impl Watch {
 mod tests {
     use super::*;
 
-    /// The places among 30 events, `apart` milliseconds each, at which alarms are raised.
-    fn raised(rule: Rule, apart: u64, change: impl Fn(u8, &mut Event)) -> Vec<u8> {
-        let mut watch = Watch::default();
+    /// Feeds 30 events, `every_ms` apart, and returns the indices of those that raise an alarm.
+    fn alarm_indices(rule: Rule, interval_ms: u64, change: impl Fn(u8, &mut Event)) -> Vec<u8> {
+        let mut detector = AlarmDetector::default();
         let raises = |n: &u8| {
             let mut event = Event {
                 id: vec![*n; 16].into(),
@@ -237,8 +244,9 @@ mod tests {
                 ..Event::default()
             };
             change(*n, &mut event);
-            // The first five are another node's.
-            let alarms = watch.observe(&event, *n >= 5, WINDOW_MILLIS + u64::from(*n) * apart);
+            // The first five come from another node.
+            let alarms =
+                detector.observe(&event, *n >= 5, WINDOW_MILLIS + u64::from(*n) * interval_ms);
             assert!(alarms.iter().all(|alarm| alarm.rule == rule), "{alarms:?}");
             !alarms.is_empty()
         };
@@ -246,58 +254,67 @@ mod tests {
     }
 
     #[test]
-    fn root_is_reported_once_in_ten_minutes() {
+    fn reports_root_once_per_window() {
         assert_eq!(
-            raised(Rule::RootUsed, 60_000, |_, e| e.identity.kind = "Root".into()),
+            alarm_indices(Rule::RootUsed, 60_000, |_, e| e.identity.kind = "Root".into()),
             [5, 10, 20]
         );
     }
 
     #[test]
-    fn refusals_at_all_nodes_count_within_ten_minutes() {
-        assert_eq!(raised(Rule::ManyRefusals, 1, |_, e| e.fail("AccessDenied", "")), [19]);
-        assert!(raised(Rule::ManyRefusals, 60_000, |_, e| e.fail("AccessDenied", "")).is_empty());
-        assert!(raised(Rule::ManyRefusals, 1, |_, e| e.fail("NoSuchEntity", "")).is_empty());
+    fn counts_denials_across_nodes() {
+        assert_eq!(alarm_indices(Rule::ManyRefusals, 1, |_, e| e.fail("AccessDenied", "")), [19]);
+        assert!(
+            alarm_indices(Rule::ManyRefusals, 60_000, |_, e| e.fail("AccessDenied", "")).is_empty()
+        );
+        assert!(alarm_indices(Rule::ManyRefusals, 1, |_, e| e.fail("NoSuchEntity", "")).is_empty());
     }
 
     #[test]
-    fn different_names_from_one_network_count() {
-        let tries = |names: u8| {
-            raised(Rule::ManyNamesTried, 1, |n, e| {
-                (e.name, e.address) = (Failure::EVENT.into(), format!("10.0.0.{n}"));
+    fn counts_distinct_names_per_network() {
+        let attempts = |names: u8| {
+            alarm_indices(Rule::ManyNamesTried, 1, |n, e| {
+                (e.name, e.address) =
+                    (AuthenticationFailure::EVENT_NAME.into(), format!("10.0.0.{n}"));
                 e.identity.access_key = (n % names).to_string();
             })
         };
-        assert_eq!((tries(30), tries(9)), (vec![9], vec![]));
+        assert_eq!((attempts(30), attempts(9)), (vec![9], vec![]));
         assert_eq!(network("2001:db8:1:2::9"), "2001:db8:1::/48");
     }
 
     #[test]
-    fn a_quiet_key_needs_a_new_network() {
-        assert_eq!(raised(Rule::DormantKeyUsed, 1, |_, e| e.note(NEW_NETWORK, "x")), [5]);
-        assert!(raised(Rule::DormantKeyUsed, 1, |_, e| e.note(QUIET, "91")).is_empty());
+    fn dormant_key_alarm_needs_new_network() {
+        assert_eq!(
+            alarm_indices(Rule::DormantKeyUsed, 1, |_, e| e.set_fact(NEW_NETWORK, "x")),
+            [5]
+        );
+        assert!(
+            alarm_indices(Rule::DormantKeyUsed, 1, |_, e| e.set_fact(DORMANT, "91")).is_empty()
+        );
     }
 
     #[test]
-    fn each_change_that_succeeds_is_reported() {
+    fn reports_each_successful_change() {
         let code = |n: u8| if n < 7 { String::new() } else { "NoSuchEntity".to_owned() };
         for name in ["Quarantine", "LiftQuarantine"] {
             assert_eq!(
-                raised(Rule::Quarantine, 1, |n, e| (e.name, e.error_code) = (name.into(), code(n))),
+                alarm_indices(Rule::Quarantine, 1, |n, e| (e.name, e.error_code) =
+                    (name.into(), code(n))),
                 [5, 6]
             );
         }
         for name in ["PasswordRecoveryRequested", "PasswordRecoveryCompleted"] {
             let recovers = |n, e: &mut Event| {
-                e.note(RECOVERY_DUE, "tomorrow");
+                e.set_fact(RECOVERY_DUE, "tomorrow");
                 (e.name, e.error_code) = (name.into(), code(n));
             };
-            assert_eq!(raised(Rule::RootRecovery, 1, recovers), [5, 6]);
+            assert_eq!(alarm_indices(Rule::RootRecovery, 1, recovers), [5, 6]);
         }
         let changes = |n, e: &mut Event| {
-            e.note(ADMINISTRATOR, "ada");
+            e.set_fact(ADMINISTRATOR, "ada");
             e.error_code = code(n);
         };
-        assert_eq!(raised(Rule::AdministratorChanged, 1, changes), [5, 6]);
+        assert_eq!(alarm_indices(Rule::AdministratorChanged, 1, changes), [5, 6]);
     }
 }

@@ -1,239 +1,240 @@
-//! The unit that a node signs, stores and passes on.
+//! Blocks: the unit that a node signs, stores and replicates.
 
 use bytes::Bytes;
 use prost::Message as _;
 use tidegate_authn::{NodeKey, merkle, verify_signature};
 
 use crate::{
-    Event, Found, Index, alarms,
-    codec::{self, BadBlock},
+    BlockIndex, Event, LoggedEvent, alarms,
+    codec::{self, InvalidBlock},
     event::{EVENTS_PER_BLOCK, RESOURCES_MAX},
 };
 
 const PURPOSE: &str = "tidegate audit block v1";
-/// A block takes no more events once they have this many bytes.
+/// A block is full once its events reach this size.
 const FULL_BYTES: usize = 256 << 10;
-/// Bytes of a block's contents, packed or not.
+/// Maximum size of a block's contents, compressed or not.
 pub(crate) const BYTES_MAX: usize = 512 << 10;
 /// Size limit of an encoded event. It also bounds the memory that decoding one takes.
 const EVENT_BYTES_MAX: usize = FULL_BYTES / 2;
-/// Numbers stay below this, so that readers of JSON and SQL take them as they are.
-const NUMBER_END: u64 = 1 << 53;
+/// Exclusive upper bound on numbers, so that JSON and SQL represent them exactly.
+const NUMBER_LIMIT: u64 = 1 << 53;
 
-/// The hash of all that a block's signature covers.
-pub type Name = merkle::Hash;
+/// The hash of everything that a block's signature covers.
+pub type BlockId = merkle::Hash;
 
-/// The kinds of blocks. The numbers are stored.
+/// The kind of a block. The discriminants are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
-pub enum Kind {
-    /// Calls that the node answered, and its reports.
+pub enum BlockKind {
+    /// Requests that the node served, and its service events.
     Calls = 0,
-    /// Changes from a group's log whose own node left no event.
+    /// Changes recovered from a Raft log because the serving node wrote no event.
     Recovered = 1,
     /// Counts of failed authentications.
     Strangers = 2,
-    /// Digests, and the state of sinks.
+    /// Digests and sink statuses.
     Delivery = 3,
     /// Countersignatures.
     Witness = 4,
 }
 
 crate::messages! {
-    /// Signed, packed contents.
+    /// Signed, compressed contents.
     Block {
-        /// The node that made it.
+        /// The node that created the block.
         node: u64 = (uint64, tag = "1");
-        /// Its kind.
-        kind: i32 = (enumeration = "Kind", tag = "2");
-        /// The sequence number of its first event.
+        /// The block's [`BlockKind`].
+        kind: i32 = (enumeration = "BlockKind", tag = "2");
+        /// The sequence number of the first event.
         first: u64 = (uint64, tag = "3");
-        /// The time of its making, in milliseconds since the Unix epoch.
+        /// The creation time, in milliseconds since the Unix epoch.
         sealed: u64 = (uint64, tag = "4");
-        /// Its [`Contents`], packed with LZ4.
+        /// The LZ4-compressed [`BlockContents`].
         body: Bytes = (bytes = "bytes", tag = "5");
         /// The node's signature.
         signature: Bytes = (bytes = "bytes", tag = "6");
     }
     /// The contents of a block.
-    Contents {
-        /// Encoded events. A search decodes only those that its index names.
+    BlockContents {
+        /// Encoded events. A search decodes only those that match the index.
         events: Vec<Bytes> = (bytes = "bytes", repeated, tag = "1");
         /// Digests that the node has delivered.
-        digests: Vec<DigestNote> = (message, repeated, tag = "2");
-        /// The state of its sinks.
+        digests: Vec<DigestRecord> = (message, repeated, tag = "2");
+        /// The statuses of the node's sinks.
         statuses: Vec<SinkStatus> = (message, repeated, tag = "3");
-        /// Names of blocks with digests that the node countersigns.
+        /// Ids of the digest blocks that the node countersigns.
         witnessed: Vec<Bytes> = (bytes = "bytes", repeated, tag = "4");
     }
-    /// A digest file, as the cluster remembers it.
-    DigestNote {
-        /// Its account.
+    /// The cluster's record of a delivered digest file.
+    DigestRecord {
+        /// The account.
         account: u64 = (uint64, tag = "1");
-        /// The name of its sink.
+        /// The sink's name.
         sink: String = (string, tag = "2");
-        /// The end of its period, in milliseconds since the Unix epoch.
+        /// The end of the digest period, in milliseconds since the Unix epoch.
         end: u64 = (uint64, tag = "3");
-        /// Its path, from `AWSLogs` on.
+        /// The file's path, starting at `AWSLogs`.
         key: String = (string, tag = "4");
-        /// SHA-256 of the unpacked file, in hexadecimal.
+        /// Hex-encoded SHA-256 of the uncompressed file.
         hash: String = (string, tag = "5");
     }
-    /// The state of a sink. Times are milliseconds since the Unix epoch; 0: never.
+    /// The status of a sink. Times are in milliseconds since the Unix epoch; 0 means never.
     SinkStatus {
-        /// Its owner; 0: it is the operator's, and gets the records of all accounts.
+        /// The owning account, or 0 for an operator sink, which receives all accounts' records.
         account: u64 = (uint64, tag = "1");
-        /// Its name.
+        /// The sink's name.
         name: String = (string, tag = "2");
         /// `folder`, `s3`, `syslog` or `webhook`.
         kind: String = (string, tag = "3");
-        /// The bucket that its digests name; empty: it gets no files.
+        /// The bucket named in digests; empty if the sink does not receive files.
         bucket: String = (string, tag = "4");
         /// The path before `AWSLogs`.
         prefix: String = (string, tag = "5");
-        /// The region of the node that delivers.
+        /// The region of the delivering node.
         region: String = (string, tag = "6");
-        /// The key that signs its digests, in PKCS #1.
+        /// The PKCS #1 public key that verifies the sink's digests.
         public_key: Bytes = (bytes = "bytes", tag = "7");
-        /// The last delivery of records.
+        /// The time of the last record delivery.
         delivered: u64 = (uint64, tag = "8");
-        /// The last delivery of digests.
+        /// The time of the last digest delivery.
         digested: u64 = (uint64, tag = "9");
-        /// The reason why it fails now.
+        /// The current delivery error, if any.
         error: String = (string, tag = "10");
     }
 }
 
 /// A block with its decoded contents.
 #[derive(Clone, Debug)]
-pub struct Opened {
-    /// The block.
+pub struct DecodedBlock {
+    /// The signed block.
     pub block: Block,
-    /// Its name.
-    pub name: Name,
-    /// Its contents. The events are left out where the index stands for them.
-    pub contents: Contents,
+    /// The block's id.
+    pub id: BlockId,
+    /// The contents. Events may be omitted once they are indexed.
+    pub contents: BlockContents,
     /// The index of its events.
-    pub index: Index,
-    /// Those events of another node's block that count for this node's alarms.
-    pub refusals: Vec<Event>,
+    pub index: BlockIndex,
+    /// Events in another node's block that count toward this node's alarms.
+    pub alarm_events: Vec<Event>,
 }
 
-/// The events of one block to come.
+/// The events of one future block.
 #[derive(Clone, Debug, Default)]
-struct Part {
+struct EventBatch {
     events: Vec<Bytes>,
     bytes: usize,
-    index: Index,
+    index: BlockIndex,
 }
 
-/// Events on their way into blocks. They are encoded and indexed, but not yet signed.
+/// Events that are encoded and indexed but not yet signed into blocks.
 #[derive(Clone, Debug, Default)]
-pub struct Unsealed(Vec<Part>);
+pub struct UnsealedEvents(Vec<EventBatch>);
 
-impl Unsealed {
+impl UnsealedEvents {
     /// Adds an event.
     pub fn push(&mut self, event: &Event) {
         let has_room =
-            |part: &Part| part.events.len() < Block::ITEMS_MAX && part.bytes < FULL_BYTES;
+            |batch: &EventBatch| batch.events.len() < Block::ITEMS_MAX && batch.bytes < FULL_BYTES;
         if !self.0.last().is_some_and(has_room) {
-            self.0.push(Part::default());
+            self.0.push(EventBatch::default());
         }
-        if let Some(part) = self.0.last_mut() {
+        if let Some(batch) = self.0.last_mut() {
             let encoded = Bytes::from(event.encode_to_vec());
-            part.index.add(event);
-            part.bytes += encoded.len();
-            part.events.push(encoded);
+            batch.index.add(event);
+            batch.bytes += encoded.len();
+            batch.events.push(encoded);
         }
     }
 
-    /// The number of events.
+    /// Returns the number of events.
     pub fn count(&self) -> u64 {
-        self.0.iter().map(|part| part.events.len() as u64).sum()
+        self.0.iter().map(|batch| batch.events.len() as u64).sum()
     }
 }
 
 impl Block {
-    /// Events of one block, and notes. A byte names an event's place.
+    /// Maximum number of events and metadata items per block, so that an event's index fits in a
+    /// byte.
     pub const ITEMS_MAX: usize = EVENTS_PER_BLOCK;
 
-    /// A block like this one with these contents, not signed yet.
-    pub fn holding(&self, contents: Contents) -> Opened {
-        Self { body: codec::compress(&contents), ..self.clone() }.opened(contents)
+    /// Returns an unsigned block with this block's header and `contents`.
+    pub fn with_contents(&self, contents: BlockContents) -> DecodedBlock {
+        Self { body: codec::compress(&contents), ..self.clone() }.into_decoded(contents)
     }
 
-    fn opened(self, contents: Contents) -> Opened {
-        let (index, refusals) = (Index::default(), Vec::new());
-        Opened { name: self.name(), block: self, contents, index, refusals }
+    fn into_decoded(self, contents: BlockContents) -> DecodedBlock {
+        let (index, alarm_events) = (BlockIndex::default(), Vec::new());
+        DecodedBlock { id: self.id(), block: self, contents, index, alarm_events }
     }
 
-    /// As many blocks like this one as the events need, numbered on from `first`.
-    pub fn sealing(mut self, events: &Unsealed) -> Vec<Opened> {
-        let seal = |Part { events, index, .. }: &Part| {
-            let contents = Contents { events: events.clone(), ..Contents::default() };
+    /// Packs events into unsigned blocks with this block's header, numbering them from `first`.
+    pub fn seal_events(mut self, events: &UnsealedEvents) -> Vec<DecodedBlock> {
+        let seal = |EventBatch { events, index, .. }: &EventBatch| {
+            let contents = BlockContents { events: events.clone(), ..BlockContents::default() };
             let block = Self { body: codec::compress(&contents), ..self.clone() };
             self.first += events.len() as u64;
-            Opened { index: index.clone(), ..block.opened(Contents::default()) }
+            DecodedBlock { index: index.clone(), ..block.into_decoded(BlockContents::default()) }
         };
         events.0.iter().map(seal).collect()
     }
 
-    /// The same for events that are not encoded yet.
-    pub fn filled(self, events: Vec<Event>) -> Vec<Opened> {
-        let mut unsealed = Unsealed::default();
+    /// Like [`Self::seal_events`], for events that are not encoded yet.
+    pub fn with_events(self, events: Vec<Event>) -> Vec<DecodedBlock> {
+        let mut unsealed = UnsealedEvents::default();
         for event in events {
             unsealed.push(&event);
         }
-        self.sealing(&unsealed)
+        self.seal_events(&unsealed)
     }
 
-    /// Its name.
-    pub fn name(&self) -> Name {
+    /// Computes the block's id.
+    pub fn id(&self) -> BlockId {
         let numbers = [self.node, self.first, self.sealed].map(u64::to_be_bytes);
         merkle::leaf([numbers.as_flattened(), &self.kind.to_be_bytes(), &self.body])
     }
 
-    /// True if the owner of the public key has signed the block for this cluster.
+    /// Verifies the block's signature for this public key and cluster.
     pub fn is_signed_by(&self, public: &[u8], cluster: &str) -> bool {
-        verify_signature(public, PURPOSE, &[cluster.as_bytes(), &self.name()], &self.signature)
+        verify_signature(public, PURPOSE, &[cluster.as_bytes(), &self.id()], &self.signature)
     }
 
-    /// Unpacks the contents.
-    pub fn contents(&self) -> Result<Contents, BadBlock> {
+    /// Decompresses and decodes the contents.
+    pub fn contents(&self) -> Result<BlockContents, InvalidBlock> {
         codec::decompress(&self.body, BYTES_MAX)
     }
 
-    /// An event of this block, with its place.
-    pub fn found(&self, place: u64, event: Event) -> Found {
-        let is_recovered = self.kind() == Kind::Recovered;
-        Found { event, node: self.node, sequence: self.first + place, is_recovered }
+    /// Attaches this block's node and sequence number to the event at `index`.
+    pub fn logged_event(&self, index: u64, event: Event) -> LoggedEvent {
+        let is_recovered = self.kind() == BlockKind::Recovered;
+        LoggedEvent { event, node: self.node, sequence: self.first + index, is_recovered }
     }
 
-    /// Decodes all of the block, and holds it against its bounds.
-    pub fn open(self) -> Result<Opened, BadBlock> {
+    /// Decodes and indexes the whole block, enforcing its limits.
+    pub fn open(self) -> Result<DecodedBlock, InvalidBlock> {
         let contents = self.contents()?;
-        let notes = contents.digests.len() + contents.statuses.len();
-        let items = notes + contents.events.len() + contents.witnessed.len();
+        let metadata_count = contents.digests.len() + contents.statuses.len();
+        let items = metadata_count + contents.events.len() + contents.witnessed.len();
         if items > Self::ITEMS_MAX
-            || (notes > 0 && self.kind() != Kind::Delivery)
+            || (metadata_count > 0 && self.kind() != BlockKind::Delivery)
             || self.signature.len() > 64
         {
-            return Err(BadBlock);
+            return Err(InvalidBlock);
         }
         let numbers = [self.node, self.first, self.sealed].into_iter();
         let numbers = numbers.chain(contents.digests.iter().flat_map(|d| [d.account, d.end]));
-        let greatest = numbers.chain(contents.statuses.iter().map(|s| s.account)).max();
-        if greatest >= Some(NUMBER_END) {
-            return Err(BadBlock);
+        let max_number = numbers.chain(contents.statuses.iter().map(|s| s.account)).max();
+        if max_number >= Some(NUMBER_LIMIT) {
+            return Err(InvalidBlock);
         }
-        let (mut index, mut refusals) = (Index::default(), Vec::new());
+        let (mut index, mut alarm_events) = (BlockIndex::default(), Vec::new());
         for encoded in &contents.events {
             let event = Event::decode_checked(encoded)?;
             index.add(&event);
-            if alarms::counts_everywhere(&event) {
-                refusals.push(event);
+            if alarms::is_counted_cluster_wide(&event) {
+                alarm_events.push(event);
             }
         }
-        Ok(Opened { name: self.name(), block: self, contents, index, refusals })
+        Ok(DecodedBlock { id: self.id(), block: self, contents, index, alarm_events })
     }
 }
 
@@ -241,26 +242,27 @@ impl Event {
     /// Decodes an event from an untrusted source.
     ///
     /// # Errors
-    /// The event is too long, malformed, or not [within bounds](Self::is_sound).
-    pub fn decode_checked(encoded: &[u8]) -> Result<Self, BadBlock> {
+    ///
+    /// The event is too long, malformed, or not [within limits](Self::is_within_limits).
+    pub fn decode_checked(encoded: &[u8]) -> Result<Self, InvalidBlock> {
         if encoded.len() > EVENT_BYTES_MAX {
-            return Err(BadBlock);
+            return Err(InvalidBlock);
         }
-        Self::decode(encoded).ok().filter(Self::is_sound).ok_or(BadBlock)
+        Self::decode(encoded).ok().filter(Self::is_within_limits).ok_or(InvalidBlock)
     }
 
-    /// True if the event is within the bounds of a block.
-    pub fn is_sound(&self) -> bool {
+    /// Returns true if the event is within the limits that a block enforces.
+    pub fn is_within_limits(&self) -> bool {
         self.id.len() == 16
             && self.resources.len().max(self.checks.len()) <= RESOURCES_MAX
-            && self.time.max(self.account).max(self.identity.issued) < NUMBER_END
+            && self.time.max(self.account).max(self.identity.issued) < NUMBER_LIMIT
     }
 }
 
-impl Opened {
+impl DecodedBlock {
     /// Signs the block for a cluster.
     pub fn sign(&mut self, key: &NodeKey, cluster: &str) {
-        self.block.signature = key.sign(PURPOSE, &[cluster.as_bytes(), &self.name]).to_vec().into();
+        self.block.signature = key.sign(PURPOSE, &[cluster.as_bytes(), &self.id]).to_vec().into();
     }
 }
 
@@ -273,9 +275,9 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_covers_all_of_a_block() {
+    fn signature_covers_whole_block() {
         let key = NodeKey::from_seed(&[7; 32]).unwrap();
-        let mut blocks = Block { first: 10, ..Block::default() }.filled(vec![event(); 300]);
+        let mut blocks = Block { first: 10, ..Block::default() }.with_events(vec![event(); 300]);
         blocks[1].sign(&key, "ours");
         let good = &blocks[1].block;
         assert_eq!((good.first, good.clone().open().unwrap().index.ids.len()), (266, 44));
@@ -294,33 +296,42 @@ mod tests {
     }
 
     #[test]
-    fn an_event_takes_over_nothing_of_the_one_before() {
+    fn events_decode_independently() {
         let mut denied = event();
         denied.identity.name = "eve".into();
         denied.fail("AccessDenied", "no on resource: arn:aws:iam::1:user/ada");
-        let made = Block::default().filled(vec![denied.clone(), event()]).remove(0);
-        let opened = made.block.open().unwrap();
-        assert_eq!((opened.index.terms(), opened.refusals), (made.index.terms(), vec![denied]));
+        let sealed = Block::default().with_events(vec![denied.clone(), event()]).remove(0);
+        let decoded = sealed.block.open().unwrap();
+        assert_eq!(
+            (decoded.index.terms(), decoded.alarm_events),
+            (sealed.index.terms(), vec![denied])
+        );
     }
 
     #[test]
-    fn blocks_beyond_their_bounds_are_refused() {
-        let of = |event: Event, count| Contents {
+    fn rejects_blocks_over_limits() {
+        let contents_with = |event: Event, count| BlockContents {
             events: vec![event.encode_to_vec().into(); count],
-            ..Contents::default()
+            ..BlockContents::default()
         };
         for contents in [
-            of(event(), 257),
-            of(Event::default(), 1),
-            of(Event { time: u64::MAX, ..event() }, 1),
-            of(Event { request: "x".repeat(60_000), ..event() }, 10),
-            of(Event { request: "x".repeat(EVENT_BYTES_MAX), ..event() }, 1),
-            of(Event { resources: vec![String::new(); RESOURCES_MAX + 1], ..event() }, 1),
-            of(Event { checks: vec![crate::Check::default(); RESOURCES_MAX + 1], ..event() }, 1),
-            Contents { events: vec![Bytes::from_static(b"\xff")], ..Contents::default() },
-            Contents { statuses: vec![SinkStatus::default()], ..Contents::default() },
+            contents_with(event(), 257),
+            contents_with(Event::default(), 1),
+            contents_with(Event { time: u64::MAX, ..event() }, 1),
+            contents_with(Event { request: "x".repeat(60_000), ..event() }, 10),
+            contents_with(Event { request: "x".repeat(EVENT_BYTES_MAX), ..event() }, 1),
+            contents_with(
+                Event { resources: vec![String::new(); RESOURCES_MAX + 1], ..event() },
+                1,
+            ),
+            contents_with(
+                Event { checks: vec![crate::Check::default(); RESOURCES_MAX + 1], ..event() },
+                1,
+            ),
+            BlockContents { events: vec![Bytes::from_static(b"\xff")], ..BlockContents::default() },
+            BlockContents { statuses: vec![SinkStatus::default()], ..BlockContents::default() },
         ] {
-            assert!(Block::default().holding(contents).block.open().is_err());
+            assert!(Block::default().with_contents(contents).block.open().is_err());
         }
     }
 }

@@ -6,7 +6,7 @@ use prost::Message;
 /// Malformed input, which a correct node never produces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a block of the audit trail can't be read")]
-pub struct BadBlock;
+pub struct InvalidBlock;
 
 /// Encodes and compresses a message. The first four bytes are its uncompressed size.
 pub(crate) fn compress(message: &impl Message) -> Bytes {
@@ -18,14 +18,14 @@ pub(crate) fn compress(message: &impl Message) -> Bytes {
 pub(crate) fn decompress<M: Message + Default>(
     bytes: &[u8],
     bytes_max: usize,
-) -> Result<M, BadBlock> {
-    let (size, compressed) = lz4_flex::block::uncompressed_size(bytes).map_err(|_| BadBlock)?;
+) -> Result<M, InvalidBlock> {
+    let (size, compressed) = lz4_flex::block::uncompressed_size(bytes).map_err(|_| InvalidBlock)?;
     if size.max(compressed.len()) > bytes_max {
-        return Err(BadBlock);
+        return Err(InvalidBlock);
     }
-    let plain = lz4_flex::decompress(compressed, size).map_err(|_| BadBlock)?;
-    if plain.len() != size {
-        return Err(BadBlock);
+    let decompressed = lz4_flex::decompress(compressed, size).map_err(|_| InvalidBlock)?;
+    if decompressed.len() != size {
+        return Err(InvalidBlock);
     }
-    M::decode(Bytes::from(plain)).map_err(|_| BadBlock)
+    M::decode(Bytes::from(decompressed)).map_err(|_| InvalidBlock)
 }

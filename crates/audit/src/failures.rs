@@ -1,44 +1,44 @@
-//! Counts calls that fail authentication, in a table of fixed size.
+//! Counts failed authentications in a fixed-size table.
 
 use std::collections::BTreeMap;
 
 use crate::{Event, Identity, event::EVENTS_PER_BLOCK};
 
-/// Rows of a minute. With the one that counts the rest they fill one block.
+/// Maximum number of rows per minute. Together with the overflow row, they fill one block.
 const ROWS_MAX: usize = EVENTS_PER_BLOCK - 1;
-/// Made-up key ids get only this many rows, so that they can't crowd out tries of real keys.
-const MADE_UP_MAX: usize = ROWS_MAX / 2;
-/// Rows of one address, for real keys and for made-up ones each.
-const OF_ADDRESS_MAX: usize = 16;
+/// Limits rows for unknown key ids, so that they cannot crowd out attempts with real keys.
+const UNKNOWN_KEY_ROWS_MAX: usize = ROWS_MAX / 2;
+/// Applies separately to real and unknown keys.
+const ROWS_PER_ADDRESS_MAX: usize = 16;
 
-/// A call whose caller proved nothing.
+/// A request that failed authentication.
 #[derive(Clone, Copy, Debug)]
-pub struct Failure<'a> {
-    /// Its source.
+pub struct AuthenticationFailure<'a> {
+    /// The client's address.
     pub address: &'a str,
-    /// The key id that it named.
+    /// The claimed access key id.
     pub access_key: &'a str,
-    /// The account that has this key; `None`: no account has.
+    /// The account that owns the key; `None` if the key does not exist.
     pub account: Option<u64>,
-    /// AWS's code.
+    /// The AWS error code.
     pub error_code: &'a str,
     /// Milliseconds since the Unix epoch.
     pub time: u64,
 }
 
-/// The failures since they were last taken.
+/// Counts of authentication failures since the last [`FailureCounts::take`].
 #[derive(Debug, Default)]
-pub struct Failures {
-    /// The first failure and the count, by address, reality of the key, and key id.
+pub struct FailureCounts {
+    /// The first failure and the count, keyed by address, whether the key exists, and key id.
     rows: BTreeMap<(String, bool, String), (Event, u64)>,
-    made_up: usize,
+    unknown_key_rows: usize,
 }
 
-impl Failures {
-    /// Counts one.
-    pub fn count(&mut self, mut failure: Failure<'_>) {
+impl FailureCounts {
+    /// Counts a failure.
+    pub fn count(&mut self, mut failure: AuthenticationFailure<'_>) {
         let is_real = failure.account.is_some();
-        // People paste their secret key into the wrong field.
+        // Users sometimes paste their secret key into the key id field.
         let id = failure.access_key;
         if !(is_real
             || id.len() == 20 && id.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit()))
@@ -47,26 +47,33 @@ impl Failures {
         }
         let mut key = (failure.address.to_owned(), is_real, failure.access_key.to_owned());
         if !self.rows.contains_key(&key) {
-            let same = self.rows.range((key.0.clone(), is_real, String::new())..);
-            let same =
-                same.take_while(|(other, _)| (&other.0, other.1) == (&key.0, is_real)).count();
+            let address_rows = self.rows.range((key.0.clone(), is_real, String::new())..);
+            let address_rows = address_rows
+                .take_while(|(other, _)| (&other.0, other.1) == (&key.0, is_real))
+                .count();
             if self.rows.len() >= ROWS_MAX
-                || same >= OF_ADDRESS_MAX
-                || !is_real && self.made_up >= MADE_UP_MAX
+                || address_rows >= ROWS_PER_ADDRESS_MAX
+                || !is_real && self.unknown_key_rows >= UNKNOWN_KEY_ROWS_MAX
             {
-                failure = Failure { address: "others", access_key: "", account: None, ..failure };
+                failure = AuthenticationFailure {
+                    address: "others",
+                    access_key: "",
+                    account: None,
+                    ..failure
+                };
                 key = Default::default();
             } else if !is_real {
-                self.made_up += 1;
+                self.unknown_key_rows += 1;
             }
         }
         self.rows.entry(key).or_insert_with(|| (failure.event(), 0)).1 += 1;
     }
 
-    /// Empties the table into events, which have no id yet. Those of no account go to the operator.
+    /// Drains the table into events without ids. Failures with no account are attributed to
+    /// `operator`.
     pub fn take(&mut self, operator: u64) -> Vec<Event> {
         let counted = |(mut event, count): (Event, u64)| {
-            event.note("count", count.to_string());
+            event.set_fact("count", count.to_string());
             if event.account == 0 {
                 event.account = operator;
             }
@@ -76,16 +83,16 @@ impl Failures {
     }
 }
 
-impl Failure<'_> {
-    /// The name of their events.
-    pub const EVENT: &'static str = "AuthenticationFailed";
+impl AuthenticationFailure<'_> {
+    /// The event name of aggregated failures.
+    pub const EVENT_NAME: &'static str = "AuthenticationFailed";
 
     fn event(self) -> Event {
         Event {
             time: self.time,
             account: self.account.unwrap_or_default(),
             service: "tidegate".to_owned(),
-            name: Self::EVENT.to_owned(),
+            name: Self::EVENT_NAME.to_owned(),
             identity: Identity {
                 kind: "Unknown".to_owned(),
                 access_key: self.access_key.to_owned(),
@@ -105,10 +112,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_fills_one_block_and_hides_no_real_key() {
-        let mut table = Failures::default();
+    fn flood_is_bounded_and_does_not_hide_real_keys() {
+        let mut table = FailureCounts::default();
         let mut fail = |address: &str, access_key: &str, account| {
-            table.count(Failure { address, access_key, account, error_code: "x", time: 1 });
+            table.count(AuthenticationFailure {
+                address,
+                access_key,
+                account,
+                error_code: "x",
+                time: 1,
+            });
         };
         fail("::1", "a/secret+in/the/wrong/field", None);
         for n in 0..10_000 {

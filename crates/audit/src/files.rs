@@ -1,4 +1,5 @@
-//! Log files and chained digests in `CloudTrail`'s layout, as `aws cloudtrail validate-logs` reads them.
+//! Log files and chained digests in `CloudTrail`'s layout, compatible with
+//! `aws cloudtrail validate-logs`.
 
 use std::io::{self, Read as _, Write as _};
 
@@ -8,14 +9,14 @@ use serde_json::json;
 use tidegate_authn::{SigningError, TokenKey, payload_hash, verify_rsa};
 use tidegate_policy::UnixMillis;
 
-use crate::Found;
+use crate::LoggedEvent;
 
-/// The algorithm of a digest's signature.
+/// The digest signature algorithm.
 pub const SIGNATURE_ALGORITHM: &str = "SHA256withRSA";
-/// Bytes of a file that is verified, packed or not. Nodes write much less.
+/// Maximum size of a file to verify, compressed or not. Nodes write much smaller files.
 pub const FILE_BYTES_MAX: u64 = 256 << 20;
 
-/// The place of one account's files in a sink.
+/// The location of one account's files in a sink.
 #[derive(Clone, Copy, Debug)]
 pub struct Layout<'a> {
     /// The bucket.
@@ -24,7 +25,7 @@ pub struct Layout<'a> {
     pub prefix: &'a str,
     /// The name of the trail.
     pub trail: &'a str,
-    /// The region of the node that writes.
+    /// The region of the delivering node.
     pub region: &'a str,
     /// The account.
     pub account: u64,
@@ -33,22 +34,22 @@ pub struct Layout<'a> {
 /// A file to deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
-    /// Its key in the bucket.
+    /// The object key.
     pub key: String,
-    /// Its unpacked text.
+    /// The uncompressed contents.
     pub text: String,
-    /// A digest's signature in hexadecimal; empty for a log file.
+    /// A digest's hex-encoded signature; empty for a log file.
     pub signature: String,
 }
 
-/// A log file as a digest lists it.
+/// A log file entry in a digest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LogFile {
     s3_bucket: String,
-    /// Its key in the bucket.
+    /// The object key.
     pub s3_object: String,
-    /// SHA-256 of its unpacked text, in hexadecimal.
+    /// Hex-encoded SHA-256 of the uncompressed contents.
     pub hash_value: String,
     hash_algorithm: String,
     newest_event_time: String,
@@ -65,77 +66,79 @@ struct Link {
 
 /// One account's chain of digests in one sink.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Chain {
-    /// The start of the open period, in milliseconds since the Unix epoch; 0: the chain is new.
+pub struct DigestChain {
+    /// The start of the current period, in milliseconds since the Unix epoch; 0 for a new chain.
     pub start: u64,
-    /// The files of that period.
+    /// The log files of the current period.
     pub files: Vec<LogFile>,
     previous: Option<Link>,
 }
 
-/// The fingerprint of a public key in PKCS #1.
+/// Returns the fingerprint of a PKCS #1 public key.
 pub fn fingerprint(public_key: &[u8]) -> String {
     payload_hash(public_key).chars().take(32).collect()
 }
 
-/// A time as the names of files have it: `20261218T1000`.
-pub fn minute(time: u64) -> String {
+/// Formats a time for a file name, such as `20261218T1000`.
+pub fn format_minute(time: u64) -> String {
     UnixMillis(time).to_string().replace(['-', ':'], "").chars().take(13).collect()
 }
 
-/// The part of a key behind the sink's prefix.
-pub fn below_prefix(key: &str) -> &str {
-    key.rfind("AWSLogs/").and_then(|at| key.get(at..)).unwrap_or(key)
+/// Returns the part of an object key that follows the sink's prefix.
+pub fn strip_sink_prefix(key: &str) -> &str {
+    key.rfind("AWSLogs/").and_then(|start| key.get(start..)).unwrap_or(key)
 }
 
-/// The records of events, as log files and webhooks have them.
-pub fn records(events: &[Found]) -> String {
-    let all: Vec<String> = events.iter().map(|found| found.record().to_string()).collect();
+/// Formats events as the `Records` document used in log files and webhooks.
+pub fn records(events: &[LoggedEvent]) -> String {
+    let all: Vec<String> = events.iter().map(|logged| logged.record().to_string()).collect();
     format!("{{\"Records\":[{}]}}", all.join(","))
 }
 
-/// Packs a file.
+/// Compresses a file.
 pub fn gzip(text: &str) -> io::Result<Vec<u8>> {
-    let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
-    packer.write_all(text.as_bytes())?;
-    packer.finish()
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(text.as_bytes())?;
+    encoder.finish()
 }
 
-/// Unpacks a file. `None` also if bytes follow the stream: other readers would take them for records.
+/// Decompresses a file. Returns `None` if it is invalid or has trailing bytes, which other readers
+/// would interpret as more records.
 pub fn gunzip(mut bytes: &[u8]) -> Option<Vec<u8>> {
-    let mut plain = Vec::new();
-    GzDecoder::new(&mut bytes).take(FILE_BYTES_MAX).read_to_end(&mut plain).ok()?;
-    bytes.is_empty().then_some(plain)
+    let mut decompressed = Vec::new();
+    GzDecoder::new(&mut bytes).take(FILE_BYTES_MAX).read_to_end(&mut decompressed).ok()?;
+    bytes.is_empty().then_some(decompressed)
 }
 
-/// The text that a digest's signature covers.
-fn covered(end: &str, place: &str, text: &[u8], previous: Option<&str>) -> String {
-    [end, place, &payload_hash(text), previous.unwrap_or("null")].join("\n")
+/// Returns the text that a digest's signature covers.
+fn string_to_sign(end: &str, location: &str, text: &[u8], previous: Option<&str>) -> String {
+    [end, location, &payload_hash(text), previous.unwrap_or("null")].join("\n")
 }
 
 fn sign(
     key: &TokenKey,
     end: &str,
-    place: &str,
+    location: &str,
     text: &str,
     previous: Option<&str>,
 ) -> Result<String, SigningError> {
-    key.sign_bytes(covered(end, place, text.as_bytes(), previous).as_bytes()).map(hex::encode)
+    key.sign_bytes(string_to_sign(end, location, text.as_bytes(), previous).as_bytes())
+        .map(hex::encode)
 }
 
-/// A digest file, as far as a reader needs it. Times are those of RFC 3339.
+/// The fields of a digest file that verification needs. Times are in RFC 3339 format.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DigestFile {
-    /// The start of its period. The digest before ends there.
+    /// The start of the period, which is the end of the previous digest's.
     pub digest_start_time: String,
-    /// The end of its period.
+    /// The end of the period.
     pub digest_end_time: String,
     digest_s3_bucket: String,
     digest_s3_object: String,
-    /// The key of the digest before; `None`: the chain begins here.
+    /// The object key of the previous digest; `None` at the start of the chain.
     pub previous_digest_s3_object: Option<String>,
-    /// Its hash.
+    /// The hash of the previous digest.
     pub previous_digest_hash_value: Option<String>,
     previous_digest_signature: Option<String>,
     /// The log files of the period.
@@ -143,8 +146,8 @@ pub struct DigestFile {
 }
 
 impl DigestFile {
-    /// True if the owner of the public key has signed `text`, which is this digest, for this path.
-    /// The path begins with `AWSLogs`, and the signature is in hexadecimal.
+    /// Verifies the hex-encoded `signature` of this digest, whose raw contents are `text`, and
+    /// checks that the digest belongs at `path`. The path starts at `AWSLogs`.
     pub fn is_signed_by(
         &self,
         public_key: &[u8],
@@ -152,10 +155,10 @@ impl DigestFile {
         text: &[u8],
         signature: &str,
     ) -> bool {
-        let place = format!("{}/{}", self.digest_s3_bucket, self.digest_s3_object);
+        let location = format!("{}/{}", self.digest_s3_bucket, self.digest_s3_object);
         let previous = self.previous_digest_signature.as_deref();
-        let message = covered(&self.digest_end_time, &place, text, previous);
-        below_prefix(&self.digest_s3_object) == path
+        let message = string_to_sign(&self.digest_end_time, &location, text, previous);
+        strip_sink_prefix(&self.digest_s3_object) == path
             && hex::decode(signature.trim())
                 .is_ok_and(|signature| verify_rsa(public_key, message.as_bytes(), &signature))
     }
@@ -172,14 +175,15 @@ impl Layout<'_> {
     }
 }
 
-impl Chain {
-    /// Makes a log file, and notes it for the next digest. The same events and time give the same
-    /// file, so a delivery can be repeated.
-    pub fn log(&mut self, layout: &Layout<'_>, events: &[Found], time: u64) -> File {
+impl DigestChain {
+    /// Creates a log file and adds it to the next digest. The same events and time produce the same
+    /// file, so delivery is idempotent.
+    pub fn add_log_file(&mut self, layout: &Layout<'_>, events: &[LoggedEvent], time: u64) -> File {
         let text = records(events);
         let hash_value = payload_hash(text.as_bytes());
-        let key = layout.key("CloudTrail", time, &format!("{}Z_{hash_value:.16}", minute(time)));
-        let times = || events.iter().map(|found| found.event.time);
+        let key =
+            layout.key("CloudTrail", time, &format!("{}Z_{hash_value:.16}", format_minute(time)));
+        let times = || events.iter().map(|logged| logged.event.time);
         self.files.push(LogFile {
             s3_bucket: layout.bucket.to_owned(),
             s3_object: key.clone(),
@@ -194,7 +198,7 @@ impl Chain {
         File { key, text, signature: String::new() }
     }
 
-    /// Ends the open period with a signed digest.
+    /// Closes the current period and returns its signed digest.
     pub fn close(
         &mut self,
         layout: &Layout<'_>,
@@ -202,7 +206,7 @@ impl Chain {
         end: u64,
     ) -> Result<File, SigningError> {
         let Layout { bucket, trail, region, account, .. } = *layout;
-        let rest = format!("{trail}_{region}_{}{:02}Z", minute(end), end / 1_000 % 60);
+        let rest = format!("{trail}_{region}_{}{:02}Z", format_minute(end), end / 1_000 % 60);
         let key = layout.key("CloudTrail-Digest", end, &rest);
         let (previous, end_time) = (self.previous.as_ref(), UnixMillis(end).to_string());
         let digest = json!({
@@ -251,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digests_are_those_that_the_aws_cli_accepted() {
+    fn matches_digests_validated_by_aws_cli() {
         let vector: Value = serde_json::from_str(include_str!("../testdata/digests.json")).unwrap();
         let bytes = |name: &str| BASE64_STANDARD.decode(vector[name].as_str().unwrap()).unwrap();
         let key = TokenKey::from_pkcs8(JwsAlgorithm::Rs256, &bytes("test_key_pkcs8")).unwrap();
@@ -268,7 +272,7 @@ mod tests {
             let theirs: Value = serde_json::from_str(text).unwrap();
             let end = theirs["digestEndTime"].as_str().unwrap();
             let millis = tidegate_policy::parse_date(end).unwrap().cast_unsigned();
-            let file = Chain::default().close(&layout, &key, millis).unwrap();
+            let file = DigestChain::default().close(&layout, &key, millis).unwrap();
             assert_eq!(file.key, case["digest_key"]);
             let ours: Value = serde_json::from_str(&file.text).unwrap();
             assert!(ours.as_object().unwrap().keys().eq(theirs.as_object().unwrap().keys()));
@@ -281,19 +285,19 @@ mod tests {
             );
             let signature = signed.unwrap();
             assert_eq!(signature, case["x-amz-meta-signature"]);
-            let read: DigestFile = serde_json::from_str(text).unwrap();
-            let holds = |key: &[u8], path: &str, text: &str| {
-                read.is_signed_by(key, path, text.as_bytes(), &signature)
+            let parsed: DigestFile = serde_json::from_str(text).unwrap();
+            let verifies = |key: &[u8], path: &str, text: &str| {
+                parsed.is_signed_by(key, path, text.as_bytes(), &signature)
             };
-            assert!(holds(key.public_key(), &file.key, text));
-            assert!(!holds(&key.public_key()[1..], &file.key, text));
-            assert!(!holds(key.public_key(), &file.key.replace("main", "moved"), text));
-            assert!(!holds(key.public_key(), &file.key, &format!("{text} ")));
+            assert!(verifies(key.public_key(), &file.key, text));
+            assert!(!verifies(&key.public_key()[1..], &file.key, text));
+            assert!(!verifies(key.public_key(), &file.key.replace("main", "moved"), text));
+            assert!(!verifies(key.public_key(), &file.key, &format!("{text} ")));
         }
     }
 
     #[test]
-    fn a_second_stream_behind_a_file_is_a_change() {
+    fn rejects_trailing_gzip_stream() {
         let packed = gzip("{}").unwrap();
         assert_eq!(gunzip(&packed).unwrap(), b"{}");
         assert_eq!(gunzip(&packed.repeat(2)), None);

@@ -1,31 +1,32 @@
-//! Golden bytes of the trail: it is read for a year after it was written.
+//! Golden tests for the audit log's encoding, which must stay readable for a year.
 
 use std::path::Path;
 
-use tidegate_golden::{Form, check};
+use tidegate_golden::{Format, check};
 
 use crate::{
-    Attribute, Block, Check, Contents, DigestNote, Event, Identity, Pending, PendingRow, SinkStatus,
+    Attribute, Block, BlockContents, Check, DigestRecord, Event, Identity, OutboxEvent, OutboxRow,
+    SinkStatus,
 };
 
 #[test]
-fn golden_blocks_are_read_and_written_unchanged() {
+fn golden_blocks_round_trip() {
     let forms = [
-        Form::message::<Block>(),
-        Form::message::<Check>(),
-        Form::message::<Contents>(),
-        Form::message::<DigestNote>(),
-        Form::message::<Event>(),
-        Form::message::<Identity>(),
-        Form::message::<Pending>(),
-        Form::message::<PendingRow>(),
-        Form::message::<SinkStatus>(),
+        Format::message::<Block>(),
+        Format::message::<Check>(),
+        Format::message::<BlockContents>(),
+        Format::message::<DigestRecord>(),
+        Format::message::<Event>(),
+        Format::message::<Identity>(),
+        Format::message::<OutboxEvent>(),
+        Format::message::<OutboxRow>(),
+        Format::message::<SinkStatus>(),
     ];
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/golden/blocks.txt");
     assert_eq!(check(&file, &forms), [""; 0]);
 }
 
 #[test]
-fn stored_terms_keep_their_value() {
+fn index_terms_are_stable() {
     assert_eq!(Attribute::Username.term(1, "Ada").cast_unsigned(), 12_163_957_708_260_340_188);
 }

@@ -1,20 +1,23 @@
-//! The audit trail as values: events, their `CloudTrail` records, signed blocks, files and alarms.
+//! Audit log data types: events, `CloudTrail` records, signed blocks, log files and alarm rules.
 //!
-//! The one idea: a node keeps a call as a small [`Event`], and signs many of them at once as a [`Block`].
-//! Records, log files and digests are made from blocks when somebody asks for them.
+//! A node records each request as a compact [`Event`] and signs batches of events as a [`Block`].
+//! `CloudTrail` records, log files and digests are generated from blocks on demand. This crate does
+//! no I/O.
 //!
 //! ```
-//! use tidegate_audit::{Event, Found};
+//! use tidegate_audit::{Event, LoggedEvent};
 //!
 //! let event = Event { service: "iam".into(), name: "CreateUser".into(), ..Event::default() };
-//! let record = Found { event, node: 1, sequence: 7, is_recovered: false }.record();
+//! let record = LoggedEvent { event, node: 1, sequence: 7, is_recovered: false }.record();
 //! assert_eq!(record["eventSource"], "iam.amazonaws.com");
 //! ```
 //!
-//! Invariants:
-//! - a text enters an event only under a name that [`members`] knows to be harmless;
-//! - the node that a record names is the one that signed its block;
-//! - opening a block takes bounded memory, whoever made it.
+//! # Invariants
+//!
+//! - A request or response string is recorded only if its member name is on the allowlist in
+//!   [`redaction`].
+//! - The node that a record names is the one that signed its block.
+//! - Decoding a block takes bounded memory, even if the block is malicious.
 
 pub mod alarms;
 mod block;
@@ -25,19 +28,22 @@ pub mod files;
 mod filter;
 #[cfg(test)]
 mod golden;
-pub mod members;
-mod pending;
+mod outbox;
 mod record;
+pub mod redaction;
 
-pub use block::{Block, Contents, DigestNote, Kind, Name, Opened, SinkStatus, Unsealed};
-pub use codec::BadBlock;
-pub use event::{Check, Event, Identity, PermissionChange, cut, resource_type, uuid};
-pub use failures::{Failure, Failures};
-pub use filter::{Attribute, Filter, Index, id_term};
-pub use pending::{Pending, PendingRow, PendingRows};
-pub use record::Found;
+pub use block::{
+    Block, BlockContents, BlockId, BlockKind, DecodedBlock, DigestRecord, SinkStatus,
+    UnsealedEvents,
+};
+pub use codec::InvalidBlock;
+pub use event::{Check, Event, Identity, PermissionChange, resource_type, truncate_text, uuid};
+pub use failures::{AuthenticationFailure, FailureCounts};
+pub use filter::{Attribute, BlockIndex, Filter, id_term};
+pub use outbox::{OutboxEvent, OutboxRow, OutboxRowBuilder};
+pub use record::LoggedEvent;
 
-/// Defines stored messages.
+/// Defines the protobuf messages that are stored.
 macro_rules! messages {
     ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt;)* })*) => {
         $($(#[$doc])* #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -1,4 +1,4 @@
-//! Formats an event as `CloudTrail` does, field by field.
+//! Formats events as `CloudTrail` records.
 
 use std::borrow::Cow;
 
@@ -8,20 +8,20 @@ use tidegate_policy::UnixMillis;
 
 use crate::{Check, Event, Identity, event::short_name, resource_type, uuid};
 
-/// An event with its place in the trail.
+/// An event with its position in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct LoggedEvent {
     /// The event.
     pub event: Event,
     /// The node that signed it.
     pub node: u64,
-    /// Its number among that node's events.
+    /// The event's sequence number at that node.
     pub sequence: u64,
-    /// True if a voter made it from the group's log, since the node that was called left none.
+    /// True if a voter recovered it from the Raft log because the serving node wrote no event.
     pub is_recovered: bool,
 }
 
-/// Leaves out the members of an object that say nothing.
+/// Removes null and empty members from an object.
 fn without_empty(mut object: Value) -> Value {
     if let Some(members) = object.as_object_mut() {
         members.retain(|_, v| !(v.is_null() || v == "" || v.as_array().is_some_and(Vec::is_empty)));
@@ -38,8 +38,9 @@ fn depth(value: &Value) -> usize {
     1 + deepest.unwrap_or(0)
 }
 
-/// Reads an event's members. Deep ones stay a text: they would make a whole file unreadable.
-fn parsed(text: &str) -> Value {
+/// Parses an event's members. Deeply nested JSON stays a string, because it would make the whole
+/// log file unparsable.
+fn parse_members(text: &str) -> Value {
     let value = serde_json::from_str(text).unwrap_or_default();
     if depth(&value) > 16 { json!({ "unparsed": text }) } else { value }
 }
@@ -48,43 +49,43 @@ fn account(number: u64) -> Option<String> {
     (number != 0).then(|| format!("{number:012}"))
 }
 
-fn session_context(who: &Identity) -> Value {
-    let kind = match resource_type(&who.issuer_arn) {
+fn session_context(identity: &Identity) -> Value {
+    let kind = match resource_type(&identity.issuer_arn) {
         "AWS::IAM::Role" => "Role",
         "AWS::IAM::User" => "IAMUser",
         _ => "Root",
     };
     let issuer = without_empty(json!({
         "type": kind,
-        "principalId": who.issuer_id,
-        "arn": who.issuer_arn,
-        "accountId": account(who.account),
-        "userName": (kind != "Root").then(|| short_name(&who.issuer_arn)),
+        "principalId": identity.issuer_id,
+        "arn": identity.issuer_arn,
+        "accountId": account(identity.account),
+        "userName": (kind != "Root").then(|| short_name(&identity.issuer_arn)),
     }));
-    let federation = json!({ "federatedProvider": who.provider, "attributes": {} });
+    let federation = json!({ "federatedProvider": identity.provider, "attributes": {} });
     without_empty(json!({
-        "sessionIssuer": (!who.issuer_arn.is_empty()).then_some(issuer),
+        "sessionIssuer": (!identity.issuer_arn.is_empty()).then_some(issuer),
         "attributes": {
-            "creationDate": UnixMillis(who.issued).to_string(),
-            "mfaAuthenticated": who.has_mfa.to_string(),
+            "creationDate": UnixMillis(identity.issued).to_string(),
+            "mfaAuthenticated": identity.has_mfa.to_string(),
         },
-        "sourceIdentity": who.source_identity,
-        "webIdFederationData": who.provider.contains(":oidc-provider/").then_some(federation),
+        "sourceIdentity": identity.source_identity,
+        "webIdFederationData": identity.provider.contains(":oidc-provider/").then_some(federation),
     }))
 }
 
-fn user_identity(who: &Identity) -> Value {
-    let is_vouched = matches!(&*who.kind, "SAMLUser" | "WebIdentityUser");
+fn user_identity(identity: &Identity) -> Value {
+    let is_federated = matches!(&*identity.kind, "SAMLUser" | "WebIdentityUser");
     without_empty(json!({
-        "type": who.kind,
-        "principalId": who.principal_id,
-        "arn": who.arn,
-        "accountId": account(who.account),
-        "accessKeyId": who.access_key,
-        "userName": (is_vouched || who.kind == "IAMUser").then_some(&who.name),
-        "identityProvider": is_vouched.then_some(&who.provider),
-        "invokedBy": (who.kind == "AWSService").then_some(&who.provider),
-        "sessionContext": (who.issued != 0).then(|| session_context(who)),
+        "type": identity.kind,
+        "principalId": identity.principal_id,
+        "arn": identity.arn,
+        "accountId": account(identity.account),
+        "accessKeyId": identity.access_key,
+        "userName": (is_federated || identity.kind == "IAMUser").then_some(&identity.name),
+        "identityProvider": is_federated.then_some(&identity.provider),
+        "invokedBy": (identity.kind == "AWSService").then_some(&identity.provider),
+        "sessionContext": (identity.issued != 0).then(|| session_context(identity)),
     }))
 }
 
@@ -104,7 +105,7 @@ fn decision(check: &Check) -> Value {
     }))
 }
 
-/// The `eventSource` of a service.
+/// Returns the `eventSource` of a service.
 pub(crate) fn source(service: &str) -> Cow<'static, str> {
     match service {
         "iam" => "iam.amazonaws.com".into(),
@@ -114,7 +115,7 @@ pub(crate) fn source(service: &str) -> Cow<'static, str> {
 }
 
 impl Event {
-    /// The value of `eventSource`. Tools make the prefix of an action from it.
+    /// Returns the `eventSource`. Tools derive an action's service prefix from it.
     pub fn source(&self) -> String {
         source(&self.service).into_owned()
     }
@@ -129,13 +130,14 @@ impl Event {
         }
     }
 
-    /// A hash of who did what with which outcome. Two events with one id are one act only if it is equal.
-    pub fn essence(&self) -> u64 {
-        let who = &self.identity;
+    /// Returns a hash of the caller, operation and outcome. Two events with the same id are
+    /// duplicates only if this also matches.
+    pub fn content_hash(&self) -> u64 {
+        let identity = &self.identity;
         let parts = [
             &self.name,
-            &who.principal_id,
-            &who.access_key,
+            &identity.principal_id,
+            &identity.access_key,
             &self.address,
             &self.request,
             &self.error_code,
@@ -145,7 +147,7 @@ impl Event {
     }
 }
 
-impl Found {
+impl LoggedEvent {
     fn additional_data(&self) -> Option<Value> {
         let event = &self.event;
         if event.identity.kind == "AWSAccount" {
@@ -158,7 +160,7 @@ impl Found {
         Some(without_empty(Value::Object(data)))
     }
 
-    /// The record, in version 1.11 of `CloudTrail`'s form.
+    /// Returns the `CloudTrail` record (version 1.11).
     pub fn record(&self) -> Value {
         let event = &self.event;
         let tls = event.tls.split_once(' ').map(|(version, suite)| {
@@ -193,21 +195,21 @@ impl Found {
             for (name, text) in
                 [("requestParameters", &event.request), ("responseElements", &event.response)]
             {
-                members.insert(name.to_owned(), parsed(text));
+                members.insert(name.to_owned(), parse_members(text));
             }
         }
         record
     }
 
-    /// The event as `LookupEvents` lists it.
-    pub fn listed(&self) -> Value {
+    /// Returns the event in the format of a `LookupEvents` response.
+    pub fn to_lookup_event(&self) -> Value {
         let event = &self.event;
         let resource = |arn: &String| {
             let kind = resource_type(arn);
             let has_name = matches!(kind, "AWS::IAM::User" | "AWS::IAM::Group" | "AWS::IAM::Role");
             json!({ "ResourceType": kind, "ResourceName": if has_name { short_name(arn) } else { arn } })
         };
-        let mut listed = without_empty(json!({
+        let mut entry = without_empty(json!({
             "EventId": uuid(&event.id),
             "EventName": event.name,
             "ReadOnly": event.read_only.to_string(),
@@ -217,10 +219,10 @@ impl Found {
             "Username": event.identity.name,
             "CloudTrailEvent": self.record().to_string(),
         }));
-        if let Some(members) = listed.as_object_mut() {
+        if let Some(members) = entry.as_object_mut() {
             members.insert("Resources".to_owned(), event.resources.iter().map(resource).collect());
         }
-        listed
+        entry
     }
 }
 
@@ -229,14 +231,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_request_makes_a_file_unreadable() {
+    fn deeply_nested_request_keeps_file_parsable() {
         let event = Event { request: "[".repeat(127) + &"]".repeat(127), ..Event::default() };
-        let file = crate::files::records(&[crate::Block::default().found(0, event)]);
+        let file = crate::files::records(&[crate::Block::default().logged_event(0, event)]);
         assert!(serde_json::from_str::<Value>(&file).is_ok());
     }
 
     #[test]
-    fn only_a_success_or_a_denial_reaches_the_other_account() {
+    fn shares_only_successes_and_denials() {
         let copy = |code: &str| {
             let mut event = Event {
                 service: "sts".into(),
@@ -246,7 +248,7 @@ mod tests {
                 ..Event::default()
             };
             event.fail(code, "arn:aws:iam::000000000001:user/ada");
-            event.share().map(|copy| copy.request + &copy.error_message)
+            event.split_cross_account().map(|copy| copy.request + &copy.error_message)
         };
         assert_eq!(
             [copy(""), copy("AccessDenied"), copy("ValidationError")],

@@ -1,11 +1,7 @@
-//! What verifying a request of the AWS Query protocol costs, beside what the published `aws-sigv4` takes to sign the same request:
-//! `cargo bench -p tidegate-authn --bench signature`.
+//! Compares the cost of verifying a Query protocol request with the cost of signing it with
+//! `aws-sigv4`. Run with `cargo bench -p tidegate-authn --bench signature`.
 
-#![allow(
-    clippy::expect_used,
-    missing_docs,
-    reason = "a benchmark whose request does not fit must stop"
-)]
+#![allow(clippy::expect_used, missing_docs, reason = "a benchmark should panic on invalid input")]
 
 use std::time::{Duration, SystemTime};
 
@@ -14,7 +10,7 @@ use aws_sigv4::{
     http_request::{SignableBody, SignableRequest, SigningSettings, sign},
     sign::v4,
 };
-use tidegate_authn::{HttpRequest, Presented, Secret, SigningKey};
+use tidegate_authn::{HttpRequest, RequestSignature, Secret, SigningKey};
 use tidegate_policy::UnixMillis;
 
 const NOW: UnixMillis = UnixMillis(1_795_467_600_000);
@@ -29,8 +25,8 @@ fn main() {
     divan::main();
 }
 
-/// The headers that the published signer adds.
-fn signed() -> Vec<(String, String)> {
+/// Returns the request's headers after signing with `aws-sigv4`.
+fn signed_headers() -> Vec<(String, String)> {
     let identity = Credentials::new("AKIAEXAMPLE", SECRET, None, None, "bench").into();
     let params = v4::SigningParams::builder()
         .identity(&identity)
@@ -51,33 +47,33 @@ fn signed() -> Vec<(String, String)> {
     own.chain(added).collect()
 }
 
-/// The peer: the published signer, with the day's key derived each time, as it does.
+/// Baseline: `aws-sigv4`, which derives the signing key for every request.
 #[divan::bench]
 fn sign_with_aws_sigv4() -> usize {
-    signed().len()
+    signed_headers().len()
 }
 
 fn verify(headers: &[(String, String)], key: Option<&SigningKey>) {
     let header = |name: &str| headers.iter().find(|(n, _)| n == name).map(|(_, v)| v.clone());
     let request = HttpRequest { method: "POST", path: "/", query: "", header: &header, body: BODY };
-    let presented = Presented::read_http(&request).expect("it is read");
+    let presented = RequestSignature::parse_http(&request).expect("it is read");
     let derive = || SigningKey::derive(&Secret::new(SECRET.to_owned()), &presented);
     let derived = key.is_none().then(derive);
     let key = key.or(derived.as_ref()).expect("one of them");
     presented.verify_http(key, &request, NOW).expect("it fits");
 }
 
-/// As a node does for a key that it has not seen today.
+/// The first request of the day with an access key.
 #[divan::bench]
-fn verify_deriving_the_key(bencher: divan::Bencher<'_, '_>) {
-    let headers = signed();
+fn verify_with_key_derivation(bencher: divan::Bencher<'_, '_>) {
+    let headers = signed_headers();
     bencher.bench_local(|| verify(&headers, None));
 }
 
-/// As a node does for a key whose derived key it keeps.
+/// Later requests, with the signing key cached.
 #[divan::bench]
-fn verify_with_a_kept_key(bencher: divan::Bencher<'_, '_>) {
-    let headers = signed();
-    let key = SigningKey::of(&Secret::new(SECRET.to_owned()), "20261123", "us-east-1", "iam");
+fn verify_with_cached_key(bencher: divan::Bencher<'_, '_>) {
+    let headers = signed_headers();
+    let key = SigningKey::new(&Secret::new(SECRET.to_owned()), "20261123", "us-east-1", "iam");
     bencher.bench_local(|| verify(&headers, Some(&key)));
 }

@@ -1,4 +1,4 @@
-//! X.509 certificates that people bring along: whether they can be read, until when they last, and whether a private key is theirs.
+//! Validates uploaded X.509 certificates, their private keys and their chains.
 
 use aws_lc_rs::{
     digest::{SHA256, digest},
@@ -13,38 +13,38 @@ use x509_parser::{
     prelude::{FromDer as _, X509Certificate},
 };
 
-/// A certificate or key that can't be used. The sentences are AWS's.
+/// An invalid certificate or key. The messages match AWS's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
-    /// It is no certificate in PEM.
+    /// Not a PEM certificate.
     #[error("Unable to parse certificate. Please ensure the certificate is in PEM format.")]
     Malformed,
-    /// It is no private key in PEM, or one of a kind that is not known.
+    /// Not a PEM private key of a supported type.
     #[error(
         "Unable to parse key; the private key must be an unencrypted RSA or EC key in PEM format."
     )]
     MalformedKey,
-    /// The private key is another's.
+    /// The private key does not match the certificate.
     #[error("Public key certificate and private key doesn't match.")]
     KeyMismatch,
-    /// A certificate of the chain does not sign the one before it.
+    /// The chain certificate at this index did not sign its predecessor.
     #[error(
         "Unable to validate certificate chain. The certificate chain must start with the immediate signing certificate, followed by any intermediaries in order. The index within the chain of the invalid certificate is: {0}"
     )]
     BrokenChain(usize),
 }
 
-/// Certificates in one chain: more are refused as malformed.
+/// Maximum chain length. Longer chains are rejected as malformed.
 const CHAIN_MAX: usize = 10;
 
-/// What is known of a certificate.
+/// A parsed X.509 certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// From when it is good, in milliseconds since the Unix epoch.
+    /// Start of the validity period, in milliseconds since the Unix epoch.
     pub not_before: u64,
-    /// Until when, in milliseconds since the Unix epoch.
+    /// End of the validity period, in milliseconds since the Unix epoch.
     pub not_after: u64,
-    /// SHA-256 of its bytes, in hexadecimal.
+    /// Hex-encoded SHA-256 of the DER encoding.
     pub fingerprint: String,
     der: Vec<u8>,
 }
@@ -53,11 +53,11 @@ fn millis(seconds: i64) -> u64 {
     u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000)
 }
 
-fn pems(text: &str) -> Option<Vec<Pem>> {
+fn parse_pem_blocks(text: &str) -> Option<Vec<Pem>> {
     Pem::iter_from_buffer(text.as_bytes()).take(CHAIN_MAX + 1).collect::<Result<_, _>>().ok()
 }
 
-/// The algorithm by which a certificate is signed; `None`: one that is not checked here.
+/// Returns the verification algorithm for a signature OID and public key length, if supported.
 fn algorithm(oid: &str, curve: usize) -> Option<&'static dyn VerificationAlgorithm> {
     Some(match (oid, curve) {
         ("1.2.840.113549.1.1.11", _) => &signature::RSA_PKCS1_2048_8192_SHA256,
@@ -73,12 +73,11 @@ fn algorithm(oid: &str, curve: usize) -> Option<&'static dyn VerificationAlgorit
     })
 }
 
-/// Whether `issuer` signed `certificate`.
-fn signed_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
+fn is_signed_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     let key: &[u8] = &issuer.public_key().subject_public_key.data;
     let oid = certificate.signature_algorithm.algorithm.to_id_string();
-    let named = certificate.issuer() == issuer.subject();
-    named
+    let names_match = certificate.issuer() == issuer.subject();
+    names_match
         && algorithm(&oid, key.len()).is_some_and(|algorithm| {
             let signed: &[u8] = certificate.tbs_certificate.as_ref();
             UnparsedPublicKey::new(algorithm, key)
@@ -88,28 +87,30 @@ fn signed_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) ->
 }
 
 impl Certificate {
-    /// Reads one certificate in PEM.
+    /// Parses a single PEM certificate.
     ///
     /// # Errors
-    /// [`CertificateError::Malformed`] where the text holds none, more than one, or something behind it.
+    ///
+    /// [`CertificateError::Malformed`] unless the text contains exactly one certificate with no
+    /// trailing data.
     pub fn parse(text: &str) -> Result<Self, CertificateError> {
-        let all = pems(text).ok_or(CertificateError::Malformed)?;
-        let [pem] = all.as_slice() else { return Err(CertificateError::Malformed) };
-        Self::read(pem)
+        let blocks = parse_pem_blocks(text).ok_or(CertificateError::Malformed)?;
+        let [pem] = blocks.as_slice() else { return Err(CertificateError::Malformed) };
+        Self::from_pem(pem)
     }
 
-    fn read(pem: &Pem) -> Result<Self, CertificateError> {
+    fn from_pem(pem: &Pem) -> Result<Self, CertificateError> {
         if pem.label != "CERTIFICATE" {
             return Err(CertificateError::Malformed);
         }
-        let (rest, read) =
+        let (rest, certificate) =
             X509Certificate::from_der(&pem.contents).map_err(|_| CertificateError::Malformed)?;
         if !rest.is_empty() {
             return Err(CertificateError::Malformed);
         }
         Ok(Self {
-            not_before: millis(read.validity().not_before.timestamp()),
-            not_after: millis(read.validity().not_after.timestamp()),
+            not_before: millis(certificate.validity().not_before.timestamp()),
+            not_after: millis(certificate.validity().not_after.timestamp()),
             fingerprint: hex::encode(digest(&SHA256, &pem.contents)),
             der: pem.contents.clone(),
         })
@@ -121,14 +122,16 @@ impl Certificate {
             .map_err(|_| CertificateError::Malformed)
     }
 
-    /// Refuses a private key in PEM that is not this certificate's.
+    /// Checks that a PEM private key matches this certificate.
     ///
     /// # Errors
-    /// [`CertificateError::MalformedKey`] where it can't be read, [`CertificateError::KeyMismatch`] where it is another's.
+    ///
+    /// [`CertificateError::MalformedKey`] if the key cannot be parsed, or
+    /// [`CertificateError::KeyMismatch`] if it does not match.
     pub fn check_key(&self, text: &str) -> Result<(), CertificateError> {
-        let all = pems(text).ok_or(CertificateError::MalformedKey)?;
-        // OpenSSL puts the parameters of an EC key before it.
-        let mut keys = all.iter().filter(|pem| pem.label != "EC PARAMETERS");
+        let blocks = parse_pem_blocks(text).ok_or(CertificateError::MalformedKey)?;
+        // OpenSSL writes an EC key's parameters before the key.
+        let mut keys = blocks.iter().filter(|pem| pem.label != "EC PARAMETERS");
         let (Some(pem), None) = (keys.next(), keys.next()) else {
             return Err(CertificateError::MalformedKey);
         };
@@ -140,29 +143,30 @@ impl Certificate {
         }
     }
 
-    /// Refuses a chain in PEM whose certificates do not each sign the one before it, beginning with this one.
+    /// Checks that each certificate in a PEM chain signed its predecessor, starting from this one.
     ///
     /// # Errors
-    /// [`CertificateError::Malformed`] where it can't be read, [`CertificateError::BrokenChain`] with the place of the first that does
-    /// not sign the one before it.
+    ///
+    /// [`CertificateError::Malformed`] if the chain cannot be parsed, or
+    /// [`CertificateError::BrokenChain`] with the index of the first invalid link.
     pub fn check_chain(&self, text: &str) -> Result<(), CertificateError> {
-        let all = pems(text).ok_or(CertificateError::Malformed)?;
-        if all.is_empty() || all.len() > CHAIN_MAX {
+        let blocks = parse_pem_blocks(text).ok_or(CertificateError::Malformed)?;
+        if blocks.is_empty() || blocks.len() > CHAIN_MAX {
             return Err(CertificateError::Malformed);
         }
-        let mut below = self.clone();
-        for (index, pem) in all.iter().enumerate() {
-            let above = Self::read(pem)?;
-            if !signed_by(&below.parsed()?, &above.parsed()?) {
+        let mut child = self.clone();
+        for (index, pem) in blocks.iter().enumerate() {
+            let parent = Self::from_pem(pem)?;
+            if !is_signed_by(&child.parsed()?, &parent.parsed()?) {
                 return Err(CertificateError::BrokenChain(index));
             }
-            below = above;
+            child = parent;
         }
         Ok(())
     }
 }
 
-/// The public half of a private key, as certificates have it.
+/// Returns the public key of a private key, encoded as in a certificate.
 fn public_key(label: &str, der: &[u8]) -> Option<Vec<u8>> {
     let rsa = match label {
         "RSA PRIVATE KEY" => RsaKeyPair::from_der(der).ok(),

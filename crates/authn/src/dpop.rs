@@ -1,4 +1,4 @@
-//! Proofs that a command line holds the key of its tokens (RFC 9449), and PKCE (RFC 7636).
+//! `DPoP` proofs of key possession (RFC 9449) and PKCE (RFC 7636), for command-line sign-in.
 
 use aws_lc_rs::{
     digest::{SHA256, digest},
@@ -10,28 +10,30 @@ use serde_json::{Value, json};
 
 use crate::{CLOCK_SKEW_SECONDS, JwkSet, Jws, JwsAlgorithm, merkle};
 
-/// The PKCE challenge of a verifier.
+/// Returns the S256 PKCE challenge for a verifier.
 pub fn pkce_challenge(verifier: &str) -> String {
     URL_SAFE_NO_PAD.encode(digest(&SHA256, verifier.as_bytes()))
 }
 
-/// Verifies a proof for a POST to `url`, and gives a hash of its key. `now` is in seconds since the Unix epoch.
+/// Verifies a `DPoP` proof for a POST to `url` and returns a hash of its public key. `now` is in
+/// seconds since the Unix epoch.
 pub fn verify_dpop(proof: &str, url: &str, now: u64) -> Option<merkle::Hash> {
     let jws = Jws::parse(proof).ok().filter(|jws| jws.algorithm == JwsAlgorithm::Es256)?;
     let header: Value =
         serde_json::from_slice(&URL_SAFE_NO_PAD.decode(proof.split('.').next()?).ok()?).ok()?;
     let (claims, key): (Value, _) = (jws.claims().ok()?, header.get("jwk")?);
-    let is_meant = header.get("typ")? == "dpop+jwt"
+    let matches_request = header.get("typ")? == "dpop+jwt"
         && claims.get("htm")? == "POST"
         && claims.get("htu")? == url;
-    if !is_meant || claims.get("iat")?.as_u64()?.abs_diff(now) > CLOCK_SKEW_SECONDS {
+    if !matches_request || claims.get("iat")?.as_u64()?.abs_diff(now) > CLOCK_SKEW_SECONDS {
         return None;
     }
     JwkSet::parse(json!({ "keys": [key] }).to_string().as_bytes())?.verify(&jws).ok()?;
     Some(merkle::leaf([key.get("x")?.as_str()?.as_bytes(), key.get("y")?.as_str()?.as_bytes()]))
 }
 
-/// Signs a proof named `id` with a P-256 key in PKCS #8. Gives `None` for any other key.
+/// Signs a `DPoP` proof whose `jti` is `id` with a PKCS #8 P-256 key. Returns `None` for any other
+/// key type.
 pub fn sign_dpop(pkcs8: &[u8], url: &str, id: &str, now: u64) -> Option<String> {
     let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, pkcs8).ok()?;
     let (x, y) = pair.public_key().as_ref().get(1..)?.split_at_checked(32)?;
@@ -48,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_names_its_key_and_holds_for_one_url_and_a_short_time() {
+    fn proof_is_bound_to_key_url_and_time() {
         let [ours, other] = [(); 2].map(|()| {
             sign_dpop(&rcgen::KeyPair::generate().unwrap().serialize_der(), "u", "1", 1_000)
                 .unwrap()

@@ -1,89 +1,91 @@
-//! What an identity provider says of somebody, once its signature was verified: condition keys, tags of the session, its source identity.
+//! A verified identity from an external provider: condition keys, session tags and source identity.
 
-/// Tags of a session (AWS, "Passing session tags").
+/// Maximum number of session tags (AWS, "Passing session tags").
 const TAGS_MAX: usize = 50;
-/// Characters of a tag's key and value.
+/// Maximum lengths of a tag's key and value.
 const TAG_CHARS_MAX: (usize, usize) = (128, 256);
-/// Characters of all values of one condition key together: what a session's token carries along.
+/// Maximum total length of one condition key's values, which are stored in the session token.
 pub(crate) const KEY_CHARS_MAX: usize = 2_048;
 
-/// Condition keys for which an identity provider speaks. Policies compare keys without regard to case, so a key stands here once in any
-/// case, and what was verified can't be replaced by what the provider says besides.
+/// Condition keys asserted by an identity provider. Policies compare keys case-insensitively, so
+/// keys are unique ignoring case, and additional claims cannot override verified ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims {
     keys: Vec<(String, Vec<String>)>,
     verified: usize,
 }
 
-/// Two claims that policies can't tell apart have different values.
+/// Two claims map to the same condition key but have different values.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Two claims with different values are the same condition key: {0:.128}")]
 pub struct AmbiguousClaim(pub String);
 
 impl Claims {
-    /// Those that follow from what was verified: subject, audience and the like. Sessions keep them.
+    /// Creates a set from the verified claims, such as subject and audience. Sessions retain these.
     pub fn verified(keys: impl IntoIterator<Item = (String, Vec<String>)>) -> Self {
         let keys: Vec<_> = keys.into_iter().collect();
         Self { verified: keys.len(), keys }
     }
 
-    /// Adds what the provider says besides. A key that was verified stays as it is.
+    /// Adds an additional claim. A verified key is never overwritten.
     ///
     /// # Errors
-    /// The provider has said something else under this key: neither can be believed.
+    ///
+    /// Fails if another additional claim has the same key and a different value.
     pub fn add(&mut self, key: String, values: Vec<String>) -> Result<(), AmbiguousClaim> {
         match self.keys.iter().position(|(known, _)| known.eq_ignore_ascii_case(&key)) {
             None => self.keys.push((key, values)),
-            Some(at) if at < self.verified => {}
-            Some(at) if self.keys.get(at).is_some_and(|(_, known)| *known == values) => {}
+            Some(index) if index < self.verified => {}
+            Some(index) if self.keys.get(index).is_some_and(|(_, known)| *known == values) => {}
             Some(_) => return Err(AmbiguousClaim(key)),
         }
         Ok(())
     }
 
-    /// All keys with their values.
+    /// Returns all keys with their values.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &[String])> {
         self.keys.iter().map(|(key, values)| (key.as_str(), values.as_slice()))
     }
 
-    /// Those that a session keeps.
-    pub fn of_session(&self) -> impl Iterator<Item = (&str, &[String])> {
+    /// Returns the verified keys, which a session retains.
+    pub fn session_keys(&self) -> impl Iterator<Item = (&str, &[String])> {
         self.iter().take(self.verified)
     }
 }
 
-/// Somebody for whom an identity provider speaks.
+/// An identity asserted by an external provider.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FederatedIdentity {
-    /// Who it is, as the provider calls him.
+    /// The provider's identifier for the user.
     pub subject: String,
-    /// The provider's own name: an issuer's URL, or an entity's id.
+    /// The OIDC issuer URL or SAML entity id.
     pub issuer: String,
-    /// Whom the token is for.
+    /// The token's intended audience.
     pub audience: String,
-    /// Condition keys that a role's trust policy may ask for.
+    /// Condition keys available to the role's trust policy.
     pub claims: Claims,
-    /// Tags of the session.
+    /// Session tags.
     pub tags: Vec<(String, String)>,
-    /// Keys of the tags that sessions made from this one keep.
+    /// Keys of the tags that chained sessions inherit.
     pub transitive_tag_keys: Vec<String>,
-    /// The name that sticks to the session and to those made from it.
+    /// The source identity, which chained sessions inherit.
     pub source_identity: Option<String>,
 }
 
 impl FederatedIdentity {
-    /// What is wrong with tags or source identity, in AWS's words where those are known.
-    pub(crate) fn flaw(&self) -> Option<String> {
+    /// Returns an error message if the tags or source identity are invalid, using AWS's text where
+    /// known.
+    pub(crate) fn validation_error(&self) -> Option<String> {
         if self.tags.len() > TAGS_MAX {
             return Some(format!("Session tags must not be more than {TAGS_MAX}"));
         }
         for (n, (key, value)) in self.tags.iter().enumerate() {
             let (key_max, value_max) = TAG_CHARS_MAX;
-            let fits = (1..=key_max).contains(&key.chars().count())
+            let is_valid = (1..=key_max).contains(&key.chars().count())
                 && value.chars().count() <= value_max
                 && !key.to_ascii_lowercase().starts_with("aws:")
-                && key.chars().chain(value.chars()).all(is_of_tags);
-            if !fits {
+                && key.chars().chain(value.chars()).all(is_tag_char);
+            if !is_valid {
                 return Some(format!("Session tag `{key:.128}` is not valid"));
             }
             let earlier = self.tags.iter().take(n);
@@ -104,14 +106,14 @@ impl FederatedIdentity {
 }
 
 /// `[\p{L}\p{Z}\p{N}_.:/=+\-@]`.
-fn is_of_tags(c: char) -> bool {
+fn is_tag_char(c: char) -> bool {
     c.is_alphanumeric()
         || c == ' '
         || "_.:/=+-@".contains(c)
         || (c.is_whitespace() && !c.is_control())
 }
 
-/// Whether a text may name a session, or be a source identity.
+/// Returns true if `name` is a valid session name or source identity.
 pub(crate) fn is_session_name(name: &str) -> bool {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c);
     (2..=64).contains(&name.len()) && name.chars().all(allowed)
@@ -122,29 +124,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tags_and_source_identities_within_bounds_have_no_flaw() {
+    fn validates_tags_and_source_identity() {
         let tag = |k: &str, v: &str| (k.to_owned(), v.to_owned());
-        let of = |tags: Vec<(String, String)>, transitive: &[&str], source: Option<&str>| {
-            FederatedIdentity {
-                tags,
-                transitive_tag_keys: transitive.iter().map(|t| (*t).to_owned()).collect(),
-                source_identity: source.map(ToOwned::to_owned),
-                ..FederatedIdentity::default()
-            }
-            .flaw()
-            .is_some()
-        };
-        assert!(!of(vec![], &[], None));
-        assert!(!of(vec![tag("Team", "blue é"), tag("Cost", "")], &["Team"], Some("ada@x.y")));
-        assert!(of(vec![tag("Team", "a"), tag("TEAM", "b")], &[], None));
-        assert!(of(vec![tag("aws:x", "a")], &[], None));
-        assert!(of(vec![tag("", "a")], &[], None));
-        assert!(of(vec![tag("k", "<")], &[], None));
-        assert!(of(vec![tag("k", &"v".repeat(257))], &[], None));
-        assert!(of(vec![tag("k", "v")], &["other"], None));
-        assert!(of((0..51).map(|n| tag(&format!("k{n}"), "v")).collect(), &[], None));
+        let is_invalid =
+            |tags: Vec<(String, String)>, transitive: &[&str], source: Option<&str>| {
+                FederatedIdentity {
+                    tags,
+                    transitive_tag_keys: transitive.iter().map(|t| (*t).to_owned()).collect(),
+                    source_identity: source.map(ToOwned::to_owned),
+                    ..FederatedIdentity::default()
+                }
+                .validation_error()
+                .is_some()
+            };
+        assert!(!is_invalid(vec![], &[], None));
+        assert!(!is_invalid(
+            vec![tag("Team", "blue é"), tag("Cost", "")],
+            &["Team"],
+            Some("ada@x.y")
+        ));
+        assert!(is_invalid(vec![tag("Team", "a"), tag("TEAM", "b")], &[], None));
+        assert!(is_invalid(vec![tag("aws:x", "a")], &[], None));
+        assert!(is_invalid(vec![tag("", "a")], &[], None));
+        assert!(is_invalid(vec![tag("k", "<")], &[], None));
+        assert!(is_invalid(vec![tag("k", &"v".repeat(257))], &[], None));
+        assert!(is_invalid(vec![tag("k", "v")], &["other"], None));
+        assert!(is_invalid((0..51).map(|n| tag(&format!("k{n}"), "v")).collect(), &[], None));
         for bad in ["a", "aws:ada", "a b", ""] {
-            assert!(of(vec![], &[], Some(bad)), "{bad}");
+            assert!(is_invalid(vec![], &[], Some(bad)), "{bad}");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Golden bytes of sessions and sealed secrets.
+//! Golden tests for the encoding of sessions and sealed secrets.
 
 use std::path::Path;
 
-use tidegate_golden::{Form, check, unlisted};
+use tidegate_golden::{Format, check, unlisted_messages};
 
 use crate::{
     ClusterKey, SessionAttributes,
@@ -10,31 +10,31 @@ use crate::{
 };
 
 fn key() -> ClusterKey {
-    ClusterKey::new(1, &[7; 32]).unwrap().with_secrets(&"ab".repeat(32)).unwrap()
+    ClusterKey::new(1, &[7; 32]).unwrap().with_sealing_keys(&"ab".repeat(32)).unwrap()
 }
 
 #[test]
-fn golden_sessions_and_secrets_are_opened() {
-    let (all, named) = (key(), key().sealing_keys().next());
+fn opens_golden_sessions_and_secrets() {
+    let (cluster_key, sealing_key_id) = (key(), key().sealing_keys().next());
     let sealed = [
-        all.seal("owner", b"secret", [1; 12]),
-        all.seal_secret("owner", b"secret", [2; 12], None),
-        all.seal_secret("owner", b"secret", [3; 12], named),
+        cluster_key.seal("owner", b"secret", [1; 12]),
+        cluster_key.seal_secret("owner", b"secret", [2; 12], None),
+        cluster_key.seal_secret("owner", b"secret", [3; 12], sealing_key_id),
     ];
     let rewrite = |bytes: &[u8]| {
-        let plain = key().open_secret("owner", bytes).ok()?;
-        (plain == b"secret").then(|| bytes.to_vec())
+        let plaintext = key().open_secret("owner", bytes).ok()?;
+        (plaintext == b"secret").then(|| bytes.to_vec())
     };
     let forms = [
-        Form::message::<SessionV1>(),
-        Form::message::<Signature>(),
-        Form::message::<SessionTag>(),
-        Form::message::<SessionAttributes>(),
-        Form::message::<SessionFederation>(),
-        Form::message::<FederationKey>(),
-        Form::bytes("Sealed", sealed.map(Result::unwrap), rewrite),
+        Format::message::<SessionV1>(),
+        Format::message::<Signature>(),
+        Format::message::<SessionTag>(),
+        Format::message::<SessionAttributes>(),
+        Format::message::<SessionFederation>(),
+        Format::message::<FederationKey>(),
+        Format::bytes("Sealed", sealed.map(Result::unwrap), rewrite),
     ];
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(unlisted(&folder.join("src"), &forms), [""; 0]);
+    assert_eq!(unlisted_messages(&folder.join("src"), &forms), [""; 0]);
     assert_eq!(check(&folder.join("testdata/golden/sessions.txt"), &forms), [""; 0]);
 }

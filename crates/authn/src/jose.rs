@@ -1,18 +1,19 @@
-//! JSON Web Tokens: which keys an issuer publishes, and whether one of them signed a token (RFC 7515, 7517, 7518).
+//! JSON Web Signature verification against an issuer's key set (RFC 7515, 7517, 7518).
 //!
-//! Written over `aws-lc-rs` rather than taken whole: it is a screen of code, reads no clock, knows ES512, and refuses what a general library
-//! has to offer (`none`, shared secrets, keys that a token brings along).
+//! Implemented directly on `aws-lc-rs` instead of a JWT library: it is small, reads no clock,
+//! supports ES512, and omits the risky features of a general library (`none`, shared secrets and
+//! keys embedded in the token).
 
 use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, de::DeserializeOwned};
 
-/// Keys of one issuer. The largest issuers publish about ten.
+/// Maximum number of keys per issuer. The largest issuers publish about ten.
 const KEYS_MAX: usize = 100;
-/// Longest token, in bytes (AWS, `AssumeRoleWithWebIdentity`).
+/// Maximum token size (AWS, `AssumeRoleWithWebIdentity`).
 const TOKEN_BYTES_MAX: usize = 20_000;
 
-/// A signature algorithm that is accepted. Everything else is refused by not being here.
+/// A supported signature algorithm. All others are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum JwsAlgorithm {
     /// RSA, PKCS #1 v1.5, SHA-256.
@@ -36,7 +37,7 @@ pub enum JwsAlgorithm {
 }
 
 impl JwsAlgorithm {
-    /// All of them.
+    /// All supported algorithms.
     pub const ALL: [Self; 9] = [
         Self::Rs256,
         Self::Rs384,
@@ -49,7 +50,7 @@ impl JwsAlgorithm {
         Self::Es512,
     ];
 
-    /// As a token's header writes it.
+    /// Returns the value of the `alg` header.
     pub fn name(self) -> &'static str {
         match self {
             Self::Rs256 => "RS256",
@@ -64,7 +65,7 @@ impl JwsAlgorithm {
         }
     }
 
-    /// The algorithm of this name.
+    /// Parses the value of an `alg` header.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|a| a.name() == name)
     }
@@ -81,7 +82,7 @@ impl JwsAlgorithm {
         })
     }
 
-    /// The algorithm on its curve, the curve's name, and the bytes of a coordinate.
+    /// Returns the ECDSA algorithm, the curve name and the coordinate size in bytes.
     fn ecdsa(
         self,
     ) -> Option<(&'static signature::EcdsaVerificationAlgorithm, &'static str, usize)> {
@@ -94,40 +95,40 @@ impl JwsAlgorithm {
     }
 }
 
-/// A token that can't be read. Nothing of it was believed.
+/// An error parsing a token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JwsError {
-    /// Not three parts of base64url, or not JSON in them.
+    /// The token is not three base64url parts with valid JSON.
     #[error("not a JSON Web Token")]
     Malformed,
-    /// Signed in a way that is not accepted.
+    /// The signature algorithm is not supported.
     #[error("the signature algorithm `{0}` is not accepted")]
     Algorithm(String),
-    /// It says that whoever does not know an extension must refuse it.
+    /// The header lists critical extensions, none of which are supported.
     #[error("the token has critical extensions")]
     Critical,
 }
 
-/// A signature that nobody vouches for.
+/// An error verifying a token's signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JwkError {
-    /// None of the keys is of the token's id and kind: it may be newer than the set.
+    /// No key matches the token's key id and type. The key set may be out of date.
     #[error("none of the keys is that of the token")]
     Unknown,
-    /// The keys that it may be signed with did not sign it.
+    /// No matching key verifies the signature.
     #[error("the token is not signed by its key")]
     Signature,
 }
 
-/// A signed token whose signature is still to be verified.
+/// A parsed token whose signature has not been verified.
 #[derive(Clone, Debug)]
 pub struct Jws {
-    /// How it claims to be signed.
+    /// The algorithm from the header.
     pub algorithm: JwsAlgorithm,
-    /// The id of the key that it claims to be signed with.
+    /// The key id from the header.
     pub key_id: Option<String>,
     payload: Vec<u8>,
-    signed: Vec<u8>,
+    signing_input: Vec<u8>,
     signature: Vec<u8>,
 }
 
@@ -143,7 +144,7 @@ fn decode(part: &str) -> Result<Vec<u8>, JwsError> {
 }
 
 impl Jws {
-    /// Reads a token in the compact form.
+    /// Parses a token in compact serialization.
     pub fn parse(token: &str) -> Result<Self, JwsError> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(JwsError::Malformed);
@@ -155,17 +156,17 @@ impl Jws {
         if header.crit.is_some() {
             return Err(JwsError::Critical);
         }
-        let shown = || JwsError::Algorithm(header.alg.chars().take(16).collect());
+        let unsupported = || JwsError::Algorithm(header.alg.chars().take(16).collect());
         Ok(Self {
-            algorithm: JwsAlgorithm::from_name(&header.alg).ok_or_else(shown)?,
+            algorithm: JwsAlgorithm::from_name(&header.alg).ok_or_else(unsupported)?,
             key_id: header.kid,
             payload: decode(payload)?,
-            signed: signed.as_bytes().to_vec(),
+            signing_input: signed.as_bytes().to_vec(),
             signature: decode(signature)?,
         })
     }
 
-    /// What it claims. Not to be believed before [`JwkSet::verify`].
+    /// Deserializes the claims. They are untrusted until [`JwkSet::verify`] succeeds.
     pub fn claims<T: DeserializeOwned>(&self) -> Result<T, JwsError> {
         serde_json::from_slice(&self.payload).map_err(|_| JwsError::Malformed)
     }
@@ -185,21 +186,21 @@ struct Jwk {
     y: Option<String>,
 }
 
-/// A number of a key, without leading zeros.
-fn number(text: Option<&String>) -> Option<Vec<u8>> {
+/// Decodes a big-endian integer, stripping leading zeros.
+fn decode_integer(text: Option<&String>) -> Option<Vec<u8>> {
     let bytes = URL_SAFE_NO_PAD.decode(text?).ok()?;
-    let from = bytes.iter().position(|b| *b != 0)?;
-    bytes.get(from..).map(<[u8]>::to_vec)
+    let start = bytes.iter().position(|b| *b != 0)?;
+    bytes.get(start..).map(<[u8]>::to_vec)
 }
 
-/// A number of a key in just as many bytes as its curve has.
+/// Decodes a curve coordinate, which must be exactly `bytes` long.
 fn coordinate(text: Option<&String>, bytes: usize) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text?).ok().filter(|c| c.len() == bytes)
 }
 
 impl Jwk {
-    /// Whether a token may be signed with it, going by what both say.
-    fn fits(&self, jws: &Jws) -> bool {
+    /// Returns true if the key's metadata is compatible with the token's header.
+    fn is_candidate_for(&self, jws: &Jws) -> bool {
         let kind = if jws.algorithm.rsa().is_some() { "RSA" } else { "EC" };
         let curve = jws.algorithm.ecdsa().map(|(_, curve, _)| curve);
         self.kty == kind
@@ -209,19 +210,23 @@ impl Jwk {
             && (jws.key_id.is_none() || self.kid == jws.key_id)
     }
 
-    fn signed(&self, jws: &Jws) -> bool {
+    fn verifies(&self, jws: &Jws) -> bool {
         if let Some(parameters) = jws.algorithm.rsa() {
-            let (Some(n), Some(e)) = (number(self.n.as_ref()), number(self.e.as_ref())) else {
+            let (Some(n), Some(e)) =
+                (decode_integer(self.n.as_ref()), decode_integer(self.e.as_ref()))
+            else {
                 return false;
             };
             let key = RsaPublicKeyComponents { n, e };
-            return key.verify(parameters, &jws.signed, &jws.signature).is_ok();
+            return key.verify(parameters, &jws.signing_input, &jws.signature).is_ok();
         }
         let Some((algorithm, _, bytes)) = jws.algorithm.ecdsa() else { return false };
-        let at = |text: &Option<String>| coordinate(text.as_ref(), bytes);
-        let (Some(x), Some(y)) = (at(&self.x), at(&self.y)) else { return false };
+        let decode_coordinate = |text: &Option<String>| coordinate(text.as_ref(), bytes);
+        let (Some(x), Some(y)) = (decode_coordinate(&self.x), decode_coordinate(&self.y)) else {
+            return false;
+        };
         let point = [[4].as_slice(), &x, &y].concat();
-        UnparsedPublicKey::new(algorithm, point).verify(&jws.signed, &jws.signature).is_ok()
+        UnparsedPublicKey::new(algorithm, point).verify(&jws.signing_input, &jws.signature).is_ok()
     }
 }
 
@@ -232,8 +237,8 @@ pub struct JwkSet {
 }
 
 impl JwkSet {
-    /// Reads a set as issuers publish it. Keys of kinds that are not known here are passed over (RFC 7517, section 5); `None` where it is no
-    /// set, has no key, or too many.
+    /// Parses a JWK Set, ignoring unsupported key types (RFC 7517, section 5). Returns `None` if
+    /// the JSON is invalid or has no usable key or too many keys.
     pub fn parse(json: &[u8]) -> Option<Self> {
         #[derive(Deserialize)]
         struct Set {
@@ -250,18 +255,18 @@ impl JwkSet {
         (!keys.is_empty()).then_some(Self { keys })
     }
 
-    /// Whether it has a key that the token may be signed with.
-    pub fn knows(&self, jws: &Jws) -> bool {
-        self.keys.iter().any(|key| key.fits(jws))
+    /// Returns true if the set has a key that matches the token's header.
+    pub fn has_key_for(&self, jws: &Jws) -> bool {
+        self.keys.iter().any(|key| key.is_candidate_for(jws))
     }
 
     /// Verifies the signature of a token.
     pub fn verify(&self, jws: &Jws) -> Result<(), JwkError> {
-        let mut fitting = self.keys.iter().filter(|key| key.fits(jws)).peekable();
-        if fitting.peek().is_none() {
+        let mut candidates = self.keys.iter().filter(|key| key.is_candidate_for(jws)).peekable();
+        if candidates.peek().is_none() {
             return Err(JwkError::Unknown);
         }
-        if fitting.any(|key| key.signed(jws)) { Ok(()) } else { Err(JwkError::Signature) }
+        if candidates.any(|key| key.verifies(jws)) { Ok(()) } else { Err(JwkError::Signature) }
     }
 }
 

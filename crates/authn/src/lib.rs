@@ -1,7 +1,18 @@
-//! Who is calling: signatures, sealed secrets, sealed sessions and authenticated tokens.
+//! Authentication primitives: request signatures, sealed secrets, session tokens and federation.
 //!
-//! The one idea: everything is a pure function of bytes, keys and a time that is an argument. Nothing is compared in a way that tells an
-//! attacker how far it got, and no secret has a `Debug` that shows it.
+//! Verification is a pure function of bytes, keys and a time that the caller passes in; this crate
+//! does no I/O.
+//!
+//! - AWS Signature Version 4: [`RequestSignature`], [`SigningKey`], [`SigningKeyCache`].
+//! - Encryption and authentication with the cluster key: [`ClusterKey`], [`Session`], [`Mac`].
+//! - Federation: [`IdentityToken`] for OIDC and [`verify_saml`] for SAML.
+//! - Console sign-in: [`hash_password`] and the TOTP [`Seed`].
+//! - Node signatures: [`NodeKey`] and [`merkle`].
+//!
+//! # Invariants
+//!
+//! - Secrets and MACs are compared in constant time.
+//! - No `Debug` implementation reveals a secret.
 
 mod certificate;
 mod dpop;
@@ -35,8 +46,8 @@ pub use jose::{JwkError, JwkSet, Jws, JwsAlgorithm, JwsError};
 pub use mac::{Mac, MacError};
 pub use node_key::{NodeKey, NodeKeyError, PUBLIC_KEY_BYTES, SIGNATURE_BYTES, verify_signature};
 pub use oidc::{
-    CLOCK_SKEW_SECONDS, CheckedToken, Discovery, IdentityToken, KeyShelf, KeyStep, KeyTimes,
-    OidcError, certificate_thumbprint,
+    CLOCK_SKEW_SECONDS, CheckedToken, Discovery, IdentityToken, JwksAction, JwksCacheEntry,
+    JwksCachePolicy, OidcError, certificate_thumbprint,
 };
 pub use outbound::{SIGNING_ALGORITHMS, SigningError, TokenKey, verify_rsa};
 pub use password::{PasswordError, hash_password, verify_password};
@@ -47,16 +58,16 @@ pub use recovery_key::{
 pub use saml::{
     SamlError, SamlExpected, SamlIdentity, SamlKey, SamlMetadata, saml_recipients, verify_saml,
 };
-pub use seal::{ClusterKey, SEALING_KEYS_MAX, SealError, sealed_under};
+pub use seal::{ClusterKey, SEALING_KEYS_MAX, SealError, sealing_key_id};
 pub use secret::Secret;
 pub use session::{
-    FederationKey, Issued, Session, SessionAttributes, SessionError, SessionFederation,
+    FederationKey, IssuerSignature, Session, SessionAttributes, SessionError, SessionFederation,
     SessionKind, SessionTag,
 };
 pub use sigv4::{
-    AuthnError, CachedKey, HttpRequest, Presented, SigningKey, SigningKeyCache, UNSIGNED_PAYLOAD,
-    amz_date, payload_hash, sign, sign_put, sign_request, string_to_sign,
+    AuthnError, CachedKey, HttpRequest, RequestSignature, SigningKey, SigningKeyCache,
+    UNSIGNED_PAYLOAD, amz_date, payload_hash, sign, sign_put, sign_request, string_to_sign,
 };
 pub use ssh_key::{SshKey, SshKeyError};
 pub use totp::{SEED_BYTES, Seed, SeedError};
-pub use verified::Verified;
+pub use verified::VerifiedSignatures;

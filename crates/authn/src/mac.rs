@@ -1,4 +1,4 @@
-//! Opaque texts that only the cluster can make: consistency tokens and page tokens.
+//! Opaque tokens authenticated with the cluster key, such as consistency and pagination tokens.
 
 use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -6,17 +6,16 @@ use subtle::ConstantTimeEq;
 
 use crate::ClusterKey;
 
-/// Bytes of the authenticator: 128 bits.
-const TAG: usize = 16;
-/// Longest text that is read, in bytes.
-const TEXT_MAX: usize = 4_096;
+/// The HMAC is truncated to 128 bits.
+const TAG_BYTES: usize = 16;
+const TOKEN_BYTES_MAX: usize = 4_096;
 
-/// A text that this cluster did not make for this purpose.
+/// A token that this cluster did not issue for this purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the token is malformed, or was not made by this cluster for this purpose")]
 pub struct MacError;
 
-/// Makes and reads authenticated texts for one purpose.
+/// Encodes and verifies authenticated tokens for one purpose.
 #[derive(Clone, Copy, Debug)]
 pub struct Mac<'a> {
     key: &'a ClusterKey,
@@ -24,7 +23,8 @@ pub struct Mac<'a> {
 }
 
 impl<'a> Mac<'a> {
-    /// For one purpose: texts of another are refused.
+    /// Creates a codec. `purpose` provides domain separation: tokens for other purposes are
+    /// rejected.
     pub fn new(key: &'a ClusterKey, purpose: &'static str) -> Self {
         Self { key, purpose }
     }
@@ -37,30 +37,30 @@ impl<'a> Mac<'a> {
         context.sign()
     }
 
-    /// The payload as a text.
-    pub fn write(&self, payload: &[u8]) -> String {
+    /// Encodes `payload` as an authenticated, URL-safe token.
+    pub fn encode(&self, payload: &[u8]) -> String {
         let tag = self.tag(payload);
-        let bytes: Vec<u8> = tag.as_ref().iter().take(TAG).chain(payload).copied().collect();
+        let bytes: Vec<u8> = tag.as_ref().iter().take(TAG_BYTES).chain(payload).copied().collect();
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    /// A payload as a text that does not begin with a hyphen, which command lines would take for an option: the first of those that
-    /// `payload` gives, all of which mean the same to the reader.
-    pub fn write_word(&self, payload: impl Fn(u32) -> Vec<u8>) -> String {
-        let mut texts = (0..).map(|n| self.write(&payload(n)));
+    /// Like [`Mac::encode`], but avoids a leading hyphen, which a command line would parse as an
+    /// option. `payload` is called with increasing salts and must return equivalent payloads.
+    pub fn encode_without_leading_hyphen(&self, payload: impl Fn(u32) -> Vec<u8>) -> String {
+        let mut texts = (0..).map(|n| self.encode(&payload(n)));
         texts.find(|text| !text.starts_with('-')).unwrap_or_default()
     }
 
-    /// The payload of a text that [`Mac::write`] made.
-    pub fn read(&self, text: &str) -> Result<Vec<u8>, MacError> {
-        if text.len() > TEXT_MAX {
+    /// Verifies a token from [`Mac::encode`] and returns its payload.
+    pub fn decode(&self, text: &str) -> Result<Vec<u8>, MacError> {
+        if text.len() > TOKEN_BYTES_MAX {
             return Err(MacError);
         }
         let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| MacError)?;
-        let (tag, payload) = bytes.split_at_checked(TAG).ok_or(MacError)?;
+        let (tag, payload) = bytes.split_at_checked(TAG_BYTES).ok_or(MacError)?;
         let expected = self.tag(payload);
-        let same = expected.as_ref().get(..TAG).is_some_and(|e| bool::from(e.ct_eq(tag)));
-        if same { Ok(payload.to_vec()) } else { Err(MacError) }
+        let is_valid = expected.as_ref().get(..TAG_BYTES).is_some_and(|e| bool::from(e.ct_eq(tag)));
+        if is_valid { Ok(payload.to_vec()) } else { Err(MacError) }
     }
 }
 
@@ -69,14 +69,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_read_back_and_forgeries_are_not() {
+    fn round_trips_and_rejects_forgeries() {
         let key = ClusterKey::new(1, &[7; 32]).unwrap();
         let mac = Mac::new(&key, "token");
-        let text = mac.write(b"payload");
-        assert_eq!(mac.read(&text).unwrap(), b"payload");
-        assert_eq!(Mac::new(&key, "page").read(&text), Err(MacError));
+        let text = mac.encode(b"payload");
+        assert_eq!(mac.decode(&text).unwrap(), b"payload");
+        assert_eq!(Mac::new(&key, "page").decode(&text), Err(MacError));
         for bad in ["", "x", &text[1..], &"A".repeat(9_000), "####"] {
-            assert_eq!(mac.read(bad), Err(MacError));
+            assert_eq!(mac.decode(bad), Err(MacError));
         }
     }
 }

@@ -1,11 +1,11 @@
-//! Merkle trees over a few hashes: one signature for many, each of which can go its own way.
+//! Small Merkle trees, so that one signature covers many items that can be verified independently.
 //!
-//! As in RFC 6962: leaves and inner nodes are hashed under different prefixes, so that none can be taken for the other, and the left half of a
-//! tree is the greatest power of two below its size.
+//! As in RFC 6962, leaves and inner nodes are hashed with different prefixes, and the left
+//! subtree's size is the largest power of two below the tree's size.
 
 use aws_lc_rs::digest::{Context, SHA256};
 
-/// A SHA-256.
+/// A SHA-256 hash.
 pub type Hash = [u8; 32];
 
 fn finish(context: Context) -> Hash {
@@ -16,7 +16,7 @@ fn finish(context: Context) -> Hash {
     hash
 }
 
-/// The hash of a leaf. Each part stands behind its length, so that no two sequences of parts have the same.
+/// Hashes a leaf. Each part is length-prefixed, so the encoding is unambiguous.
 pub fn leaf<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Hash {
     let mut context = Context::new(&SHA256);
     context.update(&[0]);
@@ -35,12 +35,12 @@ fn inner(left: &Hash, right: &Hash) -> Hash {
     finish(context)
 }
 
-/// Where a tree of `size` leaves is divided.
+/// Returns the size of the left subtree.
 fn split(size: usize) -> usize {
     size.next_power_of_two() / 2
 }
 
-/// The root of a tree. One leaf is its own root; without any it is all zeros.
+/// Returns the root hash. A single leaf is its own root, and an empty tree's root is all zeros.
 pub fn root(leaves: &[Hash]) -> Hash {
     match leaves {
         [] => [0; 32],
@@ -52,33 +52,34 @@ pub fn root(leaves: &[Hash]) -> Hash {
     }
 }
 
-/// The hashes beside the way from leaf `index` to the root, the nearest first.
+/// Returns the inclusion proof for leaf `index`: the sibling hashes from the leaf up to the root.
 pub fn path(leaves: &[Hash], index: usize) -> Vec<Hash> {
     if leaves.len() < 2 {
         return Vec::new();
     }
-    let at = split(leaves.len());
-    let (left, right) = leaves.split_at(at);
-    let (mut path, beside) =
-        if index < at { (path(left, index), right) } else { (path(right, index - at), left) };
-    path.push(root(beside));
+    let mid = split(leaves.len());
+    let (left, right) = leaves.split_at(mid);
+    let (mut path, sibling) =
+        if index < mid { (path(left, index), right) } else { (path(right, index - mid), left) };
+    path.push(root(sibling));
     path
 }
 
-/// The root of the tree of `size` leaves in which `leaf` stands at `index` beside `path`; `None` where there is no such place.
-pub fn climb(leaf: Hash, index: usize, size: usize, path: &[Hash]) -> Option<Hash> {
+/// Computes the root of a tree of `size` leaves from a leaf and its inclusion proof. Returns `None`
+/// if `index` or the proof's length does not fit the tree.
+pub fn root_from_path(leaf: Hash, index: usize, size: usize, path: &[Hash]) -> Option<Hash> {
     if index >= size {
         return None;
     }
     if size == 1 {
         return path.is_empty().then_some(leaf);
     }
-    let (beside, rest) = path.split_last()?;
-    let at = split(size);
-    if index < at {
-        Some(inner(&climb(leaf, index, at, rest)?, beside))
+    let (sibling, rest) = path.split_last()?;
+    let mid = split(size);
+    if index < mid {
+        Some(inner(&root_from_path(leaf, index, mid, rest)?, sibling))
     } else {
-        Some(inner(beside, &climb(leaf, index - at, size - at, rest)?))
+        Some(inner(sibling, &root_from_path(leaf, index - mid, size - mid, rest)?))
     }
 }
 
@@ -91,34 +92,34 @@ mod tests {
     }
 
     #[test]
-    fn each_leaf_climbs_to_the_root_from_its_place_alone() {
+    fn proof_is_valid_only_at_its_index() {
         for size in 1..20 {
             let leaves = leaves(size);
             let root = root(&leaves);
             for (index, leaf) in leaves.iter().enumerate() {
                 let path = path(&leaves, index);
-                assert_eq!(climb(*leaf, index, size, &path), Some(root));
+                assert_eq!(root_from_path(*leaf, index, size, &path), Some(root));
                 for other in (0..size).filter(|other| *other != index) {
-                    assert_ne!(climb(*leaf, other, size, &path), Some(root));
+                    assert_ne!(root_from_path(*leaf, other, size, &path), Some(root));
                 }
                 let forged = super::leaf([&b"forged"[..]]);
-                assert_ne!(climb(forged, index, size, &path), Some(root));
+                assert_ne!(root_from_path(forged, index, size, &path), Some(root));
             }
         }
     }
 
     #[test]
-    fn places_that_are_not_there_lead_nowhere() {
+    fn rejects_invalid_index_or_path() {
         let one = leaves(1);
-        assert_eq!(climb(one[0], 1, 1, &[]), None);
-        assert_eq!(climb(one[0], 0, 0, &[]), None);
-        assert_eq!(climb(one[0], 0, 1, &one), None);
-        assert_eq!(climb(one[0], 0, 3, &one), None);
-        assert_eq!(climb(one[0], 0, usize::MAX, &[]), None);
+        assert_eq!(root_from_path(one[0], 1, 1, &[]), None);
+        assert_eq!(root_from_path(one[0], 0, 0, &[]), None);
+        assert_eq!(root_from_path(one[0], 0, 1, &one), None);
+        assert_eq!(root_from_path(one[0], 0, 3, &one), None);
+        assert_eq!(root_from_path(one[0], 0, usize::MAX, &[]), None);
     }
 
     #[test]
-    fn parts_are_not_run_together() {
+    fn leaf_encoding_is_unambiguous() {
         assert_ne!(leaf([&b"ab"[..], b"c"]), leaf([&b"a"[..], b"bc"]));
         let pair = leaves(2);
         assert_ne!(leaf([&pair[0][..], &pair[1]]), root(&pair));

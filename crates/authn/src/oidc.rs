@@ -1,8 +1,9 @@
-//! Tokens of `OpenID` Connect: from a text to somebody for whom an issuer speaks.
+//! `OpenID` Connect ID token validation.
 //!
-//! Three steps, so that nothing is fetched for a token that could not be good anyway: [`IdentityToken::parse`] says whose token it claims to
-//! be, [`IdentityToken::check`] compares its claims with what the account knows of that issuer and with the time, and
-//! [`IdentityToken::verify`] believes it once one of the issuer's keys has signed it.
+//! Validation has three steps, so that keys are never fetched for a token that is invalid anyway:
+//! [`IdentityToken::parse`] extracts the issuer, [`IdentityToken::check`] validates the claims
+//! against the account's provider and the time, and [`CheckedToken::verify`] verifies the
+//! signature.
 
 mod keys;
 
@@ -12,70 +13,70 @@ use tidegate_policy::UnixMillis;
 
 use crate::{Claims, FederatedIdentity, JwkError, JwkSet, Jws, JwsError, federated::KEY_CHARS_MAX};
 
-pub use keys::{KeyShelf, KeyStep, KeyTimes};
+pub use keys::{JwksAction, JwksCacheEntry, JwksCachePolicy};
 
-/// How far the clocks of issuer and cluster may be apart, in seconds (AWS, `CreateOpenIDConnectProvider`: a window of five minutes).
+/// Allowed clock skew between an issuer and the cluster, in seconds (AWS,
+/// `CreateOpenIDConnectProvider`: a five-minute window).
 pub const CLOCK_SKEW_SECONDS: u64 = 300;
-/// Characters of a subject (`OpenID` Connect Core, section 2).
+/// Maximum length of a subject (`OpenID` Connect Core, section 2).
 const SUBJECT_CHARS_MAX: usize = 255;
-/// Condition keys that the claims of one token become.
+/// Maximum number of condition keys derived from one token.
 const KEYS_MAX: usize = 64;
 
-/// The claim with the tags of the session, and the beginning of the flat form of it.
-const TAGS: &str = "https://aws.amazon.com/tags";
-/// The claim with the source identity.
-const SOURCE_IDENTITY: &str = "https://aws.amazon.com/source_identity";
-/// Claims that say nothing of who somebody is.
-const OF_THE_TOKEN: [&str; 9] =
+/// The session tags claim, which is also the prefix of the flattened form.
+const TAGS_CLAIM: &str = "https://aws.amazon.com/tags";
+const SOURCE_IDENTITY_CLAIM: &str = "https://aws.amazon.com/source_identity";
+/// Claims that describe the token rather than the identity.
+const TOKEN_METADATA_CLAIMS: [&str; 9] =
     ["iss", "exp", "iat", "nbf", "jti", "nonce", "at_hash", "c_hash", "auth_time"];
 
-/// A token that is not believed.
+/// An invalid ID token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OidcError {
-    /// No token at all.
+    /// The input is not a JWT.
     #[error(
         "The ID Token provided is not a valid JWT. (You may see this error if you sent an Access Token)"
     )]
     Malformed,
-    /// Signed in a way that is not accepted.
+    /// The signature algorithm is not supported.
     #[error("The signature algorithm {0} of the token is not supported")]
     Algorithm(String),
-    /// A claim is missing, or is not what it must be.
+    /// A required claim is missing or invalid.
     #[error("Missing a required claim: {0}")]
     MissingClaim(&'static str),
-    /// Not for a client of this account.
+    /// The audience is not one of the provider's client ids.
     #[error("Incorrect token audience")]
     Audience,
-    /// Of another issuer than the provider that was asked for.
+    /// The issuer does not match the provider.
     #[error("Incorrect token issuer")]
     Issuer,
-    /// Over, with all allowance for clocks.
+    /// The token has expired, even allowing for clock skew.
     #[error(
         "Token expired: current date/time {now} must be before the expiration date/time {expires}"
     )]
     Expired {
-        /// The time, in seconds since the Unix epoch.
+        /// The current time, in seconds since the Unix epoch.
         now: u64,
-        /// When it ended, in seconds since the Unix epoch.
+        /// The expiration time, in seconds since the Unix epoch.
         expires: u64,
     },
-    /// Good only later.
+    /// The token is not valid yet.
     #[error("Token is not valid yet: current date/time {now} must be after {from}")]
     NotYet {
-        /// The time, in seconds since the Unix epoch.
+        /// The current time, in seconds since the Unix epoch.
         now: u64,
-        /// When it begins, in seconds since the Unix epoch.
+        /// The start of validity, in seconds since the Unix epoch.
         from: u64,
     },
-    /// Tags or source identity that can't be used.
+    /// The session tags, source identity or another claim is invalid.
     #[error("{0}")]
     Claim(String),
-    /// The issuer has no such key.
+    /// The issuer has no matching key.
     #[error(
         "Couldn't retrieve verification key from your identity provider, please reference AssumeRoleWithWebIdentity documentation for requirements"
     )]
     UnknownKey,
-    /// The issuer's key did not sign it.
+    /// The signature is invalid.
     #[error("The signature of the token is not valid")]
     Signature,
 }
@@ -98,28 +99,30 @@ impl From<JwkError> for OidcError {
     }
 }
 
-/// What an issuer publishes of itself (`OpenID` Connect Discovery, section 3).
+/// An issuer's discovery document (`OpenID` Connect Discovery, section 3).
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 pub struct Discovery {
-    /// Its own name, as its tokens have it.
+    /// The issuer URL, as it appears in tokens.
     pub issuer: String,
-    /// Where its keys are.
+    /// The URL of the issuer's key set.
     pub jwks_uri: String,
-    /// The page at which people sign in.
+    /// The URL at which users sign in.
     pub authorization_endpoint: Option<String>,
     /// The URL that redeems authorization codes.
     pub token_endpoint: Option<String>,
 }
 
 impl Discovery {
-    /// Reads the document of `issuer`; `None` where it is not one, or another's.
+    /// Parses the discovery document of `issuer`. Returns `None` if it is invalid or names another
+    /// issuer.
     pub fn parse(json: &[u8], issuer: &str) -> Option<Self> {
-        let found: Self = serde_json::from_slice(json).ok()?;
-        (found.issuer.trim_end_matches('/') == issuer.trim_end_matches('/')).then_some(found)
+        let discovery: Self = serde_json::from_slice(json).ok()?;
+        (discovery.issuer.trim_end_matches('/') == issuer.trim_end_matches('/'))
+            .then_some(discovery)
     }
 }
 
-/// A token whose signature is still to be verified.
+/// A parsed ID token that has not been validated.
 #[derive(Clone, Debug)]
 pub struct IdentityToken {
     jws: Jws,
@@ -128,7 +131,7 @@ pub struct IdentityToken {
 }
 
 impl IdentityToken {
-    /// Reads a token.
+    /// Parses a token and extracts its issuer.
     pub fn parse(token: &str) -> Result<Self, OidcError> {
         let jws = Jws::parse(token)?;
         let claims: Map<String, Value> = jws.claims()?;
@@ -137,22 +140,22 @@ impl IdentityToken {
         Ok(Self { jws, claims, issuer })
     }
 
-    /// Whose token it claims to be: a URL.
+    /// Returns the unverified issuer URL.
     pub fn issuer(&self) -> &str {
         &self.issuer
     }
 
-    /// The nonce of the request that the token answers.
+    /// Returns the `nonce` claim.
     pub fn nonce(&self) -> Option<&str> {
         self.claims.get("nonce")?.as_str()
     }
 
-    /// A text in a claim that has members.
-    pub fn text_in(&self, claim: &str, member: &str) -> Option<&str> {
+    /// Returns a string member of an object-valued claim.
+    pub fn nested_string(&self, claim: &str, member: &str) -> Option<&str> {
         self.claims.get(claim)?.get(member)?.as_str()
     }
 
-    /// The token as keys see it.
+    /// Returns the underlying JWS, for key selection.
     pub fn jws(&self) -> &Jws {
         &self.jws
     }
@@ -162,36 +165,37 @@ impl IdentityToken {
         text.ok_or(OidcError::MissingClaim(claim))
     }
 
-    /// A time in whole seconds since the Unix epoch.
+    /// Returns a time claim in whole seconds since the Unix epoch.
     fn seconds(&self, claim: &'static str) -> Result<u64, OidcError> {
         match self.claims.get(claim) {
-            Some(Value::Number(n)) => n.as_u64().or_else(|| whole(n.as_f64()?)),
+            Some(Value::Number(n)) => n.as_u64().or_else(|| truncate_seconds(n.as_f64()?)),
             _ => None,
         }
         .ok_or(OidcError::MissingClaim(claim))
     }
 
-    /// The audience that counts: `azp`, where the issuer says who asked for the token, or else that of `aud` which the account knows.
+    /// Returns the effective audience, which must be a registered client id: `azp` if present,
+    /// otherwise the first match in `aud`.
     fn audience(&self, client_ids: &[String]) -> Result<String, OidcError> {
-        let all = match self.claims.get("aud") {
+        let audiences = match self.claims.get("aud") {
             Some(Value::String(one)) => vec![one.as_str()],
             Some(Value::Array(many)) => many.iter().filter_map(Value::as_str).collect(),
             _ => Vec::new(),
         };
-        let party = self.claims.get("azp").and_then(Value::as_str);
-        if all.is_empty() && party.is_none() {
+        let authorized_party = self.claims.get("azp").and_then(Value::as_str);
+        if audiences.is_empty() && authorized_party.is_none() {
             return Err(OidcError::MissingClaim("aud"));
         }
-        let mut offered = match party {
-            Some(party) => vec![party],
-            None => all,
+        let mut candidates = match authorized_party {
+            Some(authorized_party) => vec![authorized_party],
+            None => audiences,
         };
-        offered.retain(|a| client_ids.iter().any(|id| id == a));
-        offered.first().map(|a| (*a).to_owned()).ok_or(OidcError::Audience)
+        candidates.retain(|a| client_ids.iter().any(|id| id == a));
+        candidates.first().map(|a| (*a).to_owned()).ok_or(OidcError::Audience)
     }
 
-    /// Compares the claims with what the account knows of the issuer, and with the time. `name` is the provider's: its URL without the
-    /// scheme.
+    /// Validates the claims against the provider's configuration and the time. `name` is the
+    /// provider's URL without the scheme.
     pub fn check(
         self,
         name: &str,
@@ -213,12 +217,12 @@ impl IdentityToken {
         if now >= expires.saturating_add(CLOCK_SKEW_SECONDS) {
             return Err(OidcError::Expired { now, expires });
         }
-        let begins = match self.claims.get("nbf") {
+        let not_before = match self.claims.get("nbf") {
             Some(_) => self.seconds("iat")?.max(self.seconds("nbf")?),
             None => self.seconds("iat")?,
         };
-        if now.saturating_add(CLOCK_SKEW_SECONDS) < begins {
-            return Err(OidcError::NotYet { now, from: begins });
+        if now.saturating_add(CLOCK_SKEW_SECONDS) < not_before {
+            return Err(OidcError::NotYet { now, from: not_before });
         }
         let mut identity = FederatedIdentity {
             subject,
@@ -226,74 +230,79 @@ impl IdentityToken {
             audience,
             ..FederatedIdentity::default()
         };
-        identity.claims = self.read_keys(name, &identity)?;
+        identity.claims = self.condition_keys(name, &identity)?;
         self.read_tags(&mut identity)?;
-        if let Some(source) = self.claims.get(SOURCE_IDENTITY) {
-            let source = source.as_str().ok_or(OidcError::MissingClaim(SOURCE_IDENTITY))?;
+        if let Some(source) = self.claims.get(SOURCE_IDENTITY_CLAIM) {
+            let source = source.as_str().ok_or(OidcError::MissingClaim(SOURCE_IDENTITY_CLAIM))?;
             identity.source_identity = Some(source.to_owned());
         }
-        if let Some(flaw) = identity.flaw() {
-            return Err(OidcError::Claim(flaw));
+        if let Some(message) = identity.validation_error() {
+            return Err(OidcError::Claim(message));
         }
         Ok(CheckedToken { jws: self.jws, identity })
     }
 
-    /// The claims as condition keys: `issuer:aud`, `issuer:sub`, `issuer:amr`, and whatever else the issuer says in a text, number or list.
-    fn read_keys(&self, name: &str, identity: &FederatedIdentity) -> Result<Claims, OidcError> {
+    /// Converts the claims to condition keys: `issuer:aud`, `issuer:sub`, `issuer:amr`, and any
+    /// other scalar or list claim.
+    fn condition_keys(
+        &self,
+        name: &str,
+        identity: &FederatedIdentity,
+    ) -> Result<Claims, OidcError> {
         let key = |claim: &str| format!("{name}:{claim}");
         let mut verified = vec![
             (key("aud"), vec![identity.audience.clone()]),
             (key("sub"), vec![identity.subject.clone()]),
         ];
-        if let Some(methods) = self.claims.get("amr").and_then(values) {
+        if let Some(methods) = self.claims.get("amr").and_then(claim_values) {
             verified.push((key("amr"), methods));
         }
         if self.claims.contains_key("azp")
-            && let Some(original) = self.claims.get("aud").and_then(values)
+            && let Some(original) = self.claims.get("aud").and_then(claim_values)
         {
             verified.push((key("oaud"), original));
         }
         let mut claims = Claims::verified(verified);
         for (claim, value) in &self.claims {
-            // Also where the token has none of its own: these names are the node's.
-            let names = ["aud", "sub", "amr", "oaud"].iter().chain(&OF_THE_TOKEN);
-            let taken = names.into_iter().any(|name| name.eq_ignore_ascii_case(claim))
+            // These names are reserved even if the token does not have the claim.
+            let names = ["aud", "sub", "amr", "oaud"].iter().chain(&TOKEN_METADATA_CLAIMS);
+            let is_reserved = names.into_iter().any(|name| name.eq_ignore_ascii_case(claim))
                 || claim.contains("://");
             if claims.iter().len() >= KEYS_MAX {
                 break;
             }
-            if let (false, Some(values)) = (taken, values(value)) {
-                claims.add(key(claim), values).map_err(|e| OidcError::Claim(e.to_string()))?;
+            if let (false, Some(strings)) = (is_reserved, claim_values(value)) {
+                claims.add(key(claim), strings).map_err(|e| OidcError::Claim(e.to_string()))?;
             }
         }
         Ok(claims)
     }
 
-    /// Tags in either form that AWS knows: one object, or a claim for each.
+    /// Reads session tags in both formats that AWS supports: nested and flattened.
     fn read_tags(&self, identity: &mut FederatedIdentity) -> Result<(), OidcError> {
-        let bad = || OidcError::MissingClaim(TAGS);
-        let one = |value: &Value| match values(value).as_deref() {
+        let invalid = || OidcError::MissingClaim(TAGS_CLAIM);
+        let one = |value: &Value| match claim_values(value).as_deref() {
             Some([one]) => Ok(one.clone()),
-            _ => Err(bad()),
+            _ => Err(invalid()),
         };
-        if let Some(nested) = self.claims.get(TAGS) {
-            let nested = nested.as_object().ok_or_else(bad)?;
+        if let Some(nested) = self.claims.get(TAGS_CLAIM) {
+            let nested = nested.as_object().ok_or_else(invalid)?;
             if let Some(tags) = nested.get("principal_tags") {
-                for (key, value) in tags.as_object().ok_or_else(bad)? {
+                for (key, value) in tags.as_object().ok_or_else(invalid)? {
                     identity.tags.push((key.clone(), one(value)?));
                 }
             }
             if let Some(keys) = nested.get("transitive_tag_keys") {
-                identity.transitive_tag_keys = values(keys).ok_or_else(bad)?;
+                identity.transitive_tag_keys = claim_values(keys).ok_or_else(invalid)?;
             }
         }
         for (claim, value) in &self.claims {
-            match claim.strip_prefix(TAGS).and_then(|rest| rest.strip_prefix('/')) {
+            match claim.strip_prefix(TAGS_CLAIM).and_then(|rest| rest.strip_prefix('/')) {
                 Some("transitive_tag_keys") => {
-                    identity.transitive_tag_keys.extend(values(value).ok_or_else(bad)?);
+                    identity.transitive_tag_keys.extend(claim_values(value).ok_or_else(invalid)?);
                 }
                 Some(tag) => {
-                    let key = tag.strip_prefix("principal_tags/").ok_or_else(bad)?;
+                    let key = tag.strip_prefix("principal_tags/").ok_or_else(invalid)?;
                     identity.tags.push((key.to_owned(), one(value)?));
                 }
                 None => {}
@@ -303,7 +312,7 @@ impl IdentityToken {
     }
 }
 
-/// A token that says the right things. Whether the issuer said them is still open.
+/// A token whose claims are valid but whose signature has not been verified.
 #[derive(Clone, Debug)]
 pub struct CheckedToken {
     jws: Jws,
@@ -311,19 +320,19 @@ pub struct CheckedToken {
 }
 
 impl CheckedToken {
-    /// The token as keys see it.
+    /// Returns the underlying JWS, for key selection.
     pub fn jws(&self) -> &Jws {
         &self.jws
     }
 
-    /// Believes the token if one of the issuer's keys signed it.
+    /// Verifies the signature with the issuer's keys and returns the identity.
     pub fn verify(self, keys: &JwkSet) -> Result<FederatedIdentity, OidcError> {
         keys.verify(&self.jws)?;
         Ok(self.identity)
     }
 }
 
-/// The thumbprint by which accounts name a certificate: SHA-1 of its DER, in hexadecimal.
+/// Returns a certificate's IAM thumbprint: the hex-encoded SHA-1 of its DER encoding.
 pub fn certificate_thumbprint(der: &[u8]) -> String {
     hex::encode(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA1_FOR_LEGACY_USE_ONLY, der))
 }
@@ -331,17 +340,18 @@ pub fn certificate_thumbprint(der: &[u8]) -> String {
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "within the range that is tested"
+    reason = "the range is checked first"
 )]
-fn whole(seconds: f64) -> Option<u64> {
+fn truncate_seconds(seconds: f64) -> Option<u64> {
     (seconds.is_finite() && (0.0..1e15).contains(&seconds)).then_some(seconds as u64)
 }
 
-/// The texts of a claim; `None` where it is an object, null, or longer than a key may be.
-fn values(claim: &Value) -> Option<Vec<String>> {
+/// Returns a claim's values as strings, or `None` if it is an object, null or too long for a
+/// condition key.
+fn claim_values(claim: &Value) -> Option<Vec<String>> {
     let one = |value: &Value| match value {
         Value::String(text) => Some(text.clone()),
-        Value::Bool(yes) => Some(yes.to_string()),
+        Value::Bool(flag) => Some(flag.to_string()),
         Value::Number(number) => Some(number.to_string()),
         Value::Null | Value::Array(_) | Value::Object(_) => None,
     };

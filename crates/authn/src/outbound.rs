@@ -1,4 +1,5 @@
-//! Tokens that the cluster signs for its principals, so that others can know them: keys, signatures, and what is published of both.
+//! Outbound federation: keys with which the cluster signs tokens for its principals, and their
+//! JWKs.
 
 use aws_lc_rs::{
     encoding::AsDer as _,
@@ -15,10 +16,10 @@ use zeroize::Zeroizing;
 
 use crate::JwsAlgorithm;
 
-/// The algorithms that tokens are asked for in (AWS, `GetWebIdentityToken`).
+/// The supported signing algorithms (AWS, `GetWebIdentityToken`).
 pub const SIGNING_ALGORITHMS: [JwsAlgorithm; 2] = [JwsAlgorithm::Es384, JwsAlgorithm::Rs256];
 
-/// A key that can't be made, read or used.
+/// An error generating, parsing or using a signing key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a signing key can't be made, read or used")]
 pub struct SigningError;
@@ -41,7 +42,8 @@ impl core::fmt::Debug for TokenKey {
 }
 
 impl TokenKey {
-    /// A fresh key, drawn by the cryptographic library's own generator. Takes up to a second for RSA.
+    /// Generates a key with the cryptographic library's own random source. Takes up to a second for
+    /// RSA.
     pub fn generate(algorithm: JwsAlgorithm) -> Result<Self, SigningError> {
         let pair = match algorithm {
             JwsAlgorithm::Rs256 => {
@@ -56,7 +58,7 @@ impl TokenKey {
         Ok(Self { algorithm, pair })
     }
 
-    /// The private key in PKCS #8, to be sealed.
+    /// Exports the private key as PKCS #8. Seal it before storing it.
     pub fn to_pkcs8(&self) -> Result<Zeroizing<Vec<u8>>, SigningError> {
         Ok(Zeroizing::new(match &self.pair {
             Pair::Rsa(pair) => pair.as_der().map_err(|_| SigningError)?.as_ref().to_vec(),
@@ -64,7 +66,7 @@ impl TokenKey {
         }))
     }
 
-    /// The key that [`TokenKey::to_pkcs8`] gave.
+    /// Imports a key that [`TokenKey::to_pkcs8`] exported.
     pub fn from_pkcs8(algorithm: JwsAlgorithm, der: &[u8]) -> Result<Self, SigningError> {
         let pair = match algorithm {
             JwsAlgorithm::Rs256 => {
@@ -79,18 +81,18 @@ impl TokenKey {
         Ok(Self { algorithm, pair })
     }
 
-    /// What is published of it, as a member of a JWK set.
+    /// Returns the public key as a JWK.
     pub fn jwk(&self, key_id: &str) -> Value {
         let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         let common = json!({ "use": "sig", "alg": self.algorithm.name(), "kid": key_id });
-        let own = match &self.pair {
+        let key_members = match &self.pair {
             Pair::Rsa(pair) => json!({
                 "kty": "RSA",
                 "n": text(pair.public_key().modulus().big_endian_without_leading_zero()),
                 "e": text(pair.public_key().exponent().big_endian_without_leading_zero()),
             }),
             Pair::Ecdsa(pair) => {
-                // An uncompressed point: 4, then both coordinates.
+                // An uncompressed point is the byte 4 followed by both coordinates.
                 let point = pair.public_key().as_ref().get(1..).unwrap_or_default();
                 let (x, y) = point.split_at(point.len() / 2);
                 json!({ "kty": "EC", "crv": "P-384", "x": text(x), "y": text(y) })
@@ -100,10 +102,10 @@ impl TokenKey {
             Value::Object(members) => members,
             _ => serde_json::Map::new(),
         };
-        Value::Object(members(own).into_iter().chain(members(common)).collect())
+        Value::Object(members(key_members).into_iter().chain(members(common)).collect())
     }
 
-    /// A token of these claims.
+    /// Signs `claims` and returns a JWT.
     pub fn sign(&self, key_id: &str, claims: &Value) -> Result<String, SigningError> {
         let header = json!({ "alg": self.algorithm.name(), "kid": key_id, "typ": "JWT" });
         let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
@@ -111,7 +113,7 @@ impl TokenKey {
         Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(self.sign_bytes(signed.as_bytes())?)))
     }
 
-    /// The public key: PKCS #1 for RSA, an uncompressed point for ECDSA.
+    /// Returns the public key: PKCS #1 for RSA, an uncompressed point for ECDSA.
     pub fn public_key(&self) -> &[u8] {
         match &self.pair {
             Pair::Rsa(pair) => pair.public_key().as_ref(),
@@ -119,7 +121,7 @@ impl TokenKey {
         }
     }
 
-    /// The bare signature of a message.
+    /// Returns the raw signature of `message`.
     pub fn sign_bytes(&self, message: &[u8]) -> Result<Vec<u8>, SigningError> {
         let random = SystemRandom::new();
         let signature = match &self.pair {
@@ -138,7 +140,7 @@ impl TokenKey {
     }
 }
 
-/// True if the owner of an RSA key in PKCS #1 has signed the message as [`TokenKey::sign_bytes`] does.
+/// Verifies an RSA signature from [`TokenKey::sign_bytes`] with a PKCS #1 public key.
 pub fn verify_rsa(public_key: &[u8], message: &[u8], signature: &[u8]) -> bool {
     UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, public_key)
         .verify(message, signature)
@@ -151,12 +153,12 @@ mod tests {
     use crate::{JwkError, JwkSet, Jws};
 
     #[test]
-    fn what_is_signed_is_verified_by_what_is_published() {
+    fn published_jwk_verifies_signed_token() {
         for algorithm in SIGNING_ALGORITHMS {
-            let made = TokenKey::generate(algorithm).unwrap();
-            let key = TokenKey::from_pkcs8(algorithm, &made.to_pkcs8().unwrap()).unwrap();
+            let generated = TokenKey::generate(algorithm).unwrap();
+            let key = TokenKey::from_pkcs8(algorithm, &generated.to_pkcs8().unwrap()).unwrap();
             let token = key.sign("k1", &json!({ "sub": "ada" })).unwrap();
-            let published = json!({ "keys": [made.jwk("k1")] }).to_string();
+            let published = json!({ "keys": [generated.jwk("k1")] }).to_string();
             let set = JwkSet::parse(published.as_bytes()).unwrap();
             let jws = Jws::parse(&token).unwrap();
             assert_eq!(set.verify(&jws), Ok(()));
@@ -170,11 +172,11 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_other_algorithms_are_not_made() {
+    fn rejects_unsupported_algorithms() {
         for algorithm in JwsAlgorithm::ALL {
-            let asked = SIGNING_ALGORITHMS.contains(&algorithm);
+            let is_supported = SIGNING_ALGORITHMS.contains(&algorithm);
             assert!(TokenKey::from_pkcs8(algorithm, b"no key").is_err());
-            assert_eq!(asked, matches!(algorithm.name(), "RS256" | "ES384"));
+            assert_eq!(is_supported, matches!(algorithm.name(), "RS256" | "ES384"));
         }
         assert_eq!(TokenKey::generate(JwsAlgorithm::Rs512).unwrap_err(), SigningError);
     }

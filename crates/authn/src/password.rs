@@ -13,16 +13,16 @@ use crate::Secret;
 /// Memory per hash. Callers bound total memory by limiting the number of concurrent hashes.
 const MEMORY_KIB: u32 = 19 << 10;
 const PASSES: u32 = 2;
-const LANES: u32 = 1;
+const PARALLELISM: u32 = 1;
 const VERSION: Version = Version::V0x13;
 
-/// A password that can't be hashed or checked.
+/// An error hashing or verifying a password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PasswordError {
-    /// The library refused.
+    /// Hashing failed, or the stored hash is invalid.
     #[error("the password can't be hashed: {0}")]
     Hash(String),
-    /// It is another password.
+    /// The password does not match.
     #[error("the password is not the right one")]
     Wrong,
 }
@@ -51,7 +51,7 @@ fn derive(password: &Secret, salt: &[u8], params: Params) -> Result<Output, Pass
 ///
 /// Blocks for tens of milliseconds.
 pub fn hash_password(password: &Secret, salt: &[u8; 16]) -> Result<String, PasswordError> {
-    let params = Params::new(MEMORY_KIB, PASSES, LANES, None).map_err(hash_error)?;
+    let params = Params::new(MEMORY_KIB, PASSES, PARALLELISM, None).map_err(hash_error)?;
     let encoded_salt = SaltString::encode_b64(salt).map_err(hash_error)?;
     let hash = PasswordHash {
         algorithm: ARGON2ID_IDENT,
@@ -72,7 +72,7 @@ pub fn verify_password(password: &Secret, hash: &str) -> Result<(), PasswordErro
         return Err(hash_error("the stored hash is not Argon2id version 19"));
     }
     // `Params::try_from` multiplies `p` without checking for overflow, so check the limits first.
-    for (name, limit) in [("m", MEMORY_KIB), ("t", PASSES), ("p", LANES)] {
+    for (name, limit) in [("m", MEMORY_KIB), ("t", PASSES), ("p", PARALLELISM)] {
         let mut values = stored.params.iter().filter(|(key, _)| key.as_str() == name);
         if !values.all(|(_, value)| value.decimal().is_ok_and(|value| value <= limit)) {
             return Err(hash_error(format!("parameter `{name}` must be at most {limit}")));
@@ -94,7 +94,7 @@ mod tests {
 
     /// The expected values come from an independent implementation, OpenSSL's.
     #[test]
-    fn hashes_match_known_answers() {
+    fn hashes_match_test_vectors() {
         for (length, salt_and_hash) in [
             (0, "AAAAAAAAAAAAAAAAAAAAAA$+DMg0Hsxx2CZGOKL/waFFg82zXwGXdCIU5N1SN6XKPQ"),
             (1, "AQEBAQEBAQEBAQEBAQEBAQ$nILqPeHt4bRhFKvxHG9X3vZapY2vriQk41dGqyAieGI"),
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_password_is_right() {
+    fn accepts_only_the_same_password() {
         let (right, wrong) = (Secret::new("Passw0rd".into()), Secret::new("passw0rd".into()));
         let hash = hash_password(&right, &[7; 16]).unwrap();
         assert!(hash.starts_with("$argon2id$v=19$m=19456,t=2,p=1$"), "{hash}");

@@ -1,34 +1,37 @@
-//! The key by which operators allow a recovery: Ed25519, in the PEM files that `openssl genpkey -algorithm ed25519` and `openssl pkey -pubout`
-//! write. The private half is kept outside of the cluster.
+//! The Ed25519 key with which operators authorize a recovery, in the PEM formats of
+//! `openssl genpkey -algorithm ed25519` and `openssl pkey -pubout`. The private key is stored
+//! outside the cluster.
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use x509_parser::pem::Pem;
 
-use crate::node_key::{PUBLIC_KEY_BYTES, SIGNATURE_BYTES, statement};
+use crate::node_key::{PUBLIC_KEY_BYTES, SIGNATURE_BYTES, signing_input};
 
-/// What the key signs orders for: see `RecoveryOrder` of the protocol.
+/// The signature purpose for a cluster `RecoveryOrder`.
 pub const RECOVERY_PURPOSE: &str = "recovery";
-/// The purpose of an order to recover a root user. It signs four texts: the console's host name, the
-/// account, the time in milliseconds since the Unix epoch, and the SHA-256 of its code in hexadecimal.
+/// The signature purpose for recovering a root user. The signature covers four strings: the
+/// console's host name, the account, the time in milliseconds since the Unix epoch, and the
+/// hex-encoded SHA-256 of the recovery code.
 pub const ROOT_RECOVERY_PURPOSE: &str = "root recovery";
 
-/// What stands before the key in the public half's DER: a sequence, Ed25519's object identifier (1.3.101.112), and a string of 33 bytes.
-const PUBLIC_HEAD: [u8; 12] = *b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
+/// The DER that precedes the raw public key: a sequence, the Ed25519 OID (1.3.101.112), and the
+/// header of a 33-byte bit string.
+const PUBLIC_KEY_DER_PREFIX: [u8; 12] = *b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
 
-/// A text that holds no such key.
+/// An error parsing a recovery key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecoveryKeyError {
-    /// The private half can't be read.
+    /// The private key is invalid.
     #[error(
         "it is no private Ed25519 key in PEM, as `openssl genpkey -algorithm ed25519` writes it"
     )]
     Private,
-    /// The public half can't be read.
+    /// The public key is invalid.
     #[error("it is no public Ed25519 key in PEM, as `openssl pkey -pubout` writes it")]
     Public,
 }
 
-/// The private half.
+/// A private recovery key.
 pub struct RecoveryKey(Ed25519KeyPair);
 
 impl core::fmt::Debug for RecoveryKey {
@@ -37,39 +40,41 @@ impl core::fmt::Debug for RecoveryKey {
     }
 }
 
-fn only(text: &str, label: &str) -> Option<Vec<u8>> {
-    let mut all = Pem::iter_from_buffer(text.as_bytes());
-    let pem = all.next()?.ok().filter(|pem| pem.label == label)?;
-    all.next().is_none().then_some(pem.contents)
+fn single_pem_block(text: &str, label: &str) -> Option<Vec<u8>> {
+    let mut blocks = Pem::iter_from_buffer(text.as_bytes());
+    let pem = blocks.next()?.ok().filter(|pem| pem.label == label)?;
+    blocks.next().is_none().then_some(pem.contents)
 }
 
 impl RecoveryKey {
-    /// Reads the private half.
+    /// Parses a private key.
     ///
     /// # Errors
-    /// The text holds none, or more than that.
+    ///
+    /// Fails unless `text` contains exactly one Ed25519 private key.
     pub fn from_pem(text: &str) -> Result<Self, RecoveryKeyError> {
-        let der = only(text, "PRIVATE KEY").ok_or(RecoveryKeyError::Private)?;
+        let der = single_pem_block(text, "PRIVATE KEY").ok_or(RecoveryKeyError::Private)?;
         let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der);
         Ok(Self(pair.map_err(|_| RecoveryKeyError::Private)?))
     }
 
-    /// Signs bytes for one purpose, as nodes' keys do: see [`crate::verify_signature`].
+    /// Signs `parts` for `purpose`, in the format that [`crate::verify_signature`] expects.
     pub fn sign(&self, purpose: &str, parts: &[&[u8]]) -> [u8; SIGNATURE_BYTES] {
         let mut signature = [0; SIGNATURE_BYTES];
-        let signed = self.0.sign(&statement(purpose, parts));
+        let signed = self.0.sign(&signing_input(purpose, parts));
         signature.iter_mut().zip(signed.as_ref()).for_each(|(out, byte)| *out = *byte);
         signature
     }
 }
 
-/// Reads the public half.
+/// Parses a public recovery key.
 ///
 /// # Errors
-/// The text holds none, or more than that.
+///
+/// Fails unless `text` contains exactly one Ed25519 public key.
 pub fn recovery_public_key(text: &str) -> Result<[u8; PUBLIC_KEY_BYTES], RecoveryKeyError> {
-    let der = only(text, "PUBLIC KEY").ok_or(RecoveryKeyError::Public)?;
-    let key = der.strip_prefix(&PUBLIC_HEAD).and_then(|key| key.try_into().ok());
+    let der = single_pem_block(text, "PUBLIC KEY").ok_or(RecoveryKeyError::Public)?;
+    let key = der.strip_prefix(&PUBLIC_KEY_DER_PREFIX).and_then(|key| key.try_into().ok());
     key.ok_or(RecoveryKeyError::Public)
 }
 
@@ -83,7 +88,7 @@ mod tests {
     const PUBLIC: &str = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----\n";
 
     #[test]
-    fn the_two_halves_that_openssl_writes_belong_together() {
+    fn signs_and_verifies_with_openssl_keys() {
         let key = RecoveryKey::from_pem(PRIVATE).unwrap();
         let public = recovery_public_key(PUBLIC).unwrap();
         let signature = key.sign("recovery", &[b"an order"]);
@@ -94,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_such_key_is_refused_by_name() {
+    fn rejects_invalid_keys() {
         for text in ["", "19bf44", PUBLIC, &PRIVATE.repeat(2)] {
             assert_eq!(
                 RecoveryKey::from_pem(text).unwrap_err(),
@@ -102,7 +107,7 @@ mod tests {
                 "{text}"
             );
         }
-        // A key of another kind: X25519.
+        // An X25519 key.
         let other = PUBLIC.replace("MCowBQYDK2Vw", "MCowBQYDK2Vu");
         for text in ["", PRIVATE, &other, &PUBLIC.repeat(2)] {
             assert_eq!(recovery_public_key(text).unwrap_err(), RecoveryKeyError::Public, "{text}");

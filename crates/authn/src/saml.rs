@@ -1,8 +1,9 @@
-//! SAML 2.0: from a provider's metadata and a signed response to somebody for whom the provider speaks.
+//! SAML 2.0: verifies a signed response against a provider's metadata and extracts the identity.
 //!
-//! A strict profile and nothing beyond it: no DTD, no processing instruction, one assertion in the whole document, each id once, exclusive
-//! canonicalization, SHA-2, and a signature that lies directly in what it signs. What is read is taken from the very nodes whose canonical
-//! form was verified, so there is no second look that could be shown something else (signature wrapping).
+//! Only a strict profile is accepted: no DTD, no processing instructions, one assertion per
+//! document, unique ids, exclusive canonicalization, SHA-2, and a signature that is a direct child
+//! of the signed element. Values are read from the same nodes that were verified, never looked up
+//! again, which prevents signature wrapping attacks.
 
 mod canonical;
 mod metadata;
@@ -15,34 +16,34 @@ pub use metadata::{SamlKey, SamlMetadata};
 pub use recipient::saml_recipients;
 pub use response::{SamlExpected, SamlIdentity, verify_saml};
 
-/// Why a response, or metadata, is not believed.
+/// An invalid SAML response or metadata document.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SamlError {
-    /// Not the XML that it should be.
+    /// The XML does not have the expected structure.
     #[error("Invalid SAML response: {0}")]
     Malformed(&'static str),
-    /// Nothing that counts is signed, or not by a key of the provider.
+    /// The assertion is unsigned, or not signed by one of the provider's keys.
     #[error("Response signature invalid")]
     Signature,
-    /// The provider itself says that it did not authenticate anybody.
+    /// The provider reported that authentication failed.
     #[error("The identity provider reported that authentication failed")]
     Rejected,
-    /// Of another provider.
+    /// The issuer does not match the provider.
     #[error("Issuer not present in specified provider")]
     Issuer,
-    /// For somebody else.
+    /// The audience does not include this cluster.
     #[error("Response does not contain the required audience")]
     Audience,
-    /// To be given to somebody else, or in another way.
+    /// There is no bearer confirmation for this cluster.
     #[error("Response does not confirm its subject for this recipient")]
     Recipient,
-    /// Made too long ago, or over.
+    /// The response has expired or was issued too long ago.
     #[error("Token must be redeemed within 5 minutes of issuance")]
     Expired,
-    /// Good only later.
+    /// The response is not valid yet.
     #[error("Response is not valid yet")]
     NotYet,
-    /// An attribute that is needed is missing, or one that is there can't be used.
+    /// A required attribute is missing, or an attribute is invalid.
     #[error("{0}")]
     Attribute(String),
 }

@@ -1,4 +1,5 @@
-//! Sealing with the cluster key: AES-256-GCM, the purpose and owner bound in as additional data.
+//! Authenticated encryption with the cluster key: AES-256-GCM, with an owner label as associated
+//! data.
 
 use std::sync::Arc;
 
@@ -9,19 +10,19 @@ use aws_lc_rs::{
 
 use crate::NodeKey;
 
-/// The cluster's master key, from which keys for each purpose are derived.
+/// The cluster's master key, from which a separate key is derived for each purpose.
 pub struct ClusterKey {
     id: u8,
     sealing: LessSafeKey,
     mac: hmac::Key,
     digest: [u8; 32],
-    /// What secrets are sealed with, where that is another key than what all nodes hold; the newest first.
+    /// Sealing keys for secrets, newest first. Unlike the cluster key, not every node has them.
     secrets: Vec<SealingKey>,
-    /// Who signs what is issued here.
+    /// The node id and key that sign the sessions issued here.
     issuer: Option<(u64, Arc<NodeKey>)>,
 }
 
-/// A key that secrets are sealed with.
+/// A key for encrypting stored secrets.
 struct SealingKey {
     id: u32,
     key: LessSafeKey,
@@ -34,45 +35,46 @@ impl core::fmt::Debug for ClusterKey {
     }
 }
 
-/// What is sealed can't be opened, or can't be sealed.
+/// An error loading a key, sealing or opening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
-    /// The key file is no key.
+    /// The key file is invalid.
     #[error("a cluster key is 64 hexadecimal digits")]
     Key,
-    /// Sealed under a key that is not here.
+    /// The data was sealed with a key that this node does not have.
     #[error("sealed under the unknown key {0}")]
     UnknownKey(u8),
-    /// Sealed under a sealing key that is not here.
+    /// The data was sealed with a sealing key that this node does not have.
     #[error("sealed under the sealing key {0:08x}, which is not here")]
     UnknownSealingKey(u32),
-    /// No sealing key, more than a node may hold, or one twice.
+    /// The sealing key file has no keys, too many, or a duplicate.
     #[error("a file of sealing keys has from 1 to {SEALING_KEYS_MAX} different keys, a line each")]
     SealingKeys,
-    /// Altered, or sealed for something else.
+    /// The data was modified or sealed for another owner.
     #[error("the sealed data was altered or belongs to something else")]
     Altered,
 }
 
-/// Stands before what is sealed with a sealing key that is not named.
-const SECRETS: u8 = 2;
-/// Stands before what is sealed with a sealing key, the key's id behind it.
-const NAMED: u8 = 3;
-/// Sealing keys that a node may hold at once.
+/// First byte of data sealed with an unspecified sealing key.
+const FORMAT_UNNAMED_KEY: u8 = 2;
+/// First byte of data sealed with a sealing key whose id follows.
+const FORMAT_NAMED_KEY: u8 = 3;
+/// Maximum number of sealing keys per node.
 pub const SEALING_KEYS_MAX: usize = 8;
-/// Bytes of an AES-GCM nonce.
-const NONCE: usize = 12;
+const NONCE_BYTES: usize = 12;
 
 impl SealError {
-    /// Whether a node with another key may open what this one can't.
+    /// Returns true if a node with other keys might be able to open the data.
     pub fn is_unknown_key(self) -> bool {
         matches!(self, Self::UnknownKey(_) | Self::UnknownSealingKey(_))
     }
 }
 
-/// The sealing key that a sealed secret names.
-pub fn sealed_under(sealed: &[u8]) -> Option<u32> {
-    let (NAMED, rest) = sealed.split_first().map(|(id, rest)| (*id, rest))? else { return None };
+/// Returns the sealing key id recorded in a sealed secret, if any.
+pub fn sealing_key_id(sealed: &[u8]) -> Option<u32> {
+    let (FORMAT_NAMED_KEY, rest) = sealed.split_first().map(|(id, rest)| (*id, rest))? else {
+        return None;
+    };
     rest.first_chunk().map(|id| u32::from_be_bytes(*id))
 }
 
@@ -87,7 +89,7 @@ fn derive(master: &[u8; 32], purpose: &str) -> [u8; 32] {
 }
 
 impl ClusterKey {
-    /// The key with this id from its 32 bytes.
+    /// Creates a key from its id and 32 bytes of key material.
     pub fn new(id: u8, master: &[u8; 32]) -> Result<Self, SealError> {
         let sealing = UnboundKey::new(&AES_256_GCM, &derive(master, "tidegate seal v1"))
             .map_err(|_| SealError::Key)?;
@@ -103,16 +105,16 @@ impl ClusterKey {
         })
     }
 
-    /// The key from the text of a key file: 64 hexadecimal digits. Its id is 1.
+    /// Parses a key file of 64 hexadecimal digits. The key's id is 1.
     pub fn from_hex(text: &str) -> Result<Self, SealError> {
         let mut master = [0; 32];
         hex::decode_to_slice(text.trim(), &mut master).map_err(|_| SealError::Key)?;
         Self::new(1, &master)
     }
 
-    /// Secrets are sealed with further keys, from the text of their file: 64 hexadecimal digits a line, the newest key first. Whoever has the
-    /// cluster's key alone does not open them.
-    pub fn with_secrets(self, text: &str) -> Result<Self, SealError> {
+    /// Adds the sealing keys from a key file: 64 hexadecimal digits per line, newest first. Secrets
+    /// sealed with them cannot be opened with the cluster key alone.
+    pub fn with_sealing_keys(self, text: &str) -> Result<Self, SealError> {
         let mut secrets: Vec<SealingKey> = Vec::new();
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let mut master = [0; 32];
@@ -134,62 +136,69 @@ impl ClusterKey {
         Ok(Self { secrets, ..self })
     }
 
-    /// Ids of the sealing keys that are held here, the newest first. An id tells a key from another, and nothing of the key.
+    /// Returns the ids of this node's sealing keys, newest first. An id reveals nothing about its
+    /// key.
     pub fn sealing_keys(&self) -> impl Iterator<Item = u32> {
         self.secrets.iter().map(|key| key.id)
     }
 
-    /// Whether secrets are sealed with a key of their own here.
-    pub fn has_secrets(&self) -> bool {
+    /// Returns true if this node has at least one sealing key.
+    pub fn has_sealing_keys(&self) -> bool {
         !self.secrets.is_empty()
     }
 
-    /// Seals a secret for `owner`. `nonce` must never be used twice: draw it at random. `under`: the sealing key, which the sealed secret then
-    /// names; without one it is the newest, unnamed, or the cluster's key where no sealing key is held.
+    /// Seals a secret for `owner`. `nonce` must be random and never reused.
+    ///
+    /// If `key_id` is set, that sealing key is used and its id is recorded in the output. Otherwise
+    /// the newest sealing key is used, or the cluster key if there is none.
     ///
     /// # Errors
-    /// [`SealError::UnknownSealingKey`]: `under` is not held here.
+    ///
+    /// [`SealError::UnknownSealingKey`] if this node does not have the requested key.
     pub fn seal_secret(
         &self,
         owner: &str,
-        plain: &[u8],
-        nonce: [u8; NONCE],
-        under: Option<u32>,
+        plaintext: &[u8],
+        nonce: [u8; NONCE_BYTES],
+        key_id: Option<u32>,
     ) -> Result<Vec<u8>, SealError> {
-        match (under, self.secrets.first()) {
+        match (key_id, self.secrets.first()) {
             (Some(id), _) => {
                 let key = self.secrets.iter().find(|key| key.id == id);
                 let key = &key.ok_or(SealError::UnknownSealingKey(id))?.key;
-                let mut head = vec![NAMED];
-                head.extend(id.to_be_bytes());
-                seal_with(key, head, owner, plain, nonce)
+                let mut header = vec![FORMAT_NAMED_KEY];
+                header.extend(id.to_be_bytes());
+                seal_with(key, header, owner, plaintext, nonce)
             }
-            (None, Some(newest)) => seal_with(&newest.key, vec![SECRETS], owner, plain, nonce),
-            (None, None) => self.seal(owner, plain, nonce),
+            (None, Some(newest)) => {
+                seal_with(&newest.key, vec![FORMAT_UNNAMED_KEY], owner, plaintext, nonce)
+            }
+            (None, None) => self.seal(owner, plaintext, nonce),
         }
     }
 
     /// Derives 32 secret bytes from `input` with the newest sealing key, which read replicas do not
-    /// hold. Without sealing keys it uses the cluster key, as [`Self::seal_secret`] does.
+    /// have. Without sealing keys it uses the cluster key, as [`Self::seal_secret`] does.
     pub fn derive_secret(&self, purpose: &str, input: &[u8]) -> Vec<u8> {
         let key = self.secrets.first().map_or(&self.mac, |newest| &newest.derivation);
         let message = [b"derive v1\0", purpose.as_bytes(), b"\0", input].concat();
         hmac::sign(key, &message).as_ref().to_vec()
     }
 
-    /// Opens a secret that was sealed for `owner`, with whichever key.
+    /// Opens a secret that was sealed for `owner` with any of this node's keys.
     ///
     /// # Errors
-    /// One that [is about the key](SealError::is_unknown_key) at a node that does not hold it.
+    ///
+    /// An [unknown-key error](SealError::is_unknown_key) if this node does not have the key.
     pub fn open_secret(&self, owner: &str, sealed: &[u8]) -> Result<Vec<u8>, SealError> {
         match sealed.split_first() {
-            Some((&NAMED, rest)) => {
+            Some((&FORMAT_NAMED_KEY, rest)) => {
                 let (id, rest) = rest.split_first_chunk().ok_or(SealError::Altered)?;
                 let id = u32::from_be_bytes(*id);
                 let key = self.secrets.iter().find(|key| key.id == id);
                 open_with(&key.ok_or(SealError::UnknownSealingKey(id))?.key, owner, rest)
             }
-            Some((&SECRETS, rest)) if self.has_secrets() => {
+            Some((&FORMAT_UNNAMED_KEY, rest)) if self.has_sealing_keys() => {
                 let opened = self.secrets.iter().map(|key| open_with(&key.key, owner, rest));
                 opened.reduce(Result::or).unwrap_or(Err(SealError::Altered))
             }
@@ -197,32 +206,37 @@ impl ClusterKey {
         }
     }
 
-    /// This node signs, with its own key, the sessions that it seals, once that key [is known](NodeKey::is_known).
+    /// Signs sealed sessions with this node's key, once that key [is
+    /// registered](NodeKey::is_registered).
     #[must_use]
-    pub fn issuing_as(self, node: u64, key: Arc<NodeKey>) -> Self {
+    pub fn with_issuer(self, node: u64, key: Arc<NodeKey>) -> Self {
         Self { issuer: Some((node, key)), ..self }
     }
 
-    /// Whether sessions that are sealed now are signed.
-    pub fn issues(&self) -> bool {
+    /// Returns true if this node can sign sessions now.
+    pub fn can_issue(&self) -> bool {
         self.issuer().is_some()
     }
 
-    /// The number of the node that holds this value.
+    /// Returns the id of the issuing node, if set.
     pub fn node(&self) -> Option<u64> {
         self.issuer.as_ref().map(|(node, _)| *node)
     }
 
     pub(crate) fn issuer(&self) -> Option<(u64, &NodeKey)> {
-        self.issuer.as_ref().filter(|(_, key)| key.is_known()).map(|(node, key)| (*node, &**key))
+        self.issuer
+            .as_ref()
+            .filter(|(_, key)| key.is_registered())
+            .map(|(node, key)| (*node, &**key))
     }
 
-    /// The key of the digests of states: who chooses values must not know what they are hashed with.
+    /// Returns the key for state digests. It is secret so that clients cannot craft colliding
+    /// values.
     pub fn digest_key(&self) -> [u8; 32] {
         self.digest
     }
 
-    /// Tells this key from another one, and nothing about it.
+    /// Returns a key check value, which identifies the key without revealing it.
     pub fn check_value(&self) -> [u8; 8] {
         let tag = hmac::sign(&self.mac, b"check value of the cluster key");
         tag.as_ref().first_chunk().copied().unwrap_or_default()
@@ -232,17 +246,17 @@ impl ClusterKey {
         &self.mac
     }
 
-    /// Seals `plain` for `owner`. `nonce` must never be used twice: draw it at random.
+    /// Seals `plaintext` for `owner`. `nonce` must be random and never reused.
     pub fn seal(
         &self,
         owner: &str,
-        plain: &[u8],
-        nonce: [u8; NONCE],
+        plaintext: &[u8],
+        nonce: [u8; NONCE_BYTES],
     ) -> Result<Vec<u8>, SealError> {
-        seal_with(&self.sealing, vec![self.id], owner, plain, nonce)
+        seal_with(&self.sealing, vec![self.id], owner, plaintext, nonce)
     }
 
-    /// Opens what was sealed for `owner`.
+    /// Opens data that was sealed for `owner`.
     pub fn open(&self, owner: &str, sealed: &[u8]) -> Result<Vec<u8>, SealError> {
         let (id, rest) = sealed.split_first().ok_or(SealError::Altered)?;
         if *id != self.id {
@@ -252,31 +266,31 @@ impl ClusterKey {
     }
 }
 
-/// Seals behind what says how.
+/// Returns the header, the nonce and the ciphertext.
 fn seal_with(
     key: &LessSafeKey,
-    head: Vec<u8>,
+    header: Vec<u8>,
     owner: &str,
-    plain: &[u8],
-    nonce: [u8; NONCE],
+    plaintext: &[u8],
+    nonce: [u8; NONCE_BYTES],
 ) -> Result<Vec<u8>, SealError> {
-    let mut body = plain.to_vec();
+    let mut body = plaintext.to_vec();
     let aad = Aad::from(owner.as_bytes());
     key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), aad, &mut body)
         .map_err(|_| SealError::Altered)?;
-    let mut sealed = head;
+    let mut sealed = header;
     sealed.extend(nonce);
     sealed.extend(body);
     Ok(sealed)
 }
 
-/// Opens what stands behind the key's id.
+/// Decrypts the nonce and ciphertext that follow the header.
 fn open_with(key: &LessSafeKey, owner: &str, rest: &[u8]) -> Result<Vec<u8>, SealError> {
-    let (nonce, body) = rest.split_first_chunk::<NONCE>().ok_or(SealError::Altered)?;
+    let (nonce, body) = rest.split_first_chunk::<NONCE_BYTES>().ok_or(SealError::Altered)?;
     let mut body = body.to_vec();
     let nonce = Nonce::assume_unique_for_key(*nonce);
-    let plain = key.open_in_place(nonce, Aad::from(owner.as_bytes()), &mut body);
-    plain.map(|p| p.to_vec()).map_err(|_| SealError::Altered)
+    let plaintext = key.open_in_place(nonce, Aad::from(owner.as_bytes()), &mut body);
+    plaintext.map(|p| p.to_vec()).map_err(|_| SealError::Altered)
 }
 
 #[cfg(test)]
@@ -284,14 +298,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_owner_opens_and_no_bit_may_change() {
+    fn binds_owner_and_detects_tampering() {
         let key = ClusterKey::new(1, &[7; 32]).unwrap();
         let sealed = key.seal("AKIA1", b"secret", [3; 12]).unwrap();
         assert_eq!(key.open("AKIA1", &sealed).unwrap(), b"secret");
         assert_eq!(key.open("AKIA2", &sealed), Err(SealError::Altered));
-        for at in 1..sealed.len() {
+        for index in 1..sealed.len() {
             let mut altered = sealed.clone();
-            altered[at] ^= 1;
+            altered[index] ^= 1;
             assert_eq!(key.open("AKIA1", &altered), Err(SealError::Altered));
         }
         assert_eq!(
@@ -301,37 +315,37 @@ mod tests {
         assert_eq!(ClusterKey::from_hex("zz").unwrap_err(), SealError::Key);
     }
 
-    fn all() -> ClusterKey {
+    fn cluster_key() -> ClusterKey {
         ClusterKey::new(1, &[7; 32]).unwrap()
     }
 
     #[test]
-    fn secrets_are_opened_by_whoever_has_their_key_alone() {
-        let voter = all().with_secrets(&"ab".repeat(32)).unwrap();
+    fn secrets_require_sealing_key() {
+        let voter = cluster_key().with_sealing_keys(&"ab".repeat(32)).unwrap();
         let sealed = voter.seal_secret("AKIA1", b"secret", [3; 12], None).unwrap();
         assert_eq!(voter.open_secret("AKIA1", &sealed).unwrap(), b"secret");
         assert_eq!(voter.open_secret("AKIA2", &sealed), Err(SealError::Altered));
-        assert_eq!(all().open_secret("AKIA1", &sealed), Err(SealError::UnknownKey(2)));
-        let other = all().with_secrets(&"ac".repeat(32)).unwrap();
+        assert_eq!(cluster_key().open_secret("AKIA1", &sealed), Err(SealError::UnknownKey(2)));
+        let other = cluster_key().with_sealing_keys(&"ac".repeat(32)).unwrap();
         assert_eq!(other.open_secret("AKIA1", &sealed), Err(SealError::Altered));
-        // What was sealed before there was a second key is still opened.
-        let old = all().seal_secret("AKIA1", b"old", [4; 12], None).unwrap();
+        // Secrets sealed before a sealing key was configured still open.
+        let old = cluster_key().seal_secret("AKIA1", b"old", [4; 12], None).unwrap();
         assert_eq!(voter.open_secret("AKIA1", &old).unwrap(), b"old");
-        for (text, why) in [
+        for (text, expected) in [
             ("zz", SealError::Key),
             (" \n", SealError::SealingKeys),
             (&["ab".repeat(32), "ab".repeat(32)].join("\n"), SealError::SealingKeys),
         ] {
-            assert_eq!(all().with_secrets(text).unwrap_err(), why, "{text:?}");
+            assert_eq!(cluster_key().with_sealing_keys(text).unwrap_err(), expected, "{text:?}");
         }
     }
 
     #[test]
-    fn a_secret_names_its_key_and_is_opened_while_that_is_held() {
+    fn supports_sealing_key_rotation() {
         let (old, new) = ("ab".repeat(32), "cd".repeat(32));
-        let before = all().with_secrets(&old).unwrap();
-        let both = all().with_secrets(&format!("{new}\n{old}\n")).unwrap();
-        let after = all().with_secrets(&new).unwrap();
+        let before = cluster_key().with_sealing_keys(&old).unwrap();
+        let both = cluster_key().with_sealing_keys(&format!("{new}\n{old}\n")).unwrap();
+        let after = cluster_key().with_sealing_keys(&new).unwrap();
         let ids: Vec<u32> = both.sealing_keys().collect();
         assert_eq!(
             [after.sealing_keys().next(), before.sealing_keys().next()],
@@ -352,7 +366,7 @@ mod tests {
         assert_eq!(after.seal_secret("AKIA1", b"secret", [6; 12], Some(ids[1])), Err(unknown));
         assert_eq!(after.open_secret("AKIA1", &newest).unwrap(), b"secret");
         assert_eq!(
-            [&unnamed, &named, &newest].map(|s| sealed_under(s)),
+            [&unnamed, &named, &newest].map(|s| sealing_key_id(s)),
             [None, Some(ids[1]), Some(ids[0])]
         );
         assert_eq!(both.open_secret("AKIA1", &named[..3]), Err(SealError::Altered));

@@ -1,10 +1,10 @@
-//! A secret that nobody prints and that is wiped when it goes.
+//! A secret string that is redacted in `Debug` output and zeroed on drop.
 
 use core::fmt;
 
 use zeroize::Zeroizing;
 
-/// A secret access key or the like.
+/// A secret such as an access key or a password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Zeroizing<String>);
 
@@ -14,7 +14,7 @@ impl Secret {
         Self(Zeroizing::new(text))
     }
 
-    /// The secret itself. Only for signing, sealing, and showing once.
+    /// Returns the secret. Use it only to sign, to seal, or to display it once.
     pub fn expose(&self) -> &str {
         &self.0
     }

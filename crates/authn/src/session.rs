@@ -1,4 +1,4 @@
-//! Sessions that need no table: everything about them is sealed in the session token.
+//! Stateless sessions: all of a session's data is sealed in its token.
 
 mod federation;
 
@@ -9,82 +9,83 @@ use crate::{ClusterKey, SealError, Secret, merkle, verify_signature};
 
 pub use federation::{FederationKey, SessionFederation};
 
-/// What a session acts as.
+/// The kind of identity that a session acts as.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SessionKind {
-    /// A role.
+    /// An assumed role.
     #[default]
     Role,
-    /// The user, or root user, who asked for it.
+    /// The user or root user that requested it.
     User,
-    /// Somebody whom a user, or root user, vouches for.
+    /// A federated user created by a user or root user.
     Federated,
 }
 
 impl SessionKind {
-    /// The kind with this number, as tokens have it.
+    /// Converts the number stored in a token.
     fn from_number(number: u32) -> Option<Self> {
         [Self::Role, Self::User, Self::Federated].into_iter().find(|k| *k as u32 == number)
     }
 }
 
-/// A tag of a session.
+/// A session tag.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct SessionTag {
-    /// Its key.
+    /// The tag key.
     #[prost(string, tag = "1")]
     pub key: String,
-    /// Its value.
+    /// The tag value.
     #[prost(string, tag = "2")]
     pub value: String,
-    /// Whether sessions that are made from this one have it too.
+    /// True if chained sessions inherit the tag.
     #[prost(bool, tag = "3")]
     pub transitive: bool,
 }
 
-/// What a session knows of how it was made.
+/// Attributes set when a session was created.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct SessionAttributes {
-    /// Its tags, those that it inherited among them.
+    /// The session's tags, including inherited ones.
     #[prost(message, repeated, tag = "1")]
     pub tags: Vec<SessionTag>,
-    /// The name that sticks to it and to all sessions made from it; empty: none.
+    /// The source identity, which chained sessions inherit; empty if none.
     #[prost(string, tag = "2")]
     pub source_identity: String,
-    /// When a code of an MFA device was given for it, in milliseconds since the Unix epoch.
+    /// The time of MFA authentication, in milliseconds since the Unix epoch.
     #[prost(uint64, optional, tag = "3")]
     pub mfa_at: Option<u64>,
-    /// By how many milliseconds the time of issue is dated ahead: behind a time before which sessions are void.
+    /// How many milliseconds the issue time was moved forward to fall after a session revocation.
     #[prost(uint64, tag = "4")]
     pub ahead: u64,
 }
 
-/// A session: temporary credentials and what they stand for.
+/// Temporary credentials and the identity that they represent.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Session {
-    /// What it acts as.
+    /// The kind of identity.
     pub kind: SessionKind,
-    /// The account.
+    /// The account id.
     pub account: u64,
-    /// `AROA…`; of a session that acts for a user `AIDA…`, for the root user empty.
+    /// The unique id of the role (`AROA…`) or user (`AIDA…`); empty for the root user.
     pub role_id: String,
-    /// The session's name; empty where it acts as a user.
+    /// The session name; empty for a user's own session.
     pub name: String,
-    /// `ASIA…`.
+    /// The temporary access key id (`ASIA…`).
     pub access_key_id: String,
-    /// The secret of that key.
+    /// The secret access key.
     pub secret: Secret,
-    /// When it began, in milliseconds since the Unix epoch.
+    /// The issue time, in milliseconds since the Unix epoch.
     pub issued: u64,
-    /// When it ends, in milliseconds since the Unix epoch.
+    /// The expiration time, in milliseconds since the Unix epoch.
     pub expires: u64,
-    /// Session policies, as JSON; `None`: made without any.
+    /// Session policies as JSON, or `None` if none were passed.
     pub policies: Option<Vec<String>>,
-    /// Principals and access keys by which it came to be: unique ids, and `root`. What contains one of them contains the session.
+    /// The principals and access keys that the session derives from, as unique ids or `root`. A
+    /// quarantine of any of them covers the session.
     pub lineage: Vec<String>,
-    /// What an identity provider said, where it was one that vouched for the session.
+    /// The identity provider's claims, for a federated session.
     pub federation: Option<SessionFederation>,
-    /// What it knows of how it was made.
+    /// Tags, source identity and MFA status.
     pub attributes: SessionAttributes,
 }
 
@@ -131,64 +132,65 @@ pub(crate) struct SessionV1 {
     issuer_key: Vec<u8>,
 }
 
-/// Stands behind a session: the signature of the node that issued it, over all that stands before.
+/// The issuing node's signature. It is appended to the encoded session and covers all preceding
+/// bytes.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Signature {
     #[prost(bytes = "vec", tag = "133")]
     signature: Vec<u8>,
 }
 
-/// What the signature of a session is for.
-const ISSUED: &str = "tidegate session v1";
-/// Bytes of a public key that name it.
+/// Domain separation label for session signatures.
+const SIGNATURE_PURPOSE: &str = "tidegate session v1";
+/// Length of the public key prefix that serves as a key id.
 const KEY_ID_BYTES: usize = 8;
 
-/// Who issued a session, as its token says: true only where it [holds good](Issued::is_good).
+/// A token's claimed issuer. It is untrusted until [`IssuerSignature::is_valid`] succeeds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Issued {
-    /// The node.
+pub struct IssuerSignature {
+    /// The issuing node's id.
     pub node: u64,
-    /// The first bytes of the public key that it says it signed with.
-    key: Vec<u8>,
+    /// A prefix of the signing public key.
+    key_id: Vec<u8>,
     signed: Vec<u8>,
     signature: Vec<u8>,
 }
 
-impl Issued {
-    /// Whether this is the key that it names.
-    pub fn names(&self, public: &[u8]) -> bool {
-        self.key.len() == KEY_ID_BYTES && public.starts_with(&self.key)
+impl IssuerSignature {
+    /// Returns true if the token's key id matches this public key.
+    pub fn matches_key(&self, public: &[u8]) -> bool {
+        self.key_id.len() == KEY_ID_BYTES && public.starts_with(&self.key_id)
     }
 
-    /// Whether the holder of a public key signed the session.
-    pub fn is_good(&self, public: &[u8]) -> bool {
-        verify_signature(public, ISSUED, &[&self.signed], &self.signature)
+    /// Verifies the signature with this public key.
+    pub fn is_valid(&self, public: &[u8]) -> bool {
+        verify_signature(public, SIGNATURE_PURPOSE, &[&self.signed], &self.signature)
     }
 
-    /// Names what [`Issued::is_good`] verifies.
+    /// Returns a hash of the inputs to [`IssuerSignature::is_valid`], for caching its result.
     pub fn digest(&self, public: &[u8]) -> merkle::Hash {
-        merkle::leaf([ISSUED.as_bytes(), public, &self.signed, &self.signature])
+        merkle::leaf([SIGNATURE_PURPOSE.as_bytes(), public, &self.signed, &self.signature])
     }
 }
 
-/// A session token that gives no session.
+/// An error opening a session token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
-    /// It can't be opened.
+    /// The token is malformed or was modified.
     #[error("the session token is not valid")]
     Invalid,
-    /// It was sealed under a key that is not here.
+    /// The token was sealed with a key that this node does not have.
     #[error("the session token was sealed under the unknown key {0}")]
     UnknownKey(u8),
-    /// It is over.
+    /// The session has expired.
     #[error("the session has expired")]
     Expired,
 }
 
-const OWNER: &str = "session v1";
+const SEAL_LABEL: &str = "session v1";
 
 impl Session {
-    /// The session token. `nonce` must never be used twice: draw it at random.
+    /// Seals the session into a token. `nonce` must be random and never reused.
     pub fn seal(&self, key: &ClusterKey, nonce: [u8; 12]) -> Result<String, SealError> {
         let wire = SessionV1 {
             account: self.account,
@@ -210,45 +212,46 @@ impl Session {
                 .map(|(_, key)| key.public().iter().take(KEY_ID_BYTES).copied().collect())
                 .unwrap_or_default(),
         };
-        let mut plain = wire.encode_to_vec();
+        let mut plaintext = wire.encode_to_vec();
         if let Some((_, key)) = key.issuer() {
-            let signature = Signature { signature: key.sign(ISSUED, &[&plain]).to_vec() };
-            plain.extend(signature.encode_to_vec());
+            let signature =
+                Signature { signature: key.sign(SIGNATURE_PURPOSE, &[&plaintext]).to_vec() };
+            plaintext.extend(signature.encode_to_vec());
         }
-        Ok(STANDARD.encode(key.seal(OWNER, &plain, nonce)?))
+        Ok(STANDARD.encode(key.seal(SEAL_LABEL, &plaintext, nonce)?))
     }
 
-    /// The session of a token, if it is not over at `now` (milliseconds since the Unix epoch).
+    /// Opens a token that has not expired at `now` (milliseconds since the Unix epoch).
     pub fn open(key: &ClusterKey, token: &str, now: u64) -> Result<Self, SessionError> {
-        Self::open_issued(key, token, now).map(|(session, _)| session)
+        Self::open_with_issuer(key, token, now).map(|(session, _)| session)
     }
 
-    /// The same, and who issued it, where the token says so.
-    pub fn open_issued(
+    /// Like [`Self::open`], but also returns the issuer's signature if the token has one.
+    pub fn open_with_issuer(
         key: &ClusterKey,
         token: &str,
         now: u64,
-    ) -> Result<(Self, Option<Issued>), SessionError> {
+    ) -> Result<(Self, Option<IssuerSignature>), SessionError> {
         let sealed = STANDARD.decode(token).map_err(|_| SessionError::Invalid)?;
-        let plain = key.open(OWNER, &sealed).map_err(|e| match e {
+        let plaintext = key.open(SEAL_LABEL, &sealed).map_err(|e| match e {
             SealError::UnknownKey(id) => SessionError::UnknownKey(id),
             _ => SessionError::Invalid,
         })?;
-        let wire = SessionV1::decode(&*plain).map_err(|_| SessionError::Invalid)?;
+        let wire = SessionV1::decode(&*plaintext).map_err(|_| SessionError::Invalid)?;
         if now >= wire.expires {
             return Err(SessionError::Expired);
         }
-        let signature = Signature::decode(&*plain).map_err(|_| SessionError::Invalid)?;
-        let mut signed = plain;
+        let signature = Signature::decode(&*plaintext).map_err(|_| SessionError::Invalid)?;
+        let mut signed = plaintext;
         signed.truncate(signed.len().saturating_sub(signature.encoded_len()));
-        let issued = (!signature.signature.is_empty()).then_some(Issued {
+        let issued = (!signature.signature.is_empty()).then_some(IssuerSignature {
             node: wire.issuer,
-            key: wire.issuer_key,
+            key_id: wire.issuer_key,
             signed,
             signature: signature.signature,
         });
         let session = Self {
-            // A later build's word for a kind that this one can't hold to its rules.
+            // Reject a kind from a newer build, whose restrictions this build cannot enforce.
             kind: SessionKind::from_number(wire.kind).ok_or(SessionError::Invalid)?,
             account: wire.account,
             role_id: wire.role_id,
@@ -299,46 +302,47 @@ mod tests {
     }
 
     #[test]
-    fn a_token_says_who_issued_it_and_only_the_issuer_can() {
+    fn issuer_signature_cannot_be_forged() {
         let node_key = |seed: u8| {
             let key = Arc::new(NodeKey::from_seed(&[seed; 32]).unwrap());
-            key.is_known_now();
+            key.mark_registered();
             key
         };
         let (issuer, other) = (node_key(1), node_key(2));
-        let key = ClusterKey::new(1, &[7; 32]).unwrap().issuing_as(3, Arc::clone(&issuer));
+        let key = ClusterKey::new(1, &[7; 32]).unwrap().with_issuer(3, Arc::clone(&issuer));
         let token = session().seal(&key, [1; 12]).unwrap();
-        // Any node opens it: only the key of the cluster is needed.
-        let any = ClusterKey::new(1, &[7; 32]).unwrap();
-        let (opened, issued) = Session::open_issued(&any, &token, 9).unwrap();
+        // Opening requires only the cluster key.
+        let other_node = ClusterKey::new(1, &[7; 32]).unwrap();
+        let (opened, issued) = Session::open_with_issuer(&other_node, &token, 9).unwrap();
         let issued = issued.unwrap();
         assert_eq!((opened, issued.node), (session(), 3));
-        assert!(issued.names(&issuer.public()) && !issued.names(&other.public()));
-        assert!(issued.is_good(&issuer.public()));
-        assert!(!issued.is_good(&other.public()));
-        // Whoever holds the key of the cluster can say that another issued it, and not sign so.
-        let liar = ClusterKey::new(1, &[7; 32]).unwrap().issuing_as(3, Arc::clone(&other));
-        let forged = session().seal(&liar, [2; 12]).unwrap();
-        let (_, issued) = Session::open_issued(&any, &forged, 9).unwrap();
+        assert!(issued.matches_key(&issuer.public()) && !issued.matches_key(&other.public()));
+        assert!(issued.is_valid(&issuer.public()));
+        assert!(!issued.is_valid(&other.public()));
+        // A node with the cluster key can claim another issuer but cannot forge its signature.
+        let forger = ClusterKey::new(1, &[7; 32]).unwrap().with_issuer(3, Arc::clone(&other));
+        let forged = session().seal(&forger, [2; 12]).unwrap();
+        let (_, issued) = Session::open_with_issuer(&other_node, &forged, 9).unwrap();
         let issued = issued.unwrap();
         assert_eq!(issued.node, 3);
-        assert!(!issued.is_good(&issuer.public()));
-        let longer = Issued { signed: [&issued.signed[..], b"x"].concat(), ..issued.clone() };
-        assert!(!longer.is_good(&other.public()) && issued.is_good(&other.public()));
-        let unsigned = session().seal(&any, [3; 12]).unwrap();
-        assert_eq!(Session::open_issued(&any, &unsigned, 9).unwrap().1, None);
+        assert!(!issued.is_valid(&issuer.public()));
+        let longer =
+            IssuerSignature { signed: [&issued.signed[..], b"x"].concat(), ..issued.clone() };
+        assert!(!longer.is_valid(&other.public()) && issued.is_valid(&other.public()));
+        let unsigned = session().seal(&other_node, [3; 12]).unwrap();
+        assert_eq!(Session::open_with_issuer(&other_node, &unsigned, 9).unwrap().1, None);
     }
 
     #[test]
-    fn a_session_is_what_its_token_says_until_it_ends() {
+    fn round_trips_until_expiration() {
         let key = ClusterKey::new(1, &[7; 32]).unwrap();
         let session = session();
         let token = session.seal(&key, [1; 12]).unwrap();
         assert_eq!(Session::open(&key, &token, 99).unwrap(), session);
         assert_eq!(Session::open(&key, &token, 100), Err(SessionError::Expired));
         assert_eq!(Session::open(&key, "AQAA", 1), Err(SessionError::Invalid));
-        let shown = format!("{session:?}");
-        assert!(!shown.contains('x'), "{shown}");
+        let debug = format!("{session:?}");
+        assert!(!debug.contains('x'), "{debug}");
         assert_eq!(SessionKind::from_number(3), None);
     }
 }

@@ -1,4 +1,5 @@
-//! Signature Version 4 for gRPC. The canonical request is specified in `docs/reference/signing.md`. That of AWS's own services stands in `http.rs`.
+//! Signature Version 4 for gRPC, as specified in `docs/reference/signing.md`. The variant for AWS's
+//! own services is in `http.rs`.
 
 mod http;
 
@@ -9,80 +10,80 @@ use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
 use tidegate_policy::UnixMillis;
 
-use crate::{Issued, Secret, Verified};
+use crate::{IssuerSignature, Secret, VerifiedSignatures};
 
 pub use http::HttpRequest;
 
-/// What stands in `x-amz-content-sha256` when the payload is not signed: streams, under TLS.
+/// The `x-amz-content-sha256` value for an unsigned payload, used for streams over TLS.
 pub const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
-/// Furthest that a caller's clock may be off, in milliseconds: five minutes, as AWS has it.
-const SKEW_MAX: u64 = 300_000;
+/// Maximum clock skew of a client: five minutes, as in AWS.
+const SKEW_MAX_MILLIS: u64 = 300_000;
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const SERVICE: &str = "tidegate";
-/// Signing keys that are kept. Past it the oldest goes.
+/// Maximum number of cached signing keys. The oldest is evicted first.
 const KEYS_MAX: usize = 4_096;
-/// Keys of one day that voters have given and that are kept. Past it no more are.
+/// Maximum number of keys granted by voters that are cached per day. Further grants are dropped.
 const GRANTS_MAX: usize = 65_536;
-/// Days of which given keys are kept: those that are asked for, and yesterday's.
+/// Number of days for which granted keys are cached: the requested days and yesterday.
 const GRANT_DAYS_MAX: usize = 4;
 
-/// Why a call is not authenticated.
+/// A request signature error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthnError {
-    /// It is not signed.
+    /// The request is not signed.
     #[error("the call is not signed: it has no `authorization`")]
     MissingAuthenticationToken,
     /// A header is malformed or missing.
     #[error("the signature is incomplete: {0}")]
     IncompleteSignature(&'static str),
-    /// The signature does not fit.
+    /// The signature does not match.
     #[error("the signature does not match the request")]
     SignatureDoesNotMatch,
-    /// The caller's clock is too far off.
+    /// The client's clock is too far from this node's.
     #[error(
         "the request was signed at {signed}, {off_seconds} s from this node's clock; at most 300 s are accepted"
     )]
     RequestTimeTooSkewed {
-        /// When it was signed.
+        /// The request's `x-amz-date`.
         signed: String,
-        /// How far that is off, in seconds.
+        /// The clock difference, in seconds.
         off_seconds: u64,
     },
-    /// What AWS's services say of a time that is too far off.
+    /// The request's time is out of range, with the message that AWS services use.
     #[error("{0}")]
     SignatureNotCurrent(String),
-    /// A presigned request that is over.
+    /// A presigned request has expired.
     #[error("Request has expired.")]
     RequestExpired,
-    /// Signed for another service or region.
+    /// The credential scope names another service or region.
     #[error("Credential should be scoped to {0}.")]
     WrongScope(String),
 }
 
-/// A signature as it came with a call.
+/// A request's parsed signature, not yet verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Presented {
-    /// The access key.
+pub struct RequestSignature {
+    /// The access key id.
     pub access_key_id: String,
-    /// `20261123`.
+    /// The date in the credential scope, such as `20261123`.
     pub date: String,
-    /// The region that was signed for.
+    /// The region in the credential scope.
     pub region: String,
-    /// The service that was signed for.
+    /// The service in the credential scope.
     pub service: String,
-    /// `20261123T210000Z`.
+    /// The signing time, such as `20261123T210000Z`.
     pub amz_date: String,
-    /// Hash of the payload in hexadecimal, or [`UNSIGNED_PAYLOAD`].
+    /// The hex-encoded payload hash, or [`UNSIGNED_PAYLOAD`].
     pub content_sha256: String,
-    /// The session token, where there is one.
+    /// The session token, if any.
     pub session_token: Option<String>,
     signed_headers: String,
     signature: [u8; 32],
-    /// Where the signature stands in the query: for how long it is good, in milliseconds.
-    presigned: Option<u64>,
+    /// The validity period of a presigned request.
+    presigned_ttl_ms: Option<u64>,
 }
 
-/// A key that signs for one access key, day and region.
+/// A signing key derived for one access key, day, region and service.
 #[derive(Clone)]
 pub struct SigningKey(hmac::Key);
 
@@ -97,19 +98,25 @@ fn hmac_sha256(key: &[u8], text: &str) -> hmac::Tag {
 }
 
 impl SigningKey {
-    /// Derives the key from a secret access key, for what a signature was made for.
-    pub fn derive(secret: &Secret, presented: &Presented) -> Self {
-        Self::of(secret, &presented.date, &presented.region, &presented.service)
+    /// Derives the key for a signature's credential scope.
+    pub fn derive(secret: &Secret, request_signature: &RequestSignature) -> Self {
+        Self::new(
+            secret,
+            &request_signature.date,
+            &request_signature.region,
+            &request_signature.service,
+        )
     }
 
-    /// Derives the key for requests of a day (`20261123`) to a service (`iam`) in a region.
-    pub fn of(secret: &Secret, date: &str, region: &str, service: &str) -> Self {
-        Self::from_bytes(derived(secret, date, region, service).as_ref())
+    /// Derives the key for a date (`20261123`), region and service (`iam`).
+    pub fn new(secret: &Secret, date: &str, region: &str, service: &str) -> Self {
+        Self::from_bytes(derive_key_bytes(secret, date, region, service).as_ref())
     }
 
-    /// The bytes of the same key: whoever is given them verifies, and could sign, for that day, region and service, and no longer.
-    pub fn bytes_of(secret: &Secret, date: &str, region: &str, service: &str) -> Vec<u8> {
-        derived(secret, date, region, service).as_ref().to_vec()
+    /// Returns the raw bytes of the derived key. They can verify and create signatures, but only
+    /// for that date, region and service.
+    pub fn derive_bytes(secret: &Secret, date: &str, region: &str, service: &str) -> Vec<u8> {
+        derive_key_bytes(secret, date, region, service).as_ref().to_vec()
     }
 
     fn from_bytes(bytes: &[u8]) -> Self {
@@ -117,7 +124,7 @@ impl SigningKey {
     }
 }
 
-fn derived(secret: &Secret, date: &str, region: &str, service: &str) -> hmac::Tag {
+fn derive_key_bytes(secret: &Secret, date: &str, region: &str, service: &str) -> hmac::Tag {
     let first = format!("AWS4{}", secret.expose());
     let day = hmac_sha256(first.as_bytes(), date);
     let regional = hmac_sha256(day.as_ref(), region);
@@ -125,70 +132,82 @@ fn derived(secret: &Secret, date: &str, region: &str, service: &str) -> hmac::Ta
     hmac_sha256(service.as_ref(), "aws4_request")
 }
 
-/// Derived keys, so that a call costs one HMAC.
+/// A cache of derived signing keys, so that verifying a request costs one HMAC.
 #[derive(Debug, Default)]
 pub struct SigningKeyCache {
-    derived: Mutex<Derived>,
-    /// Signatures of sessions that were found good.
-    issued: Mutex<Verified>,
-    /// Keys that voters have given, by their day and then by their name.
+    derived_keys: Mutex<DerivedKeys>,
+    /// Session signatures that have been verified.
+    verified_sessions: Mutex<VerifiedSignatures>,
+    /// Keys granted by voters, by date and then by cache key.
     granted: Mutex<BTreeMap<String, BTreeMap<String, SigningKey>>>,
 }
 
-/// How many keys were ever kept, and per access key, day and region the number of the key among them, and the key.
-type Derived = (u64, BTreeMap<String, (u64, SigningKey)>);
+/// An insertion counter, and each key with its insertion number for eviction.
+type DerivedKeys = (u64, BTreeMap<String, (u64, SigningKey)>);
 
 impl SigningKeyCache {
-    /// The key of an access key, created at `created`, for a day and region, derived by `secret` when it is not here, and then not kept: see
-    /// [`SigningKeyCache::keep`].
+    /// Returns the signing key for a signature whose access key was created at `created`. On a
+    /// miss, derives it from `secret` without caching it; see [`SigningKeyCache::insert`].
     pub fn get<E>(
         &self,
-        presented: &Presented,
+        request_signature: &RequestSignature,
         created: u64,
         secret: impl FnOnce() -> Result<Secret, E>,
     ) -> Result<CachedKey, E> {
-        let name = name_of(presented, &presented.date, created);
-        if let Some((_, key)) = self.derived.lock().1.get(&name) {
-            return Ok(CachedKey { key: key.clone(), name: None });
+        let name = cache_key(request_signature, &request_signature.date, created);
+        if let Some((_, key)) = self.derived_keys.lock().1.get(&name) {
+            return Ok(CachedKey { key: key.clone(), cache_key: None });
         }
-        if let Some(key) =
-            self.granted.lock().get(&presented.date).and_then(|of_day| of_day.get(&name))
+        if let Some(key) = self
+            .granted
+            .lock()
+            .get(&request_signature.date)
+            .and_then(|day_keys| day_keys.get(&name))
         {
-            return Ok(CachedKey { key: key.clone(), name: None });
+            return Ok(CachedKey { key: key.clone(), cache_key: None });
         }
-        let key = SigningKey::derive(&secret()?, presented);
-        Ok(CachedKey { key, name: Some(name) })
+        let key = SigningKey::derive(&secret()?, request_signature);
+        Ok(CachedKey { key, cache_key: Some(name) })
     }
 
-    /// Keeps a key for another day, or the same, of what a signature names: somebody who holds the secret has given it.
-    pub fn grant(&self, presented: &Presented, date: &str, created: u64, key: &[u8]) {
+    /// Caches a key for `date` that a node with the secret derived for the signature's access key,
+    /// region and service.
+    pub fn grant(
+        &self,
+        request_signature: &RequestSignature,
+        date: &str,
+        created: u64,
+        key: &[u8],
+    ) {
         let mut granted = self.granted.lock();
-        let of_day = granted.entry(date.to_owned()).or_default();
-        if of_day.len() < GRANTS_MAX {
-            of_day.insert(name_of(presented, date, created), SigningKey::from_bytes(key));
+        let day_keys = granted.entry(date.to_owned()).or_default();
+        if day_keys.len() < GRANTS_MAX {
+            day_keys
+                .insert(cache_key(request_signature, date, created), SigningKey::from_bytes(key));
         }
         while granted.len() > GRANT_DAYS_MAX {
             granted.pop_first();
         }
     }
 
-    /// Whether a session's issuer signed it; verified once for each session.
-    pub fn is_issued(&self, issued: &Issued, public: &[u8]) -> bool {
-        let name = issued.digest(public);
-        if self.issued.lock().has(&name) {
+    /// Verifies a session's issuer signature, caching successful results.
+    pub fn is_issuer_valid(&self, issuer: &IssuerSignature, public: &[u8]) -> bool {
+        let name = issuer.digest(public);
+        if self.verified_sessions.lock().contains(&name) {
             return true;
         }
-        let good = issued.is_good(public);
-        if good {
-            self.issued.lock().note(name);
+        let is_valid = issuer.is_valid(public);
+        if is_valid {
+            self.verified_sessions.lock().insert(name);
         }
-        good
+        is_valid
     }
 
-    /// Keeps a key with which a signature was verified. Who only knows an access key's id can't fill the cache with dates and regions.
-    pub fn keep(&self, cached: CachedKey) {
-        let Some(name) = cached.name else { return };
-        let (count, keys) = &mut *self.derived.lock();
+    /// Caches a key after it has verified a signature. Caching earlier would let a client that only
+    /// knows an access key id fill the cache with arbitrary dates and regions.
+    pub fn insert(&self, cached: CachedKey) {
+        let Some(name) = cached.cache_key else { return };
+        let (count, keys) = &mut *self.derived_keys.lock();
         *count += 1;
         keys.insert(name, (*count, cached.key));
         if keys.len() > KEYS_MAX
@@ -200,41 +219,42 @@ impl SigningKeyCache {
     }
 }
 
-/// The name of a kept key. An access key never changes its secret, so its id and its time of creation name the secret.
-fn name_of(presented: &Presented, date: &str, created: u64) -> String {
+/// Returns the cache key. An access key's secret never changes, so its id and creation time
+/// identify the secret.
+fn cache_key(request_signature: &RequestSignature, date: &str, created: u64) -> String {
     format!(
         "{}/{created}/{date}/{}/{}",
-        presented.access_key_id, presented.region, presented.service,
+        request_signature.access_key_id, request_signature.region, request_signature.service,
     )
 }
 
-/// A signing key on its way to a verification.
+/// A signing key that can be cached once it has verified a signature.
 #[derive(Debug)]
 pub struct CachedKey {
-    /// The key.
+    /// The signing key.
     pub key: SigningKey,
-    /// What to keep it as; `None`: it is kept already, or must not be.
-    name: Option<String>,
+    /// `None` if the key is already cached or must not be cached.
+    cache_key: Option<String>,
 }
 
 impl CachedKey {
-    /// A key that is not kept: that of a session.
-    pub fn passing(key: SigningKey) -> Self {
-        Self { key, name: None }
+    /// Wraps a key that is never cached, such as a session's.
+    pub fn uncached(key: SigningKey) -> Self {
+        Self { key, cache_key: None }
     }
 }
 
-/// SHA-256 of a payload in hexadecimal.
+/// Returns the hex-encoded SHA-256 of a payload.
 pub fn payload_hash(payload: &[u8]) -> String {
     hex::encode(digest::digest(&digest::SHA256, payload))
 }
 
-/// A point in time as `x-amz-date` has it.
+/// Formats a time for `x-amz-date`.
 pub fn amz_date(now: UnixMillis) -> String {
     now.to_string().chars().filter(|c| !matches!(c, '-' | ':')).collect()
 }
 
-fn read_amz_date(text: &str) -> Option<u64> {
+fn parse_amz_date(text: &str) -> Option<u64> {
     let part = |from: usize, to: usize| text.get(from..to);
     if text.len() != 16 {
         return None;
@@ -251,7 +271,7 @@ fn read_amz_date(text: &str) -> Option<u64> {
     u64::try_from(tidegate_policy::parse_date(&iso)?).ok()
 }
 
-/// The string that is signed: algorithm, date, scope and hash of the canonical request. `headers` are the signed ones, ordered by name.
+/// Returns the string to sign for a gRPC request. `headers` are the signed headers, sorted by name.
 pub fn string_to_sign(
     path: &str,
     headers: &[(&str, &str)],
@@ -275,11 +295,11 @@ pub fn string_to_sign(
     canonical.push_str(&names);
     canonical.push('\n');
     canonical.push_str(content_sha256);
-    of_canonical(&canonical, amz_date, region, SERVICE)
+    string_to_sign_for(&canonical, amz_date, region, SERVICE)
 }
 
-/// The string that is signed, of a canonical request.
-fn of_canonical(canonical: &str, amz_date: &str, region: &str, service: &str) -> String {
+/// Returns the string to sign for a canonical request.
+fn string_to_sign_for(canonical: &str, amz_date: &str, region: &str, service: &str) -> String {
     let date = amz_date.get(..8).unwrap_or_default();
     format!(
         "{ALGORITHM}\n{amz_date}\n{date}/{region}/{service}/aws4_request\n{}",
@@ -287,8 +307,8 @@ fn of_canonical(canonical: &str, amz_date: &str, region: &str, service: &str) ->
     )
 }
 
-/// The value of `authorization` for a `PutObject` of S3. `headers` are ordered by name, and hold
-/// `host`, `x-amz-content-sha256` and `x-amz-date`. The path needs no encoding.
+/// Returns the `authorization` header for an S3 `PutObject`. `headers` must be sorted by name and
+/// include `host`, `x-amz-content-sha256` and `x-amz-date`. `path` must not need encoding.
 pub fn sign_put(
     access_key_id: &str,
     secret: &Secret,
@@ -299,7 +319,7 @@ pub fn sign_put(
     sign_request(access_key_id, secret, (region, "s3"), ("PUT", path), headers)
 }
 
-/// The same for any service and method.
+/// Like [`sign_put`], for any service and method.
 pub fn sign_request(
     access_key_id: &str,
     secret: &Secret,
@@ -312,7 +332,7 @@ pub fn sign_request(
     let (amz_date, hash) = (header("x-amz-date"), header("x-amz-content-sha256"));
     let lines: String = headers.iter().flat_map(|(name, value)| [name, ":", value, "\n"]).collect();
     let names = headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
-    let signed = of_canonical(
+    let signed = string_to_sign_for(
         &format!("{method}\n{path}\n\n{lines}\n{names}\n{hash}"),
         amz_date,
         region,
@@ -320,7 +340,7 @@ pub fn sign_request(
     );
     let date = amz_date.get(..8).unwrap_or_default();
     let signature = hex::encode(hmac::sign(
-        &SigningKey::of(secret, date, region, service).0,
+        &SigningKey::new(secret, date, region, service).0,
         signed.as_bytes(),
     ));
     format!(
@@ -328,7 +348,8 @@ pub fn sign_request(
     )
 }
 
-/// The value of `authorization` for a call. `headers` are the signed ones, ordered by name.
+/// Returns the `authorization` header for a gRPC request. `headers` are the signed headers, sorted
+/// by name.
 pub fn sign(
     key: &SigningKey,
     access_key_id: &str,
@@ -348,9 +369,9 @@ pub fn sign(
     )
 }
 
-impl Presented {
-    /// Reads the signature of a call. `header` gives the value of a header by its name in lower case.
-    pub fn read<'h>(header: &impl Fn(&str) -> Option<&'h str>) -> Result<Self, AuthnError> {
+impl RequestSignature {
+    /// Parses the signature of a gRPC request. `header` looks up a header by its lowercase name.
+    pub fn parse<'h>(header: &impl Fn(&str) -> Option<&'h str>) -> Result<Self, AuthnError> {
         let authorization =
             header("authorization").ok_or(AuthnError::MissingAuthenticationToken)?;
         let incomplete = AuthnError::IncompleteSignature;
@@ -394,27 +415,28 @@ impl Presented {
                 .ok_or(incomplete("`SignedHeaders` is missing"))?
                 .to_owned(),
             signature: bytes,
-            presigned: None,
+            presigned_ttl_ms: None,
         })
     }
 
-    /// A name for what was signed: the same for the same request, and for no other. Nobody but the
-    /// signer can make another for it.
+    /// Returns an id that is unique to the signed request. Only the signer can produce a different
+    /// id for the same request.
     pub fn signature_id(&self) -> String {
         hex::encode(self.signature)
     }
 
-    /// True if the signature covers a header, named in lower case.
-    pub fn signs(&self, header: &str) -> bool {
+    /// Returns true if the signature covers `header`, given in lowercase.
+    pub fn signs_header(&self, header: &str) -> bool {
         self.signed_headers.split(';').any(|name| name == header)
     }
 
-    /// Whether the payload itself is signed.
+    /// Returns true if the payload is signed.
     pub fn signs_payload(&self) -> bool {
         self.content_sha256 != UNSIGNED_PAYLOAD
     }
 
-    /// Checks the time and the signature. Whether the payload has the stated hash is for the caller to check.
+    /// Verifies the time and the signature. The caller must check that the payload matches its
+    /// hash.
     pub fn verify<'h>(
         &self,
         key: &SigningKey,
@@ -423,13 +445,13 @@ impl Presented {
         now: UnixMillis,
     ) -> Result<(), AuthnError> {
         let incomplete = AuthnError::IncompleteSignature;
-        let signed_at = read_amz_date(&self.amz_date)
+        let signed_at = parse_amz_date(&self.amz_date)
             .ok_or(incomplete("`x-amz-date` must be like 20261123T210000Z"))?;
-        let off = signed_at.abs_diff(now.0);
-        if off > SKEW_MAX {
+        let skew = signed_at.abs_diff(now.0);
+        if skew > SKEW_MAX_MILLIS {
             return Err(AuthnError::RequestTimeTooSkewed {
                 signed: self.amz_date.clone(),
-                off_seconds: off / 1000,
+                off_seconds: skew / 1000,
             });
         }
         let mut headers = Vec::with_capacity(4);

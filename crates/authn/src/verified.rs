@@ -1,33 +1,35 @@
-//! Signatures that were found to be good, so that each is verified once.
+//! A cache of verified signatures.
 
 use std::collections::BTreeSet;
 
 use crate::merkle::Hash;
 
-/// Signatures of one generation.
+/// Capacity of one generation.
 const GENERATION_MAX: usize = 4_096;
 
-/// Names of signatures that hold good, in two generations: the older is forgotten when the younger is full.
+/// A bounded set of verified signatures. It has two generations; the older is dropped when the
+/// newer fills up.
 ///
-/// A name must be a hash of all that was verified: who signed, what, for what, and the signature.
+/// Each entry must be a hash of everything that was verified: signer, purpose, message and
+/// signature.
 #[derive(Debug, Default)]
-pub struct Verified {
-    younger: BTreeSet<Hash>,
-    older: BTreeSet<Hash>,
+pub struct VerifiedSignatures {
+    current: BTreeSet<Hash>,
+    previous: BTreeSet<Hash>,
 }
 
-impl Verified {
-    /// Whether it was verified before, as far as that is remembered.
-    pub fn has(&self, name: &Hash) -> bool {
-        self.younger.contains(name) || self.older.contains(name)
+impl VerifiedSignatures {
+    /// Returns true if the signature is in the cache.
+    pub fn contains(&self, digest: &Hash) -> bool {
+        self.current.contains(digest) || self.previous.contains(digest)
     }
 
-    /// Remembers that it holds good.
-    pub fn note(&mut self, name: Hash) {
-        if self.younger.len() >= GENERATION_MAX {
-            self.older = core::mem::take(&mut self.younger);
+    /// Records a verified signature.
+    pub fn insert(&mut self, digest: Hash) {
+        if self.current.len() >= GENERATION_MAX {
+            self.previous = core::mem::take(&mut self.current);
         }
-        self.younger.insert(name);
+        self.current.insert(digest);
     }
 }
 
@@ -36,16 +38,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_are_remembered_and_never_more_than_two_generations() {
-        let mut verified = Verified::default();
-        let name = |n: usize| crate::merkle::leaf([&n.to_be_bytes()[..]]);
+    fn retains_two_generations() {
+        let mut verified = VerifiedSignatures::default();
+        let digest = |n: usize| crate::merkle::leaf([&n.to_be_bytes()[..]]);
         for n in 0..3 * GENERATION_MAX {
-            assert!(!verified.has(&name(n)));
-            verified.note(name(n));
-            assert!(verified.has(&name(n)));
+            assert!(!verified.contains(&digest(n)));
+            verified.insert(digest(n));
+            assert!(verified.contains(&digest(n)));
         }
-        assert!(verified.has(&name(3 * GENERATION_MAX - GENERATION_MAX)), "a generation back");
-        assert!(!verified.has(&name(0)));
-        assert!(verified.younger.len() + verified.older.len() <= 2 * GENERATION_MAX);
+        assert!(
+            verified.contains(&digest(3 * GENERATION_MAX - GENERATION_MAX)),
+            "a generation back"
+        );
+        assert!(!verified.contains(&digest(0)));
+        assert!(verified.current.len() + verified.previous.len() <= 2 * GENERATION_MAX);
     }
 }

@@ -1,28 +1,28 @@
-//! What AWS publishes about a service: its operations, their inputs and outputs, and what each value must be like.
+//! Service models: a service's operations, their inputs and outputs, and the constraints on values.
 //!
-//! The tables of a program, read once from the service models in `data/`. Shapes refer to each other by index, so that nothing is looked up
-//! by name while a request is read.
+//! The models are parsed once from `data/`. Shapes refer to each other by index, so parsing a
+//! request needs no lookups by shape name.
 
-mod read;
+mod parse;
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use crate::pattern::Pattern;
 
-/// One of the two services that share the Query protocol here.
+/// A service that uses the Query protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Service {
-    /// IAM.
+    /// Identity and Access Management.
     Iam,
-    /// STS.
+    /// Security Token Service.
     Sts,
 }
 
 impl Service {
-    /// Both.
+    /// All services.
     pub const ALL: [Self; 2] = [Self::Iam, Self::Sts];
 
-    /// The service as a signature's scope names it.
+    /// Returns the service name used in a signature's credential scope.
     pub fn scope(self) -> &'static str {
         match self {
             Self::Iam => "iam",
@@ -30,7 +30,7 @@ impl Service {
         }
     }
 
-    /// The service's tables.
+    /// Returns the service's model.
     pub fn api(self) -> &'static Api {
         static IAM: LazyLock<Api> =
             LazyLock::new(|| Api::bundled(include_str!("../data/iam.json")));
@@ -43,60 +43,60 @@ impl Service {
     }
 }
 
-/// The tables of one service.
+/// The parsed model of one service.
 #[derive(Debug, Default)]
 pub struct Api {
-    /// `2010-05-08`.
+    /// The API version, such as `2010-05-08`.
     pub version: String,
-    /// The namespace of its answers.
+    /// The XML namespace of responses.
     pub namespace: String,
     pub(crate) operations: BTreeMap<String, Operation>,
     pub(crate) shapes: Vec<Shape>,
 }
 
-/// One operation.
+/// An operation in a service model.
 #[derive(Debug)]
 pub struct Operation {
-    /// Its name.
+    /// The operation's name, such as `CreateUser`.
     pub name: String,
-    /// Index of the structure that it takes; `None`: nothing.
+    /// Index of the input shape, if any.
     pub(crate) input: Option<usize>,
-    /// Index of the structure that it gives; `None`: nothing.
+    /// Index of the output shape, if any.
     pub(crate) output: Option<usize>,
-    /// The errors that it documents.
+    /// The errors that AWS documents for the operation.
     pub errors: Vec<DocumentedError>,
-    /// Whether AWS takes it unsigned.
-    pub unsigned: bool,
+    /// True if AWS accepts the request without a signature.
+    pub is_unsigned: bool,
 }
 
-/// An error as the service model has it.
+/// An error listed in a service model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DocumentedError {
-    /// `NoSuchEntity`.
+    /// The error code, such as `NoSuchEntity`.
     pub code: String,
     /// HTTP status.
     pub status: u16,
-    /// Whether the caller is to blame.
-    pub sender: bool,
+    /// True for a client error.
+    pub is_sender_fault: bool,
 }
 
-/// What a value must be like.
+/// The type and constraints of a value.
 #[derive(Debug)]
 pub(crate) struct Shape {
     pub(crate) name: String,
     pub(crate) kind: Kind,
-    /// Least length of a text, list, map or blob, or least value of an integer.
+    /// Minimum length of a string, list, map or blob, or minimum value of an integer.
     pub(crate) min: Option<i64>,
-    /// Greatest length or value.
+    /// Maximum length or value.
     pub(crate) max: Option<i64>,
     pub(crate) pattern: Option<Pattern>,
-    /// The values that a text may have; empty: any.
+    /// The allowed values of a string enum; empty if any value is allowed.
     pub(crate) allowed: Vec<String>,
-    /// Whether values must not be shown, not even in an error.
-    pub(crate) sensitive: bool,
+    /// True if values must never be echoed, even in errors.
+    pub(crate) is_sensitive: bool,
 }
 
-/// The kind of a value; numbers are indices of shapes.
+/// The type of a shape. The numbers are shape indices.
 #[derive(Debug)]
 pub(crate) enum Kind {
     Structure(Vec<Member>),
@@ -118,17 +118,18 @@ pub(crate) struct Member {
 }
 
 impl Api {
-    /// The tables of a service model that comes with this crate. A test reads both: what can't be read has no operations.
+    /// Parses a bundled service model. An invalid model yields no operations; a test checks that
+    /// both are valid.
     fn bundled(text: &str) -> Self {
-        read::api(text).unwrap_or_default()
+        parse::api(text).unwrap_or_default()
     }
 
-    /// An operation by name.
+    /// Looks up an operation by name.
     pub fn operation(&self, name: &str) -> Option<&Operation> {
         self.operations.get(name)
     }
 
-    /// All operations, ordered by name.
+    /// Returns all operations, ordered by name.
     pub fn operations(&self) -> impl Iterator<Item = &Operation> {
         self.operations.values()
     }

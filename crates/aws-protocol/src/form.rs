@@ -1,51 +1,52 @@
-//! Forms: the body of a POST or the query of a GET as a tree of parameters, `Tags.member.1.Key` and the like, within bounds.
+//! Parses a POST body or URL query into a bounded tree of parameters, such as `Tags.member.1.Key`.
 
 use std::collections::BTreeMap;
 
-use tidegate_policy::percent_decoded;
+use tidegate_policy::percent_decode;
 
-/// Bytes of a form.
+/// Maximum size of a form, in bytes.
 pub const FORM_BYTES_MAX: usize = 2 << 20;
-/// Parameters of a form. The largest call that AWS takes has some thousands: 100 policies, resources and context keys each.
+/// Maximum number of parameters in a form. The largest request that AWS accepts has a few thousand:
+/// 100 each of policies, resources and context keys.
 pub const PARAMETERS_MAX: usize = 8_192;
-/// Dots in a parameter's name, and one.
+/// Maximum number of dot-separated segments in a parameter name.
 pub const DEPTH_MAX: usize = 16;
 
-/// A form that can't be read.
+/// An error parsing a form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormError {
-    /// Too many bytes.
+    /// The form exceeds [`FORM_BYTES_MAX`].
     #[error("the form has more than {FORM_BYTES_MAX} bytes")]
     TooLong,
-    /// Too many parameters.
+    /// The form exceeds [`PARAMETERS_MAX`].
     #[error("the form has more than {PARAMETERS_MAX} parameters")]
     TooMany,
-    /// A parameter too deep.
+    /// A parameter name exceeds [`DEPTH_MAX`].
     #[error("a parameter is nested deeper than {DEPTH_MAX} levels")]
     TooDeep,
     /// Not percent-encoded UTF-8.
     #[error("a parameter is not percent-encoded UTF-8")]
     Encoding,
-    /// A parameter that came twice.
+    /// A parameter occurs more than once.
     #[error("a parameter is given twice")]
     Twice,
 }
 
-/// A parameter and those whose names go on behind it.
+/// A node in the parameter tree: an optional value and the parameters nested under it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Form {
     value: Option<String>,
-    below: BTreeMap<String, Form>,
+    children: BTreeMap<String, Form>,
 }
 
 /// Percent-decodes a name or value, with `+` as a space.
-fn decoded(text: &str) -> Result<String, FormError> {
-    percent_decoded(&text.replace('+', " ")).ok_or(FormError::Encoding)
+fn decode(text: &str) -> Result<String, FormError> {
+    percent_decode(&text.replace('+', " ")).ok_or(FormError::Encoding)
 }
 
 impl Form {
-    /// Reads one or more forms into one tree: the query of the URL and the body, say.
-    pub fn read(texts: &[&str]) -> Result<Self, FormError> {
+    /// Parses one or more forms, such as a URL query and a body, into one tree.
+    pub fn parse(texts: &[&str]) -> Result<Self, FormError> {
         if texts.iter().map(|t| t.len()).sum::<usize>() > FORM_BYTES_MAX {
             return Err(FormError::TooLong);
         }
@@ -56,67 +57,67 @@ impl Form {
                 return Err(FormError::TooMany);
             }
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            form.put(&decoded(name)?, decoded(value)?)?;
+            form.insert(&decode(name)?, decode(value)?)?;
         }
         Ok(form)
     }
 
-    fn put(&mut self, name: &str, value: String) -> Result<(), FormError> {
-        let mut at = self;
+    fn insert(&mut self, name: &str, value: String) -> Result<(), FormError> {
+        let mut node = self;
         for (depth, part) in name.split('.').enumerate() {
             if depth >= DEPTH_MAX {
                 return Err(FormError::TooDeep);
             }
-            at = at.below.entry(part.to_owned()).or_default();
+            node = node.children.entry(part.to_owned()).or_default();
         }
-        if at.value.replace(value).is_some() {
+        if node.value.replace(value).is_some() {
             return Err(FormError::Twice);
         }
         Ok(())
     }
 
-    /// The parameter's own value.
+    /// Returns this parameter's own value.
     pub fn value(&self) -> Option<&str> {
         self.value.as_deref()
     }
 
-    /// The parameter of that name below this one.
+    /// Returns the child parameter `name`.
     pub fn get(&self, name: &str) -> Option<&Self> {
-        self.below.get(name)
+        self.children.get(name)
     }
 
-    /// The parameters without a dot in their name, with their values.
+    /// Returns the name and value of each direct child that has a value.
     pub fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.below.iter().filter_map(|(name, form)| Some((name.as_str(), form.value()?)))
+        self.children.iter().filter_map(|(name, form)| Some((name.as_str(), form.value()?)))
     }
 
-    /// The value of a parameter that is nested in nothing.
+    /// Returns the value of the direct child `name`.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.get(name)?.value()
     }
 
-    /// The numbered parameters below this one, in order of their numbers.
+    /// Returns the numbered children, ordered by number.
     pub(crate) fn numbered(&self) -> Vec<(u32, &Self)> {
         let number = |(name, form)| Some((str::parse::<u32>(name).ok().filter(|n| *n > 0)?, form));
-        let mut all: Vec<_> = self
-            .below
+        let mut items: Vec<_> = self
+            .children
             .iter()
             .map(|(name, form)| (name.as_str(), form))
             .filter_map(number)
             .collect();
-        all.sort_by_key(|(n, _)| *n);
-        all
+        items.sort_by_key(|(n, _)| *n);
+        items
     }
 
-    /// A parameter below this one whose name is no number from 1 on.
-    pub(crate) fn misnumbered(&self) -> Option<&str> {
+    /// Returns the name of a child that is not a positive integer, if any.
+    pub(crate) fn first_invalid_index(&self) -> Option<&str> {
         let is_number = |name: &str| name.parse::<u32>().is_ok_and(|n| n > 0);
-        self.below.keys().map(AsRef::as_ref).find(|name| !is_number(name))
+        self.children.keys().map(AsRef::as_ref).find(|name| !is_number(name))
     }
 
-    /// Whether nothing but an empty value stands here: how an empty list is sent.
+    /// Returns true if there are no children and the value is empty, which encodes an empty list.
     pub(crate) fn is_empty(&self) -> bool {
-        self.below.is_empty() && self.value.as_deref().is_none_or(str::is_empty)
+        self.children.is_empty() && self.value.as_deref().is_none_or(str::is_empty)
     }
 }
 
@@ -127,9 +128,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_with_dots_become_a_tree() {
+    fn parses_dotted_names_into_tree() {
         let form =
-            Form::read(&["Action=CreateUser&UserName=a%2Bb+c", "Tags.member.1.Key=k&x"]).unwrap();
+            Form::parse(&["Action=CreateUser&UserName=a%2Bb+c", "Tags.member.1.Key=k&x"]).unwrap();
         assert_eq!(form.text("UserName"), Some("a+b c"));
         assert_eq!(form.text("x"), Some(""));
         let tags = form.get("Tags").unwrap().get("member").unwrap();
@@ -138,8 +139,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_out_of_bounds_is_refused() {
-        let check = |text: &str, error| assert_eq!(Form::read(&[text]), Err(error), "{text}");
+    fn rejects_invalid_and_oversized_forms() {
+        let check = |text: &str, error| assert_eq!(Form::parse(&[text]), Err(error), "{text}");
         check("a=%zz", FormError::Encoding);
         check("a=%4", FormError::Encoding);
         check("a=%", FormError::Encoding);
@@ -157,10 +158,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_breaks_it_and_values_come_through(text in ".{0,200}", value in ".{0,40}") {
-            let _read_or_refused = Form::read(&[&text]).is_ok();
+        fn never_panics_and_round_trips_values(text in ".{0,200}", value in ".{0,40}") {
+            let _is_valid = Form::parse(&[&text]).is_ok();
             let encoded = value.bytes().map(|b| format!("%{b:02x}")).collect::<Vec<_>>().concat();
-            let form = Form::read(&[&format!("a.b={encoded}")]).unwrap();
+            let form = Form::parse(&[&format!("a.b={encoded}")]).unwrap();
             prop_assert_eq!(form.get("a").unwrap().text("b"), Some(value.as_str()));
         }
     }

@@ -1,4 +1,4 @@
-//! From a form to the typed input of an operation, with everything checked that AWS publishes about it.
+//! Converts a form to an operation's typed input and validates it against the service model.
 
 mod constraint;
 
@@ -13,23 +13,25 @@ use crate::{
     api::{Api, Kind, Member, Operation, Shape},
 };
 
-/// Reads the input of an operation. What is not among its parameters is passed over, as AWS does.
+/// Parses the input of an operation. Unknown parameters are ignored, as in AWS.
 ///
 /// # Errors
-/// `MalformedInput` where a value is not of its type, `ValidationError` where values break constraints: all of them, in one sentence.
-pub(crate) fn read(api: &Api, operation: &Operation, form: &Form) -> Result<Fields, AwsError> {
+///
+/// `MalformedInput` if a value has the wrong type, or a `ValidationError` that lists the violated
+/// constraints.
+pub(crate) fn parse(api: &Api, operation: &Operation, form: &Form) -> Result<Fields, AwsError> {
     let Some(shape) = operation.input.and_then(|i| api.shape(i)) else {
         return Ok(Fields::new());
     };
-    let mut violations = Violations::of(&operation.name);
+    let mut violations = Violations::new(&operation.name);
     let fields = structure(api, shape, form, "", &mut violations)?;
     violations.finish()?;
     Ok(fields)
 }
 
-/// Checks input that was not read from a form against the same constraints as [`read`].
+/// Validates input that did not come from a form against the same constraints as [`parse`].
 pub(crate) fn validate(api: &Api, operation: &Operation, input: &Fields) -> Result<(), AwsError> {
-    let mut violations = Violations::of(&operation.name);
+    let mut violations = Violations::new(&operation.name);
     if let Some(Kind::Structure(members)) = operation.input.and_then(|i| Some(&api.shape(i)?.kind))
     {
         validate_members(api, members, input, "", &mut violations);
@@ -45,7 +47,7 @@ fn validate_members(
     violations: &mut Violations,
 ) {
     for member in members {
-        let path = below(path, &lower_first(&member.name));
+        let path = join_path(path, &lower_first(&member.name));
         match fields.get(&member.name) {
             Some(value) => validate_value(api, member.shape, value, &path, violations),
             None if member.required => violations.missing(&path),
@@ -75,13 +77,13 @@ fn validate_value(api: &Api, shape: usize, value: &Value, path: &str, violations
     violations.check(shape, value, path);
 }
 
-/// `UserName` as AWS's messages write it: `userName`.
+/// Converts a member name to the form used in AWS error messages: `UserName` becomes `userName`.
 fn lower_first(name: &str) -> String {
-    let mut letters = name.chars();
-    letters.next().map_or_else(String::new, |c| c.to_lowercase().chain(letters).collect())
+    let mut chars = name.chars();
+    chars.next().map_or_else(String::new, |c| c.to_lowercase().chain(chars).collect())
 }
 
-fn below(path: &str, name: &str) -> String {
+fn join_path(path: &str, name: &str) -> String {
     if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
 }
 
@@ -95,11 +97,11 @@ fn structure(
     let Kind::Structure(members) = &shape.kind else { return Ok(Fields::new()) };
     let mut fields = Fields::new();
     for member in members {
-        let Some(of) = api.shape(member.shape) else { continue };
-        let path = below(path, &lower_first(&member.name));
+        let Some(member_shape) = api.shape(member.shape) else { continue };
+        let path = join_path(path, &lower_first(&member.name));
         match form.get(&member.name) {
-            Some(given) => {
-                if let Some(value) = value(api, of, given, &path, violations)? {
+            Some(parameter) => {
+                if let Some(value) = value(api, member_shape, parameter, &path, violations)? {
                     fields.set(&member.name, value);
                 } else if member.required {
                     violations.missing(&path);
@@ -116,7 +118,7 @@ fn malformed(message: impl Into<String>) -> AwsError {
     AwsError::new(Code::MalformedInput, message)
 }
 
-/// A value of a shape; `None` where only parameters that mean nothing stand there.
+/// Parses a value of `shape`. Returns `None` if `form` contains only unknown parameters.
 fn value(
     api: &Api,
     shape: &Shape,
@@ -130,7 +132,7 @@ fn value(
         }
         Kind::List(item) => list(api, *item, form, path, violations)?.map(Value::List),
         Kind::Map(_, item) => map(api, *item, form, path, violations)?.map(Value::Map),
-        scalar => form.value().map(|text| read_scalar(scalar, text)).transpose()?,
+        scalar => form.value().map(|text| parse_scalar(scalar, text)).transpose()?,
     };
     if let Some(value) = &value {
         violations.check(shape, value, path);
@@ -148,14 +150,14 @@ fn list(
     let (Some(shape), Some(members)) = (api.shape(item), form.get("member")) else {
         return Ok(form.is_empty().then(Vec::new));
     };
-    // Passed over in silence, a session's policy would be none.
-    if let Some(name) = members.misnumbered() {
+    // Silently ignoring a misnumbered member could drop a session policy.
+    if let Some(name) = members.first_invalid_index() {
         return Err(malformed(format!("a list has no member `{name}`: members count from 1")));
     }
     let mut items = Vec::new();
-    for (n, given) in members.numbered() {
+    for (n, parameter) in members.numbered() {
         let path = format!("{path}.{n}.member");
-        items.extend(value(api, shape, given, &path, violations)?);
+        items.extend(value(api, shape, parameter, &path, violations)?);
     }
     Ok(Some(items))
 }
@@ -173,15 +175,16 @@ fn map(
     let mut map = BTreeMap::new();
     for (n, entry) in entries.numbered() {
         let key = entry.text("key").ok_or_else(|| malformed("an entry of a map has no key"))?;
-        let given = entry.get("value").unwrap_or(entry);
-        if let Some(value) = value(api, shape, given, &format!("{path}.{n}.value"), violations)? {
+        let parameter = entry.get("value").unwrap_or(entry);
+        if let Some(value) = value(api, shape, parameter, &format!("{path}.{n}.value"), violations)?
+        {
             map.insert(key.to_owned(), value);
         }
     }
     Ok(Some(map))
 }
 
-fn read_scalar(kind: &Kind, text: &str) -> Result<Value, AwsError> {
+fn parse_scalar(kind: &Kind, text: &str) -> Result<Value, AwsError> {
     Ok(match kind {
         Kind::Integer => {
             let number: i32 =

@@ -1,39 +1,45 @@
-//! The AWS Query protocol of IAM and STS: from a form to a typed input, and from an answer to XML.
+//! The AWS Query protocol used by IAM and STS: parses forms into typed input and encodes responses
+//! as XML.
 //!
-//! The one idea: everything follows from the service models that AWS publishes. A handler sees values that are of the published types and
-//! within the published constraints, and can't send an answer that is not of the published shape.
+//! The crate is driven by the service models that AWS publishes. A handler only sees values that
+//! have the published types and satisfy the published constraints, and it cannot send a response
+//! that deviates from the published shape.
+//!
+//! [`Form`] parses the parameters, [`OperationRef`] resolves the operation, [`Fields`] represents
+//! input and output, and [`AwsError`] is an error response.
 //!
 //! ```
-//! use tidegate_aws_protocol::{Asked, Fields, Form};
+//! use tidegate_aws_protocol::{Fields, Form, OperationRef};
 //!
-//! let form = Form::read(&["Action=DeleteUser&Version=2010-05-08&UserName=ada"])?;
-//! let asked = Asked::read(&form, None)?;
-//! let input = asked.input(&form)?;
+//! let form = Form::parse(&["Action=DeleteUser&Version=2010-05-08&UserName=ada"])?;
+//! let operation = OperationRef::from_form(&form, None)?;
+//! let input = operation.input(&form)?;
 //! assert_eq!(input.text("UserName"), Some("ada"));
-//! let body = asked.answer(&Fields::new(), "7d1f")?;
+//! let body = operation.encode_xml(&Fields::new(), "7d1f")?;
 //! assert!(body.starts_with("<DeleteUserResponse xmlns="));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Invariants:
-//! - a form within its bounds is read in time and memory proportional to its length;
-//! - what is refused is refused with a code of the one table in [`Code`];
-//! - the service models in `data/` are those that AWS publishes, without their prose.
+//! # Invariants
+//!
+//! - Parsing a form within the limits takes time and memory proportional to its length.
+//! - Every error response uses a code from [`Code`].
+//! - The service models in `data/` are the ones AWS publishes, minus the documentation.
 
-mod answer;
 mod api;
+mod error;
 mod form;
 mod input;
 mod pattern;
-mod refusal;
 mod request;
+mod response;
 mod value;
 
-pub use answer::{AnswerError, percent_encoded};
 pub use api::{Api, DocumentedError, Operation, Service};
+pub use error::{AwsError, Code};
 pub use form::{DEPTH_MAX, FORM_BYTES_MAX, Form, FormError, PARAMETERS_MAX};
-pub use refusal::{AwsError, Code};
-pub use request::Asked;
+pub use request::OperationRef;
+pub use response::{ResponseShapeError, percent_encode};
 pub use value::{Fields, Value};
 
 /// The region that requests to global services, such as IAM, are signed for.

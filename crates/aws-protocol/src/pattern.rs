@@ -1,32 +1,33 @@
-//! The patterns of the service models: Java's regular expressions, which a value must match as a whole.
+//! Service model patterns: Java regular expressions that must match the entire value.
 
 use core::fmt;
 use std::sync::OnceLock;
 
 use regex::{Regex, RegexBuilder};
 
-/// Bytes that one compiled pattern may take.
-const COMPILED_MAX: usize = 4 << 20;
+/// Size limit of a compiled pattern.
+const COMPILED_BYTES_MAX: usize = 4 << 20;
 
-/// A pattern and, once it was needed, its compiled form.
+/// A lazily compiled pattern.
 pub(crate) struct Pattern {
-    written: String,
+    source: String,
     compiled: OnceLock<Option<Regex>>,
 }
 
 impl fmt::Debug for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Pattern({})", self.written)
+        write!(f, "Pattern({})", self.source)
     }
 }
 
-/// The account alias: the one pattern that looks ahead, for "no two hyphens in a row".
+/// The account alias pattern. It is the only one that uses lookahead (to forbid consecutive
+/// hyphens), which the regex engine does not support.
 const ALIAS: &str = "^[a-z0-9]([a-z0-9]|-(?!-)){1,61}[a-z0-9]$";
 
-/// The pattern in this engine's words. Java's `\w` and `\d` are those of ASCII, and code points beyond the first plane are written
-/// with five digits in the models.
-fn translated(written: &str) -> String {
-    let text = written
+/// Translates a Java pattern to this engine's syntax. Java's `\w` and `\d` are ASCII-only, and the
+/// models write supplementary code points with five or more digits.
+fn translate(source: &str) -> String {
+    let text = source
         .replace("[\\w]", "[A-Za-z0-9_]")
         .replace("\\w", "A-Za-z0-9_")
         .replace("[\\d]", "[0-9]")
@@ -36,41 +37,43 @@ fn translated(written: &str) -> String {
 }
 
 impl Pattern {
-    pub(crate) fn new(written: &str) -> Self {
-        Self { written: written.to_owned(), compiled: OnceLock::new() }
+    pub(crate) fn new(source: &str) -> Self {
+        Self { source: source.to_owned(), compiled: OnceLock::new() }
     }
 
-    /// The pattern as AWS shows it.
-    pub(crate) fn written(&self) -> &str {
-        &self.written
+    /// Returns the pattern as AWS publishes it.
+    pub(crate) fn source(&self) -> &str {
+        &self.source
     }
 
     fn compiled(&self) -> Option<&Regex> {
-        let compile =
-            || RegexBuilder::new(&translated(&self.written)).size_limit(COMPILED_MAX).build().ok();
+        let compile = || {
+            RegexBuilder::new(&translate(&self.source)).size_limit(COMPILED_BYTES_MAX).build().ok()
+        };
         self.compiled.get_or_init(compile).as_ref()
     }
 
-    /// Whether the whole of `text` fits. What can't be compiled fits nothing; a test compiles all of them.
-    pub(crate) fn fits(&self, text: &str) -> bool {
-        if self.written == ALIAS {
+    /// Returns true if all of `text` matches. A pattern that fails to compile matches nothing; a
+    /// test compiles every pattern.
+    pub(crate) fn is_match(&self, text: &str) -> bool {
+        if self.source == ALIAS {
             return is_alias(text);
         }
         self.compiled().is_some_and(|r| r.is_match(text))
     }
 
     #[cfg(test)]
-    pub(crate) fn works(&self) -> bool {
-        self.written == ALIAS || self.compiled().is_some()
+    pub(crate) fn is_valid(&self) -> bool {
+        self.source == ALIAS || self.compiled().is_some()
     }
 }
 
 fn is_alias(text: &str) -> bool {
-    let plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit();
+    let is_alphanumeric = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit();
     (3..=63).contains(&text.len())
-        && text.bytes().all(|b| plain(b) || b == b'-')
-        && text.bytes().next().is_some_and(plain)
-        && text.bytes().next_back().is_some_and(plain)
+        && text.bytes().all(|b| is_alphanumeric(b) || b == b'-')
+        && text.bytes().next().is_some_and(is_alphanumeric)
+        && text.bytes().next_back().is_some_and(is_alphanumeric)
         && !text.contains("--")
 }
 
@@ -83,10 +86,10 @@ mod tests {
         let check = |pattern: &str, good: &[&str], bad: &[&str]| {
             let pattern = Pattern::new(pattern);
             for text in good {
-                assert!(pattern.fits(text), "{pattern:?} refuses {text}");
+                assert!(pattern.is_match(text), "{pattern:?} refuses {text}");
             }
             for text in bad {
-                assert!(!pattern.fits(text), "{pattern:?} takes {text:?}");
+                assert!(!pattern.is_match(text), "{pattern:?} takes {text:?}");
             }
         };
         check(r"[\w+=,.@-]+", &["ada", "a.b@c-d_1"], &["", "a b", "ä", "a\n", "٣"]);

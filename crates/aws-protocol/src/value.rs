@@ -1,4 +1,4 @@
-//! Values of requests and answers, once they have a type.
+//! Typed values in requests and responses.
 
 mod json;
 
@@ -6,22 +6,22 @@ use std::collections::BTreeMap;
 
 use tidegate_policy::UnixMillis;
 
-/// A value of a request or an answer.
+/// A value in a request or response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// A text.
+    /// A string.
     Text(String),
-    /// A whole number.
+    /// An integer.
     Integer(i64),
-    /// Yes or no.
+    /// A boolean.
     Boolean(bool),
-    /// A point in time.
+    /// A timestamp.
     Time(UnixMillis),
-    /// Bytes: base64 on the wire.
+    /// Binary data, base64-encoded on the wire.
     Blob(Vec<u8>),
     /// A list.
     List(Vec<Value>),
-    /// A map, in order of its keys.
+    /// A map, ordered by key.
     Map(BTreeMap<String, Value>),
     /// A structure.
     Structure(Fields),
@@ -39,22 +39,22 @@ pub struct Fields {
 }
 
 impl Fields {
-    /// A structure of which nothing is there.
+    /// Creates an empty structure.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A member.
+    /// Returns the member `name`.
     pub fn get(&self, name: &str) -> Option<&Value> {
         self.members.get(name)
     }
 
-    /// The members, ordered by name.
+    /// Returns the members, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Value)> {
         self.members.iter().map(|(name, value)| (name.as_str(), value))
     }
 
-    /// A member that is a text; `None` where it is not there.
+    /// Returns a string member, if present.
     pub fn text(&self, name: &str) -> Option<&str> {
         match self.get(name) {
             Some(Value::Text(text)) => Some(text),
@@ -62,12 +62,12 @@ impl Fields {
         }
     }
 
-    /// A member that is a text; empty where it is not there.
+    /// Returns a string member, or an empty string if it is absent.
     pub fn text_or_empty(&self, name: &str) -> String {
         self.text(name).unwrap_or_default().to_owned()
     }
 
-    /// A member that is a whole number.
+    /// Returns an integer member, if present.
     pub fn integer(&self, name: &str) -> Option<i64> {
         match self.get(name) {
             Some(Value::Integer(number)) => Some(*number),
@@ -75,15 +75,15 @@ impl Fields {
         }
     }
 
-    /// A member that is yes or no.
+    /// Returns a boolean member, if present.
     pub fn boolean(&self, name: &str) -> Option<bool> {
         match self.get(name) {
-            Some(Value::Boolean(yes)) => Some(*yes),
+            Some(Value::Boolean(flag)) => Some(*flag),
             _ => None,
         }
     }
 
-    /// The items of a member that is a list; none where it is not there.
+    /// Returns the items of a list member, or an empty slice if it is absent.
     pub fn list(&self, name: &str) -> &[Value] {
         match self.get(name) {
             Some(Value::List(items)) => items,
@@ -91,27 +91,27 @@ impl Fields {
         }
     }
 
-    /// The texts of a member that is a list of texts.
+    /// Returns the strings in a list member.
     pub fn texts(&self, name: &str) -> Vec<String> {
         let text = |v: &Value| if let Value::Text(t) = v { Some(t.clone()) } else { None };
         self.list(name).iter().filter_map(text).collect()
     }
 
-    /// The structures of a member that is a list of structures.
+    /// Returns the structures in a list member.
     pub fn structures(&self, name: &str) -> impl Iterator<Item = &Self> {
         self.list(name)
             .iter()
             .filter_map(|v| if let Value::Structure(fields) = v { Some(fields) } else { None })
     }
 
-    /// The same with one more member.
+    /// Adds a member.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
         self.set(name, value);
         self
     }
 
-    /// The same with one more member, where there is one.
+    /// Adds a member if `value` is `Some`.
     #[must_use]
     pub fn with_some(mut self, name: &str, value: Option<impl Into<Value>>) -> Self {
         if let Some(value) = value {
@@ -120,7 +120,7 @@ impl Fields {
         self
     }
 
-    /// The same with a text, unless it is empty.
+    /// Adds a string member unless it is empty.
     #[must_use]
     pub fn with_text(self, name: &str, text: &str) -> Self {
         self.with_some(name, (!text.is_empty()).then_some(text))
@@ -169,8 +169,8 @@ impl From<u32> for Value {
 }
 
 impl From<bool> for Value {
-    fn from(yes: bool) -> Self {
-        Self::Boolean(yes)
+    fn from(flag: bool) -> Self {
+        Self::Boolean(flag)
     }
 }
 

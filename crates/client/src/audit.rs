@@ -1,4 +1,4 @@
-//! Follows the audit trail.
+//! Audit log streaming.
 
 use tidegate_proto::audit::v1::{
     FollowEventsRequest, FollowEventsResponse, audit_service_client::AuditServiceClient,
@@ -10,10 +10,11 @@ use crate::{CallError, Client};
 const FOLLOW: &str = "/tidegate.audit.v1.AuditService/FollowEvents";
 
 impl Client {
-    /// The events that arrive at one node from now on.
+    /// Streams new audit events from the current node.
     ///
     /// # Errors
-    /// A refusal.
+    ///
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn follow_events(
         &self,
         request: FollowEventsRequest,
@@ -21,6 +22,6 @@ impl Client {
         let node = self.node(self.current());
         let request = self.sign_for(node, FOLLOW, request)?;
         let events = AuditServiceClient::new(node.channel.clone()).follow_events(request).await;
-        Ok(events.map_err(|status| CallError::refused(node.explain(status)))?.into_inner())
+        Ok(events.map_err(|status| CallError::from_status(node.add_context(status)))?.into_inner())
     }
 }

@@ -1,4 +1,4 @@
-//! Calls that are tried again, at another node when one does not answer or is behind.
+//! Unary calls with retries and failover.
 
 use prost::{Message, bytes::Bytes};
 use rand::Rng;
@@ -7,18 +7,19 @@ use tidegate_proto::common::v1::ErrorReason;
 use tonic::{Response, Status, client::Grpc, codegen::http::uri::PathAndQuery};
 
 use crate::{
-    CallError, Client, ClientError, JOINED, Node, Operation,
+    CallError, Client, ClientError, JOINED_HEADER, Node, Operation,
     raw::RawCodec,
-    sign::{self, Signed},
+    sign::{self, SigningInput},
 };
 
-/// A name for a change: 128 random bits.
+/// Generates an idempotency key from 128 random bits.
 pub fn request_id() -> String {
     hex::encode(rand::rng().random::<[u8; 16]>())
 }
 
-/// Whether another node may do better: this one can't be reached, serves nobody, or is behind.
-fn another_may_help(error: &CallError) -> bool {
+/// Returns whether another node may succeed because this one is unreachable, unavailable or
+/// lagging.
+fn should_fail_over(error: &CallError) -> bool {
     match error.kind() {
         ErrorReason::Unspecified
         | ErrorReason::NotReady
@@ -29,37 +30,43 @@ fn another_may_help(error: &CallError) -> bool {
         | ErrorReason::TooStale
         | ErrorReason::InvalidClientTokenId
         | ErrorReason::AccountNotFound
-        // Retryable where a node may not have heard of it yet.
+        // Retryable if the entity may not have propagated yet.
         | ErrorReason::NoSuchEntity => error.retryable(),
         _ => false,
     }
 }
 
 impl Client {
-    /// Makes a call and gives its answer. Tries again as [`Retries`](crate::Retries) says, at the next node where one can't be reached or is behind. A
-    /// change without a `request_id` is given one first, so that all tries are one change. What the answer has seen is remembered.
+    /// Sends a request and returns its response.
+    ///
+    /// Retries according to [`Retries`](crate::Retries), failing over if a node is unreachable or
+    /// lagging. A write without a `request_id` is assigned one, so that it takes effect only once.
+    /// The response's consistency token is recorded in the session.
     ///
     /// # Errors
-    /// The last refusal, when no try helped.
+    ///
+    /// Returns the first non-retryable error, or the most informative one if all attempts fail.
     pub async fn send<O: Operation>(&self, request: &O) -> Result<O::Answer, CallError> {
         let mut request = request.clone();
-        if let Some(name) = request.request_id()
-            && name.is_empty()
+        if let Some(id) = request.request_id()
+            && id.is_empty()
         {
-            *name = request_id();
+            *id = request_id();
         }
-        let answer = self.call_bytes(O::PATH, request.encode_to_vec().into()).await?;
-        let answer = O::Answer::decode(answer)?;
-        self.saw(O::token(&answer).unwrap_or_default());
-        Ok(answer)
+        let response = self.call_bytes(O::PATH, request.encode_to_vec().into()).await?;
+        let response = O::Answer::decode(response)?;
+        self.observe_token(O::token(&response).unwrap_or_default());
+        Ok(response)
     }
 
-    /// The answer to `message` from the method at `path`, such as `/tidegate.iam.v1.IamService/CreateUser`, as [`Client::send`] makes
-    /// it, but for what only a typed operation allows: the message must be a read or carry a `request_id`, and the answer's token is
-    /// not remembered.
+    /// Sends `message` to the method at `path`, such as `/tidegate.iam.v1.IamService/CreateUser`.
+    ///
+    /// Unlike with [`Client::send`], a write must already have a `request_id`, and the response's
+    /// token is not recorded.
     ///
     /// # Errors
-    /// As [`Client::send`].
+    ///
+    /// See [`Client::send`].
     pub async fn call<M: Message, A: Message + Default>(
         &self,
         path: &str,
@@ -68,82 +75,89 @@ impl Client {
         Ok(A::decode(self.call_bytes(path, message.encode_to_vec().into()).await?)?)
     }
 
-    /// As [`Client::call`], for a message that is encoded already.
+    /// Like [`Client::call`], but for an already encoded message.
     ///
     /// # Errors
-    /// As [`Client::send`].
+    ///
+    /// See [`Client::send`].
     pub async fn call_bytes(&self, path: &str, message: Bytes) -> Result<Bytes, CallError> {
         let hash = hex::encode(Sha256::digest(&message));
-        let mut tries = 0;
-        let end = tokio::time::Instant::now() + self.retries.all_max;
-        let mut telling: Option<CallError> = None;
+        let mut attempts = 0;
+        let deadline = tokio::time::Instant::now() + self.retries.total_timeout;
+        let mut best_error: Option<CallError> = None;
         loop {
-            tries += 1;
-            let at = self.current();
-            let error = match self.attempt(self.node(at), path, message.clone(), &hash, end).await?
-            {
-                Ok(answer) => return Ok(answer),
-                Err(status) => CallError::tried(status, tries),
-            };
+            attempts += 1;
+            let index = self.current();
+            let error =
+                match self.attempt(self.node(index), path, message.clone(), &hash, deadline).await?
+                {
+                    Ok(response) => return Ok(response),
+                    Err(status) => CallError::from_attempts(status, attempts),
+                };
             if !error.retryable() {
                 return Err(error);
             }
-            if another_may_help(&error) {
-                self.move_on(at);
+            if should_fail_over(&error) {
+                self.fail_over(index);
             }
-            let error = match telling.take() {
-                Some(before) if before.tells() > error.tells() => before.after(tries),
+            let error = match best_error.take() {
+                Some(previous) if previous.priority() > error.priority() => {
+                    previous.with_attempts(attempts)
+                }
                 _ => error,
             };
-            if tries >= self.retries.tries_max {
+            if attempts >= self.retries.max_attempts {
                 return Err(error);
             }
-            let pause = self.retries.pause(tries, (self.jitter.0)());
-            if tokio::time::Instant::now() + pause >= end {
+            let backoff = self.retries.backoff(attempts, (self.jitter.0)());
+            if tokio::time::Instant::now() + backoff >= deadline {
                 return Err(error);
             }
-            telling = Some(error);
-            tokio::time::sleep(pause).await;
+            best_error = Some(error);
+            tokio::time::sleep(backoff).await;
         }
     }
 
-    /// One try at one node: the outer error is ours, the inner one the node's or the network's.
+    /// Makes one attempt. The outer error is local; the inner one comes from the node or the
+    /// network.
     async fn attempt(
         &self,
         node: &Node,
         path: &str,
         message: Bytes,
         hash: &str,
-        end: tokio::time::Instant,
+        deadline: tokio::time::Instant,
     ) -> Result<Result<Bytes, Status>, ClientError> {
         let method = PathAndQuery::try_from(path).map_err(|e| ClientError::Sign(e.to_string()))?;
-        let sent = self.seen.lock().to_send();
-        let what = Signed { authority: &node.authority, path, hash };
+        let sent = self.tokens.lock().to_send();
+        let input = SigningInput { authority: &node.authority, path, hash };
         let request =
-            sign::request(&self.credentials, &self.region, what, (self.clock.0)(), message)?;
-        let mut request = Self::carrying(request, sent.as_deref())?;
-        let patience =
-            self.retries.try_max.min(end.saturating_duration_since(tokio::time::Instant::now()));
-        request.set_timeout(patience);
+            sign::request(&self.credentials, &self.region, input, (self.clock.0)(), message)?;
+        let mut request = Self::with_tokens(request, sent.as_deref())?;
+        let timeout = self
+            .retries
+            .attempt_timeout
+            .min(deadline.saturating_duration_since(tokio::time::Instant::now()));
+        request.set_timeout(timeout);
         let mut grpc = Grpc::new(node.channel.clone());
         let call = async {
             grpc.ready().await.map_err(|e| Status::from_error(Box::new(e)))?;
             grpc.unary(request, method, RawCodec).await
         };
-        let answer = tokio::time::timeout(patience, call).await;
-        let answer: Result<Response<Bytes>, Status> = answer.unwrap_or_else(|_| {
-            let patience = patience.as_secs_f32().ceil();
-            Err(Status::deadline_exceeded(format!("no answer within {patience} s")))
+        let response = tokio::time::timeout(timeout, call).await;
+        let response: Result<Response<Bytes>, Status> = response.unwrap_or_else(|_| {
+            let timeout = timeout.as_secs_f32().ceil();
+            Err(Status::deadline_exceeded(format!("no answer within {timeout} s")))
         });
-        Ok(match answer {
-            Ok(answer) => {
-                let joined = answer.metadata().get(JOINED).and_then(|v| v.to_str().ok());
+        Ok(match response {
+            Ok(response) => {
+                let joined = response.metadata().get(JOINED_HEADER).and_then(|v| v.to_str().ok());
                 if let (Some(sent), Some(joined)) = (sent, joined) {
-                    self.seen.lock().joined(&sent, joined);
+                    self.tokens.lock().apply_join(&sent, joined);
                 }
-                Ok(answer.into_inner())
+                Ok(response.into_inner())
             }
-            Err(status) => Err(node.explain(status)),
+            Err(status) => Err(node.add_context(status)),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Decisions on many questions, each with an answer or a refusal of its own.
+//! Batch and streaming authorization, where each request succeeds or fails independently.
 
 use tidegate_proto::{
     common::v1::{Consistency, ErrorReason, Evidence},
@@ -14,26 +14,27 @@ use crate::{CallError, Client};
 
 const STREAM: &str = "/tidegate.decision.v1.DecisionService/AuthorizeStream";
 
-/// Why one question of many has no answer. It is no "yes".
+/// The failure of one request in a batch or stream. Treat it as a deny.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct Unanswered {
-    /// The reason.
+pub struct EvaluationError {
+    /// Machine-readable reason.
     pub reason: ErrorReason,
-    /// The same for people.
+    /// Human-readable message.
     pub message: String,
-    /// The same question may have an answer later, or at another node.
+    /// True if the request may succeed later or on another node.
     pub retryable: bool,
 }
 
-/// The answer to a question of a batch or a stream, or why it has none.
+/// Converts a decision from a batch or stream into a `Result`.
 ///
 /// # Errors
-/// The error that the node gave for this question.
-pub fn answered(answer: Answer) -> Result<Answer, Unanswered> {
-    match answer.error {
-        None => Ok(answer),
-        Some(error) => Err(Unanswered {
+///
+/// Returns the error that the node reported for this request.
+pub fn into_result(decision: Answer) -> Result<Answer, EvaluationError> {
+    match decision.error {
+        None => Ok(decision),
+        Some(error) => Err(EvaluationError {
             reason: error.reason(),
             retryable: error.retryable,
             message: error.message,
@@ -42,34 +43,40 @@ pub fn answered(answer: Answer) -> Result<Answer, Unanswered> {
 }
 
 impl Client {
-    /// Decides many questions on one view: the answers in their order, and how fresh they are.
+    /// Evaluates many requests against one view. Returns the decisions in order, with the view's
+    /// consistency metadata.
     ///
     /// # Errors
-    /// A refusal of the whole: no view was fresh enough, or the caller may not ask.
+    ///
+    /// Fails if the whole batch is rejected, for example because the view is too stale or the
+    /// caller lacks permission.
     pub async fn authorize_all(
         &self,
-        questions: Vec<Question>,
+        requests: Vec<Question>,
         consistency: Option<Consistency>,
-    ) -> Result<(Vec<Result<Answer, Unanswered>>, Evidence), CallError> {
-        let batch = self.send(&BatchAuthorizeRequest { questions, consistency }).await?;
-        let answers = batch.answers.into_iter().map(answered).collect();
-        Ok((answers, batch.evidence.unwrap_or_default()))
+    ) -> Result<(Vec<Result<Answer, EvaluationError>>, Evidence), CallError> {
+        let batch = self.send(&BatchAuthorizeRequest { questions: requests, consistency }).await?;
+        let decisions = batch.answers.into_iter().map(into_result).collect();
+        Ok((decisions, batch.evidence.unwrap_or_default()))
     }
 
-    /// Answers questions as they come, each as soon as it can be answered; see [`answered`]. The
-    /// stream ends when its node does: ask again what had no answer.
+    /// Evaluates a stream of requests, returning each decision as soon as it is ready. See
+    /// [`into_result`].
+    ///
+    /// The stream ends if the node goes down. Resend any requests that have no response.
     ///
     /// # Errors
-    /// A refusal.
+    ///
+    /// Fails if the node is unreachable or rejects the stream.
     pub async fn authorize_stream(
         &self,
-        questions: impl Stream<Item = AuthorizeStreamRequest> + Send + 'static,
+        requests: impl Stream<Item = AuthorizeStreamRequest> + Send + 'static,
     ) -> Result<Streaming<AuthorizeStreamResponse>, CallError> {
         let node = self.node(self.current());
-        let request = self.signed(node, STREAM, "UNSIGNED-PAYLOAD", questions)?;
+        let request = self.sign_with_hash(node, STREAM, "UNSIGNED-PAYLOAD", requests)?;
         let mut client = DecisionServiceClient::new(node.channel.clone());
-        let answers = client.authorize_stream(request).await;
-        Ok(answers.map_err(|s| CallError::refused(node.explain(s)))?.into_inner())
+        let responses = client.authorize_stream(request).await;
+        Ok(responses.map_err(|s| CallError::from_status(node.add_context(s)))?.into_inner())
     }
 }
 
@@ -80,17 +87,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_without_an_answer_is_no_yes() {
+    fn failed_evaluation_is_not_an_allow() {
         let error = QuestionError {
             reason: ErrorReason::NoSuchEntity.into(),
             message: "nobody".to_owned(),
             retryable: true,
         };
-        let none = Answer { error: Some(error), ..Answer::default() };
-        assert_eq!(none.effect(), Effect::Unspecified);
-        let refused = answered(none).unwrap_err();
-        assert!(refused.reason == ErrorReason::NoSuchEntity && refused.retryable);
-        let yes = Answer { effect: Effect::Allow.into(), ..Answer::default() };
-        assert_eq!(answered(yes.clone()), Ok(yes));
+        let failed = Answer { error: Some(error), ..Answer::default() };
+        assert_eq!(failed.effect(), Effect::Unspecified);
+        let rejection = into_result(failed).unwrap_err();
+        assert!(rejection.reason == ErrorReason::NoSuchEntity && rejection.retryable);
+        let allowed = Answer { effect: Effect::Allow.into(), ..Answer::default() };
+        assert_eq!(into_result(allowed.clone()), Ok(allowed));
     }
 }

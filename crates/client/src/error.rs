@@ -1,4 +1,4 @@
-//! Why a call gave no answer, as types: the reason, whether trying again helps, and what the server said besides.
+//! Client errors, including the server's reason and whether a retry can help.
 
 use std::collections::BTreeMap;
 
@@ -6,21 +6,21 @@ use tidegate_proto::common::v1::ErrorReason;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
-/// Why no call was made.
+/// An error that prevented a request from being sent.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The address is none, or nobody is there.
+    /// The address is invalid or unreachable.
     #[error("`{address}` can't be reached")]
     Connect {
-        /// The address.
+        /// The address that was tried.
         address: String,
-        /// Why.
+        /// The underlying transport error.
         source: tonic::transport::Error,
     },
-    /// No address was given.
+    /// The list of addresses was empty.
     #[error("no endpoint was given")]
     NoEndpoint,
-    /// The request can't be signed.
+    /// The request could not be signed.
     #[error("the request can't be signed: {0}")]
     Sign(String),
 }
@@ -31,54 +31,56 @@ impl From<ClientError> for Status {
     }
 }
 
-/// Why a call was refused, in the words of `ErrorReason`, and whether trying again can help. Where the server said nothing of the kind, the
-/// call broke on its way: then the reason is the name of the gRPC code, and trying again helps unless the code says otherwise.
+/// Returns a status's `ErrorReason` name and whether it is retryable.
+///
+/// If the server sent no error details, the reason is the name of the gRPC code, and only transport
+/// failures are retryable.
 pub fn reason(status: &Status) -> (String, bool) {
     let details = status.get_error_details();
     match details.error_info() {
         Some(info) => {
             (info.reason.clone(), info.metadata.get("retryable").is_some_and(|r| r == "true"))
         }
-        None => (format!("{:?}", status.code()), broke(status)),
+        None => (format!("{:?}", status.code()), is_transport_error(status)),
     }
 }
 
-/// Whether a call broke between here and the server, rather than being refused by it.
-fn broke(status: &Status) -> bool {
+/// Returns whether a call failed in transit instead of being rejected by the server.
+fn is_transport_error(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded => true,
-        // What tonic makes of a connection that ends in the middle of an answer.
+        // tonic uses these codes for a connection that closes in the middle of a response.
         Code::Unknown | Code::Internal => std::error::Error::source(status).is_some(),
         _ => false,
     }
 }
 
-/// Why a call gave no answer.
+/// An error from an API call.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// It could not be made.
+    /// The request could not be sent.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The server refused it, after `tries` tries; or it could not be reached.
-    #[error("{}", sentence(status, reason))]
+    /// The server rejected the request or could not be reached.
+    #[error("{}", format_status(status, reason))]
     Refused {
-        /// In the words of `ErrorReason`; the name of a gRPC code where the call broke on its way.
+        /// The `ErrorReason` name, or the name of the gRPC code for a transport failure.
         reason: String,
-        /// Whether trying again later may help.
+        /// True if a later retry may succeed.
         retryable: bool,
-        /// How often it was tried.
-        tries: u32,
-        /// What the server said besides, such as `node` and `position`.
+        /// Number of attempts made.
+        attempts: u32,
+        /// Additional error metadata, such as `node` and `position`.
         details: BTreeMap<String, String>,
-        /// What the server said.
+        /// The gRPC status.
         status: Box<Status>,
     },
-    /// The answer is of another type than was asked for.
+    /// The response is not of the expected type.
     #[error("the answer can't be read: {0}")]
     Answer(#[from] prost::DecodeError),
 }
 
-fn sentence(status: &Status, reason: &str) -> String {
+fn format_status(status: &Status, reason: &str) -> String {
     match std::error::Error::source(status) {
         Some(source) => format!("{}: {source} ({reason})", status.message()),
         None => format!("{} ({reason})", status.message()),
@@ -86,7 +88,7 @@ fn sentence(status: &Status, reason: &str) -> String {
 }
 
 impl CallError {
-    /// The reason of a refusal; empty for other errors.
+    /// Returns the reason of an RPC error, or an empty string for other errors.
     pub fn reason(&self) -> &str {
         match self {
             Self::Refused { reason, .. } => reason,
@@ -94,30 +96,31 @@ impl CallError {
         }
     }
 
-    /// The reason as the protocol's enum; unspecified where the server named none.
+    /// Returns the reason as an enum, which is unspecified if the server sent none.
     pub fn kind(&self) -> ErrorReason {
         ErrorReason::from_str_name(&format!("ERROR_REASON_{}", self.reason())).unwrap_or_default()
     }
 
-    /// Whether the same call may succeed later.
+    /// Returns whether the same call may succeed later.
     pub fn retryable(&self) -> bool {
         matches!(self, Self::Refused { retryable: true, .. })
     }
 
-    /// Whether the call may have taken effect all the same: there was no answer to tell.
+    /// Returns whether the call may have taken effect despite the error.
     pub fn outcome_unknown(&self) -> bool {
         match self {
             Self::Refused { status, .. } => {
-                let unnamed = self.kind() == ErrorReason::Unspecified && broke(status);
-                unnamed || self.kind() == ErrorReason::UnknownOutcome
+                let is_transport =
+                    self.kind() == ErrorReason::Unspecified && is_transport_error(status);
+                is_transport || self.kind() == ErrorReason::UnknownOutcome
             }
             _ => false,
         }
     }
 
-    /// How much it tells of a call that is tried again. That it may have taken effect no later refusal takes back; that a node
-    /// can't be reached says least.
-    pub(crate) fn tells(&self) -> u8 {
+    /// Ranks the errors of a retried call. An unknown outcome ranks highest because no later error
+    /// rules it out; an unreachable node ranks lowest.
+    pub(crate) fn priority(&self) -> u8 {
         match self {
             Self::Refused { status, .. } => match self.kind() {
                 ErrorReason::UnknownOutcome => 2,
@@ -129,21 +132,21 @@ impl CallError {
         }
     }
 
-    /// The same after so many tries.
-    pub(crate) fn after(mut self, all: u32) -> Self {
-        if let Self::Refused { tries, .. } = &mut self {
-            *tries = all;
+    /// Sets the number of attempts.
+    pub(crate) fn with_attempts(mut self, total: u32) -> Self {
+        if let Self::Refused { attempts, .. } = &mut self {
+            *attempts = total;
         }
         self
     }
 
-    /// A refusal as it came, tried once.
-    pub fn refused(status: Status) -> Self {
-        Self::tried(status, 1)
+    /// Converts the status of a single attempt.
+    pub fn from_status(status: Status) -> Self {
+        Self::from_attempts(status, 1)
     }
 
-    /// A refusal after `tries` tries.
-    pub(crate) fn tried(status: Status, tries: u32) -> Self {
+    /// Converts the final status after `attempts` attempts.
+    pub(crate) fn from_attempts(status: Status, attempts: u32) -> Self {
         let (reason, retryable) = reason(&status);
         let details = status.get_error_details();
         let details = details.error_info().map_or_else(BTreeMap::new, |info| {
@@ -153,7 +156,7 @@ impl CallError {
                 .map(|(key, value)| (key.clone(), value.clone()))
                 .collect()
         });
-        Self::Refused { reason, retryable, tries, details, status: Box::new(status) }
+        Self::Refused { reason, retryable, attempts, details, status: Box::new(status) }
     }
 }
 
@@ -163,7 +166,7 @@ mod tests {
 
     use super::*;
 
-    fn said(code: Code, reason: &str, retryable: &str) -> Status {
+    fn status_with(code: Code, reason: &str, retryable: &str) -> Status {
         let metadata = [("retryable", retryable), ("node", "n5")];
         let metadata = metadata.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let details = ErrorDetails::with_error_info(reason, "tidegate.dev", metadata);
@@ -171,9 +174,12 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_keeps_what_the_server_said() {
-        let error =
-            CallError::refused(said(Code::FailedPrecondition, "NOT_YET_PROPAGATED", "true"));
+    fn preserves_server_error_details() {
+        let error = CallError::from_status(status_with(
+            Code::FailedPrecondition,
+            "NOT_YET_PROPAGATED",
+            "true",
+        ));
         assert_eq!(error.kind(), ErrorReason::NotYetPropagated);
         assert!(error.retryable() && !error.outcome_unknown());
         assert_eq!(error.to_string(), "it is so (NOT_YET_PROPAGATED)");
@@ -182,21 +188,25 @@ mod tests {
     }
 
     #[test]
-    fn the_servers_word_counts_more_than_the_code() {
-        assert!(!CallError::refused(said(Code::Unavailable, "INTERNAL", "false")).retryable());
-        assert!(CallError::refused(Status::unavailable("gone")).retryable());
-        assert!(!CallError::refused(Status::unimplemented("no such method")).retryable());
+    fn retryable_metadata_overrides_status_code() {
+        assert!(
+            !CallError::from_status(status_with(Code::Unavailable, "INTERNAL", "false"))
+                .retryable()
+        );
+        assert!(CallError::from_status(Status::unavailable("gone")).retryable());
+        assert!(!CallError::from_status(Status::unimplemented("no such method")).retryable());
     }
 
     #[test]
-    fn without_an_answer_the_outcome_is_unknown() {
-        assert!(CallError::refused(Status::unavailable("gone")).outcome_unknown());
+    fn outcome_is_unknown_without_response() {
+        assert!(CallError::from_status(Status::unavailable("gone")).outcome_unknown());
         assert!(
-            CallError::refused(said(Code::DeadlineExceeded, "UNKNOWN_OUTCOME", "true"))
+            CallError::from_status(status_with(Code::DeadlineExceeded, "UNKNOWN_OUTCOME", "true"))
                 .outcome_unknown()
         );
         assert!(
-            !CallError::refused(said(Code::NotFound, "NO_SUCH_ENTITY", "false")).outcome_unknown()
+            !CallError::from_status(status_with(Code::NotFound, "NO_SUCH_ENTITY", "false"))
+                .outcome_unknown()
         );
     }
 }

@@ -1,5 +1,8 @@
-//! The Rust client: signs each call with the published `aws-sigv4`, tries again what may be tried again, at another node where one is
-//! away or behind, and remembers what it has seen, so that a session reads its own writes and never goes back.
+//! The Rust client for Tidegate's gRPC API.
+//!
+//! [`Client`] signs each request with Signature Version 4 and retries it when that is safe, failing
+//! over to another node if one is unreachable or lagging. It also tracks consistency tokens, so a
+//! session reads its own writes and never observes older state than it has already seen.
 //!
 //! ```no_run
 //! # async fn example(client: tidegate_client::Client) -> Result<(), tidegate_client::CallError> {
@@ -9,36 +12,36 @@
 //! let request = CreateUserRequest { user_name: "ada".into(), ..CreateUserRequest::default() };
 //! let created = client.send(&request).await?;
 //! let token = created.metadata.unwrap_or_default().token;
-//! let mut waiting = client.propagation(&token, None, std::time::Duration::from_secs(10));
-//! while let Some(progress) = waiting.next().await? {
+//! let mut wait = client.propagation(&token, None, std::time::Duration::from_secs(10));
+//! while let Some(progress) = wait.next().await? {
 //!     match progress {
-//!         Progress::Arrived(arrival) => println!("{} decides on it", arrival.node),
-//!         Progress::Finished(end) => println!("everywhere: {}", end.covered),
+//!         Progress::Reached(event) => println!("visible on {}", event.node),
+//!         Progress::Finished(end) => println!("fully propagated: {}", end.covered),
 //!     }
 //! }
 //! # Ok(()) }
 //! ```
 //!
-//! Where the generated gRPC clients do the talking, [`Client::sign`] makes the requests that they send.
+//! To use the generated gRPC clients directly, build their requests with [`Client::sign`].
 
 mod audit;
 mod call;
 mod decision;
 mod error;
-mod memory;
 mod operation;
 mod propagation;
 mod quarantine;
 mod raw;
 mod retries;
 mod sign;
+mod tokens;
 
 pub use call::request_id;
-pub use decision::{Unanswered, answered};
+pub use decision::{EvaluationError, into_result};
 pub use error::{CallError, ClientError, reason};
 pub use operation::Operation;
-pub use propagation::{Arrived, Progress, Propagated, Waiting};
-pub use quarantine::{Receipt, Receipts};
+pub use propagation::{Progress, PropagationEvent, PropagationResult, PropagationWait};
+pub use quarantine::{QuarantineEvent, QuarantineStream};
 pub use retries::Retries;
 pub use sign::Credentials;
 
@@ -62,64 +65,65 @@ use tonic::{
 };
 
 use crate::{
-    memory::Memory,
     retries::Jitter,
-    sign::{Clock, Signed},
+    sign::{Clock, SigningInput},
+    tokens::TokenSet,
 };
 
-/// How long a connection may take to come up.
-const CONNECT_MAX: Duration = Duration::from_secs(5);
-/// How long a connection with calls under way may be silent before it is asked for a sign of life, and how long that may take.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// Metadata of a call: tokens that the answer must cover.
-const AT_LEAST: &str = "x-tidegate-at-least";
-/// Metadata of an answer: the join of those tokens, where they were several.
-const JOINED: &str = "x-tidegate-joined";
+/// Timeout for establishing a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval and timeout of HTTP/2 keep-alive pings while calls are in flight.
+const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// Request metadata: the consistency tokens that the response must cover.
+const AT_LEAST_HEADER: &str = "x-tidegate-at-least";
+/// Response metadata: a single token that replaces those of the request, if there were several.
+const JOINED_HEADER: &str = "x-tidegate-joined";
 
-/// A node, and the connection to it.
+/// A node and the connection to it.
 #[derive(Clone, Debug)]
 struct Node {
     address: String,
-    /// What calls to it sign as `host`.
+    /// The `host` value to sign.
     authority: String,
     channel: Channel,
 }
 
 impl Node {
-    /// A failure of the connection says which one.
-    fn explain(&self, status: Status) -> Status {
+    /// Adds the node's address to a transport error.
+    fn add_context(&self, status: Status) -> Status {
         let Some(mut source) = std::error::Error::source(&status) else { return status };
-        while let Some(deeper) = source.source() {
-            source = deeper;
+        while let Some(inner) = source.source() {
+            source = inner;
         }
         Status::unavailable(format!("`{}` can't be reached: {source}", self.address))
     }
 }
 
-/// Connections to some nodes, and the session's memory.
+/// A client for one or more nodes. Clones share connections and session state.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// The first one that answered comes first.
+    /// Starts with the node that accepted the initial connection.
     nodes: Arc<Vec<Node>>,
-    /// Which node is asked.
-    at: Arc<AtomicUsize>,
+    /// Index of the node that receives requests.
+    current: Arc<AtomicUsize>,
     retries: Retries,
     jitter: Jitter,
     clock: Clock,
     credentials: Credentials,
     region: String,
-    seen: Arc<Mutex<Memory>>,
+    tokens: Arc<Mutex<TokenSet>>,
 }
 
-/// What calls to an endpoint sign as `host`.
+/// Returns the `host` value to sign for an endpoint.
 fn authority(endpoint: &Endpoint) -> String {
     endpoint.uri().authority().map(ToString::to_string).unwrap_or_default()
 }
 
-/// Accepts an endpoint whose certificate the authority has signed for the host that is called.
+/// Returns a TLS configuration that requires a certificate for the endpoint's host, signed by the
+/// CA in `ca_pem`.
 pub fn tls_config(endpoint: &Endpoint, ca_pem: &str) -> ClientTlsConfig {
     let host = endpoint.uri().host().unwrap_or_default();
-    // An IPv6 address has brackets in a URI, and none in a certificate.
+    // An IPv6 address has brackets in a URI but not in a certificate.
     let host = host.trim_start_matches('[').trim_end_matches(']');
     ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca_pem)).domain_name(host)
 }
@@ -132,47 +136,51 @@ fn node(address: &str, ca_pem: &str) -> Result<(Node, Endpoint), ClientError> {
     let endpoint = endpoint
         .tls_config(tls)
         .map_err(fail)?
-        .connect_timeout(CONNECT_MAX)
-        .http2_keep_alive_interval(SILENCE_MAX)
-        .keep_alive_timeout(SILENCE_MAX);
+        .connect_timeout(CONNECT_TIMEOUT)
+        .http2_keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(KEEP_ALIVE);
     let node = Node { address: address.to_owned(), authority, channel: endpoint.connect_lazy() };
     Ok((node, endpoint))
 }
 
 impl Client {
-    /// Connects to the first of `addresses` (`https://host:port`) that answers. The others are there for when it no longer does.
+    /// Connects to the first reachable address (`https://host:port`). The others are used for
+    /// failover.
     pub async fn connect(
         addresses: &[String],
         ca_pem: &str,
         credentials: Credentials,
     ) -> Result<Self, ClientError> {
         let mut nodes = Vec::new();
-        let mut answers = None;
-        let mut last = ClientError::NoEndpoint;
+        let mut connected = None;
+        let mut last_error = ClientError::NoEndpoint;
         for address in addresses {
             let (mut node, endpoint) = node(address, ca_pem)?;
-            if answers.is_none() {
+            if connected.is_none() {
                 match endpoint.connect().await {
                     Ok(channel) => {
                         node.channel = channel;
-                        answers = Some(nodes.len());
+                        connected = Some(nodes.len());
                     }
-                    Err(source) => last = ClientError::Connect { address: address.clone(), source },
+                    Err(source) => {
+                        last_error = ClientError::Connect { address: address.clone(), source }
+                    }
                 }
             }
             nodes.push(node);
         }
-        let Some(first) = answers else { return Err(last) };
+        let Some(first) = connected else { return Err(last_error) };
         nodes.rotate_left(first);
-        Ok(Self::of(nodes, credentials))
+        Ok(Self::new(nodes, credentials))
     }
 
-    /// Over connections that the caller makes: a transport of one's own below, such as a tunnel or a simulated network. Each comes
-    /// with the address (`http://host:port`) under which the node is known to its callers.
+    /// Creates a client over existing channels, such as a tunnel or a simulated network. Each
+    /// channel is paired with the node's client address (`http://host:port`).
     ///
     /// # Errors
-    /// There is none, or an address that is no URI.
-    pub fn over(
+    ///
+    /// Fails if `channels` is empty or an address is not a valid URI.
+    pub fn from_channels(
         channels: Vec<(String, Channel)>,
         credentials: Credentials,
     ) -> Result<Self, ClientError> {
@@ -187,107 +195,118 @@ impl Client {
         if nodes.is_empty() {
             Err(ClientError::NoEndpoint)
         } else {
-            Ok(Self::of(nodes, credentials))
+            Ok(Self::new(nodes, credentials))
         }
     }
 
-    fn of(nodes: Vec<Node>, credentials: Credentials) -> Self {
+    fn new(nodes: Vec<Node>, credentials: Credentials) -> Self {
         Self {
             nodes: Arc::new(nodes),
-            at: Arc::default(),
+            current: Arc::default(),
             retries: Retries::default(),
             jitter: Jitter(Arc::new(|| rand::rng().random())),
             clock: Clock(Arc::new(SystemTime::now)),
             credentials,
             region: "us-east-1".to_owned(),
-            seen: Arc::default(),
+            tokens: Arc::default(),
         }
     }
 
-    /// The same with another clock for its signatures, which nodes accept within five minutes of their own.
+    /// Returns a client that signs with a different clock. Nodes accept up to five minutes of skew.
     #[must_use]
     pub fn with_clock(&self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
         Self { clock: Clock(Arc::new(now)), ..self.clone() }
     }
 
-    /// The same with other retries.
+    /// Returns a client with a different retry policy.
     #[must_use]
     pub fn with_retries(&self, retries: Retries) -> Self {
         Self { retries, ..self.clone() }
     }
 
-    /// The same with another source of chance for the pauses between tries: each draw is a share from 0 to 1.
+    /// Returns a client with a different source of backoff jitter, which must return values from 0
+    /// to 1.
     #[must_use]
-    pub fn with_jitter(&self, draw: impl Fn() -> f64 + Send + Sync + 'static) -> Self {
-        Self { jitter: Jitter(Arc::new(draw)), ..self.clone() }
+    pub fn with_jitter(&self, random: impl Fn() -> f64 + Send + Sync + 'static) -> Self {
+        Self { jitter: Jitter(Arc::new(random)), ..self.clone() }
     }
 
-    fn node(&self, at: usize) -> &Node {
-        // There is at least one: connecting to none is an error.
+    fn node(&self, index: usize) -> &Node {
+        // The constructors reject an empty list of nodes.
         #[expect(
             clippy::indexing_slicing,
-            reason = "the index is below the length, which is not zero"
+            reason = "the index is reduced modulo the nonzero length"
         )]
-        &self.nodes[at % self.nodes.len()]
+        &self.nodes[index % self.nodes.len()]
     }
 
     fn current(&self) -> usize {
-        self.at.load(Ordering::Relaxed)
+        self.current.load(Ordering::Relaxed)
     }
 
-    /// Leaves the node `at` for the next one. Of several calls that failed there the first moves on.
-    fn move_on(&self, at: usize) {
-        let next = (at + 1) % self.nodes.len();
-        let _moved = self.at.compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed);
+    /// Switches from node `index` to the next one. If several calls fail on the same node, only the
+    /// first one switches.
+    fn fail_over(&self, index: usize) {
+        let next = (index + 1) % self.nodes.len();
+        let _moved =
+            self.current.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    /// The same nodes with other credentials. The memory of what was seen goes along.
+    /// Returns a client with different credentials that shares this client's connections and
+    /// tokens.
     #[must_use]
     pub fn with_credentials(&self, credentials: Credentials) -> Self {
         Self { credentials, ..self.clone() }
     }
 
-    /// A session of its own: it starts with what this one has seen, and what it sees stays its own.
+    /// Returns an independent session that starts with a copy of this session's tokens.
     #[must_use]
     pub fn session(&self) -> Self {
-        Self { seen: Arc::new(Mutex::new(self.seen.lock().clone())), ..self.clone() }
+        Self { tokens: Arc::new(Mutex::new(self.tokens.lock().clone())), ..self.clone() }
     }
 
-    /// The first node, for the generated clients. Requests for it come from [`Client::sign`].
+    /// Returns the channel to the first node, for use with the generated clients and
+    /// [`Client::sign`].
     pub fn channel(&self) -> Channel {
         self.node(0).channel.clone()
     }
 
-    /// Remembers a token of an answer. From then on no call is answered on an older state.
-    pub fn saw(&self, token: &str) {
-        self.seen.lock().saw(token);
+    /// Records a response's consistency token, so that later calls never read older state.
+    pub fn observe_token(&self, token: &str) {
+        self.tokens.lock().observe(token);
     }
 
-    /// Takes over the join of the tokens that went with a request of [`Client::sign`], from the metadata of request and answer. Callers
-    /// of the generated clients who remember many tokens need it; [`Client::send`] and [`Client::call`] do it by themselves.
-    pub fn joined(&self, request: &MetadataMap, answer: &MetadataMap) {
-        let of = |metadata: &MetadataMap, key| {
+    /// Replaces the tokens sent with a request from [`Client::sign`] by the joined token in the
+    /// response metadata.
+    ///
+    /// Call this if you use the generated clients and record many tokens. [`Client::send`] and
+    /// [`Client::call`] do it automatically.
+    pub fn apply_joined_token(&self, request: &MetadataMap, response: &MetadataMap) {
+        let header = |metadata: &MetadataMap, key| {
             metadata.get(key).and_then(|v| v.to_str().ok()).map(str::to_owned)
         };
-        if let (Some(sent), Some(joined)) = (of(request, AT_LEAST), of(answer, JOINED)) {
-            self.seen.lock().joined(&sent, &joined);
+        if let (Some(sent), Some(joined)) =
+            (header(request, AT_LEAST_HEADER), header(response, JOINED_HEADER))
+        {
+            self.tokens.lock().apply_join(&sent, &joined);
         }
     }
 
-    /// At least as fresh as everything that this session has seen: reads its own writes at any node.
-    pub fn at_least_seen(&self) -> Consistency {
-        let tokens = self.seen.lock().all();
+    /// Returns a consistency level that covers all of this session's tokens, for read-your-writes
+    /// on any node.
+    pub fn session_consistency(&self) -> Consistency {
+        let tokens = self.tokens.lock().all();
         Consistency { mode: Some(Mode::AtLeastAsFresh(AtLeastAsFresh { tokens })) }
     }
 
-    /// A signed request for the method at `path`.
+    /// Returns a signed request for the method at `path`.
     pub fn sign<M: Message>(&self, path: &str, message: M) -> Result<Request<M>, ClientError> {
         self.sign_for(self.node(0), path, message)
     }
 
-    /// A signed request whose payload is a stream.
+    /// Returns a signed request with a streaming, unsigned payload.
     pub fn sign_stream<S>(&self, path: &str, stream: S) -> Result<Request<S>, ClientError> {
-        self.signed(self.node(0), path, "UNSIGNED-PAYLOAD", stream)
+        self.sign_with_hash(self.node(0), path, "UNSIGNED-PAYLOAD", stream)
     }
 
     fn sign_for<M: Message>(
@@ -297,32 +316,32 @@ impl Client {
         message: M,
     ) -> Result<Request<M>, ClientError> {
         let hash = hex::encode(Sha256::digest(message.encode_to_vec()));
-        self.signed(node, path, &hash, message)
+        self.sign_with_hash(node, path, &hash, message)
     }
 
-    fn signed<M>(
+    fn sign_with_hash<M>(
         &self,
         node: &Node,
         path: &str,
         hash: &str,
         message: M,
     ) -> Result<Request<M>, ClientError> {
-        let what = Signed { authority: &node.authority, path, hash };
+        let input = SigningInput { authority: &node.authority, path, hash };
         let request =
-            sign::request(&self.credentials, &self.region, what, (self.clock.0)(), message)?;
-        let tokens = self.seen.lock().to_send();
-        Self::carrying(request, tokens.as_deref())
+            sign::request(&self.credentials, &self.region, input, (self.clock.0)(), message)?;
+        let tokens = self.tokens.lock().to_send();
+        Self::with_tokens(request, tokens.as_deref())
     }
 
-    /// The request, with the tokens that its answer must cover.
-    fn carrying<M>(
+    /// Attaches the consistency tokens that the response must cover.
+    fn with_tokens<M>(
         mut request: Request<M>,
         tokens: Option<&str>,
     ) -> Result<Request<M>, ClientError> {
         if let Some(tokens) = tokens {
             let value =
                 MetadataValue::try_from(tokens).map_err(|e| ClientError::Sign(e.to_string()))?;
-            request.metadata_mut().insert(AT_LEAST, value);
+            request.metadata_mut().insert(AT_LEAST_HEADER, value);
         }
         Ok(request)
     }

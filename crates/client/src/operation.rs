@@ -1,29 +1,30 @@
-//! Every call that has one answer, as a type: its path, its answer, and the names under which both sides remember it.
+//! Maps each unary request type to its method path, response type, idempotency key and consistency
+//! token.
 
 use prost::Message;
 use tidegate_proto::{
     audit, cluster, decision, iam, membership, propagation, region, sts, workload,
 };
 
-/// A request that [`Client::send`](crate::Client::send) makes.
+/// A request that can be passed to [`Client::send`](crate::Client::send).
 pub trait Operation: Message + Clone {
-    /// The method, `/package.Service/Method`.
+    /// The method path, `/package.Service/Method`.
     const PATH: &str;
-    /// What it answers.
+    /// The response message.
     type Answer: Message + Default;
 
-    /// The name of the request, by which a change that is sent again takes effect once. Reads have none.
+    /// Returns the request's idempotency key, or `None` if it does not have one.
     fn request_id(&mut self) -> Option<&mut String> {
         None
     }
 
-    /// The token of an answer, where it has one.
-    fn token(_answer: &Self::Answer) -> Option<&str> {
+    /// Returns the response's consistency token, if it has one.
+    fn token(_response: &Self::Answer) -> Option<&str> {
         None
     }
 }
 
-macro_rules! parts {
+macro_rules! accessors {
     (change) => {
         fn request_id(&mut self) -> Option<&mut String> {
             Some(&mut self.request_id)
@@ -47,10 +48,10 @@ macro_rules! operations {
             const PATH: &str = concat!("/", $service, "/", stringify!($method));
             type Answer = $area::v1::$answer;
 
-            parts!($kind);
+            accessors!($kind);
         })*
 
-        /// Path, request and answer of each operation.
+        /// The path, request type and response type of each operation.
         #[cfg(test)]
         const ALL: &[(&str, &str, &str)] =
             &[$(($area::v1::$request::PATH, stringify!($request), stringify!($answer))),*];
@@ -186,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_the_protocol() {
+    fn table_matches_proto_descriptors() {
         let files = FileDescriptorSet::decode(tidegate_proto::FILE_DESCRIPTORS).unwrap().file;
         let last = |name: &str| name.rsplit('.').next().unwrap_or_default().to_owned();
         let mut protocol = BTreeSet::new();
@@ -203,8 +204,8 @@ mod tests {
         }
         let table: BTreeSet<_> = ALL
             .iter()
-            .map(|(path, request, answer)| {
-                ((*path).to_owned(), (*request).to_owned(), (*answer).to_owned())
+            .map(|(path, request, response)| {
+                ((*path).to_owned(), (*request).to_owned(), (*response).to_owned())
             })
             .collect();
         assert_eq!(table, protocol);

@@ -1,4 +1,4 @@
-//! Waiting until a change has arrived, and watching changes arrive.
+//! Waiting for and watching the propagation of changes.
 
 use std::{
     collections::BTreeSet,
@@ -17,44 +17,45 @@ use crate::{CallError, Client};
 const WAIT: &str = "/tidegate.propagation.v1.PropagationService/WaitForPropagation";
 const WATCH: &str = "/tidegate.propagation.v1.PropagationService/WatchPropagation";
 
-/// A node decides on the change now.
+/// A change taking effect on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Arrived {
-    /// The node.
+pub struct PropagationEvent {
+    /// Node name.
     pub node: String,
-    /// Its region.
+    /// The node's region.
     pub region: String,
-    /// Time since the commit, never below the truth. Absent where the asked node did not see the commit.
+    /// Upper bound on the time since the commit. `None` if the responding node did not observe the
+    /// commit.
     pub upper_bound: Option<Duration>,
-    /// The likeliest time since the commit.
+    /// Best estimate of the time since the commit.
     pub estimate: Option<Duration>,
 }
 
-/// How a wait ended.
+/// The result of waiting for propagation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Propagated {
-    /// Whether everyone who was asked for has it.
+pub struct PropagationResult {
+    /// True if the change reached the whole scope.
     pub covered: bool,
-    /// Nodes that have it.
+    /// Nodes that have the change.
     pub reached: Vec<String>,
-    /// Nodes that do not, as far as was heard.
+    /// Nodes that have not confirmed the change.
     pub missing: Vec<String>,
 }
 
-/// What a wait yields.
+/// An update from a propagation wait.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// One more node decides on the change.
-    Arrived(Arrived),
-    /// The wait is over. Nothing follows.
-    Finished(Propagated),
+    /// The change has taken effect on another node.
+    Arrived(PropagationEvent),
+    /// The wait has ended. This is the last update.
+    Finished(PropagationResult),
 }
 
 fn duration(d: Option<&prost_types::Duration>) -> Option<Duration> {
     d.map(|d| Duration::new(d.seconds.unsigned_abs(), d.nanos.unsigned_abs()))
 }
 
-impl From<Arrival> for Arrived {
+impl From<Arrival> for PropagationEvent {
     fn from(a: Arrival) -> Self {
         let (upper_bound, estimate) =
             (duration(a.upper_bound.as_ref()), duration(a.estimate.as_ref()));
@@ -62,43 +63,45 @@ impl From<Arrival> for Arrived {
     }
 }
 
-/// A wait that is under way. Each node is told once, also where the wait had to go on at another node.
+/// A propagation wait in progress. Each node is reported once, even across a failover.
 #[derive(Debug)]
-pub struct Waiting {
+pub struct PropagationWait {
     client: Client,
     token: String,
     scope: Option<Scope>,
-    end: Instant,
+    deadline: Instant,
     events: Option<Streaming<WaitForPropagationResponse>>,
-    told: BTreeSet<String>,
+    reported: BTreeSet<String>,
     failures: u32,
-    over: bool,
+    is_finished: bool,
 }
 
-impl Waiting {
-    /// What happens next; `None` once [`Progress::Finished`] was given.
+impl PropagationWait {
+    /// Returns the next update, or `None` after [`Progress::Finished`].
     ///
     /// # Errors
-    /// A refusal, or that no node answers any more. That the time ran out is none: [`Propagated::missing`] names who lacks the change.
+    ///
+    /// Fails if the request is rejected or no node is reachable. A timeout is not an error:
+    /// [`PropagationResult::missing`] lists the nodes that lack the change.
     pub async fn next(&mut self) -> Result<Option<Progress>, CallError> {
-        while !self.over {
-            let said = match self.events.take() {
-                Some(events) => self.listen(events).await,
-                None => self.ask().await.map(|()| None),
+        while !self.is_finished {
+            let result = match self.events.take() {
+                Some(events) => self.next_event(events).await,
+                None => self.open_stream().await.map(|()| None),
             };
-            match said {
+            match result {
                 Ok(Some(progress)) => return Ok(Some(progress)),
                 Ok(None) => {}
-                Err(error) => self.fail(error).await?,
+                Err(error) => self.retry_or_fail(error).await?,
             }
         }
         Ok(None)
     }
 
-    async fn ask(&mut self) -> Result<(), CallError> {
-        let left = self.end.saturating_duration_since(Instant::now());
-        let seconds = i64::try_from(left.as_secs()).unwrap_or(i64::MAX);
-        let nanos = i32::try_from(left.subsec_nanos()).unwrap_or(0);
+    async fn open_stream(&mut self) -> Result<(), CallError> {
+        let remaining = self.deadline.saturating_duration_since(Instant::now());
+        let seconds = i64::try_from(remaining.as_secs()).unwrap_or(i64::MAX);
+        let nanos = i32::try_from(remaining.subsec_nanos()).unwrap_or(0);
         let message = WaitForPropagationRequest {
             token: self.token.clone(),
             scope: self.scope.clone(),
@@ -108,30 +111,31 @@ impl Waiting {
         let request = self.client.sign_for(node, WAIT, message)?;
         let mut service = PropagationServiceClient::new(node.channel.clone());
         let events = service.wait_for_propagation(request).await;
-        self.events = Some(events.map_err(|s| CallError::refused(node.explain(s)))?.into_inner());
+        self.events =
+            Some(events.map_err(|s| CallError::from_status(node.add_context(s)))?.into_inner());
         Ok(())
     }
 
-    async fn listen(
+    async fn next_event(
         &mut self,
         mut events: Streaming<WaitForPropagationResponse>,
     ) -> Result<Option<Progress>, CallError> {
         let ended = || Status::unavailable("the node ended the answer before the wait was over");
-        let event = events.message().await.map_err(CallError::refused)?;
+        let event = events.message().await.map_err(CallError::from_status)?;
         self.failures = 0;
-        let progress = match event.ok_or_else(|| CallError::refused(ended()))?.event {
-            Some(Event::Arrival(a)) if self.told.insert(a.node.clone()) => {
+        let progress = match event.ok_or_else(|| CallError::from_status(ended()))?.event {
+            Some(Event::Arrival(a)) if self.reported.insert(a.node.clone()) => {
                 Some(Progress::Arrived(a.into()))
             }
-            Some(Event::Finished(f)) if !f.covered && Instant::now() < self.end => {
-                // The node's own patience ended before ours.
-                tokio::time::sleep(self.client.retries.pause_first).await;
+            Some(Event::Finished(f)) if !f.covered && Instant::now() < self.deadline => {
+                // The server's wait limit is shorter than our timeout, so start another wait.
+                tokio::time::sleep(self.client.retries.initial_backoff).await;
                 return Ok(None);
             }
             Some(Event::Finished(f)) => {
-                self.over = true;
+                self.is_finished = true;
                 let (covered, reached, missing) = (f.covered, f.reached, f.missing);
-                Some(Progress::Finished(Propagated { covered, reached, missing }))
+                Some(Progress::Finished(PropagationResult { covered, reached, missing }))
             }
             Some(Event::Arrival(_)) | None => None,
         };
@@ -139,64 +143,75 @@ impl Waiting {
         Ok(progress)
     }
 
-    /// Goes on at another node, or gives up.
-    async fn fail(&mut self, error: CallError) -> Result<(), CallError> {
+    /// Fails over to the next node, or returns the error if it cannot be retried.
+    async fn retry_or_fail(&mut self, error: CallError) -> Result<(), CallError> {
         self.failures += 1;
         let retries = self.client.retries;
-        let spent = self.failures >= retries.tries_max || Instant::now() >= self.end;
-        if !error.retryable() || spent {
-            self.over = true;
+        let is_exhausted = self.failures >= retries.max_attempts || Instant::now() >= self.deadline;
+        if !error.retryable() || is_exhausted {
+            self.is_finished = true;
             return Err(error);
         }
-        self.client.move_on(self.client.current());
-        tokio::time::sleep(retries.pause(self.failures, (self.client.jitter.0)())).await;
+        self.client.fail_over(self.client.current());
+        tokio::time::sleep(retries.backoff(self.failures, (self.client.jitter.0)())).await;
         Ok(())
     }
 }
 
 impl Client {
-    /// Waits until the changes of `token` decide everywhere in `scope` (`None`: at all nodes) or `patience` is over, and yields each node as
-    /// it is heard of. Nothing is asked before the first [`Waiting::next`].
-    pub fn propagation(&self, token: &str, scope: Option<Scope>, patience: Duration) -> Waiting {
-        Waiting {
+    /// Waits until the changes of `token` have taken effect throughout `scope` (all nodes if
+    /// `None`) or `timeout` expires, reporting each node along the way.
+    ///
+    /// No request is sent until the first call to [`PropagationWait::next`].
+    pub fn propagation(
+        &self,
+        token: &str,
+        scope: Option<Scope>,
+        timeout: Duration,
+    ) -> PropagationWait {
+        PropagationWait {
             client: self.clone(),
             token: token.to_owned(),
             scope,
-            end: Instant::now() + patience,
+            deadline: Instant::now() + timeout,
             events: None,
-            told: BTreeSet::new(),
+            reported: BTreeSet::new(),
             failures: 0,
-            over: false,
+            is_finished: false,
         }
     }
 
-    /// As [`Client::propagation`], told to `arrived` until the end.
+    /// Like [`Client::propagation`], but calls `on_arrival` for each node and returns the final
+    /// result.
     ///
     /// # Errors
-    /// As [`Waiting::next`].
+    ///
+    /// See [`PropagationWait::next`].
     pub async fn wait_for_propagation(
         &self,
         token: &str,
         scope: Option<Scope>,
-        patience: Duration,
-        mut arrived: impl FnMut(Arrived),
-    ) -> Result<Propagated, CallError> {
-        let mut waiting = self.propagation(token, scope, patience);
-        while let Some(progress) = waiting.next().await? {
+        timeout: Duration,
+        mut on_arrival: impl FnMut(PropagationEvent),
+    ) -> Result<PropagationResult, CallError> {
+        let mut wait = self.propagation(token, scope, timeout);
+        while let Some(progress) = wait.next().await? {
             match progress {
-                Progress::Arrived(arrival) => arrived(arrival),
+                Progress::Arrived(arrival) => on_arrival(arrival),
                 Progress::Finished(end) => return Ok(end),
             }
         }
-        Err(CallError::refused(Status::internal("the wait ended without a word")))
+        Err(CallError::from_status(Status::internal("the wait ended without a word")))
     }
 
-    /// Arrivals of changes, until the caller has enough or loses the right. Only those that come
-    /// from the leader of the change's group have times; others stand for all changes up to their
-    /// revision.
+    /// Streams the arrival of changes until the caller drops the stream or loses permission.
+    ///
+    /// Only events from the leader of a change's Raft group have timings. Others cover all changes
+    /// up to their revision.
     ///
     /// # Errors
-    /// A refusal.
+    ///
+    /// Fails if the node is unreachable or rejects the request.
     pub async fn watch_propagation(
         &self,
     ) -> Result<Streaming<WatchPropagationResponse>, CallError> {
@@ -204,6 +219,6 @@ impl Client {
         let request = self.sign_for(node, WATCH, WatchPropagationRequest {})?;
         let mut service = PropagationServiceClient::new(node.channel.clone());
         let events = service.watch_propagation(request).await;
-        Ok(events.map_err(|s| CallError::refused(node.explain(s)))?.into_inner())
+        Ok(events.map_err(|s| CallError::from_status(node.add_context(s)))?.into_inner())
     }
 }

@@ -1,4 +1,4 @@
-//! Quarantines: one call at one node, whose answer is a receipt that fills in.
+//! Issues a quarantine and streams its acknowledgments.
 
 use std::time::Duration;
 
@@ -8,94 +8,103 @@ use tidegate_proto::region::v1::{
 };
 use tonic::{Status, Streaming};
 
-use crate::{Arrived, CallError, Client, Propagated, request_id};
+use crate::{CallError, Client, PropagationEvent, PropagationResult, request_id};
 
 const PATH: &str = "/tidegate.region.v1.QuarantineService/Quarantine";
 
-/// What a receipt yields.
+/// An update on a newly issued quarantine.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Receipt {
-    /// The quarantine is durable and decides at the asked node. First.
+pub enum QuarantineEvent {
+    /// The quarantine is durable and active on the node that accepted it. Always the first event.
     Accepted(Box<Quarantine>),
-    /// One more node decides on it.
-    Acknowledged(Arrived),
-    /// The wait is over: who has it, and who is missing. Nothing follows.
-    Finished(Propagated),
+    /// The quarantine has taken effect on another node.
+    Acknowledged(PropagationEvent),
+    /// The wait has ended. Always the last event.
+    Finished(PropagationResult),
 }
 
-/// A receipt that is filling in.
+/// The stream of updates on a newly issued quarantine.
 #[derive(Debug)]
-pub struct Receipts(Streaming<QuarantineResponse>);
+pub struct QuarantineStream(Streaming<QuarantineResponse>);
 
-impl Receipts {
-    /// What happens next; `None` behind [`Receipt::Finished`].
+impl QuarantineStream {
+    /// Returns the next event, or `None` after [`QuarantineEvent::Finished`].
     ///
     /// # Errors
-    /// The node is gone. What it had accepted stands, and [`Receipt::Accepted`] was given before.
-    pub async fn next(&mut self) -> Result<Option<Receipt>, CallError> {
-        while let Some(said) = self.message().await? {
-            return Ok(Some(match said.event {
-                Some(Event::Accepted(quarantine)) => Receipt::Accepted(Box::new(quarantine)),
-                Some(Event::Acknowledged(arrival)) => Receipt::Acknowledged(arrival.into()),
+    ///
+    /// Fails if the connection is lost. A quarantine reported as [`QuarantineEvent::Accepted`]
+    /// stays active.
+    pub async fn next(&mut self) -> Result<Option<QuarantineEvent>, CallError> {
+        while let Some(response) = self.message().await? {
+            return Ok(Some(match response.event {
+                Some(Event::Accepted(quarantine)) => {
+                    QuarantineEvent::Accepted(Box::new(quarantine))
+                }
+                Some(Event::Acknowledged(arrival)) => QuarantineEvent::Acknowledged(arrival.into()),
                 Some(Event::Finished(f)) => {
                     let (covered, reached, missing) = (f.covered, f.reached, f.missing);
-                    Receipt::Finished(Propagated { covered, reached, missing })
+                    QuarantineEvent::Finished(PropagationResult { covered, reached, missing })
                 }
-                // An event that only a later build knows.
+                // Skip event types added by newer servers.
                 None => continue,
             }));
         }
         Ok(None)
     }
 
-    /// The same as the wire has it.
+    /// Returns the next raw protobuf message.
     ///
     /// # Errors
-    /// As [`Receipts::next`].
+    ///
+    /// See [`QuarantineStream::next`].
     pub async fn message(&mut self) -> Result<Option<QuarantineResponse>, CallError> {
-        self.0.message().await.map_err(CallError::refused)
+        self.0.message().await.map_err(CallError::from_status)
     }
 }
 
 impl Client {
-    /// Quarantines somebody at the node that is asked now, or at the next one that answers: any will do, and the same `request_id` is one
-    /// quarantine everywhere. `patience`: how long to wait for acknowledgements.
+    /// Issues a quarantine through the first node that responds, and waits up to `timeout` for
+    /// acknowledgments.
+    ///
+    /// Any node can accept a quarantine, and retries with the same `request_id` create only one.
     ///
     /// # Errors
-    /// A refusal, or that no node answers.
+    ///
+    /// Fails if the request is rejected or no node is reachable.
     pub async fn quarantine(
         &self,
         mut request: QuarantineRequest,
-        patience: Duration,
-    ) -> Result<Receipts, CallError> {
+        timeout: Duration,
+    ) -> Result<QuarantineStream, CallError> {
         if request.request_id.is_empty() {
             request.request_id = request_id();
         }
         request.timeout = Some(prost_types::Duration {
-            seconds: i64::try_from(patience.as_secs()).unwrap_or(i64::MAX),
-            nanos: i32::try_from(patience.subsec_nanos()).unwrap_or(0),
+            seconds: i64::try_from(timeout.as_secs()).unwrap_or(i64::MAX),
+            nanos: i32::try_from(timeout.subsec_nanos()).unwrap_or(0),
         });
-        let mut tries = 0;
+        let mut attempts = 0;
         loop {
-            tries += 1;
-            let at = self.current();
-            let node = self.node(at);
+            attempts += 1;
+            let index = self.current();
+            let node = self.node(index);
             let signed = self.sign_for(node, PATH, request.clone())?;
             let mut service = QuarantineServiceClient::new(node.channel.clone());
-            // Its first word says that it is durable; a node that is gone says nothing.
+            // The response starts once the quarantine is durable. Time out in case the node is
+            // down.
             let call = service.quarantine(signed);
-            let answer = tokio::time::timeout(self.retries.try_max, call).await;
-            let answer =
-                answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
-            let error = match answer {
-                Ok(events) => return Ok(Receipts(events.into_inner())),
-                Err(status) => CallError::tried(node.explain(status), tries),
+            let response = tokio::time::timeout(self.retries.attempt_timeout, call).await;
+            let response =
+                response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
+            let error = match response {
+                Ok(events) => return Ok(QuarantineStream(events.into_inner())),
+                Err(status) => CallError::from_attempts(node.add_context(status), attempts),
             };
-            if !error.retryable() || tries >= self.retries.tries_max {
+            if !error.retryable() || attempts >= self.retries.max_attempts {
                 return Err(error);
             }
-            self.move_on(at);
-            tokio::time::sleep(self.retries.pause(tries, (self.jitter.0)())).await;
+            self.fail_over(index);
+            tokio::time::sleep(self.retries.backoff(attempts, (self.jitter.0)())).await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Messages as bytes: for callers that know them by their descriptors only, and for sending the same bytes again.
+//! A codec for already encoded messages, used for dynamic calls and for resending identical bytes.
 
 use prost::bytes::{Buf, BufMut, Bytes};
 use tonic::{
@@ -6,7 +6,7 @@ use tonic::{
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 
-/// Leaves messages as they are.
+/// Passes messages through unchanged.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RawCodec;
 

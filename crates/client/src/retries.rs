@@ -1,47 +1,49 @@
-//! When a call is tried again, as a pure function of the try and a share of chance.
+//! The retry policy.
 
 use std::{fmt, sync::Arc, time::Duration};
 
-/// How often a call is tried again, and how long it waits in between: the pause doubles, and a random part of it is waited.
+/// A retry policy with exponential backoff and jitter.
 ///
-/// Only what may be retried is: reads, and changes that carry a `request_id`, by which the server gives the first outcome again. Every
-/// change of Tidegate's carries one. A refusal is tried again when the server says that this may help.
+/// Retries are safe for reads and for writes with a `request_id`, for which the server replays the
+/// original result. A rejected request is retried only if the server marks the error as retryable.
 #[derive(Clone, Copy, Debug)]
 pub struct Retries {
-    /// Tries in all, at least one.
-    pub tries_max: u32,
-    /// The first pause at most.
-    pub pause_first: Duration,
-    /// Any pause at most.
-    pub pause_max: Duration,
-    /// How long one try may take. Above the longest wait that a node allows, which is 30 s by default.
-    pub try_max: Duration,
-    /// How long all tries may take together. Nodes are told how much of it is left, and say in time why there is no answer.
-    pub all_max: Duration,
+    /// Maximum number of attempts, including the first.
+    pub max_attempts: u32,
+    /// Upper bound on the first backoff.
+    pub initial_backoff: Duration,
+    /// Upper bound on any backoff.
+    pub max_backoff: Duration,
+    /// Timeout of one attempt. Should exceed the server's maximum wait, which defaults to 30 s.
+    pub attempt_timeout: Duration,
+    /// Timeout of all attempts together. The remaining time is sent to the server so that it can
+    /// return a specific error before the deadline.
+    pub total_timeout: Duration,
 }
 
 impl Default for Retries {
     fn default() -> Self {
         Self {
-            tries_max: 5,
-            pause_first: Duration::from_millis(50),
-            pause_max: Duration::from_secs(2),
-            try_max: Duration::from_secs(40),
-            all_max: Duration::from_secs(60),
+            max_attempts: 5,
+            initial_backoff: Duration::from_millis(50),
+            max_backoff: Duration::from_secs(2),
+            attempt_timeout: Duration::from_secs(40),
+            total_timeout: Duration::from_secs(60),
         }
     }
 }
 
 impl Retries {
-    /// The pause after try number `tries` (from 1): between half and all of the doubled first pause, as `share` (0 to 1) says.
-    pub fn pause(&self, tries: u32, share: f64) -> Duration {
-        let doublings = tries.saturating_sub(1).min(31);
-        let whole = self.pause_first.saturating_mul(1 << doublings).min(self.pause_max);
-        whole.mul_f64(0.5 + share.clamp(0.0, 1.0) / 2.0)
+    /// Returns the backoff after the given one-based attempt. `jitter`, from 0 to 1, scales it
+    /// between half and all of the exponential delay.
+    pub fn backoff(&self, attempt: u32, jitter: f64) -> Duration {
+        let doublings = attempt.saturating_sub(1).min(31);
+        let ceiling = self.initial_backoff.saturating_mul(1 << doublings).min(self.max_backoff);
+        ceiling.mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
     }
 }
 
-/// Where the shares of chance come from: 0 to 1, spread evenly.
+/// A source of uniformly distributed values from 0 to 1.
 #[derive(Clone)]
 pub(crate) struct Jitter(pub(crate) Arc<dyn Fn() -> f64 + Send + Sync>);
 
@@ -56,11 +58,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_their_bound_and_half_of_each_is_chance() {
-        let retries = Retries { pause_max: Duration::from_millis(300), ..Retries::default() };
-        let pauses = |share| [1, 2, 3, 4, 99].map(|tries| retries.pause(tries, share).as_millis());
-        assert_eq!(pauses(1.0), [50, 100, 200, 300, 300]);
-        assert_eq!(pauses(0.0), [25, 50, 100, 150, 150]);
-        assert_eq!(retries.pause(0, 7.0), retries.pause(1, 1.0), "what is out of range is clamped");
+    fn backoff_doubles_up_to_max_with_jitter() {
+        let retries = Retries { max_backoff: Duration::from_millis(300), ..Retries::default() };
+        let backoffs =
+            |jitter| [1, 2, 3, 4, 99].map(|attempt| retries.backoff(attempt, jitter).as_millis());
+        assert_eq!(backoffs(1.0), [50, 100, 200, 300, 300]);
+        assert_eq!(backoffs(0.0), [25, 50, 100, 150, 150]);
+        assert_eq!(
+            retries.backoff(0, 7.0),
+            retries.backoff(1, 1.0),
+            "what is out of range is clamped"
+        );
     }
 }

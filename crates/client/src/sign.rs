@@ -1,4 +1,5 @@
-//! Signature Version 4 in gRPC metadata, made by the published `aws-sigv4`, as `docs/reference/signing.md` specifies it.
+//! Signature Version 4 in gRPC metadata, using the `aws-sigv4` crate. See
+//! `docs/reference/signing.md`.
 
 use std::{fmt, sync::Arc, time::SystemTime};
 
@@ -14,14 +15,14 @@ use tonic::{Request, metadata::MetadataValue};
 
 use crate::ClientError;
 
-/// What a call is signed with.
+/// Credentials for signing requests.
 #[derive(Clone)]
 pub struct Credentials {
-    /// `AKIA…` or `ASIA…`.
+    /// Access key ID (`AKIA…` or `ASIA…`).
     pub access_key_id: String,
-    /// The secret.
+    /// Secret access key.
     pub secret_access_key: String,
-    /// The session token, with temporary credentials.
+    /// Session token, for temporary credentials.
     pub session_token: Option<String>,
 }
 
@@ -33,7 +34,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Where the time of a signature comes from.
+/// The time source for signatures.
 #[derive(Clone)]
 pub(crate) struct Clock(pub(crate) Arc<dyn Fn() -> SystemTime + Send + Sync>);
 
@@ -43,22 +44,22 @@ impl fmt::Debug for Clock {
     }
 }
 
-/// What is signed beside the message.
+/// The parts of a request that are signed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Signed<'a> {
+pub(crate) struct SigningInput<'a> {
     /// The node's host and port.
     pub(crate) authority: &'a str,
-    /// The method's path.
+    /// The gRPC method path.
     pub(crate) path: &'a str,
-    /// SHA-256 of the message, in hexadecimal, or `UNSIGNED-PAYLOAD`.
+    /// Hex-encoded SHA-256 of the message, or `UNSIGNED-PAYLOAD`.
     pub(crate) hash: &'a str,
 }
 
-/// A request with its signature in the metadata, as of `now`.
+/// Builds a request whose metadata contains a signature dated `now`.
 pub(crate) fn request<M>(
     credentials: &Credentials,
     region: &str,
-    what: Signed<'_>,
+    input: SigningInput<'_>,
     now: SystemTime,
     message: M,
 ) -> Result<Request<M>, ClientError> {
@@ -83,16 +84,16 @@ pub(crate) fn request<M>(
         .build()
         .map_err(|e| fail(&e))?
         .into();
-    let headers = [("host", what.authority), ("x-amz-content-sha256", what.hash)];
-    let uri = format!("https://{}{}", what.authority, what.path);
-    let body = SignableBody::Precomputed(what.hash.to_owned());
+    let headers = [("host", input.authority), ("x-amz-content-sha256", input.hash)];
+    let uri = format!("https://{}{}", input.authority, input.path);
+    let body = SignableBody::Precomputed(input.hash.to_owned());
     let signable =
         SignableRequest::new("POST", uri, headers.into_iter(), body).map_err(|e| fail(&e))?;
     let (instructions, _) = sign(signable, &params).map_err(|e| fail(&e))?.into_parts();
     let mut request = Request::new(message);
     let metadata = request.metadata_mut();
     metadata
-        .insert("x-amz-content-sha256", MetadataValue::try_from(what.hash).map_err(|e| fail(&e))?);
+        .insert("x-amz-content-sha256", MetadataValue::try_from(input.hash).map_err(|e| fail(&e))?);
     for (name, value) in instructions.headers() {
         let value = MetadataValue::try_from(value).map_err(|e| fail(&e))?;
         match name.to_ascii_lowercase().as_str() {

@@ -1,12 +1,12 @@
-//! The client against servers in the same process, over TLS: what is tried again, where, under which name, and what a session remembers.
+//! Tests retries, failover, idempotency keys and session tokens against in-process TLS servers.
 
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+#![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 mod server;
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use server::{Say, Server, authority};
+use server::{Reply, Server, test_ca};
 use tidegate_client::{CallError, Client, Credentials, Progress, Retries};
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, RegisterNodeRequest, RemoveNodeRequest},
@@ -16,7 +16,7 @@ use tidegate_proto::{
 
 fn retries() -> Retries {
     let ms = Duration::from_millis;
-    Retries { pause_first: ms(1), pause_max: ms(4), tries_max: 4, ..Retries::default() }
+    Retries { initial_backoff: ms(1), max_backoff: ms(4), max_attempts: 4, ..Retries::default() }
 }
 
 async fn client(servers: &[&Server]) -> Client {
@@ -26,47 +26,51 @@ async fn client(servers: &[&Server]) -> Client {
         secret_access_key: "secret".to_owned(),
         session_token: None,
     };
-    let client = Client::connect(&addresses, &authority().certificate, credentials).await.unwrap();
+    let client = Client::connect(&addresses, &test_ca().certificate, credentials).await.unwrap();
     client.with_retries(retries()).with_jitter(|| 0.0)
 }
 
 #[tokio::test]
-async fn a_change_that_is_tried_again_keeps_its_name_and_a_read_is_tried_as_often() {
+async fn retried_write_keeps_request_id() {
     let server = Server::start();
     let client = client(&[&server]).await;
-    server.says([Say::Refuse("UNKNOWN_OUTCOME", true), Say::Refuse("OVERLOADED", true), Say::Done]);
+    server.script_replies([
+        Reply::Refuse("UNKNOWN_OUTCOME", true),
+        Reply::Refuse("OVERLOADED", true),
+        Reply::Done,
+    ]);
     client.send(&RemoveNodeRequest { id: 6, request_id: String::new() }).await.unwrap();
-    let names = server.request_ids();
-    assert_eq!(names.len(), 3);
-    assert!(!names[0].is_empty() && names.iter().all(|n| *n == names[0]), "{names:?}");
+    let ids = server.request_ids();
+    assert_eq!(ids.len(), 3);
+    assert!(!ids[0].is_empty() && ids.iter().all(|n| *n == ids[0]), "{ids:?}");
 
-    server.says([Say::Refuse("NO_QUORUM", true), Say::Done]);
+    server.script_replies([Reply::Refuse("NO_QUORUM", true), Reply::Done]);
     client.send(&RemoveNodeRequest { id: 6, request_id: "mine".to_owned() }).await.unwrap();
     assert_eq!(server.request_ids().split_off(3), ["mine", "mine"]);
 }
 
 #[tokio::test]
-async fn what_does_not_help_is_not_tried_again() {
+async fn retries_only_retryable_errors() {
     let server = Server::start();
     let client = client(&[&server]).await;
-    server.says([Say::Refuse("ACCESS_DENIED", false)]);
+    server.script_replies([Reply::Refuse("ACCESS_DENIED", false)]);
     let error = client.send(&GetCallerIdentityRequest {}).await.unwrap_err();
     assert_eq!(error.kind(), ErrorReason::AccessDenied);
     assert!(!error.retryable() && !error.outcome_unknown());
     assert_eq!(server.calls.load(Ordering::Relaxed), 1);
 
-    server.says([Say::Refuse("NO_QUORUM", true); 4]);
+    server.script_replies([Reply::Refuse("NO_QUORUM", true); 4]);
     let error = client.send(&GetCallerIdentityRequest {}).await.unwrap_err();
-    let CallError::Refused { tries, ref details, .. } = error else { panic!("{error}") };
-    assert_eq!(tries, 4, "as often as was said, and no more");
+    let CallError::Refused { attempts, ref details, .. } = error else { panic!("{error}") };
+    assert_eq!(attempts, 4, "as often as was said, and no more");
     assert_eq!(details.get("node").map(String::as_str), Some("n1"));
 }
 
 #[tokio::test]
-async fn a_node_that_is_away_or_behind_is_left_for_the_next_one() {
+async fn fails_over_from_unreachable_or_lagging_node() {
     let (first, second) = (Server::start(), Server::start());
     let client = client(&[&first, &second]).await;
-    first.says([Say::Refuse("NOT_YET_PROPAGATED", true)]);
+    first.script_replies([Reply::Refuse("NOT_YET_PROPAGATED", true)]);
     client.send(&GetCallerIdentityRequest {}).await.unwrap();
     assert_eq!(first.calls.load(Ordering::Relaxed), 1);
     assert_eq!(second.calls.load(Ordering::Relaxed), 1);
@@ -83,7 +87,7 @@ async fn a_node_that_is_away_or_behind_is_left_for_the_next_one() {
 }
 
 #[tokio::test]
-async fn a_session_sends_all_that_it_has_seen_and_keeps_the_join() {
+async fn session_sends_tokens_and_keeps_join() {
     let server = Server::start();
     let client = client(&[&server]).await;
     let other = client.session();
@@ -91,43 +95,48 @@ async fn a_session_sends_all_that_it_has_seen_and_keeps_the_join() {
     client.send(&DescribeClusterRequest {}).await.unwrap();
     client.send(&DescribeClusterRequest {}).await.unwrap();
     other.send(&DescribeClusterRequest {}).await.unwrap();
-    // The change gave `changed`, each description `described`.
-    let seen = [None, Some("changed"), Some("changed,described"), None];
-    assert_eq!(server.tokens(), seen.map(|t| t.map(str::to_owned)));
+    // The write returns the token `changed`, and each read returns `described`.
+    let expected = [None, Some("changed"), Some("changed,described"), None];
+    assert_eq!(server.tokens(), expected.map(|t| t.map(str::to_owned)));
     client.send(&GetCallerIdentityRequest {}).await.unwrap();
     let last = server.tokens().pop().unwrap().unwrap();
     assert!(last.starts_with("join(changed+described)"), "{last}");
 }
 
 #[tokio::test]
-async fn a_wait_yields_each_node_once_also_when_it_goes_on_elsewhere() {
+async fn wait_reports_each_node_once_across_failover() {
     let (first, second) = (Server::start(), Server::start());
     let client = client(&[&first, &second]).await;
-    // The first one tells of n1 and then breaks off; the second one tells of all.
+    // The first server reports n1 and then ends the stream. The second reports all nodes.
     first.arrivals(&["n1"], false);
     second.arrivals(&["n1", "n2"], true);
-    let mut waiting = client.propagation("token", None, Duration::from_secs(60));
-    let mut told = Vec::new();
+    let mut wait = client.propagation("token", None, Duration::from_secs(60));
+    let mut reported = Vec::new();
     let end = loop {
-        match waiting.next().await.unwrap().unwrap() {
-            Progress::Arrived(arrival) => told.push(arrival.node),
+        match wait.next().await.unwrap().unwrap() {
+            Progress::Arrived(arrival) => reported.push(arrival.node),
             Progress::Finished(end) => break end,
         }
     };
-    assert_eq!(told, ["n1", "n2"]);
+    assert_eq!(reported, ["n1", "n2"]);
     assert!(end.covered && end.missing.is_empty());
-    assert_eq!(waiting.next().await.unwrap(), None, "nothing follows the end");
+    assert_eq!(wait.next().await.unwrap(), None, "nothing follows the end");
 }
 
 #[tokio::test]
-async fn that_a_change_may_have_taken_effect_is_told_whatever_is_said_later() {
+async fn unknown_outcome_outranks_later_errors() {
     let server = Server::start();
     let client = client(&[&server]).await;
     let remove = RemoveNodeRequest { id: 6, request_id: String::new() };
-    let no_quorum = Say::Refuse("NO_QUORUM", true);
-    server.says([no_quorum, Say::Refuse("UNKNOWN_OUTCOME", true), no_quorum, no_quorum]);
+    let no_quorum = Reply::Refuse("NO_QUORUM", true);
+    server.script_replies([
+        no_quorum,
+        Reply::Refuse("UNKNOWN_OUTCOME", true),
+        no_quorum,
+        no_quorum,
+    ]);
     let error = client.send(&remove).await.unwrap_err();
     assert!(error.outcome_unknown(), "{error}");
-    let CallError::Refused { tries, .. } = error else { panic!("{error}") };
-    assert_eq!(tries, 4);
+    let CallError::Refused { attempts, .. } = error else { panic!("{error}") };
+    assert_eq!(attempts, 4);
 }

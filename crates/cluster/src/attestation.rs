@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-pub use crate::signing::{Attestation, BatchProof, Refused, proof, signing_key};
+pub use crate::signing::{Attestation, BatchProof, RejectedFrame, proof, signing_key};
 
 /// Waits up to `timeout` until this node can sign the sessions that it issues.
 pub async fn wait_until_registered(cluster: &Cluster, timeout: Duration) {
     let key = cluster.attestation.key();
-    if !key.is_known()
-        && tokio::time::timeout(timeout, cluster.attestation.registered()).await.is_ok()
+    if !key.is_registered()
+        && tokio::time::timeout(timeout, cluster.attestation.wait_until_registered()).await.is_ok()
     {
-        key.is_known_now();
+        key.mark_registered();
     }
 }

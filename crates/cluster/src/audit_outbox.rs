@@ -14,7 +14,7 @@
 use core::ops::Bound;
 
 use bytes::Bytes;
-use tidegate_audit::{Pending, PendingRows};
+use tidegate_audit::{OutboxEvent, OutboxRowBuilder};
 use tidegate_aws_protocol::AwsError;
 use tidegate_consensus::ENTRY_MAX;
 use tidegate_model::{Command, Envelope, Outcome, Reply, command::OutcomeResult};
@@ -25,12 +25,12 @@ use tidegate_store::{Batch, NodeStore, Rows, StoreError, Tree};
 /// Key prefix of the outbox in [`Tree::Local`]. No Raft group has this id, so the rows survive
 /// snapshot installs, leaving a group and recovery.
 const OUTBOX: GroupId = GroupId(u32::MAX);
-/// Rows read from the store at once.
+/// Rows per store read.
 pub const SCAN_ROWS: usize = 64;
 
 /// Adds `rows` to `batch` and returns their keys. Keys sort by `time`, in milliseconds since the
 /// Unix epoch; `name` distinguishes writes within the same millisecond.
-pub fn put(batch: &mut Batch, time: u64, name: &[u8], rows: PendingRows) -> Vec<Bytes> {
+pub fn put(batch: &mut Batch, time: u64, name: &[u8], rows: OutboxRowBuilder) -> Vec<Bytes> {
     let mut keys = Vec::new();
     for (number, row) in (0_u32..).zip(rows.finish()) {
         let suffix = [&time.to_be_bytes(), name, &number.to_be_bytes()].concat();
@@ -56,7 +56,7 @@ pub fn scan(store: &NodeStore, after: Option<&Bytes>) -> Result<Rows, StoreError
 /// The audit events of Raft log entries that are applied in one store batch.
 #[derive(Debug, Default)]
 pub struct ChangeEvents {
-    rows: PendingRows,
+    rows: OutboxRowBuilder,
     /// Group and log index of the last event, which make the rows' keys unique.
     last_position: String,
 }
@@ -64,19 +64,19 @@ pub struct ChangeEvents {
 impl ChangeEvents {
     /// Adds the event in an entry's `audit` field, if it has one, with the entry's outcome.
     pub fn add(&mut self, group: GroupId, index: u64, entry: &Envelope, outcome: &Outcome) {
-        let Some(mut pending) = Pending::from_entry(&entry.audit, ENTRY_MAX) else { return };
+        let Some(mut pending) = OutboxEvent::from_entry(&entry.audit, ENTRY_MAX) else { return };
         if let Some(error) = failure(entry, outcome) {
             // The account is migrating. The request is retried, and recorded, at its new group.
             if error.reason == Reason::NotReady {
                 return;
             }
-            let refusal = AwsError::from(error);
-            refusal.code.row().0.clone_into(&mut pending.error_code);
-            pending.error_message = tidegate_audit::cut(&refusal.message);
+            let aws_error = AwsError::from(error);
+            aws_error.code.row().0.clone_into(&mut pending.error_code);
+            pending.error_message = tidegate_audit::truncate_text(&aws_error.message);
         }
         pending.is_replay = outcome.is_replay;
-        pending.place = format!("{group}:{index}");
-        self.last_position.clone_from(&pending.place);
+        pending.log_position = format!("{group}:{index}");
+        self.last_position.clone_from(&pending.log_position);
         self.rows.push(pending);
     }
 
@@ -103,16 +103,16 @@ fn failure(entry: &Envelope, outcome: &Outcome) -> Option<ServiceError> {
 #[cfg(test)]
 mod tests {
     use tidegate_audit::Event;
-    use tidegate_model::{Rejection, RejectionKind, command::ReplyBox};
+    use tidegate_model::{Rejection, RejectionKind, command::VersionedReply};
 
     use super::*;
 
     #[test]
-    fn no_row_for_entries_without_an_event_or_for_a_migrating_account() {
+    fn skips_entries_without_event_and_migrating_accounts() {
         let (mut changes, mut batch) = (ChangeEvents::default(), Batch::default());
         changes.add(GroupId(1), 1, &Envelope::default(), &Outcome::default());
         let event = Event { id: vec![7; 16].into(), name: "a".to_owned(), ..Event::default() };
-        let audit = Pending::to_entry(&event, 2, ENTRY_MAX).unwrap();
+        let audit = OutboxEvent::to_entry(&event, 2, ENTRY_MAX).unwrap();
         let rejection = Rejection::new(RejectionKind::AccountElsewhere, "migrating");
         let migrating = Outcome::new(Err(rejection));
         changes.add(GroupId(1), 2, &Envelope { audit, ..Envelope::default() }, &migrating);
@@ -121,9 +121,9 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sign_in_attempt_is_not_a_success() {
+    fn records_failed_sign_in_as_error() {
         let fails = |command, is_done| {
-            let reply = ReplyBox { reply: Some(Reply::Done(is_done)), revision: 1 };
+            let reply = VersionedReply { reply: Some(Reply::Done(is_done)), revision: 1 };
             let outcome = Outcome::new(Ok(reply));
             failure(&Envelope { command, ..Envelope::default() }, &outcome).is_some()
         };

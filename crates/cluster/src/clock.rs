@@ -15,70 +15,70 @@ use tidegate_net::platform::{BoxFuture, BoxedIo, Listener, Platform};
 /// A platform whose wall clock can be set.
 #[derive(Debug)]
 pub struct ClusterClock {
-    machine: Arc<dyn Platform>,
-    set: ArcSwapOption<VirtualClock>,
+    inner: Arc<dyn Platform>,
+    virtual_clock: ArcSwapOption<VirtualClock>,
 }
 
 impl ClusterClock {
-    /// The machine's own clock, until another is set.
-    pub fn new(machine: Arc<dyn Platform>) -> Self {
-        Self { machine, set: ArcSwapOption::empty() }
+    /// Creates a clock that follows the system clock until a virtual clock is set.
+    pub fn new(inner: Arc<dyn Platform>) -> Self {
+        Self { inner, virtual_clock: ArcSwapOption::empty() }
     }
 
-    /// Goes by the cluster's clock from now on: the machine's own outside development mode, whatever the directory says.
+    /// Adopts the cluster's virtual clock. Outside development mode, always uses the system clock.
     pub fn follow(&self, cluster: Option<&Cluster>) {
-        let told = cluster.filter(|c| c.development).and_then(|c| c.clock);
-        if self.set.load().as_deref() != told.as_ref() {
-            tracing::warn!(clock = ?told, "the clock of this development cluster was set");
-            self.set.store(told.map(Arc::new));
+        let configured = cluster.filter(|c| c.development).and_then(|c| c.clock);
+        if self.virtual_clock.load().as_deref() != configured.as_ref() {
+            tracing::warn!(clock = ?configured, "the clock of this development cluster was set");
+            self.virtual_clock.store(configured.map(Arc::new));
         }
     }
 }
 
 impl Platform for ClusterClock {
     fn bind(&self, address: &str) -> BoxFuture<io::Result<Box<dyn Listener>>> {
-        self.machine.bind(address)
+        self.inner.bind(address)
     }
 
     fn connect(&self, address: &str) -> BoxFuture<io::Result<BoxedIo>> {
-        self.machine.connect(address)
+        self.inner.connect(address)
     }
 
     fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
-        self.machine.resolve(host, port)
+        self.inner.resolve(host, port)
     }
 
     fn wall(&self) -> UnixMillis {
-        let real = self.machine.wall();
-        self.set.load().as_ref().map_or(real, |set| UnixMillis(set.shows(real.0)))
+        let real = self.inner.wall();
+        self.virtual_clock.load().as_ref().map_or(real, |clock| UnixMillis(clock.time_at(real.0)))
     }
 
     fn real_wall(&self) -> UnixMillis {
-        self.machine.wall()
+        self.inner.wall()
     }
 
     fn monotonic(&self) -> Duration {
-        self.machine.monotonic()
+        self.inner.monotonic()
     }
 
     fn entropy(&self, buffer: &mut [u8]) {
-        self.machine.entropy(buffer);
+        self.inner.entropy(buffer);
     }
 
     fn node_at(&self, address: std::net::IpAddr) -> Option<tidegate_replica::NodeId> {
-        self.machine.node_at(address)
+        self.inner.node_at(address)
     }
 
     fn tls(&self) -> bool {
-        self.machine.tls()
+        self.inner.tls()
     }
 
     fn has_threads(&self) -> bool {
-        self.machine.has_threads()
+        self.inner.has_threads()
     }
 
     fn engine(&self) -> Option<Arc<dyn Engine>> {
-        self.machine.engine()
+        self.inner.engine()
     }
 }
 
@@ -88,7 +88,7 @@ mod tests {
     use tidegate_net::platform::TokioPlatform;
 
     #[tokio::test]
-    async fn only_a_cluster_in_development_mode_has_another_clock() {
+    async fn virtual_clock_requires_development_mode() {
         let clock = ClusterClock::new(Arc::new(TokioPlatform::new()));
         let frozen = VirtualClock { ahead: 0, frozen: 42 };
         let cluster = Cluster { clock: Some(frozen), ..Cluster::default() };

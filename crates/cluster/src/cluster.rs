@@ -16,13 +16,13 @@ use tidegate_consensus::Group;
 use tidegate_net::{fault_injection::LinkModel, platform::Platform, telemetry::metrics::Metrics};
 use tidegate_policy::UnixMillis;
 use tidegate_replica::{Clock, GroupId, NodeId, Origin, RegionName};
-use tidegate_service::{Reason, STORE_LACKS, ServiceError, Token, View};
+use tidegate_service::{Reason, STORE_CATCHING_UP, ServiceError, Token, View};
 use tidegate_store::{Engine, NodeStore};
 
 use crate::{
     clock::ClusterClock, config::NodeConfig, gossip::Gossip, histories::Forks, local_log::LocalLog,
     peer_activity::PeerAuthz, peers::Peers, propagation_delay::PropagationDelay,
-    recovery::Recoveries, signing::Attestation, state_machine::Digests, views::Views,
+    recovery::Recoveries, signing::Attestation, state_machine::StateHashes, views::Views,
 };
 
 /// One node's replicated state, and its routes to the other nodes.
@@ -42,11 +42,11 @@ pub struct Cluster {
     /// Delays the visibility of replicated changes, in development mode.
     pub propagation_delay: Arc<PropagationDelay>,
     /// Health information about this node.
-    pub own: OwnHealth,
+    pub health: LocalHealth,
     /// The published view, from which all reads are served.
     pub views: Arc<Views>,
     /// State hashes of the Raft groups.
-    pub digests: Arc<Digests>,
+    pub digests: Arc<StateHashes>,
     /// Handle to the gossip driver.
     pub gossip: Gossip,
     /// Records that this node writes without consensus.
@@ -95,21 +95,21 @@ pub enum NodeStatus {
     Leaving,
     /// Evicted; its state is too old to serve requests from.
     Evicted,
-    /// Evicted, and the records that only this node had have been transferred.
+    /// The node must restart, usually because its store is about to be wiped.
     Void,
 }
 
 /// Health information about the local node.
-pub struct OwnHealth {
+pub struct LocalHealth {
     /// Monotonic time at which the node started.
     pub started: Duration,
     /// Expiry of the node's certificate, and the earliest expiry among its CAs.
-    pub expires: (Option<UnixMillis>, Option<UnixMillis>),
+    pub certificate_expiry: (Option<UnixMillis>, Option<UnixMillis>),
     /// The storage engine.
     pub engine: Arc<dyn Engine>,
 }
 
-impl core::fmt::Debug for OwnHealth {
+impl core::fmt::Debug for LocalHealth {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.debug_struct("OwnHealth").field("started", &self.started).finish_non_exhaustive()
     }
@@ -129,20 +129,23 @@ impl Cluster {
 
     /// Rejects requests while this node is not ready to serve them.
     pub fn check_ready(&self) -> Result<(), ServiceError> {
-        let why = match *self.status.borrow() {
-            // It knows no access keys, so clients would conclude that theirs were revoked.
+        let reason = match *self.status.borrow() {
+            // The node knows no access keys yet, so clients would conclude that theirs were
+            // revoked.
             NodeStatus::Serving if self.views.load().directory.cluster().is_none() => {
                 "does not know its cluster yet"
             }
-            NodeStatus::Serving if self.store_incomplete.load(Ordering::Acquire) => STORE_LACKS,
+            NodeStatus::Serving if self.store_incomplete.load(Ordering::Acquire) => {
+                STORE_CATCHING_UP
+            }
             NodeStatus::Serving => return Ok(()),
             NodeStatus::Leaving => "leaves the cluster",
             NodeStatus::Evicted | NodeStatus::Void => {
                 "was evicted while it was away, and has to begin anew"
             }
         };
-        let message = format!("{} {why}: ask another node", self.me);
-        Err(ServiceError::new(Reason::NotReady, message).with("node", self.me))
+        let message = format!("{} {reason}: ask another node", self.me);
+        Err(ServiceError::new(Reason::NotReady, message).with_detail("node", self.me))
     }
 
     /// Returns the handle of a Raft group, if this node votes in it.
@@ -161,7 +164,7 @@ impl Cluster {
     }
 
     /// Returns whether the cluster was created in development mode.
-    pub fn development(view: &View) -> bool {
+    pub fn is_development(view: &View) -> bool {
         view.directory.cluster().is_some_and(|c| c.development)
     }
 
@@ -173,25 +176,26 @@ impl Cluster {
     /// Encodes `positions` as a consistency token.
     pub fn token(&self, view: &View, positions: Clock) -> Result<String, ServiceError> {
         // All decisions on one view share a token, so it is cached.
-        if let Some((written, token)) = &*self.last_token.load_full()
-            && *written == positions
+        if let Some((cached, token)) = &*self.last_token.load_full()
+            && *cached == positions
         {
             return Ok(token.clone());
         }
         let token = Token { cluster: Self::cluster_id(view), positions: positions.clone() }
-            .write(&self.cluster_key)?;
+            .encode(&self.cluster_key)?;
         self.last_token.store(Arc::new(Some((positions, token.clone()))));
         Ok(token)
     }
 
     /// Returns whether this node is a pure read replica, which holds no secrets.
-    pub fn votes_nowhere(&self) -> bool {
+    pub fn is_read_replica(&self) -> bool {
         self.groups.read().is_empty()
     }
 
     /// Returns whether some client writes must be forwarded to a voter on another node.
     pub fn may_forward(&self) -> bool {
-        let (view, own) = (self.views.load(), self.groups.read());
-        own.is_empty() || view.directory.placements().any(|p| !own.contains_key(&GroupId(p.group)))
+        let (view, groups) = (self.views.load(), self.groups.read());
+        groups.is_empty()
+            || view.directory.placements().any(|p| !groups.contains_key(&GroupId(p.group)))
     }
 }

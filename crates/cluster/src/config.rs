@@ -16,141 +16,151 @@ use tidegate_store::{SledOptions, SyncMode};
 pub use tidegate_net::tls::TlsFiles as Tls;
 use tidegate_net::{
     fault_injection::{self, Delay},
-    proxy_protocol::Proxies,
+    proxy_protocol::TrustedProxies,
 };
 
-/// Everything that one node must be told. See `docs/guides/operations.md` for how to choose.
+/// The configuration of one node. See `docs/guides/operations.md` for guidance.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields)]
 pub struct NodeConfig {
     /// The cluster's name; also the trust domain of its certificates.
     pub cluster: String,
-    /// This node's number, unique in the cluster for ever. A node whose data was wiped comes back under a new one.
+    /// This node's ID. It must never be reused in the cluster: a node whose data was wiped returns
+    /// with a new ID.
     pub node: u64,
-    /// The region that this node lives in.
+    /// The region that this node runs in.
     pub region: String,
-    /// Folder of the store. Created when absent.
+    /// The data directory. Created if it does not exist.
     pub data: PathBuf,
     /// Addresses to listen on.
-    pub listen: Listen,
-    /// Certificates.
+    pub listen: ListenConfig,
+    /// TLS certificate and key files.
     pub tls: Tls,
-    /// File that holds the cluster key (32 bytes, hexadecimal): seals secrets, session and consistency tokens.
+    /// Path to the cluster key (32 bytes, hex), which seals secrets, session tokens and consistency
+    /// tokens.
     pub cluster_key: PathBuf,
-    /// File of a second such key, which seals secrets of access keys and the like. Given to voters alone: a node without it holds no secrets,
-    /// and asks voters. Absent everywhere: the cluster key seals them.
+    /// Path to a separate key, in the same format, that seals secrets such as secret access keys.
+    ///
+    /// Give it only to voters. A node without it cannot read secrets and relies on the voters. If
+    /// no node has one, secrets are sealed with the cluster key.
     #[serde(default)]
     pub sealing_key: Option<PathBuf>,
-    /// File with the public half of the recovery key (Ed25519, PEM). The same at every node: none takes a step of a recovery then without an
-    /// order that the private half signs, which operators keep outside of the cluster. Absent: any member is followed.
+    /// Path to the public recovery key (Ed25519, PEM), which must be the same on every node.
+    ///
+    /// If set, every recovery step requires a plan signed with the private key, which operators
+    /// keep outside the cluster. If unset, any member can start a recovery.
     #[serde(default)]
     pub recovery_key: Option<PathBuf>,
-    /// The nodes to call first; the directory tells the rest.
+    /// The initial peers to contact. The others are discovered through the directory.
     #[serde(default)]
-    pub peers: Vec<Peer>,
-    /// How a new cluster begins. Only on the voters that found it; ignored once the directory exists.
+    pub peers: Vec<PeerConfig>,
+    /// Settings for bootstrapping a new cluster. Set only on the initial voters, and ignored once
+    /// the directory exists.
     #[serde(default)]
-    pub founding: Option<Founding>,
-    /// How the store uses memory and disk.
+    pub founding: Option<BootstrapConfig>,
+    /// Memory and disk settings of the store.
     #[serde(default)]
-    pub store: Store,
+    pub store: StoreConfig,
     /// Raft timing.
     #[serde(default)]
-    pub raft: Raft,
+    pub raft: RaftConfig,
     /// Gossip timing.
     #[serde(default)]
-    pub gossip: Gossip,
-    /// Bounds on what callers may ask.
+    pub gossip: GossipConfig,
+    /// Request and resource limits.
     #[serde(default)]
-    pub limits: Limits,
-    /// Where metrics and traces go.
+    pub limits: LimitsConfig,
+    /// Trace export.
     #[serde(default)]
-    pub telemetry: Telemetry,
-    /// Identity providers, and the cluster as one.
+    pub telemetry: TelemetryConfig,
+    /// Settings for external identity providers and for acting as one.
     #[serde(default)]
-    pub federation: Federation,
-    /// The audit trail.
-    #[serde(default, skip_serializing_if = "audit::Audit::is_default")]
-    pub audit: audit::Audit,
-    /// The pages for people.
-    #[serde(default, skip_serializing_if = "console::Console::is_default")]
-    pub console: console::Console,
-    /// Links between regions that this node shapes from the start. Only on a cluster that was created in development mode; ignored, with
-    /// an error in the log, on any other.
+    pub federation: FederationConfig,
+    /// The audit log.
+    #[serde(default, skip_serializing_if = "audit::AuditConfig::is_default")]
+    pub audit: audit::AuditConfig,
+    /// The web console.
+    #[serde(default, skip_serializing_if = "console::ConsoleConfig::is_default")]
+    pub console: console::ConsoleConfig,
+    /// Network faults to inject between regions from startup. Outside development mode, they are
+    /// ignored and an error is logged.
     #[serde(default)]
-    pub links: Vec<Link>,
-    /// Learns the directory anew from the nodes that the settings name, as a new node does: for one start of a node that was away while all
-    /// voters of the directory that it knew were replaced, so that it believes nobody else. It ends once the directory is fresh.
+    pub links: Vec<LinkConfig>,
+    /// Fetches the directory from the configured peers, as a new node does, until it is fresh.
+    ///
+    /// For a single start of a node that was offline while all directory voters it knew were
+    /// replaced, and that therefore trusts no current node.
     #[serde(skip)]
     pub relearn: bool,
-    /// Distrusts this node without an operator's key: for one start of a voter of the directory.
+    /// A node to revoke without an operator's key. For a single start of a directory voter.
     #[serde(skip)]
     pub distrust: Option<u64>,
 }
 
-/// Addresses, `host:port`.
+/// Listen addresses, as `host:port`.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields)]
-pub struct Listen {
+pub struct ListenConfig {
     /// gRPC for clients, over TLS.
     pub grpc: String,
     /// gRPC for peers, over mutual TLS.
     pub peer: String,
-    /// The AWS Query protocol of IAM and STS, over TLS. Empty: not served.
+    /// The AWS Query API for IAM and STS, over TLS. Disabled if empty.
     #[serde(default)]
     pub aws: String,
-    /// The console and its sign-in, for browsers. It needs `console.url`. Empty: not served.
+    /// The web console and sign-in pages. Requires `console.url`. Disabled if empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub console: String,
-    /// Load balancers before the addresses for clients: IP addresses, or blocks such as `10.0.0.0/8`. Connections from them begin with
-    /// version 2 of the PROXY protocol, which says where the client is. From anywhere else it is refused.
+    /// Trusted load balancers in front of the client listeners, as IP addresses or CIDR blocks such
+    /// as `10.0.0.0/8`. Their connections start with a PROXY protocol v2 header that gives the
+    /// client's address. The header is rejected from any other source.
     #[serde(default)]
     pub proxies: Vec<String>,
-    /// Prometheus metrics and liveness over plain HTTP. Empty: not served.
+    /// Prometheus metrics and liveness over plain HTTP. Disabled if empty.
     #[serde(default)]
     pub metrics: String,
-    /// What clients should dial, where it is not the address listened on.
+    /// The address that clients should connect to, if it differs from `grpc`.
     #[serde(default)]
     pub advertised_grpc: Option<String>,
-    /// What peers should dial, where it is not the address listened on.
+    /// The address that peers should connect to, if it differs from `peer`.
     #[serde(default)]
     pub advertised_peer: Option<String>,
 }
 
-/// Another node.
+/// An initial peer.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields)]
-pub struct Peer {
-    /// Its number.
+pub struct PeerConfig {
+    /// The peer's node ID.
     pub node: u64,
-    /// Its region.
+    /// The peer's region.
     pub region: String,
-    /// Its peer address, `host:port`.
+    /// The peer API address, as `host:port`.
     pub address: String,
-    /// Its client address, `host:port`; empty when unknown.
+    /// The client gRPC address, as `host:port`. Empty if unknown.
     #[serde(default)]
     pub grpc: String,
 }
 
-/// What a cluster is created as. It cannot be changed later.
+/// The `[founding]` section: properties of a new cluster that cannot be changed later.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields)]
-pub struct Founding {
-    /// Development mode: the link model may be used. Never on a cluster that guards anything.
+pub struct BootstrapConfig {
+    /// Enables development mode, which allows fault injection. Never use it in production.
     #[serde(default)]
     pub development: bool,
-    /// Number of account groups; a power of two.
+    /// The number of Raft groups for accounts. Must be a power of two.
     #[serde(default = "default_groups")]
     pub groups: u32,
-    /// The nodes that vote in the directory and in every account group. They share one region.
+    /// The initial voters of the directory and of every account group. They must share one region.
     pub voters: Vec<u64>,
-    /// The operator's account: 12 digits.
+    /// The operator's 12-digit account ID.
     pub operator_account: String,
-    /// The operator's root e-mail address.
+    /// The email address of the operator's root user.
     pub operator_email: String,
-    /// The access key of the operator's root user: its id.
+    /// The access key ID of the operator's root user.
     pub operator_access_key_id: String,
-    /// File with the secret of that key.
+    /// Path to the secret of that access key.
     pub operator_secret_file: PathBuf,
 }
 
@@ -158,28 +168,28 @@ fn default_groups() -> u32 {
     64
 }
 
-/// How the store uses memory and disk.
+/// The `[store]` section: memory and disk settings.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields, default)]
-pub struct Store {
-    /// Bytes of cache. More than the hot part of the records is wasted.
+pub struct StoreConfig {
+    /// Cache size in bytes. There is no benefit beyond the size of the working set.
     pub cache_bytes: u64,
-    /// Bytes of disk that are kept free: below it new writes are refused until there is room again.
+    /// Disk space to keep free, in bytes. New writes are rejected while less is available.
     pub reserve_bytes: u64,
-    /// Whether a sync waits for the device. Without it a loss of power loses what was acknowledged: for tests alone, and refused by
-    /// release builds.
+    /// Whether syncs wait for the device. If disabled, a power failure loses acknowledged writes.
+    /// Only for tests: release builds reject `false`.
     pub fsync: bool,
 }
 
-impl Default for Store {
+impl Default for StoreConfig {
     fn default() -> Self {
         let options = SledOptions::default();
         Self { cache_bytes: options.cache_bytes, reserve_bytes: options.reserve_bytes, fsync: true }
     }
 }
 
-impl Store {
-    /// As the engine takes it.
+impl StoreConfig {
+    /// Converts the settings to storage engine options.
     pub fn options(&self) -> SledOptions {
         SledOptions {
             cache_bytes: self.cache_bytes,
@@ -189,17 +199,17 @@ impl Store {
     }
 }
 
-/// Raft timing. Every group of the node uses it.
+/// The `[raft]` section, which applies to every Raft group on the node.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields, default)]
-pub struct Raft {
-    /// Milliseconds between a leader's heartbeats. Well below the election timeout.
+pub struct RaftConfig {
+    /// The leader's heartbeat interval in milliseconds. Keep it well below the election timeout.
     pub heartbeat_ms: u64,
-    /// Shortest election timeout, in milliseconds. At least four heartbeats.
+    /// The minimum election timeout in milliseconds. Must be at least four heartbeats.
     pub election_min_ms: u64,
-    /// Longest election timeout, in milliseconds. More than the shortest.
+    /// The maximum election timeout in milliseconds. Must exceed the minimum.
     pub election_max_ms: u64,
-    /// Log entries after which a snapshot is taken and the log before it purged.
+    /// The number of log entries between snapshots. The log is purged after each snapshot.
     pub snapshot_every: u64,
     /// The highest apply version that this node announces and applies. The default is the highest
     /// of its build, and a lower value holds back a raise. In development mode, the next higher
@@ -207,8 +217,8 @@ pub struct Raft {
     pub apply_version_max: u32,
 }
 
-impl Default for Raft {
-    /// For voters in one region.
+impl Default for RaftConfig {
+    /// The defaults suit voters in a single region.
     fn default() -> Self {
         Self {
             heartbeat_ms: 250,
@@ -220,47 +230,50 @@ impl Default for Raft {
     }
 }
 
-/// Gossip timing.
+/// The `[gossip]` section.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields, default)]
-pub struct Gossip {
-    /// Milliseconds between two exchanges of clocks with a peer: how long a lost push goes unseen.
+pub struct GossipConfig {
+    /// Milliseconds between clock exchanges with a peer. Bounds the time to detect a lost push.
     pub digest_ms: u64,
-    /// Milliseconds between two anti-entropy rounds with a random peer.
+    /// Milliseconds between anti-entropy rounds with a random peer.
     pub anti_entropy_ms: u64,
-    /// Milliseconds between two questions to the home of a group: what the staleness bound can't go below.
+    /// Milliseconds between probes of a Raft group's home region. The staleness bound cannot be
+    /// lower than this.
     pub probe_ms: u64,
-    /// Milliseconds that tombstones are kept after every member has them.
+    /// How long to keep tombstones after every member has them, in milliseconds.
     pub tombstone_grace_ms: u64,
 }
 
-impl Default for Gossip {
+impl Default for GossipConfig {
     fn default() -> Self {
         Self { digest_ms: 250, anti_entropy_ms: 1_000, probe_ms: 200, tombstone_grace_ms: 600_000 }
     }
 }
 
-/// Bounds. Past each the caller gets a typed error.
+/// The `[limits]` section. Exceeding a limit returns a typed error.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields, default)]
-pub struct Limits {
-    /// Largest request message, in bytes.
+pub struct LimitsConfig {
+    /// The maximum size of a request message, in bytes.
     pub message_bytes_max: usize,
-    /// Longest time that a call may wait for a view to become fresh enough, in milliseconds.
+    /// The maximum time that a request may wait for a fresh enough view, in milliseconds.
     pub wait_ms_max: u64,
-    /// Past this staleness `freshness` is `NOT_SERVING`, in milliseconds.
+    /// The staleness above which the `freshness` health check is `NOT_SERVING`, in milliseconds.
     pub staleness_soft_ms: u64,
-    /// Past this staleness decisions are refused, in milliseconds.
+    /// The staleness above which the node stops serving decisions, in milliseconds.
     pub staleness_hard_ms: u64,
-    /// Connections that each listener may have at a time. Well below the process's limit of descriptors, which the store needs, too.
+    /// The maximum concurrent connections per listener. Keep it well below the file descriptor
+    /// limit, which the store shares.
     pub connections_max: usize,
-    /// Calls of AWS clients that may be under way at a time. Past it they are refused with `Throttling`.
+    /// The maximum concurrent AWS API requests. Further requests fail with `Throttling`.
     pub calls_max: usize,
-    /// Bytes that are kept of one node's quarantines, of its void times, and of its last uses. The same at every node.
+    /// The maximum bytes kept per node for each of quarantines, session revocations and last-used
+    /// records. Must be the same on every node.
     pub written_bytes_max: usize,
 }
 
-impl Default for Limits {
+impl Default for LimitsConfig {
     fn default() -> Self {
         Self {
             message_bytes_max: 1 << 20,
@@ -274,19 +287,21 @@ impl Default for Limits {
     }
 }
 
-/// What happens to messages from one region to another, as [`tidegate_net::fault_injection::Link`] has it.
+/// Network faults for messages from one region to another. See
+/// [`tidegate_net::fault_injection::Link`].
 #[derive(Clone, Debug, Default, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields, default)]
-pub struct Link {
-    /// The region that sends.
+pub struct LinkConfig {
+    /// The sending region.
     pub from_region: String,
-    /// The region that receives.
+    /// The receiving region.
     pub to_region: String,
-    /// One-way delay, in milliseconds: always this, or the least, or the median.
+    /// One-way delay in milliseconds: the fixed value, the uniform minimum or the log-normal
+    /// median.
     pub delay_ms: u64,
-    /// The longest delay of a uniform one, in milliseconds. Not together with `sigma`.
+    /// The maximum of a uniformly distributed delay, in milliseconds. Conflicts with `sigma`.
     pub delay_max_ms: Option<u64>,
-    /// The standard deviation of the delay's logarithm, for a log-normal one.
+    /// The standard deviation of the logarithm of a log-normally distributed delay.
     pub sigma: Option<f64>,
     /// Probability that a message is lost, 0 to 1.
     pub loss: f64,
@@ -294,24 +309,24 @@ pub struct Link {
     pub duplication: f64,
     /// Probability that a message may be overtaken by later ones, 0 to 1.
     pub reordering: f64,
-    /// Messages wait until the link is thawed.
+    /// Holds messages back until the link is unfrozen.
     pub frozen: bool,
-    /// Messages are lost until the link is healed.
+    /// Drops messages until the partition is healed.
     pub partitioned: bool,
 }
 
-impl Link {
-    /// The link between its regions.
-    pub fn read(&self) -> Result<(RegionName, RegionName, fault_injection::Link), ConfigError> {
-        let refuse = |why: String| ConfigError::Value { key: "links", why };
-        let region = |name: &str| RegionName::new(name).map_err(|e| refuse(e.to_string()));
+impl LinkConfig {
+    /// Validates the settings and returns the sending region, the receiving region and the faults.
+    pub fn to_rule(&self) -> Result<(RegionName, RegionName, fault_injection::Link), ConfigError> {
+        let invalid = |reason: String| ConfigError::Value { key: "links", reason };
+        let region = |name: &str| RegionName::new(name).map_err(|e| invalid(e.to_string()));
         let delay = Duration::from_millis(self.delay_ms);
         let delay = match (self.delay_max_ms, self.sigma) {
             (None, None) => Delay::Fixed(delay),
             (Some(max), None) => Delay::Uniform(delay, Duration::from_millis(max)),
             (None, Some(sigma)) => Delay::LogNormal { median: delay, sigma },
             (Some(_), Some(_)) => {
-                return Err(refuse("a delay is uniform or log-normal, not both".to_owned()));
+                return Err(invalid("a delay is uniform or log-normal, not both".to_owned()));
             }
         };
         let link = fault_injection::Link {
@@ -322,44 +337,45 @@ impl Link {
             frozen: self.frozen,
             partitioned: self.partitioned,
         };
-        link.validate().map_err(|e| refuse(e.to_string()))?;
+        link.validate().map_err(|e| invalid(e.to_string()))?;
         Ok((region(&self.from_region)?, region(&self.to_region)?, link))
     }
 }
 
-/// Where metrics and traces go.
+/// The `[telemetry]` section.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields, default)]
-pub struct Telemetry {
-    /// OTLP endpoint for traces (gRPC). Empty: no traces leave the process.
+pub struct TelemetryConfig {
+    /// The OTLP gRPC endpoint for traces. Export is disabled if empty.
     pub otlp_endpoint: String,
 }
 
-/// Identity providers, and the cluster as one.
+/// The `[federation]` section: external identity providers, and the cluster as an issuer.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields, default)]
-pub struct Federation {
-    /// The URL under which others reach the AWS listeners, without a slash at its end: accounts become issuers below it. The same at every
-    /// node. Empty: `https://` and this node's own AWS address, which is good for one machine.
+pub struct FederationConfig {
+    /// The public URL of the AWS listeners, without a trailing slash. Each account's issuer URL is
+    /// below it. Must be the same on every node. Defaults to `https://` plus this node's AWS
+    /// address, which suits a single machine.
     pub issuer_url: String,
-    /// What SAML responses for this cluster have as their recipient and audience. AWS's own by default, so that providers set up for AWS fit;
-    /// a cluster with names of its own takes no response that was meant for AWS.
+    /// The accepted recipients and audiences of SAML responses. Defaults to AWS's values, so
+    /// providers configured for AWS work unchanged. Set your own to reject responses meant for AWS.
     pub saml_recipients: Vec<String>,
-    /// Whether providers may be on private networks and on this machine. Whoever may register a provider can then make nodes send requests
-    /// there.
+    /// Whether providers may have private or loopback addresses. If so, anyone who can register a
+    /// provider can make nodes send requests to those addresses.
     pub private_providers: bool,
-    /// PEM file of authorities that are trusted for providers besides those of the system.
+    /// Path to a PEM file of CAs to trust for providers, in addition to the system roots.
     pub ca: Option<PathBuf>,
-    /// Milliseconds that a provider's keys are used without asking it again.
+    /// How long a provider's keys are cached before they are refreshed, in milliseconds.
     pub keys_fresh_ms: u64,
-    /// Milliseconds after which a provider's keys are not used any more, even where it can't be reached. More than `keys_fresh_ms`: how
-    /// long a cluster that is cut off still knows those for whom its providers speak.
+    /// The maximum age of a provider's keys in milliseconds, even if the provider is unreachable.
+    /// Bounds how long a partitioned cluster accepts its tokens. Must exceed `keys_fresh_ms`.
     pub keys_age_ms_max: u64,
-    /// Milliseconds between two requests to one provider, whatever tokens come.
+    /// The minimum interval between requests to one provider, in milliseconds.
     pub keys_retry_ms: u64,
 }
 
-impl Default for Federation {
+impl Default for FederationConfig {
     fn default() -> Self {
         Self {
             issuer_url: String::new(),
@@ -375,149 +391,152 @@ impl Default for Federation {
     }
 }
 
-impl Federation {
+impl FederationConfig {
     fn check(&self) -> Result<(), ConfigError> {
-        let refuse = |key, why: &str| Err(ConfigError::Value { key, why: why.to_owned() });
+        let invalid =
+            |key, reason: &str| Err(ConfigError::Value { key, reason: reason.to_owned() });
         if !self.issuer_url.is_empty() {
             let host = self.issuer_url.strip_prefix("https://").unwrap_or_default();
             if host.is_empty() || host.ends_with('/') || host.contains(['?', '#', '@']) {
-                return refuse(
+                return invalid(
                     "federation.issuer_url",
                     "a URL of https without a slash at its end is needed",
                 );
             }
         }
         if self.saml_recipients.iter().any(String::is_empty) {
-            return refuse("federation.saml_recipients", "a recipient has a name");
+            return invalid("federation.saml_recipients", "a recipient has a name");
         }
         if self.keys_age_ms_max <= self.keys_fresh_ms {
-            return refuse("federation.keys_age_ms_max", "more than keys_fresh_ms is needed");
+            return invalid("federation.keys_age_ms_max", "more than keys_fresh_ms is needed");
         }
         if self.keys_retry_ms < 100 {
-            return refuse("federation.keys_retry_ms", "at least 100 are needed");
+            return invalid("federation.keys_retry_ms", "at least 100 are needed");
         }
         Ok(())
     }
 }
 
-/// A setting that cannot be used.
+/// An invalid configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// Not TOML, or a key that nobody reads.
+    /// Malformed TOML or an unknown key.
     #[error("the configuration can't be read: {0}")]
     Syntax(#[from] toml::de::Error),
-    /// A value that contradicts another or its range.
-    #[error("`{key}` can't be used: {why}")]
+    /// A value that is out of range or conflicts with another setting.
+    #[error("`{key}` can't be used: {reason}")]
     Value {
         /// The setting.
         key: &'static str,
-        /// What is wrong with it.
-        why: String,
+        /// The reason why it is invalid.
+        reason: String,
     },
 }
 
-/// Refuses an access key of the operator that no node would find: its id names its account.
-fn check_operator_key(founding: &Founding) -> Result<(), ConfigError> {
-    let id = &founding.operator_access_key_id;
-    let Ok(account) = founding.operator_account.parse::<AccountId>() else {
-        let why = "an account has 12 digits".to_owned();
-        return Err(ConfigError::Value { key: "founding.operator_account", why });
+/// Rejects an operator access key ID that does not encode the operator's account, because no node
+/// could look it up.
+fn check_operator_key(bootstrap: &BootstrapConfig) -> Result<(), ConfigError> {
+    let id = &bootstrap.operator_access_key_id;
+    let Ok(account) = bootstrap.operator_account.parse::<AccountId>() else {
+        let reason = "an account has 12 digits".to_owned();
+        return Err(ConfigError::Value { key: "founding.operator_account", reason });
     };
     if account_of_key(id) == Some(account) {
         return Ok(());
     }
     let mut letters = [0; 16];
     letters.iter_mut().zip(id.bytes()).for_each(|(letter, byte)| *letter = byte);
-    let why = format!(
+    let reason = format!(
         "`{id}` does not name the account {account}: take an id such as {}",
         access_key_id(account.as_u64(), &letters)
     );
-    Err(ConfigError::Value { key: "founding.operator_access_key_id", why })
+    Err(ConfigError::Value { key: "founding.operator_access_key_id", reason })
 }
 
 impl NodeConfig {
-    /// Reads and checks a configuration.
+    /// Parses and validates a configuration.
     pub fn from_toml(text: &str) -> Result<Self, ConfigError> {
         let config: Self = toml::from_str(text)?;
         config.check()?;
         Ok(config)
     }
 
-    /// The configuration as a TOML file.
+    /// Serializes the configuration as TOML.
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
         toml::to_string(self)
     }
 
-    /// Checks what the types can't say.
+    /// Validates value ranges and the consistency of related settings.
     pub fn check(&self) -> Result<(), ConfigError> {
-        let refuse = |key, why: &str| Err(ConfigError::Value { key, why: why.to_owned() });
+        let invalid =
+            |key, reason: &str| Err(ConfigError::Value { key, reason: reason.to_owned() });
         let version = self.raft.apply_version_max;
         if !(1..=TEST_VERSION).contains(&version) {
-            let why = format!(
+            let reason = format!(
                 "this build does not support apply version {version}: remove the setting to use \
                  version {APPLY_VERSION}"
             );
-            return refuse("raft.apply_version_max", &why);
+            return invalid("raft.apply_version_max", &reason);
         }
         if self.node == 0 {
-            return refuse("node", "nodes are numbered from 1");
+            return invalid("node", "nodes are numbered from 1");
         }
         if self.cluster.is_empty()
             || !self.cluster.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
         {
-            return refuse("cluster", "a name of letters, digits and hyphens is needed");
+            return invalid("cluster", "a name of letters, digits and hyphens is needed");
         }
         if self.peers.iter().any(|p| p.node == self.node) {
-            return refuse("peers", "a node is not its own peer");
+            return invalid("peers", "a node is not its own peer");
         }
         if self.raft.election_min_ms < 4 * self.raft.heartbeat_ms {
-            return refuse("raft.election_min_ms", "at least four heartbeats are needed");
+            return invalid("raft.election_min_ms", "at least four heartbeats are needed");
         }
         if self.raft.election_max_ms <= self.raft.election_min_ms {
-            return refuse(
+            return invalid(
                 "raft.election_max_ms",
                 "it must be longer than the shortest election timeout",
             );
         }
         for link in &self.links {
-            link.read()?;
+            link.to_rule()?;
         }
         if self.limits.connections_max == 0 {
-            return refuse("limits.connections_max", "at least one connection is needed");
+            return invalid("limits.connections_max", "at least one connection is needed");
         }
         if self.limits.written_bytes_max < 1 << 16 {
-            return refuse("limits.written_bytes_max", "quarantines need at least 65536 bytes");
+            return invalid("limits.written_bytes_max", "quarantines need at least 65536 bytes");
         }
         if self.limits.calls_max == 0 {
-            return refuse("limits.calls_max", "at least one call is needed");
+            return invalid("limits.calls_max", "at least one call is needed");
         }
-        if let Err(wrong) = Proxies::read(&self.listen.proxies) {
-            let why = format!("{wrong:?} is neither an IP address nor a block of them");
-            return refuse("listen.proxies", &why);
+        if let Err(value) = TrustedProxies::parse(&self.listen.proxies) {
+            let reason = format!("{value:?} is neither an IP address nor a block of them");
+            return invalid("listen.proxies", &reason);
         }
         self.federation.check()?;
         self.audit.check()?;
         self.console.check(&self.listen.console)?;
         if !self.links.is_empty() && self.founding.as_ref().is_some_and(|f| !f.development) {
-            return refuse("links", "only a cluster in development mode has them");
+            return invalid("links", "only a cluster in development mode has them");
         }
-        if let Some(founding) = &self.founding {
-            if version == TEST_VERSION && !founding.development {
-                let why = "the test-only version requires development mode: remove the setting";
-                return refuse("raft.apply_version_max", why);
+        if let Some(bootstrap) = &self.founding {
+            if version == TEST_VERSION && !bootstrap.development {
+                let reason = "the test-only version requires development mode: remove the setting";
+                return invalid("raft.apply_version_max", reason);
             }
-            if !founding.groups.is_power_of_two() || founding.groups > 1_024 {
-                return refuse("founding.groups", "a power of two up to 1024 is needed");
+            if !bootstrap.groups.is_power_of_two() || bootstrap.groups > 1_024 {
+                return invalid("founding.groups", "a power of two up to 1024 is needed");
             }
-            check_operator_key(founding)?;
-            if !founding.voters.contains(&self.node) {
-                return refuse("founding.voters", "only a founding voter may carry this section");
+            check_operator_key(bootstrap)?;
+            if !bootstrap.voters.contains(&self.node) {
+                return invalid("founding.voters", "only a founding voter may carry this section");
             }
         }
         Ok(())
     }
 
-    /// Longest time that a call may wait.
+    /// Returns the maximum time that a request may wait.
     pub fn wait_max(&self) -> Duration {
         Duration::from_millis(self.limits.wait_ms_max)
     }

@@ -17,41 +17,43 @@ use tidegate_proto::{
 use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::{Reason, ServiceError};
 
-pub use crate::histories::{Forks, Witnessed};
-use crate::{cluster::Cluster, histories::read};
+pub use crate::histories::{Forks, GroupHistories};
+use crate::{cluster::Cluster, histories::decode_history};
 
-/// No voter writes a longer history.
+/// The maximum size of a valid encoded history.
 const HISTORY_BYTES_MAX: usize = 4_096;
-/// A leader waits this long for the entry that puts its log to the test.
-const TEST_MAX: Duration = Duration::from_secs(1);
+/// The timeout of the empty entry that probes a leader's log.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The rows of the groups' present generations.
-fn present(cluster: &Cluster) -> Vec<(GroupId, Witnessed)> {
+/// Returns the rows of each Raft group's current generation.
+fn current_rows(cluster: &Cluster) -> Vec<(GroupId, GroupHistories)> {
     let (view, rows) = (cluster.views.load(), cluster.forks.rows.read().clone());
     rows.into_iter()
         .filter(|(group, row)| row.generation == cluster.generation(&view, *group))
         .collect()
 }
 
-/// Both sides of each fork. With `all`, also the longest history of every other group.
-pub fn evidence(cluster: &Cluster, all: bool) -> Vec<SignedHistory> {
-    let rows = present(cluster).into_iter().filter(|(_, row)| all || row.fork > 0);
+/// Returns both sides of each fork. With `include_unforked`, also returns the longest history of
+/// every other Raft group.
+pub fn known_histories(cluster: &Cluster, include_unforked: bool) -> Vec<SignedHistory> {
+    let rows =
+        current_rows(cluster).into_iter().filter(|(_, row)| include_unforked || row.fork > 0);
     rows.flat_map(|(_, row)| row.histories).collect()
 }
 
-/// Takes in histories. Only those count that a voter of their group has signed.
-pub fn hear(cluster: &Cluster, histories: &[SignedHistory]) {
+/// Records histories, ignoring any that are not signed by a voter of their Raft group.
+pub fn record_histories(cluster: &Cluster, histories: &[SignedHistory]) {
     let view = cluster.views.load();
-    // A node sends its own history of a group and two of a fork.
+    // A node sends at most three per group: its own and both sides of a fork.
     for signed in histories.iter().take(3 * view.directory.placements().count()) {
         let group = GroupId(signed.group);
-        let next = |rows: &BTreeMap<GroupId, Witnessed>| {
-            rows.get(&group).unwrap_or(&Witnessed::default()).with(signed)
+        let next = |rows: &BTreeMap<GroupId, GroupHistories>| {
+            rows.get(&group).unwrap_or(&GroupHistories::default()).updated_with(signed)
         };
-        let is_news = signed.history.len() <= HISTORY_BYTES_MAX
+        let is_new = signed.history.len() <= HISTORY_BYTES_MAX
             && signed.generation == cluster.generation(&view, group)
             && next(&cluster.forks.rows.read()).is_some();
-        if !is_news || !cluster.attestation.is_voters_history(signed) {
+        if !is_new || !cluster.attestation.verify_history(signed) {
             continue;
         }
         let mut rows = cluster.forks.rows.write();
@@ -65,15 +67,16 @@ pub fn hear(cluster: &Cluster, histories: &[SignedHistory]) {
     }
 }
 
-/// Signs the histories that this node's store has applied, and takes them in.
-pub fn testify(cluster: &Cluster) -> Vec<SignedHistory> {
+/// Signs, records and returns the histories that this node's store has applied.
+pub fn sign_local_histories(cluster: &Cluster) -> Vec<SignedHistory> {
     let view = cluster.views.load();
-    let before = cluster.forks.own.lock().clone();
+    let before = cluster.forks.last_signed.lock().clone();
     let sign = |group: GroupId| {
         let history = History::read(group, &cluster.store).ok()?;
         let base = cluster.recoveries.ended(&view, group).last().copied();
-        // The log of a generation that has ended says nothing of the next one.
-        if Some(history.start()?) <= base || cluster.recoveries.under_way(&view, group).is_some() {
+        // The log of an ended generation does not describe the next one.
+        if Some(history.start()?) <= base || cluster.recoveries.in_progress(&view, group).is_some()
+        {
             return None;
         }
         let history = Bytes::from(history.encode_to_vec());
@@ -83,42 +86,45 @@ pub fn testify(cluster: &Cluster) -> Vec<SignedHistory> {
             SignedHistory { node, group: group.0, generation, history, ..SignedHistory::default() };
         Some((group, known.or_else(|| cluster.attestation.sign_history(unsigned))?))
     };
-    let groups = view.directory.placements().filter(|p| p.speakers().any(|n| n == cluster.me.0));
+    let groups = view.directory.placements().filter(|p| p.members().any(|n| n == cluster.me.0));
     let own: BTreeMap<_, _> = groups.filter_map(|p| sign(GroupId(p.group))).collect();
     let signed: Vec<SignedHistory> = own.values().cloned().collect();
-    *cluster.forks.own.lock() = own;
-    hear(cluster, &signed);
+    *cluster.forks.last_signed.lock() = own;
+    record_histories(cluster, &signed);
     signed
 }
 
-/// True if this node's store holds one side of a fork: it must neither be doubted nor filled anew.
-pub fn holds_a_branch(cluster: &Cluster) -> bool {
-    let holds = |(group, row): &(GroupId, Witnessed)| {
+/// Returns true if this node's store has one side of a fork. Such a store must not be treated as
+/// rolled back, or resynced.
+pub fn has_fork_branch(cluster: &Cluster) -> bool {
+    let has_branch = |(group, row): &(GroupId, GroupHistories)| {
         row.fork > 0 && History::read(*group, &cluster.store).is_ok_and(|own| own.index >= row.fork)
     };
     let view = cluster.views.load();
-    let forked = present(cluster).into_iter().filter(holds);
+    let forked = current_rows(cluster).into_iter().filter(has_branch);
     let forked: Vec<_> = forked.filter_map(|(group, _)| view.directory.placement(group)).collect();
-    // In a group of other voters this store may be the only old one, and must not count.
+    // In a group with other voters, this store may be the only old copy and must not be trusted.
     let mut own = view.directory.placements().filter(|p| p.voters.contains(&cluster.me.0));
     !forked.is_empty() && own.all(|own| forked.iter().any(|p| p.voters == own.voters))
 }
 
-/// Lets a leader commit an empty entry where a voter has signed more than the leader's log has. A
-/// deposed leader commits nothing. One that old copies have elected proves the fork by it.
-pub async fn test_leaders(cluster: &Cluster) {
-    for (group, row) in present(cluster).into_iter().filter(|(_, row)| row.fork == 0) {
-        let signed = row.histories.first().map_or(0, |longest| read(longest).index);
-        let leads = cluster.group(group).filter(Group::is_leading);
-        if let Some(group) = leads.filter(|group| group.last_index() < signed) {
-            let _shown_by_its_history = group.propose(Bytes::new(), TEST_MAX).await;
+/// Proposes an empty entry on leaders whose log is shorter than a history that a voter signed.
+///
+/// A deposed leader cannot commit it. A leader elected by restored nodes can, which proves the
+/// fork.
+pub async fn probe_leaders(cluster: &Cluster) {
+    for (group, row) in current_rows(cluster).into_iter().filter(|(_, row)| row.fork == 0) {
+        let signed = row.histories.first().map_or(0, |longest| decode_history(longest).index);
+        let leading = cluster.group(group).filter(Group::is_leading);
+        if let Some(group) = leading.filter(|group| group.last_index() < signed) {
+            let _result_shows_in_history = group.propose(Bytes::new(), PROBE_TIMEOUT).await;
         }
     }
 }
 
-/// Refuses a write or a strong read of a group that has forked.
+/// Rejects a write or a strongly consistent read if the Raft group has forked.
 pub fn check(cluster: &Cluster, group: GroupId) -> Result<(), ServiceError> {
-    if cluster.forks.of(cluster.origin(group)).is_none() {
+    if cluster.forks.fork_index(cluster.origin(group)).is_none() {
         return Ok(());
     }
     let message = format!(
@@ -127,7 +133,8 @@ pub fn check(cluster: &Cluster, group: GroupId) -> Result<(), ServiceError> {
     Err(ServiceError::new(Reason::NoQuorum, message))
 }
 
-/// True if gossip must not change this node's copy of an origin: no recovery has chosen a side yet.
+/// Returns true if gossip must not change this node's copy of an origin, because it has forked and
+/// no recovery has chosen a side yet.
 pub(crate) fn is_frozen(cluster: &Cluster, origin: Origin) -> bool {
     let is_chosen = |group| {
         cluster
@@ -135,20 +142,20 @@ pub(crate) fn is_frozen(cluster: &Cluster, origin: Origin) -> bool {
             .row(group)
             .is_some_and(|row| origin == Origin::Group { group, generation: row.generation })
     };
-    cluster.forks.of(origin).is_some()
+    cluster.forks.fork_index(origin).is_some()
         && origin.group().is_some_and(|group| cluster.origin(group) == origin && !is_chosen(group))
 }
 
-/// The forks, as `DescribeNode` tells them.
+/// Returns the forks in the format of `DescribeNode`.
 pub fn describe(cluster: &Cluster) -> Vec<Fork> {
     let branch = |signed: &SignedHistory| Branch {
         node: NodeId(signed.node).to_string(),
-        position: read(signed).index,
+        position: decode_history(signed).index,
     };
-    let fork = |(group, row): (GroupId, Witnessed)| Fork {
+    let fork = |(group, row): (GroupId, GroupHistories)| Fork {
         group: group.0,
         position: row.fork,
         branches: row.histories.iter().map(branch).collect(),
     };
-    present(cluster).into_iter().filter(|(_, row)| row.fork > 0).map(fork).collect()
+    current_rows(cluster).into_iter().filter(|(_, row)| row.fork > 0).map(fork).collect()
 }

@@ -9,12 +9,12 @@ use tidegate_replica::GroupId;
 pub(crate) type Freshness = ArcSwap<BTreeMap<GroupId, Duration>>;
 
 /// Returns the greatest age among `groups` at `now`, or `None` if the age of one is unknown.
-pub fn oldest(
+pub fn max_staleness(
     fresh: &BTreeMap<GroupId, Duration>,
     now: Duration,
     groups: &[GroupId],
 ) -> Option<Duration> {
-    groups.iter().try_fold(Duration::ZERO, |oldest, group| {
-        fresh.get(group).map(|since| oldest.max(now.saturating_sub(*since)))
+    groups.iter().try_fold(Duration::ZERO, |max, group| {
+        fresh.get(group).map(|since| max.max(now.saturating_sub(*since)))
     })
 }

@@ -2,71 +2,71 @@
 
 use std::path::Path;
 
-use tidegate_golden::{Form, check, unlisted};
+use tidegate_golden::{Format, check, unlisted_messages};
 use tidegate_proto::peer::v1 as peer;
 
 use crate::{
-    attestation::proof::{BatchProof, OwnProof},
-    forks::Witnessed,
-    recovery::Row,
+    attestation::proof::{BatchProof, RecordProof},
+    forks::GroupHistories,
+    recovery::RecoveryRecord,
 };
 
 #[test]
-fn golden_rows_and_proofs_are_read_and_written_unchanged() {
+fn golden_rows_and_proofs_round_trip() {
     let forms = [
-        Form::message::<Row>(),
-        Form::message::<BatchProof>(),
-        Form::message::<OwnProof>(),
-        Form::message::<Witnessed>(),
+        Format::message::<RecoveryRecord>(),
+        Format::message::<BatchProof>(),
+        Format::message::<RecordProof>(),
+        Format::message::<GroupHistories>(),
     ];
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(unlisted(&folder.join("src"), &forms), [""; 0]);
+    assert_eq!(unlisted_messages(&folder.join("src"), &forms), [""; 0]);
     assert_eq!(check(&folder.join("testdata/golden/cluster.txt"), &forms), [""; 0]);
 }
 
 #[test]
-fn golden_messages_of_peers_are_read_and_written_unchanged() {
+fn golden_peer_messages_round_trip() {
     let forms = [
-        Form::message::<peer::Hello>(),
-        Form::message::<peer::GossipRequest>(),
-        Form::message::<peer::GossipResponse>(),
-        Form::message::<peer::RaftRequest>(),
-        Form::message::<peer::RaftResponse>(),
-        Form::message::<peer::ForwardRequest>(),
-        Form::message::<peer::Header>(),
-        Form::message::<peer::CarriedCall>(),
-        Form::message::<peer::CarryRequest>(),
-        Form::message::<peer::CarryResponse>(),
-        Form::message::<peer::GrantRequest>(),
-        Form::message::<peer::GrantResponse>(),
-        Form::message::<peer::DayKey>(),
-        Form::message::<peer::IntroduceRequest>(),
-        Form::message::<peer::IntroduceResponse>(),
-        Form::message::<peer::StoreMark>(),
-        Form::message::<peer::SignedHistory>(),
-        Form::message::<peer::RememberRequest>(),
-        Form::message::<peer::RememberResponse>(),
-        Form::message::<peer::ForwardResponse>(),
-        Form::message::<peer::Applied>(),
-        Form::message::<peer::ReadIndexRequest>(),
-        Form::message::<peer::ReadIndexResponse>(),
-        Form::message::<peer::GroupPosition>(),
-        Form::message::<peer::TransferLeaderRequest>(),
-        Form::message::<peer::TransferLeaderResponse>(),
-        Form::message::<peer::ComeBackRequest>(),
-        Form::message::<peer::ComeBackResponse>(),
-        Form::message::<peer::OriginPosition>(),
-        Form::message::<peer::RecoverRequest>(),
-        Form::message::<peer::RecoverGroup>(),
-        Form::message::<peer::RecoverResponse>(),
-        Form::message::<peer::RecoveryState>(),
-        Form::message::<peer::AccountDigestsRequest>(),
-        Form::message::<peer::AccountDigestsResponse>(),
-        Form::message::<peer::AccountDigest>(),
-        Form::message::<peer::Arrival>(),
-        Form::message::<peer::BlockPlace>(),
-        Form::message::<peer::PullTrailRequest>(),
-        Form::message::<peer::PullTrailResponse>(),
+        Format::message::<peer::Hello>(),
+        Format::message::<peer::GossipRequest>(),
+        Format::message::<peer::GossipResponse>(),
+        Format::message::<peer::RaftRequest>(),
+        Format::message::<peer::RaftResponse>(),
+        Format::message::<peer::ForwardRequest>(),
+        Format::message::<peer::Header>(),
+        Format::message::<peer::CarriedCall>(),
+        Format::message::<peer::CarryRequest>(),
+        Format::message::<peer::CarryResponse>(),
+        Format::message::<peer::GrantRequest>(),
+        Format::message::<peer::GrantResponse>(),
+        Format::message::<peer::DayKey>(),
+        Format::message::<peer::IntroduceRequest>(),
+        Format::message::<peer::IntroduceResponse>(),
+        Format::message::<peer::StoreMark>(),
+        Format::message::<peer::SignedHistory>(),
+        Format::message::<peer::RememberRequest>(),
+        Format::message::<peer::RememberResponse>(),
+        Format::message::<peer::ForwardResponse>(),
+        Format::message::<peer::Applied>(),
+        Format::message::<peer::ReadIndexRequest>(),
+        Format::message::<peer::ReadIndexResponse>(),
+        Format::message::<peer::GroupPosition>(),
+        Format::message::<peer::TransferLeaderRequest>(),
+        Format::message::<peer::TransferLeaderResponse>(),
+        Format::message::<peer::ComeBackRequest>(),
+        Format::message::<peer::ComeBackResponse>(),
+        Format::message::<peer::OriginPosition>(),
+        Format::message::<peer::RecoverRequest>(),
+        Format::message::<peer::RecoverGroup>(),
+        Format::message::<peer::RecoverResponse>(),
+        Format::message::<peer::RecoveryState>(),
+        Format::message::<peer::AccountDigestsRequest>(),
+        Format::message::<peer::AccountDigestsResponse>(),
+        Format::message::<peer::AccountDigest>(),
+        Format::message::<peer::Arrival>(),
+        Format::message::<peer::BlockPlace>(),
+        Format::message::<peer::PullTrailRequest>(),
+        Format::message::<peer::PullTrailResponse>(),
     ];
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let protocol = folder.join("../../proto/tidegate/peer/v1/peer.proto");

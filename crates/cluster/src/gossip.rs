@@ -16,26 +16,26 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tidegate_replica::{
-    Clock, Coverage, Dot, Frame, GroupId, Member, Message, NodeId, Origin, PropagationEvent, Scope,
-    Turns,
+    BatchScheduler, Clock, Coverage, CoverageScope, Dot, Frame, GroupId, Member, Message, NodeId,
+    Origin, PropagationEvent,
 };
 use tokio::sync::{broadcast, mpsc, oneshot};
 
 pub(crate) use self::queues::Queues;
-pub use self::suspicions::{Examined, Suspicions, Verdict};
-pub use crate::freshness::oldest;
-use crate::{freshness::Freshness, signing::Refused};
+pub use self::suspicions::{SelfCheck, SelfCheckVerdict, Suspicions};
+pub use crate::freshness::max_staleness;
+use crate::{freshness::Freshness, signing::RejectedFrame};
 
-/// Inputs that may wait for the driver. Past it peers and proposers wait.
+/// Capacity of the driver's input queue. When it is full, peers and proposers wait.
 pub(crate) const INPUTS_MAX: usize = 16_384;
-/// Inputs about what nodes write that may wait.
+/// Capacity of the priority queue for node-local records.
 const URGENT_MAX: usize = 4_096;
-/// Propagation events that a slow watcher may fall behind before it is told that it missed some.
+/// How many propagation events a subscriber may lag behind before it misses some.
 const EVENTS_MAX: usize = 16_384;
 
 /// An event or query for the gossip driver.
 #[derive(Debug)]
-pub enum Input {
+pub enum GossipInput {
     /// An encoded message from a peer.
     Received {
         /// The sender.
@@ -55,21 +55,21 @@ pub enum Input {
         /// The sender.
         from: NodeId,
         /// The rejected position, and the reason.
-        refused: Refused,
+        rejection: RejectedFrame,
     },
     /// This node appended a frame to its local log. The frame is durable and published.
     Appended {
         /// The frame.
         frame: Frame,
         /// Monotonic time at which the append began.
-        at: Duration,
+        started_at: Duration,
     },
     /// A group in which this node votes committed and applied entries.
     Committed {
         /// The resulting frames, in log order.
         frames: Vec<Frame>,
         /// Monotonic time at which applying began.
-        at: Duration,
+        started_at: Duration,
         /// Whether this node pushes the frames to its peers.
         push: bool,
         /// The group's state hash after the last frame.
@@ -77,7 +77,7 @@ pub enum Input {
     },
     /// The directory's member list changed.
     Members(Vec<Member>),
-    /// The groups in which this node votes changed. See [`Gossip::hand_over`].
+    /// The groups in which this node votes changed. See [`Gossip::set_own_groups`].
     OwnGroups {
         /// All groups in which it now votes.
         groups: Vec<GroupId>,
@@ -89,7 +89,7 @@ pub enum Input {
         /// The group's generation.
         origin: Origin,
         /// The position that the store has.
-        stands: u64,
+        position: u64,
     },
     /// This node's copy of a group in which it does not vote is wrong, and must be resynced.
     FetchAnew(GroupId),
@@ -104,25 +104,25 @@ pub enum Input {
     },
     /// Node-local records transferred by an evicted node.
     HandedOver(Frame),
-    /// Asks which nodes have published a set of positions.
+    /// Queries which nodes have published a set of positions.
     Coverage {
         /// The positions.
         positions: Clock,
         /// The nodes to consider.
-        scope: Scope,
+        scope: CoverageScope,
         /// Receives the result.
         reply: oneshot::Sender<Coverage>,
     },
-    /// Asks for the replication status.
-    Status(oneshot::Sender<Status>),
+    /// Queries the replication status.
+    Status(oneshot::Sender<GossipStatus>),
 }
 
-impl Input {
-    /// True for a peer's message about what nodes write.
+impl GossipInput {
+    /// Returns true for a peer's message about node-local records.
     pub fn is_urgent(&self) -> bool {
         match self {
             Self::Said { message, .. } => message.is_urgent(),
-            Self::Refused { refused, .. } => refused.dot.origin.node().is_some(),
+            Self::Refused { rejection, .. } => rejection.dot.origin.node().is_some(),
             _ => false,
         }
     }
@@ -143,7 +143,7 @@ pub struct PeerStatus {
 
 /// The replication status of this node and its peers.
 #[derive(Clone, Debug)]
-pub struct Status {
+pub struct GossipStatus {
     /// The positions that this node has published.
     pub published: Clock,
     /// The status of each member.
@@ -153,28 +153,28 @@ pub struct Status {
 /// Handle to the gossip driver.
 #[derive(Clone, Debug)]
 pub struct Gossip {
-    pub(crate) inputs: mpsc::Sender<Input>,
-    /// What nodes write, and what is said about it: taken before all else.
-    urgent: mpsc::Sender<Input>,
+    pub(crate) inputs: mpsc::Sender<GossipInput>,
+    /// The priority queue for node-local records and messages about them.
+    urgent: mpsc::Sender<GossipInput>,
     /// Reports each change's arrival at another node.
     pub events: broadcast::Sender<PropagationEvent>,
-    /// The last events, for who asks about a change that has arrived somewhere already.
+    /// Recent events, for queries about changes that have already reached some nodes.
     recent: Arc<Mutex<VecDeque<PropagationEvent>>>,
     /// When the view of each group was last known to be current.
     pub freshness: Arc<Freshness>,
-    /// Up to where tombstones may be collected.
+    /// The positions up to which tombstones may be collected.
     pub(crate) collectable: Arc<ArcSwap<Clock>>,
     /// Groups in which this node's state differed from a voter's.
     pub suspicions: Suspicions,
-    /// Whether a commit was not handed over for want of room.
-    full: Arc<AtomicBool>,
+    /// Set when a commit notification was dropped because the queue was full.
+    overflowed: Arc<AtomicBool>,
 }
 
 impl Gossip {
-    /// The handle, and the queues that the driver empties.
+    /// Creates the handle and the driver's receiving queues.
     pub(crate) fn new() -> (Self, Queues) {
-        let (inputs, rest) = mpsc::channel(INPUTS_MAX);
-        let (urgent, first) = mpsc::channel(URGENT_MAX);
+        let (inputs, normal) = mpsc::channel(INPUTS_MAX);
+        let (urgent, urgent_receiver) = mpsc::channel(URGENT_MAX);
         let events = broadcast::Sender::new(EVENTS_MAX);
         (
             Self {
@@ -185,30 +185,31 @@ impl Gossip {
                 freshness: Arc::default(),
                 collectable: Arc::default(),
                 suspicions: Suspicions::default(),
-                full: Arc::default(),
+                overflowed: Arc::default(),
             },
-            Queues { urgent: first, rest, turns: Turns::default() },
+            Queues { urgent: urgent_receiver, normal, turns: BatchScheduler::default() },
         )
     }
 
-    /// Hands the driver what a group has committed. Where its queue has no room it looks for itself once it has come so far.
-    pub(crate) fn committed(&self, input: Input) -> bool {
-        let handed = self.inputs.try_send(input).is_ok();
-        if !handed {
-            self.full.store(true, Ordering::Release);
+    /// Notifies the driver of a commit without waiting. Returns false if the queue is full, in
+    /// which case the driver reads the commit from the view once it has drained the queue.
+    pub(crate) fn try_send_committed(&self, input: GossipInput) -> bool {
+        let is_sent = self.inputs.try_send(input).is_ok();
+        if !is_sent {
+            self.overflowed.store(true, Ordering::Release);
         }
-        handed
+        is_sent
     }
 
-    /// Whether the queue was full since this was asked last, and what was waiting in it has been taken.
-    pub(crate) fn was_full(&self) -> bool {
-        self.full.load(Ordering::Acquire)
+    /// Returns true, once, if the queue overflowed and has since been drained.
+    pub(crate) fn take_overflow(&self) -> bool {
+        self.overflowed.load(Ordering::Acquire)
             && self.inputs.capacity() == self.inputs.max_capacity()
-            && self.full.swap(false, Ordering::AcqRel)
+            && self.overflowed.swap(false, Ordering::AcqRel)
     }
 
-    /// Tells everyone who watches, and whoever asks soon.
-    pub(crate) fn happened(&self, event: PropagationEvent) {
+    /// Broadcasts an event and keeps it for later queries.
+    pub(crate) fn publish_event(&self, event: PropagationEvent) {
         let mut recent = self.recent.lock();
         if recent.len() == EVENTS_MAX {
             recent.pop_front();
@@ -218,42 +219,44 @@ impl Gossip {
         let _listeners = self.events.send(event).unwrap_or(0);
     }
 
-    /// What is remembered of the arrivals of these changes, the oldest first.
-    pub fn remembered(&self, dots: &BTreeSet<Dot>) -> Vec<PropagationEvent> {
+    /// Returns the retained propagation events of these changes, oldest first.
+    pub fn recent_events(&self, dots: &BTreeSet<Dot>) -> Vec<PropagationEvent> {
         self.recent.lock().iter().filter(|e| dots.contains(&e.dot)).cloned().collect()
     }
 
-    /// Hands the driver an input, waiting while its queue is full. Nothing happens once the node stops.
-    pub async fn tell(&self, input: Input) {
+    /// Sends an input to the driver, waiting while the queue is full. Does nothing after shutdown.
+    pub async fn send(&self, input: GossipInput) {
         if self.inputs.send(input).await.is_err() {
             tracing::trace!("the gossip has stopped");
         }
     }
 
-    /// Says that this node votes in these groups, and waits until the driver has stored and published its last merge of them. Only
-    /// then may their logs write the store, the digests and the view.
-    pub async fn hand_over(&self, groups: Vec<GroupId>) {
-        let (done, handed) = oneshot::channel();
-        self.tell(Input::OwnGroups { groups, done }).await;
-        let _has_stopped = handed.await;
+    /// Sets the Raft groups in which this node votes, and waits until the driver has stored and
+    /// published its last merge for them. Only then may their logs write to the store, the digests
+    /// and the view.
+    pub async fn set_own_groups(&self, groups: Vec<GroupId>) {
+        let (done, finished) = oneshot::channel();
+        self.send(GossipInput::OwnGroups { groups, done }).await;
+        let _driver_stopped = finished.await;
     }
 
-    /// Hands the driver what may be lost: where its queue is full, it is.
-    pub fn offer(&self, input: Input) {
+    /// Sends an input to the driver, or drops it if the queue is full.
+    pub fn try_send(&self, input: GossipInput) {
         if self.inputs.try_send(input).is_err() {
             tracing::debug!("the gossip's queue is full; one message was lost");
         }
     }
 
-    /// The same as [`tell`](Self::tell), ahead of all other inputs.
-    pub async fn tell_urgent(&self, input: Input) {
+    /// Like [`send`](Self::send), but takes priority over all other inputs.
+    pub async fn send_urgent(&self, input: GossipInput) {
         if self.urgent.send(input).await.is_err() {
             tracing::trace!("the gossip has stopped");
         }
     }
 
-    /// How stale the views of `groups` may be at `now`: `None` while the home of one of them was never heard.
+    /// Returns the staleness bound of `groups` at `now`, or `None` if the home region of one of
+    /// them has never been reached.
     pub fn staleness(&self, now: Duration, groups: &[GroupId]) -> Option<Duration> {
-        oldest(&self.freshness.load(), now, groups)
+        max_staleness(&self.freshness.load(), now, groups)
     }
 }

@@ -5,8 +5,8 @@
 //! and published before it is acknowledged.
 
 mod catch_up;
+mod local_records;
 mod merging;
-mod own;
 mod publishing;
 mod self_check;
 mod tombstone_gc;
@@ -27,30 +27,29 @@ use tidegate_net::{
 };
 use tidegate_policy::UnixMillis;
 use tidegate_replica::{
-    Alarm, Answer, Clock, Frame, GroupId, Member, Message, NodeId, Origin, Output,
-    PropagationEvent, Replica,
+    Alarm, Clock, Frame, GroupId, Member, Message, NodeId, Origin, Output, PropagationEvent,
+    PullResponse, Replica,
 };
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 use tokio::sync::oneshot;
 
-pub(crate) use self::tombstone_gc::Collection;
+pub(crate) use self::tombstone_gc::TombstoneGc;
 use crate::{
-    freshness::oldest,
-    gossip::{Gossip, Input, PeerStatus, Queues, Status},
+    freshness::max_staleness,
+    gossip::{Gossip, GossipInput, GossipStatus, PeerStatus, Queues},
     local_log::LocalLog,
     peers::Peers,
     propagation_delay::PropagationDelay,
-    signing::{Attestation, Refused, Vouched},
-    state_machine::{Digests, joining},
+    signing::{Attestation, AttestedStore, RejectedFrame},
+    state_machine::{StateHashes, joining},
     views::Views,
 };
 
-/// How often time alone is told to the machine.
+/// The interval between timer ticks of the state machine.
 const TICK: Duration = Duration::from_millis(10);
-/// How often a full disk is tried again.
-const ROOM_EVERY: Duration = Duration::from_millis(500);
-/// How often a node writes down that its view is fresh, for the time after its next start.
-const FRESH_NOTED_EVERY: Duration = Duration::from_secs(10);
+const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a node persists the time at which its view was fresh, for use after a restart.
+const FRESHNESS_PERSIST_INTERVAL: Duration = Duration::from_secs(10);
 
 fn freshness_key() -> Bytes {
     NodeStore::group_key(GroupId::DIRECTORY, b"fresh")
@@ -62,7 +61,7 @@ fn write_freshness(store: &NodeStore, at: UnixMillis) -> Result<(), StoreError> 
     store.engine().apply(&batch)
 }
 
-/// When the view was known to be fresh last, as it was written down.
+/// Reads the persisted time at which the view was last known to be fresh.
 pub(crate) fn read_freshness(store: &NodeStore) -> Result<Option<UnixMillis>, StoreError> {
     if joining::any(store)? {
         return Ok(None);
@@ -72,126 +71,127 @@ pub(crate) fn read_freshness(store: &NodeStore) -> Result<Option<UnixMillis>, St
     Ok(bytes.map(|bytes| UnixMillis(u64::from_be_bytes(bytes))))
 }
 
-/// Asks groups for a `ReadIndex`, begun now, and gives the positions of those that this node leads.
-pub(crate) type Confirm = Arc<
+/// Starts a `ReadIndex` on the given Raft groups and returns the positions of those that this node
+/// leads.
+pub(crate) type ConfirmFn = Arc<
     dyn Fn(Vec<GroupId>) -> tidegate_net::platform::BoxFuture<Vec<(Origin, u64)>> + Send + Sync,
 >;
 
 /// Merges that are stored but not durable, and therefore not published.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting {
+pub(crate) struct PendingMerges {
     merges: Vec<tidegate_replica::MergeId>,
     records: Vec<tidegate_replica::Record>,
     positions: Clock,
-    /// When the disk is tried again.
-    again: Duration,
-    /// Origins whose catch-up is not at its end: their records are in the store and not in the view.
+    /// When to retry the sync after the disk was full.
+    retry_at: Duration,
+    /// Origins with an unfinished catch-up, whose records are in the store but not in the view.
     spilled: BTreeSet<Origin>,
-    /// Groups of which the store has less than the view.
-    hollow: BTreeSet<GroupId>,
-    /// Groups that are to be fetched anew once no merge waits.
-    wrong: BTreeSet<GroupId>,
-    /// Groups that the next publication shows anew.
-    anew: BTreeSet<GroupId>,
-    /// Those who wait until no merge of this node's own groups is left.
-    heirs: Vec<oneshot::Sender<()>>,
+    /// Groups for which the store is behind the view.
+    incomplete: BTreeSet<GroupId>,
+    /// Groups to resync once no merge is pending.
+    needs_resync: BTreeSet<GroupId>,
+    /// Groups whose state the next publication replaces entirely.
+    replaced_groups: BTreeSet<GroupId>,
+    /// Callers waiting until no merge is pending for the groups in which this node votes.
+    ownership_waiters: Vec<oneshot::Sender<()>>,
 }
 
-/// The task that drives the machine.
-pub(crate) struct Driver {
+/// The task that drives the `Replica` state machine.
+pub(crate) struct GossipDriver {
     pub(crate) replica: Replica,
     pub(crate) gossip: Gossip,
     pub(crate) store: NodeStore,
     pub(crate) views: Arc<Views>,
-    pub(crate) digests: Arc<Digests>,
+    pub(crate) digests: Arc<StateHashes>,
     pub(crate) propagation_delay: Arc<PropagationDelay>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) platform: Arc<dyn Platform>,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) confirm: Confirm,
+    pub(crate) confirm: ConfirmFn,
     pub(crate) me: NodeId,
     pub(crate) home_region: String,
-    /// What was merged and is not durable yet: the disk is full.
-    pub(crate) waiting: Waiting,
-    /// When the freshness was written down last.
-    pub(crate) fresh_noted: Duration,
-    /// Which tombstones may go.
-    pub(crate) collection: Collection,
-    /// Origins whose tombstones are being collected, and up to where.
+    /// Merges that are not durable yet, for example because the disk is full.
+    pub(crate) pending: PendingMerges,
+    pub(crate) freshness_persisted_at: Duration,
+    /// Tracks which tombstones may be collected.
+    pub(crate) tombstone_gc: TombstoneGc,
+    /// The origins whose tombstones are being collected, and the position to collect up to.
     pub(crate) collecting: Clock,
-    pub(crate) lane: Arc<LocalLog>,
+    pub(crate) local_log: Arc<LocalLog>,
     pub(crate) attestation: Arc<Attestation>,
     /// Whether peers have writes of this node that its store has lost.
-    pub(crate) forgotten: bool,
-    /// Answers to peers that are sent page by page, the one that waits longest first.
-    pub(crate) answers: VecDeque<Answer>,
-    /// When what is over was looked for last.
-    pub(crate) swept: Duration,
-    /// The time of the last look for displaced incarnations.
-    pub(crate) tended: Duration,
-    /// When the states of groups were last held against their signatures.
-    pub(crate) examined: Duration,
+    pub(crate) has_lost_writes: bool,
+    /// Pull responses that are being sent page by page, longest waiting first.
+    pub(crate) pull_responses: VecDeque<PullResponse>,
+    /// When expired records were last swept.
+    pub(crate) last_sweep: Duration,
+    /// When superseded incarnations were last looked for.
+    pub(crate) last_maintenance: Duration,
+    /// When group states were last checked against their signed hashes.
+    pub(crate) last_self_check: Duration,
 }
 
-impl Driver {
+impl GossipDriver {
     /// Runs until the queue closes or the store fails.
     pub(crate) async fn run(mut self, mut queues: Queues) {
-        self.examine_at_start();
+        self.self_check_at_startup();
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while self.step(&mut queues, &mut ticks).await {}
     }
 
-    /// Waits for something to happen, takes it with what else is there, and carries out what follows; `false`: the end.
+    /// Waits for a tick or an input, handles one turn of inputs, and processes the outputs. Returns
+    /// false when the driver must stop.
     async fn step(&mut self, queues: &mut Queues, ticks: &mut tokio::time::Interval) -> bool {
         tokio::select! {
             biased;
-            // First: where inputs never end, nodes must be told all the same that this one lives.
+            // Ticks come first, so that peers get heartbeats even under constant load.
             _ = ticks.tick() => {
-                self.look_at_own();
+                self.recover_dropped_commits();
                 let now = self.platform.monotonic();
-                let records = Vouched { store: &self.store, attestation: &self.attestation };
+                let records = AttestedStore { store: &self.store, attestation: &self.attestation };
                 self.replica.tick(now, &records);
-                self.let_through(now);
-                if let Err(error) = self.collect(now) {
+                self.publish_due(now);
+                if let Err(error) = self.collect_tombstones(now) {
                     tracing::warn!(%error, "tombstones were not collected");
                     self.collecting = Clock::default();
                 }
-                self.examine_all(now);
-                self.tend_own(now).await;
+                self.self_check_all(now);
+                self.maintain_local_log(now).await;
             }
-            input = queues.wait(), if self.answers.is_empty() => match input {
-                Some(input) => self.take(input),
+            input = queues.recv(), if self.pull_responses.is_empty() => match input {
+                Some(input) => self.handle_input(input),
                 None => return false,
             },
-            // What came meanwhile goes before the next page.
-            () = tokio::task::yield_now(), if !self.answers.is_empty() => {}
+            // Handle new inputs before sending the next page.
+            () = tokio::task::yield_now(), if !self.pull_responses.is_empty() => {}
         }
         while let Some(input) = queues.next() {
-            self.take(input);
+            self.handle_input(input);
         }
-        queues.turns.end();
-        self.answer_on();
-        if let Err(error) = self.carry_out().await {
+        queues.turns.finish_batch();
+        self.send_next_page();
+        if let Err(error) = self.process_outputs().await {
             tracing::error!(%error, "the store failed; this node merges no more");
             self.metrics.alarms.inc();
             self.store.committer().fail(&error);
             return false;
         }
-        self.end_hand_over();
-        self.fetch_wrong_groups();
+        self.notify_ownership_waiters();
+        self.start_pending_resyncs();
         true
     }
 
-    /// Tells what this node's own groups have published and the queue had no room for.
-    fn look_at_own(&mut self) {
+    /// Reports local commits whose notification was dropped because the queue was full.
+    fn recover_dropped_commits(&mut self) {
         let view = self.views.load();
-        let ahead = |(origin, n): &(Origin, u64)| {
+        let is_ahead = |(origin, n): &(Origin, u64)| {
             origin.group().is_some_and(|g| self.replica.votes_in(g))
                 && self.replica.published_clock().get(*origin) < *n
         };
-        let reached: Clock = view.positions.iter().filter(ahead).collect();
-        if reached.is_empty() || !self.gossip.was_full() {
+        let reached: Clock = view.positions.iter().filter(is_ahead).collect();
+        if reached.is_empty() || !self.gossip.take_overflow() {
             return;
         }
         let now = self.platform.monotonic();
@@ -201,7 +201,7 @@ impl Driver {
                 Frame { origin, after, upto, records: Vec::new(), trace: None, proof: None };
             self.replica.committed(now, frame, false);
         }
-        // The group may be applying its next step: only the digest of this very position is told.
+        // The group may already be applying more, so only report a digest of exactly this position.
         let digest = |(origin, upto): (Origin, u64)| {
             let (position, digest) = self.digests.published(origin.group()?)?;
             (position == upto).then_some((origin.group()?, digest))
@@ -210,99 +210,99 @@ impl Driver {
         self.replica.published(&reached, &digests);
     }
 
-    fn take(&mut self, input: Input) {
+    fn handle_input(&mut self, input: GossipInput) {
         let now = self.platform.monotonic();
         match input {
-            Input::Received { from, message } => match Message::decode(message) {
-                Ok(message) => self.hear(now, from, message),
+            GossipInput::Received { from, message } => match Message::decode(message) {
+                Ok(message) => self.handle_message(now, from, message),
                 Err(error) => {
                     tracing::warn!(%from, %error, "a message was set aside");
                     self.metrics.alarms.inc();
                 }
             },
-            Input::Said { from, message } => self.hear(now, from, message),
-            Input::Refused { from, refused: Refused { dot, why } } => {
-                self.replica.refused(now, from, dot, why);
+            GossipInput::Said { from, message } => self.handle_message(now, from, message),
+            GossipInput::Refused { from, rejection: RejectedFrame { dot, reason } } => {
+                self.replica.rejected(now, from, dot, reason);
             }
-            Input::Appended { frame, at } => {
+            GossipInput::Appended { frame, started_at: at } => {
                 let reached = Clock::from_iter([(frame.origin, frame.upto)]);
                 self.replica.appended(at, &frame);
                 self.replica.published(&reached, &[]);
             }
-            Input::Committed { frames, at, push, digest } => {
+            GossipInput::Committed { frames, started_at: at, push, digest } => {
                 let reached: Clock = frames.iter().map(|f| (f.origin, f.upto)).collect();
                 for frame in frames {
                     let span = tracing::info_span!("push", node = %self.me, origin = %frame.origin, upto = frame.upto);
-                    trace::follow(&span, frame.trace.as_deref());
+                    trace::set_remote_parent(&span, frame.trace.as_deref());
                     let _in_span = span.enter();
                     self.replica.committed(at, frame, push);
                 }
                 self.replica.published(&reached, &digest);
             }
-            Input::HandedOver(frame) => self.replica.handed_over(frame, &self.store),
-            Input::Members(members) => self.replica.set_members(members),
-            Input::OwnGroups { groups, done } => {
+            GossipInput::HandedOver(frame) => self.replica.merge_transferred(frame, &self.store),
+            GossipInput::Members(members) => self.replica.set_members(members),
+            GossipInput::OwnGroups { groups, done } => {
                 self.replica.set_own_groups(groups);
-                self.waiting.heirs.push(done);
+                self.pending.ownership_waiters.push(done);
             }
-            Input::LeftEarly { origin, stands } => {
-                self.replica.lost(origin, stands);
-                self.waiting.hollow.extend(origin.group());
+            GossipInput::LeftEarly { origin, position } => {
+                self.replica.rewind(origin, position);
+                self.pending.incomplete.extend(origin.group());
             }
-            Input::FetchAnew(group) => self.waiting.wrong.extend([group]),
-            Input::Ended(ended) => self.replica.set_ended(ended),
-            Input::Confirmed { id, positions } => self.replica.confirmed(now, id, positions),
-            Input::Coverage { positions, scope, reply } => {
+            GossipInput::FetchAnew(group) => self.pending.needs_resync.extend([group]),
+            GossipInput::Ended(ended) => self.replica.set_ended(ended),
+            GossipInput::Confirmed { id, positions } => self.replica.confirmed(now, id, positions),
+            GossipInput::Coverage { positions, scope, reply } => {
                 drop(reply.send(self.replica.coverage(&positions, &scope)));
             }
-            Input::Status(reply) => drop(reply.send(self.status())),
+            GossipInput::Status(reply) => drop(reply.send(self.status())),
         }
     }
 
-    fn status(&self) -> Status {
+    fn status(&self) -> GossipStatus {
         let peer = |m: &Member| PeerStatus {
             node: m.node,
             alive: self.replica.is_alive(m.node),
             rtt: self.replica.rtt(m.node),
             published: self.replica.peer_clock(m.node).cloned().unwrap_or_default(),
         };
-        Status {
+        GossipStatus {
             published: self.replica.published_clock().clone(),
             peers: self.replica.members().map(peer).collect(),
         }
     }
 
-    async fn carry_out(&mut self) -> Result<(), StoreError> {
+    async fn process_outputs(&mut self) -> Result<(), StoreError> {
         loop {
             let (mut merges, mut checks, mut stored) = (Vec::new(), VecDeque::new(), false);
             loop {
                 while let Some(output) = self.replica.poll() {
                     match output {
-                        Output::Send { to, lane, message } => {
-                            self.peers.send(to, lane, message.encode());
+                        Output::Send { to, channel, message } => {
+                            self.peers.send(to, channel, message.encode());
                         }
                         Output::Merge(batch) => merges.push(batch),
                         Output::Check(state) => checks.push_back(state),
-                        Output::Answer(answer) => self.answer_later(answer),
+                        Output::Answer(response) => self.enqueue_response(response),
                         Output::Confirm { id, groups } => self.confirm(id, groups),
-                        Output::Propagated(event) => self.propagated(event),
-                        Output::Alarm(alarm) => self.alarm(&alarm),
+                        Output::Propagated(event) => self.record_propagation(event),
+                        Output::Alarm(alarm) => self.raise_alarm(&alarm),
                     }
                 }
                 let Some(state) = checks.pop_front() else { break };
-                // Its records will join all that the machine has merged, also what came behind them in this turn.
+                // The check must see everything merged so far, including later merges of this turn.
                 stored |= !merges.is_empty();
                 self.merge(core::mem::take(&mut merges))?;
-                self.check(state)?;
+                self.verify_catch_up(state)?;
             }
-            self.refresh();
-            let waits =
-                !self.waiting.merges.is_empty() && self.platform.monotonic() >= self.waiting.again;
-            if merges.is_empty() && !stored && !waits {
+            self.refresh_freshness();
+            let is_retry_due = !self.pending.merges.is_empty()
+                && self.platform.monotonic() >= self.pending.retry_at;
+            if merges.is_empty() && !stored && !is_retry_due {
                 return Ok(());
             }
             self.merge_in_steps(merges).await?;
-            self.settle().await?;
+            self.sync_and_publish().await?;
         }
     }
 
@@ -311,37 +311,37 @@ impl Driver {
         let gossip = self.gossip.clone();
         tokio::spawn(async move {
             let positions = positions.await;
-            gossip.tell(Input::Confirmed { id, positions }).await;
+            gossip.send(GossipInput::Confirmed { id, positions }).await;
         });
     }
 
-    fn propagated(&self, event: PropagationEvent) {
+    fn record_propagation(&self, event: PropagationEvent) {
         for (bound, duration) in [("upper", event.upper), ("estimate", event.estimate)] {
             let route = RouteLabel {
                 from_region: self.home_region.clone(),
                 to_region: event.region.to_string(),
                 bound,
             };
-            let own = event.dot.origin.group().is_none();
-            let family = if own { &self.metrics.region_ack } else { &self.metrics.propagation };
+            let is_node_local = event.dot.origin.group().is_none();
+            let family =
+                if is_node_local { &self.metrics.region_ack } else { &self.metrics.propagation };
             family.get_or_create(&route).observe(duration.as_secs_f64());
         }
-        // Nobody listening is no failure.
-        self.gossip.happened(event);
+        self.gossip.publish_event(event);
     }
 
-    fn alarm(&mut self, alarm: &Alarm) {
+    fn raise_alarm(&mut self, alarm: &Alarm) {
         self.metrics.alarms.inc();
-        self.forgotten |= matches!(alarm, Alarm::Forgotten { .. });
-        if let Alarm::DigestMismatch { with, group } = alarm {
+        self.has_lost_writes |= matches!(alarm, Alarm::Forgotten { .. });
+        if let Alarm::DigestMismatch { peer, group } = alarm {
             self.metrics.digest_mismatches.inc();
-            self.suspect(*with, *group);
+            self.suspect(*peer, *group);
         }
         tracing::error!(%alarm, "something is wrong that a person must look at");
     }
 
-    /// Lets the decision path know how fresh each group is, without asking this task.
-    fn refresh(&mut self) {
+    /// Publishes each group's freshness, so that requests can read it without querying this task.
+    fn refresh_freshness(&mut self) {
         let now = self.platform.monotonic();
         let groups = self.replica.members().flat_map(|m| m.voter_of.iter().copied());
         let fresh: BTreeMap<GroupId, Duration> =
@@ -351,32 +351,35 @@ impl Driver {
             self.metrics.staleness.get_or_create(&GroupLabel { group: group.0 }).set(age);
         }
         for member in self.replica.members() {
-            if let Some(heard) = self.replica.heard(member.node) {
+            if let Some(last_seen) = self.replica.last_seen(member.node) {
                 let label = NodeLabel { node: member.node.to_string() };
                 self.metrics
                     .peer_last_heard
                     .get_or_create(&label)
-                    .set(now.saturating_sub(heard).as_secs_f64());
+                    .set(now.saturating_sub(last_seen).as_secs_f64());
             }
         }
-        self.note_freshness(now, &fresh);
+        self.persist_freshness(now, &fresh);
         if **self.gossip.freshness.load() != fresh {
             self.gossip.freshness.store(Arc::new(fresh));
         }
     }
 
-    /// Writes down now and then when the whole view was fresh, on this node's own wall clock. It becomes durable with the next sync.
-    fn note_freshness(&mut self, now: Duration, fresh: &BTreeMap<GroupId, Duration>) {
-        if now.saturating_sub(self.fresh_noted) < FRESH_NOTED_EVERY {
+    /// Periodically stores the wall-clock time at which the whole view was fresh. The write becomes
+    /// durable with the next sync.
+    fn persist_freshness(&mut self, now: Duration, fresh: &BTreeMap<GroupId, Duration>) {
+        if now.saturating_sub(self.freshness_persisted_at) < FRESHNESS_PERSIST_INTERVAL {
             return;
         }
         let groups: Vec<GroupId> =
             self.replica.members().flat_map(|m| m.voter_of.iter().copied()).collect();
-        let Some(age) = oldest(fresh, now, &groups).filter(|_| !groups.is_empty()) else { return };
+        let Some(age) = max_staleness(fresh, now, &groups).filter(|_| !groups.is_empty()) else {
+            return;
+        };
         let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         let at = UnixMillis(self.platform.real_wall().0.saturating_sub(age));
         match write_freshness(&self.store, at) {
-            Ok(()) => self.fresh_noted = now,
+            Ok(()) => self.freshness_persisted_at = now,
             Err(error) => tracing::warn!(%error, "the freshness was not written down"),
         }
     }

@@ -15,71 +15,71 @@ use tidegate_replica::{GroupId, Origin};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 /// Suffix of the store key of a group's row.
-const NAME: &[u8] = b"histories";
+const KEY_SUFFIX: &[u8] = b"histories";
 
-/// The histories of one generation of a group, as the store keeps them.
+/// The persisted histories of one generation of a Raft group.
 #[derive(Clone, PartialEq, Message)]
-pub struct Witnessed {
-    /// The longest history, and behind it one that contradicts it.
+pub struct GroupHistories {
+    /// The longest history, followed by one that contradicts it if there is a fork.
     #[prost(message, repeated, tag = "1")]
     pub(crate) histories: Vec<SignedHistory>,
-    /// The first log index at which the two differ; 0: there is no fork.
+    /// The first log index at which the two differ, or 0 if there is no fork.
     #[prost(uint64, tag = "2")]
     pub(crate) fork: u64,
     #[prost(uint32, tag = "3")]
     pub(crate) generation: u32,
 }
 
-pub(crate) fn read(signed: &SignedHistory) -> History {
+pub(crate) fn decode_history(signed: &SignedHistory) -> History {
     History::decode(signed.history.clone()).unwrap_or_default()
 }
 
-impl Witnessed {
-    /// The row after `new` was heard. `None`: it says nothing new.
-    pub(crate) fn with(&self, new: &SignedHistory) -> Option<Self> {
+impl GroupHistories {
+    /// Returns the row updated with `new`, or `None` if that changes nothing.
+    pub(crate) fn updated_with(&self, new: &SignedHistory) -> Option<Self> {
         let generation = new.generation;
-        let alone = || Self { histories: vec![new.clone()], fork: 0, generation };
+        let replacement = || Self { histories: vec![new.clone()], fork: 0, generation };
         let Some(longest) = self.histories.first().filter(|_| self.generation == generation) else {
-            return Some(alone());
+            return Some(replacement());
         };
-        let (known, heard) = (read(longest), read(new));
-        match known.fork(&heard) {
+        let (known, incoming) = (decode_history(longest), decode_history(new));
+        match known.fork(&incoming) {
             _ if self.fork > 0 => None,
             Some(fork) => {
                 let histories = vec![longest.clone(), new.clone()];
                 Some(Self { histories, fork: fork.max(1), generation })
             }
-            None => (heard.index > known.index).then(alone),
+            None => (incoming.index > known.index).then(replacement),
         }
     }
 }
 
-/// The histories that this node has heard of.
+/// The signed histories that this node has received.
 #[derive(Debug, Default)]
 pub struct Forks {
-    pub(crate) rows: RwLock<BTreeMap<GroupId, Witnessed>>,
-    /// The groups whose rows the store lacks.
+    pub(crate) rows: RwLock<BTreeMap<GroupId, GroupHistories>>,
+    /// The groups whose rows have not been persisted yet.
     pub(crate) unsaved: Mutex<BTreeSet<GroupId>>,
     /// The histories that this node signed last.
-    pub(crate) own: Mutex<BTreeMap<GroupId, SignedHistory>>,
+    pub(crate) last_signed: Mutex<BTreeMap<GroupId, SignedHistory>>,
 }
 
 impl Forks {
-    /// Reads those of a store.
+    /// Loads the histories from the store.
     pub fn open(store: &NodeStore) -> Result<Self, StoreError> {
         let forks = Self::default();
         let all = Bound::Unbounded;
         for (key, row) in store.engine().scan(Tree::Meta, all, all, usize::MAX)? {
-            let Some((group, NAME)) = key.split_first_chunk::<4>() else { continue };
-            let row = Witnessed::decode(row);
+            let Some((group, KEY_SUFFIX)) = key.split_first_chunk::<4>() else { continue };
+            let row = GroupHistories::decode(row);
             let row = row.map_err(|e| StoreError::Corrupt(format!("a history: {e}")))?;
             forks.rows.write().insert(GroupId(u32::from_be_bytes(*group)), row);
         }
         Ok(forks)
     }
 
-    /// The log index at which a generation of a group has forked.
-    pub fn of(&self, origin: Origin) -> Option<u64> {
+    /// Returns the log index at which a generation of a Raft group forked, if it did.
+    pub fn fork_index(&self, origin: Origin) -> Option<u64> {
         let Origin::Group { group, generation } = origin else { return None };
         let rows = self.rows.read();
         rows.get(&group)
@@ -87,16 +87,16 @@ impl Forks {
             .map(|row| row.fork)
     }
 
-    /// True while the store lacks a row.
-    pub fn is_unsaved(&self) -> bool {
+    /// Returns true if any row has not been persisted yet.
+    pub fn has_unsaved(&self) -> bool {
         !self.unsaved.lock().is_empty()
     }
 
-    /// Adds the rows that the store lacks to a batch.
+    /// Adds the unsaved rows to a batch.
     pub fn save(&self, batch: &mut Batch) {
         let unsaved = core::mem::take(&mut *self.unsaved.lock());
         for (group, row) in self.rows.read().iter().filter(|(group, _)| unsaved.contains(group)) {
-            batch.put(Tree::Meta, NodeStore::group_key(*group, NAME), row.encode_to_vec());
+            batch.put(Tree::Meta, NodeStore::group_key(*group, KEY_SUFFIX), row.encode_to_vec());
         }
     }
 }

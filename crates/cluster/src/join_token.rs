@@ -8,67 +8,68 @@ use std::fmt;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use serde::{Deserialize, Serialize};
 
-/// What each token begins with, so that whoever finds one knows what it is.
+/// The prefix of every token, which makes a leaked one recognizable.
 const PREFIX: &str = "tidegate-join-";
 
-/// What a node needs to know of a cluster to become a member of it.
+/// The addresses and credentials that a node needs to join a cluster.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JoinToken {
-    /// Client addresses of nodes, `host:port`.
+    /// Client addresses of existing nodes, as `host:port`.
     pub addresses: Vec<String>,
-    /// Of the session.
+    /// The session's access key ID.
     pub access_key_id: String,
-    /// Of the session.
+    /// The session's secret access key.
     pub secret_access_key: String,
-    /// The session.
+    /// The session token.
     pub session_token: String,
 }
 
 impl fmt::Debug for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The rest is secret.
+        // The other fields are secret.
         f.debug_struct("JoinToken").field("addresses", &self.addresses).finish_non_exhaustive()
     }
 }
 
-/// What is no token.
+/// The error for a malformed join token.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "this is no join token: `tidegate cluster create-join-token` makes one, and it begins with `{PREFIX}`"
 )]
-pub struct NoJoinToken;
+pub struct InvalidJoinToken;
 
 impl JoinToken {
-    /// The token as people hand it over.
+    /// Encodes the token as text.
     pub fn to_text(&self) -> String {
-        let inner = serde_json::to_vec(self).unwrap_or_default();
-        format!("{PREFIX}{}", BASE64.encode(inner))
+        let payload = serde_json::to_vec(self).unwrap_or_default();
+        format!("{PREFIX}{}", BASE64.encode(payload))
     }
 
-    /// Reads one.
+    /// Parses a token.
     ///
     /// # Errors
-    /// It is none.
-    pub fn from_text(text: &str) -> Result<Self, NoJoinToken> {
-        let inner = text.trim().strip_prefix(PREFIX).ok_or(NoJoinToken)?;
-        let inner = BASE64.decode(inner).map_err(|_| NoJoinToken)?;
-        let token: Self = serde_json::from_slice(&inner).map_err(|_| NoJoinToken)?;
-        if token.addresses.is_empty() { Err(NoJoinToken) } else { Ok(token) }
+    ///
+    /// Fails if the text is malformed or lists no addresses.
+    pub fn from_text(text: &str) -> Result<Self, InvalidJoinToken> {
+        let payload = text.trim().strip_prefix(PREFIX).ok_or(InvalidJoinToken)?;
+        let payload = BASE64.decode(payload).map_err(|_| InvalidJoinToken)?;
+        let token: Self = serde_json::from_slice(&payload).map_err(|_| InvalidJoinToken)?;
+        if token.addresses.is_empty() { Err(InvalidJoinToken) } else { Ok(token) }
     }
 }
 
-/// The resource that a new node is to the action that registers it.
-pub fn new_node(id: u64, region: &str) -> String {
+/// Returns the resource ARN against which a node's registration is authorized.
+pub fn new_node_arn(id: u64, region: &str) -> String {
     format!("arn:aws:tidegate:{region}::new-node/{id}")
 }
 
-/// What a token may do, as a policy.
+/// Returns the session policy of a join token.
 pub fn policy(id: u64, region: &str) -> String {
-    let resource = new_node(id, region);
+    let resource = new_node_arn(id, region);
     let register = serde_json::json!({"Effect": "Allow", "Action": "tidegate:RegisterNode", "Resource": resource});
-    let look = serde_json::json!({"Effect": "Allow", "Action": "tidegate:DescribeCluster", "Resource": "*"});
-    serde_json::json!({"Version": "2012-10-17", "Statement": [register, look]}).to_string()
+    let describe = serde_json::json!({"Effect": "Allow", "Action": "tidegate:DescribeCluster", "Resource": "*"});
+    serde_json::json!({"Version": "2012-10-17", "Statement": [register, describe]}).to_string()
 }
 
 #[cfg(test)]
@@ -76,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_read_as_it_was_written_and_nothing_else_is_one() {
+    fn round_trips_and_rejects_malformed_tokens() {
         let token = JoinToken {
             addresses: vec!["127.0.0.1:7401".to_owned()],
             access_key_id: "ASIAEXAMPLE".to_owned(),
@@ -85,8 +86,9 @@ mod tests {
         };
         let text = token.to_text();
         assert!(JoinToken::from_text(&format!(" {text}\n")).is_ok_and(|read| read == token));
-        let nowhere = JoinToken { addresses: Vec::new(), ..token };
-        for bad in ["", "tidegate-join-", "tidegate-join-e30", &text[1..], &nowhere.to_text()] {
+        let no_addresses = JoinToken { addresses: Vec::new(), ..token };
+        for bad in ["", "tidegate-join-", "tidegate-join-e30", &text[1..], &no_addresses.to_text()]
+        {
             assert!(JoinToken::from_text(bad).is_err(), "{bad}");
         }
     }

@@ -50,6 +50,6 @@ pub mod sealing;
 mod staleness;
 mod startup;
 
-pub use cluster::{Cluster, NodeStatus, OwnHealth};
+pub use cluster::{Cluster, LocalHealth, NodeStatus};
 pub use startup::GossipTask;
 pub use storage::{OpenError, Storage, read_keys};

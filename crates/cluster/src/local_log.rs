@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use tidegate_model::{
     DirectoryState,
-    region::{KEYS, LAST_USED_MILLIS_MAX, RegionKey, RegionState},
+    node_local::{KEY_RANGE, LAST_USED_MILLIS_MAX, NodeLocalKey, NodeLocalState},
 };
 use tidegate_replica::{Clock, Dot, Frame, NodeId, Origin, Record, Stamp};
 use tidegate_service::{Reason, ServiceError};
@@ -20,27 +20,27 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use self::ledger::Ledger;
 use crate::{
-    gossip::{Gossip, Input},
+    gossip::{Gossip, GossipInput},
     signing::{Attestation, proof},
     views::Views,
 };
 use tidegate_net::platform::Platform;
 
-/// Under which incarnation this store's node writes.
-const INCARNATION: &str = "incarnation";
+/// The store key of this node's incarnation.
+const INCARNATION_KEY: &str = "incarnation";
 
-/// How far the present incarnation is.
+/// The write position of the current incarnation.
 #[derive(Debug)]
-pub(crate) struct Writing {
+pub(crate) struct WriterState {
     incarnation: u32,
     sequence: u64,
-    /// Up to where it is told.
-    told: u64,
-    /// Applied, and not known to be durable: the disk was full.
+    /// The last sequence number passed to the gossip driver.
+    announced: u64,
+    /// Records that are applied but may not be durable, because the disk was full.
     pending: Vec<Record>,
 }
 
-/// Writes records of this node: durable, then in its view, then on their way to every peer.
+/// This node's log of records. Each is made durable, then published, then gossiped to every peer.
 #[derive(Debug)]
 pub struct LocalLog {
     me: NodeId,
@@ -48,15 +48,15 @@ pub struct LocalLog {
     views: Arc<Views>,
     gossip: Gossip,
     platform: Arc<dyn Platform>,
-    writing: Mutex<Writing>,
+    writer: Mutex<WriterState>,
     ledger: parking_lot::Mutex<Ledger>,
-    /// Signs what is written.
+    /// Signs appended records.
     attestation: OnceLock<Arc<Attestation>>,
 }
 
-/// Draws an incarnation above `latest`. The clock orders those of stores that know nothing of each
-/// other, and chance keeps them apart.
-fn draw(platform: &dyn Platform, latest: u32) -> u32 {
+/// Generates an incarnation above `latest`. The clock orders the incarnations of unrelated stores,
+/// and a random step avoids collisions.
+fn new_incarnation(platform: &dyn Platform, latest: u32) -> u32 {
     /// 2020-01-01, in seconds since the Unix epoch.
     const EPOCH: u64 = 1_577_836_800;
     let seconds = u32::try_from((platform.real_wall().0 / 1_000).saturating_sub(EPOCH));
@@ -64,25 +64,24 @@ fn draw(platform: &dyn Platform, latest: u32) -> u32 {
     let mut bytes = [0; 4];
     platform.entropy(&mut bytes);
     // The step shrinks near the end of the range, to leave room for later incarnations.
-    let room = ((u32::MAX - floor) / 64).clamp(1, 1 << 20);
-    floor.saturating_add(1 + u32::from_le_bytes(bytes) % room)
+    let max_step = ((u32::MAX - floor) / 64).clamp(1, 1 << 20);
+    floor.saturating_add(1 + u32::from_le_bytes(bytes) % max_step)
 }
 
-/// Makes an incarnation the store's, durably.
-async fn begin(store: &NodeStore, incarnation: u32) -> Result<(), StoreError> {
+async fn persist_incarnation(store: &NodeStore, incarnation: u32) -> Result<(), StoreError> {
     let mut batch = Batch::default();
-    batch.put(Tree::Store, INCARNATION, incarnation.to_be_bytes().to_vec());
+    batch.put(Tree::Store, INCARNATION_KEY, incarnation.to_be_bytes().to_vec());
     store.committer().commit(&batch).await
 }
 
-/// Returns whether all of a node's records have ceased to count at `now`, in Unix milliseconds.
-pub(crate) fn is_gone(directory: &DirectoryState, node: NodeId, now: u64) -> bool {
-    let left = directory.departed(node.0).map(|gone| gone.at);
-    directory.is_distrusted(node.0)
-        || left.is_some_and(|at| now > at.saturating_add(LAST_USED_MILLIS_MAX))
+/// Returns true if all of a node's records are obsolete at `now`, in Unix milliseconds.
+pub(crate) fn are_records_obsolete(directory: &DirectoryState, node: NodeId, now: u64) -> bool {
+    let left_at = directory.departed(node.0).map(|departed| departed.removed_at);
+    directory.is_revoked(node.0)
+        || left_at.is_some_and(|at| now > at.saturating_add(LAST_USED_MILLIS_MAX))
 }
 
-fn failed(error: &StoreError) -> ServiceError {
+fn store_error(error: &StoreError) -> ServiceError {
     match error {
         StoreError::Full { .. } => ServiceError::new(Reason::DiskFull, error.to_string()),
         _ => ServiceError::new(
@@ -93,8 +92,8 @@ fn failed(error: &StoreError) -> ServiceError {
 }
 
 impl LocalLog {
-    /// The lane of a store. One that is new gets an incarnation that no store had before: it is drawn, so that a node whose store and clock
-    /// were lost does not come back under its old one.
+    /// Opens the log. A new store gets a random incarnation, so that a node that lost both its
+    /// store and its clock does not reuse an old one.
     pub async fn open(
         me: NodeId,
         store: NodeStore,
@@ -103,128 +102,138 @@ impl LocalLog {
         platform: Arc<dyn Platform>,
         bytes_max: usize,
     ) -> Result<Self, StoreError> {
-        let known = store.fact(INCARNATION)?.and_then(|row| <[u8; 4]>::try_from(&*row).ok());
-        let incarnation = if let Some(bytes) = known {
+        let stored =
+            store.metadata(INCARNATION_KEY)?.and_then(|row| <[u8; 4]>::try_from(&*row).ok());
+        let incarnation = if let Some(bytes) = stored {
             u32::from_be_bytes(bytes)
         } else {
-            let drawn = draw(platform.as_ref(), 0);
-            begin(&store, drawn).await?;
-            drawn
+            let generated = new_incarnation(platform.as_ref(), 0);
+            persist_incarnation(&store, generated).await?;
+            generated
         };
         let sequence = store.position(Origin::Node { node: me, incarnation })?;
-        let writing = Writing { incarnation, sequence, told: sequence, pending: Vec::new() };
-        let (writing, attestation) = (Mutex::new(writing), OnceLock::new());
+        let writer =
+            WriterState { incarnation, sequence, announced: sequence, pending: Vec::new() };
+        let (writer, attestation) = (Mutex::new(writer), OnceLock::new());
         let mut ledger = Ledger::new(bytes_max);
-        let _nothing = store.sweep(KEYS.0, KEYS.1, |record| {
+        let _empty_batch = store.sweep(KEY_RANGE.0, KEY_RANGE.1, |record| {
             ledger.count(record);
             false
         })?;
-        Ok(Self { me, store, views, gossip, platform, writing, ledger: ledger.into(), attestation })
+        Ok(Self { me, store, views, gossip, platform, writer, ledger: ledger.into(), attestation })
     }
 
-    /// From now on what is written is signed.
-    pub fn sign_with(&self, attestation: Arc<Attestation>) {
-        let _the_first = self.attestation.set(attestation);
+    /// Signs all later appends with `attestation`.
+    pub fn set_signer(&self, attestation: Arc<Attestation>) {
+        let _already_set = self.attestation.set(attestation);
     }
 
-    /// Under which incarnation this node writes.
+    /// Returns the incarnation under which this node writes.
     pub async fn incarnation(&self) -> u32 {
-        self.writing.lock().await.incarnation
+        self.writer.lock().await.incarnation
     }
 
-    /// Keeps this node from writing for as long as the guard lives; `None`: it is writing now.
-    pub(crate) fn pause(&self) -> Option<MutexGuard<'_, Writing>> {
-        self.writing.try_lock().ok()
+    /// Blocks appends while the guard lives. Returns `None` if an append is in progress.
+    pub(crate) fn try_pause(&self) -> Option<MutexGuard<'_, WriterState>> {
+        self.writer.try_lock().ok()
     }
 
-    /// Goes on under a fresh incarnation: peers have writes of the present one that this store has lost.
+    /// Starts a new incarnation, because peers have writes of the current one that this store has
+    /// lost.
     pub(crate) async fn reincarnate(
         &self,
-        writing: &mut Writing,
+        writer: &mut WriterState,
         latest: u32,
     ) -> Result<u32, StoreError> {
-        let incarnation = draw(self.platform.as_ref(), latest.max(writing.incarnation));
-        begin(&self.store, incarnation).await?;
-        *writing = Writing { incarnation, sequence: 0, told: 0, pending: Vec::new() };
+        let incarnation = new_incarnation(self.platform.as_ref(), latest.max(writer.incarnation));
+        persist_incarnation(&self.store, incarnation).await?;
+        *writer = WriterState { incarnation, sequence: 0, announced: 0, pending: Vec::new() };
         Ok(incarnation)
     }
 
-    /// Appends in a task of its own: whoever gives up waiting leaves nothing half done.
+    /// Appends records and returns their dot. Runs in its own task, so it is cancellation safe.
     pub async fn append(
         self: &Arc<Self>,
-        writes: Vec<(RegionKey, Bytes)>,
+        writes: Vec<(NodeLocalKey, Bytes)>,
     ) -> Result<Dot, ServiceError> {
-        let lane = Arc::clone(self);
-        let appended = tokio::spawn(async move { lane.append_here(writes).await });
-        let ended = |e: tokio::task::JoinError| ServiceError::new(Reason::Internal, e.to_string());
-        appended.await.map_err(ended)?
+        let log = Arc::clone(self);
+        let appended = tokio::spawn(async move { log.append_inner(writes).await });
+        let join_error =
+            |e: tokio::task::JoinError| ServiceError::new(Reason::Internal, e.to_string());
+        appended.await.map_err(join_error)?
     }
 
-    async fn append_here(&self, writes: Vec<(RegionKey, Bytes)>) -> Result<Dot, ServiceError> {
+    async fn append_inner(&self, writes: Vec<(NodeLocalKey, Bytes)>) -> Result<Dot, ServiceError> {
         if self.store.engine().is_nearly_full() {
             return Err(ServiceError::new(Reason::DiskFull, "the disk is nearly full"));
         }
-        let began = self.platform.monotonic();
-        let mut writing = self.writing.lock().await;
-        let origin = Origin::Node { node: self.me, incarnation: writing.incarnation };
-        let sequence = writing.sequence + 1;
+        let started_at = self.platform.monotonic();
+        let mut writer = self.writer.lock().await;
+        let origin = Origin::Node { node: self.me, incarnation: writer.incarnation };
+        let sequence = writer.sequence + 1;
         let dot = Dot { origin, sequence };
         let stamp = Stamp { epoch: 0, revision: sequence };
-        let record = |(key, value): (RegionKey, Bytes)| {
+        let record = |(key, value): (NodeLocalKey, Bytes)| {
             let key = key.encode(origin)?;
             Some(Record { key, value: Some(value), stamp, dot })
         };
         let mut records: Vec<Record> = writes.into_iter().filter_map(record).collect();
         if let Some(attestation) = self.attestation.get() {
-            attestation.sign_own(&mut records);
+            attestation.sign_local_records(&mut records);
         }
-        if self.fit(&mut records).map_err(|e| failed(&e))?.is_some() && records.is_empty() {
+        if self.enforce_quota(&mut records).map_err(|e| store_error(&e))?.is_some()
+            && records.is_empty()
+        {
             let message = "this node has written all that `limits.written_bytes_max` allows: ask another node";
             return Err(ServiceError::new(Reason::LimitExceeded, message));
         }
         let clock = Clock::from_iter([(origin, sequence)]);
-        let (batch, _) = self.store.merge(&records, &clock, None).map_err(|e| failed(&e))?;
+        let (batch, _) = self.store.merge(&records, &clock, None).map_err(|e| store_error(&e))?;
         match self.store.engine().apply(&batch) {
             Ok(()) => {}
-            // Mostly it is in the store, and only its way to the disk is longer.
+            // Usually the batch is in the store and only the flush to disk is delayed.
             Err(error @ StoreError::Full { .. }) => {
-                let stands =
+                let is_stored =
                     |r: &Record| self.store.record(&r.key).is_ok_and(|s| s.as_ref() == Some(r));
-                if !records.iter().all(stands) {
-                    return Err(failed(&error));
+                if !records.iter().all(is_stored) {
+                    return Err(store_error(&error));
                 }
             }
-            Err(error) => return Err(failed(&error)),
+            Err(error) => return Err(store_error(&error)),
         }
-        writing.sequence = sequence;
-        writing.pending.extend(records);
-        // What is not durable is neither in the view nor sent. With the next append it will be.
-        self.store.committer().try_sync().await.map_err(|e| failed(&e))?;
-        let records = core::mem::take(&mut writing.pending);
+        writer.sequence = sequence;
+        writer.pending.extend(records);
+        // Records are published and sent only once durable. After a failure, the next append
+        // retries them.
+        self.store.committer().try_sync().await.map_err(|e| store_error(&e))?;
+        let records = core::mem::take(&mut writer.pending);
         self.views.publish(|view| {
             for record in &records {
-                if let Err(error) = view.region.absorb(record) {
+                if let Err(error) = view.region.apply_record(record) {
                     tracing::error!(%error, dot = %record.dot, "a record of this node was set aside");
                 }
             }
             view.positions.advance(origin, sequence);
         });
-        let after = core::mem::replace(&mut writing.told, sequence);
+        let after = core::mem::replace(&mut writer.announced, sequence);
         let frame = Frame { origin, after, upto: sequence, records, trace: None, proof: None };
-        // Under the lock: frames leave in their order.
-        self.gossip.tell_urgent(Input::Appended { frame, at: began }).await;
+        // Send while locked, to keep frames in order.
+        self.gossip.send_urgent(GossipInput::Appended { frame, started_at }).await;
         Ok(dot)
     }
 
-    /// Drops the records for which their writers have no room, and names one of those.
-    pub(crate) fn fit(&self, records: &mut Vec<Record>) -> Result<Option<Dot>, StoreError> {
+    /// Drops records that exceed their writer's quota, and returns the dot of one dropped record.
+    pub(crate) fn enforce_quota(
+        &self,
+        records: &mut Vec<Record>,
+    ) -> Result<Option<Dot>, StoreError> {
         let mut dropped = None;
         if records.iter().all(|record| record.dot.origin.node().is_none()) {
             return Ok(None);
         }
         for record in core::mem::take(records) {
             let old = self.store.record(&record.key)?;
-            if self.ledger.lock().take(self.me, &record, old.as_ref()) {
+            if self.ledger.lock().try_reserve(self.me, &record, old.as_ref()) {
                 records.push(record);
             } else {
                 dropped = Some(record.dot);
@@ -233,85 +242,86 @@ impl LocalLog {
         Ok(dropped)
     }
 
-    /// The origins of nodes that the store or the view has anything of, but for those that are `kept`.
-    pub(crate) fn strays(&self, kept: impl Fn(Origin) -> bool) -> BTreeSet<Origin> {
+    /// Returns the origins in the store or the view for which `keep` returns false.
+    pub(crate) fn obsolete_origins(&self, keep: impl Fn(Origin) -> bool) -> BTreeSet<Origin> {
         let (view, ledger) = (self.views.load(), self.ledger.lock());
         let all = view.positions.iter().map(|(origin, _)| origin).chain(ledger.origins());
-        all.filter(|origin| !kept(*origin)).collect()
+        all.filter(|origin| !keep(*origin)).collect()
     }
 
-    /// The writes of an earlier incarnation under keys that the present one has not written.
-    pub(crate) fn legacy(
+    /// Returns an earlier incarnation's writes to keys that the current one has not written.
+    pub(crate) fn inherited_writes(
         &self,
-        writing: &Writing,
-        of: Origin,
-    ) -> Result<Vec<(RegionKey, Bytes)>, StoreError> {
+        writer: &WriterState,
+        previous: Origin,
+    ) -> Result<Vec<(NodeLocalKey, Bytes)>, StoreError> {
         let mut writes = Vec::new();
-        for record in self.store.page(of, 0, usize::MAX)?.records {
-            if let Some(((key, _), value)) = RegionKey::decode(&record.key).zip(record.value)
-                && let Some(own) = key.encode(self.origin(writing))
-                && self.store.record(&own)?.is_none()
+        for record in self.store.page(previous, 0, usize::MAX)?.records {
+            if let Some(((key, _), value)) = NodeLocalKey::decode(&record.key).zip(record.value)
+                && let Some(current_key) = key.encode(self.origin(writer))
+                && self.store.record(&current_key)?.is_none()
             {
-                writes.push((key, proof::part(&value).0));
+                writes.push((key, proof::split_proof(&value).0));
             }
         }
         Ok(writes)
     }
 
-    /// The origin under which this node writes.
-    pub(crate) fn origin(&self, writing: &Writing) -> Origin {
-        Origin::Node { node: self.me, incarnation: writing.incarnation }
+    /// Returns the origin under which this node writes.
+    pub(crate) fn origin(&self, writer: &WriterState) -> Origin {
+        Origin::Node { node: self.me, incarnation: writer.incarnation }
     }
 
-    /// Forgets the `strays` and all that is over, in the store and in the view.
+    /// Removes the `obsolete` origins and all expired records from the store and the view.
     pub(crate) fn sweep(
         &self,
-        _paused: &Writing,
-        strays: &BTreeSet<Origin>,
+        _paused: &WriterState,
+        obsolete: &BTreeSet<Origin>,
     ) -> Result<(), StoreError> {
         let apply = |batch: &Batch| match self.store.engine().apply(batch) {
             Err(StoreError::Full { .. }) => Ok(()),
             applied => applied,
         };
-        for origin in strays {
-            apply(&self.store.forget(*origin)?)?;
+        for origin in obsolete {
+            apply(&self.store.remove_origin(*origin)?)?;
         }
         let (now, view) = (self.platform.wall().0, self.views.load());
-        let there = |account: u64, cell: &str| {
+        let credential_exists = |account: u64, cell: &str| {
             let account = tidegate_policy::AccountId::from_u64(account).ok();
-            // An account that has not come yet may have anything.
+            // An account that has not been replicated yet may have any credential.
             account.and_then(|a| view.account(a).ok()).is_none_or(|a| a.has_credential(cell))
         };
-        // The view is made anew from the rest, so that it never holds more than the ledger counts.
-        let (mut region, mut ledger) = (RegionState::default(), self.ledger.lock());
+        // Rebuild the view from the remaining records, so that it never exceeds what the ledger
+        // counts.
+        let (mut region, mut ledger) = (NodeLocalState::default(), self.ledger.lock());
         ledger.clear();
-        let batch = self.store.sweep(KEYS.0, KEYS.1, |record| {
-            let is_over = RegionState::is_over(record, now, there);
-            if !is_over {
+        let batch = self.store.sweep(KEY_RANGE.0, KEY_RANGE.1, |record| {
+            let is_expired = NodeLocalState::is_obsolete(record, now, credential_exists);
+            if !is_expired {
                 ledger.count(record);
-                let _told_when_it_came = region.absorb(record);
+                let _logged_on_arrival = region.apply_record(record);
             }
-            is_over
+            is_expired
         })?;
-        if batch.is_empty() && strays.is_empty() {
+        if batch.is_empty() && obsolete.is_empty() {
             return Ok(());
         }
         tracing::info!(
             rows = batch.ops().len(),
-            origins = strays.len(),
+            origins = obsolete.len(),
             "what nodes wrote and is over was forgotten"
         );
         apply(&batch)?;
         self.views.publish(|view| {
             view.region = region;
-            view.positions.retain(|origin| !strays.contains(&origin));
+            view.positions.retain(|origin| !obsolete.contains(&origin));
         });
         Ok(())
     }
 }
 
-/// How often what is over is looked for.
-pub(crate) const SWEEP_EVERY: Duration = Duration::from_mins(10);
+/// How often expired records are swept.
+pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_mins(10);
 
 #[cfg(test)]
 mod tests;

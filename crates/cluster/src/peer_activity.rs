@@ -12,16 +12,16 @@ use tidegate_replica::NodeId;
 #[derive(Debug, Default)]
 pub struct PeerAuthz {
     /// Monotonic time of each peer's last gossip message.
-    pub(crate) heard: Mutex<BTreeMap<NodeId, Duration>>,
+    pub(crate) last_seen: Mutex<BTreeMap<NodeId, Duration>>,
     /// Monotonic time up to which each peer has used its rate limit.
-    pub(crate) spent: Mutex<BTreeMap<NodeId, Duration>>,
+    pub(crate) rate_limit_used: Mutex<BTreeMap<NodeId, Duration>>,
     /// Set while a wiped store resyncs.
-    pub refill: Mutex<Option<Refill>>,
+    pub resync: Mutex<Option<ResyncState>>,
 }
 
 /// The resync of a wiped store, which must not copy from a node that the same recovery left behind.
 #[derive(Debug, Default)]
-pub struct Refill {
+pub struct ResyncState {
     /// The directory's generation, once a quorum has confirmed it.
     pub generation: Option<u32>,
     /// The peers known to have that generation.

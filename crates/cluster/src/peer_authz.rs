@@ -1,9 +1,9 @@
 //! Authorization of peer requests.
 //!
-//! Each message type of the peer API has a [`Row`] that specifies who may send it and bounds its
-//! values. Handlers obtain the sender only from [`admit`], so a message type without a row does not
-//! compile. `docs/adr/0015-authorize-every-peer-rpc.md` has the same table. Signatures are
-//! verified by [`crate::attestation`].
+//! Each message type of the peer API implements [`PeerRule`], which specifies who may send it and
+//! bounds its values. Handlers obtain the sender only from [`admit`], so a message type without a
+//! rule does not compile. `docs/adr/0015-authorize-every-peer-rpc.md` lists the same rules.
+//! Signatures are verified by [`crate::attestation`].
 
 mod commands;
 pub mod gossip;
@@ -11,7 +11,7 @@ pub mod gossip;
 use std::time::Duration;
 
 use prost::Message as _;
-use tidegate_audit::{Block, Kind};
+use tidegate_audit::{Block, BlockKind};
 use tidegate_proto::membership::v1::RecoveryOrder;
 use tidegate_proto::peer::v1::{
     AccountDigestsRequest, CarryRequest, ComeBackRequest, Door, ForwardRequest, GossipRequest,
@@ -22,7 +22,7 @@ use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::View;
 use tonic::{Request, Status, Streaming};
 
-pub use crate::peer_activity::{PeerAuthz, Refill};
+pub use crate::peer_activity::{PeerAuthz, ResyncState};
 use crate::{cluster::Cluster, forks, state_machine::joining};
 use tidegate_net::connection::PeerIdentity;
 
@@ -30,97 +30,103 @@ use tidegate_net::connection::PeerIdentity;
 pub const REJOIN_FRAMES_MAX: usize = 8;
 /// Maximum number of audit block names in one list or request.
 pub const PULL_BLOCKS_MAX: usize = 256;
-/// A peer that has sent nothing for this long is taken for unreachable.
-const SILENCE: Duration = Duration::from_secs(3);
-/// A peer may ask for costly work once in this time, on average.
-const PACE: Duration = Duration::from_millis(250);
-/// It may be this far ahead of that pace.
-const PACE_AHEAD: Duration = Duration::from_secs(5);
+/// A peer that has sent nothing for this long is considered unreachable.
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The average interval allowed between a peer's expensive requests.
+const RATE_LIMIT_INTERVAL: Duration = Duration::from_millis(250);
+/// How far a peer may run ahead of that rate.
+const RATE_LIMIT_BURST: Duration = Duration::from_secs(5);
 
-/// True if a peer has gossiped a moment ago, or this node has only just started.
-pub fn hears(cluster: &Cluster, peer: NodeId) -> bool {
-    silence(cluster, peer) < SILENCE
+/// Returns true if a peer has gossiped recently, or if this node has only just started.
+pub fn is_reachable(cluster: &Cluster, peer: NodeId) -> bool {
+    time_since_last_gossip(cluster, peer) < LIVENESS_TIMEOUT
 }
 
-/// The time since a peer's last gossip, or since this node's start.
-pub fn silence(cluster: &Cluster, peer: NodeId) -> Duration {
-    let last = cluster.peer_authz.heard.lock().get(&peer).copied().unwrap_or(cluster.own.started);
+/// Returns the time since a peer's last gossip message, or since this node started.
+pub fn time_since_last_gossip(cluster: &Cluster, peer: NodeId) -> Duration {
+    let last =
+        cluster.peer_authz.last_seen.lock().get(&peer).copied().unwrap_or(cluster.health.started);
     cluster.platform.monotonic().saturating_sub(last)
 }
 
-/// Refuses a peer that asks for costly work too often.
-fn pace(cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
-    let (now, mut all) = (cluster.platform.monotonic(), cluster.peer_authz.spent.lock());
-    let spent = all.entry(peer).or_default();
-    require(*spent < now + PACE_AHEAD, "this node asks too often")?;
-    *spent = now.max(*spent) + PACE;
+/// Rejects a peer that sends expensive requests too often.
+fn rate_limit(cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
+    let (now, mut budgets) =
+        (cluster.platform.monotonic(), cluster.peer_authz.rate_limit_used.lock());
+    let used = budgets.entry(peer).or_default();
+    require(*used < now + RATE_LIMIT_BURST, "this node asks too often")?;
+    *used = now.max(*used) + RATE_LIMIT_INTERVAL;
     Ok(())
 }
 
-fn require(holds: bool, rule: &str) -> Result<(), Status> {
-    if holds { Ok(()) } else { Err(Status::permission_denied(rule)) }
+fn require(condition: bool, rule: &str) -> Result<(), Status> {
+    if condition { Ok(()) } else { Err(Status::permission_denied(rule)) }
 }
 
-/// A peer's place in the cluster. The directory says it; before there is one, the settings do.
+/// A peer's membership according to the directory or, before there is one, the configuration.
 struct Membership {
-    member: bool,
-    founder: bool,
+    is_member: bool,
+    is_initial_voter: bool,
 }
 
 fn membership(cluster: &Cluster, view: &View, peer: NodeId) -> Membership {
-    let known = cluster.config.peers.iter().any(|p| p.node == peer.0);
+    let is_configured = cluster.config.peers.iter().any(|p| p.node == peer.0);
     if view.directory.cluster().is_none() {
-        let founder = cluster.config.founding.as_ref().is_some_and(|f| f.voters.contains(&peer.0));
-        return Membership { member: known || founder, founder };
+        let is_initial_voter =
+            cluster.config.founding.as_ref().is_some_and(|f| f.voters.contains(&peer.0));
+        return Membership { is_member: is_configured || is_initial_voter, is_initial_voter };
     }
-    let named = view.directory.node(peer.0).is_some();
-    Membership { member: named || known && cluster.attestation.learns(), founder: false }
+    let is_listed = view.directory.node(peer.0).is_some();
+    Membership {
+        is_member: is_listed || is_configured && cluster.attestation.is_learning_directory(),
+        is_initial_voter: false,
+    }
 }
 
-/// True if a peer votes in a group.
-fn votes(cluster: &Cluster, peer: NodeId, group: GroupId) -> bool {
+fn is_voter(cluster: &Cluster, peer: NodeId, group: GroupId) -> bool {
     let view = cluster.views.load();
     match view.directory.placement(group) {
-        Some(_) => view.directory.votes(peer.0, group),
-        None => membership(cluster, &view, peer).founder,
+        Some(_) => view.directory.is_trusted_voter(peer.0, group),
+        None => membership(cluster, &view, peer).is_initial_voter,
     }
 }
 
-/// True if a peer votes in a newer directory than this node has: it was stopped while it made the
-/// directory anew from the log. Such voters alone can bring the rest.
-fn votes_later(cluster: &Cluster, peer: NodeId) -> bool {
+/// Returns true if a peer votes in a newer directory than the local one, because this node stopped
+/// while rebuilding the directory from the log. Only such voters can send the rest.
+fn is_future_directory_voter(cluster: &Cluster, peer: NodeId) -> bool {
     let origin = cluster.origin(GroupId::DIRECTORY);
     let Origin::Group { generation, .. } = origin else { return false };
-    let shown = (generation, cluster.views.load().positions.get(origin));
-    joining::is_later_voter(&cluster.store, GroupId::DIRECTORY, shown, peer).unwrap_or(false)
+    let published = (generation, cluster.views.load().positions.get(origin));
+    joining::is_recorded_voter(&cluster.store, GroupId::DIRECTORY, published, peer).unwrap_or(false)
 }
 
 fn check_trusted(view: &View, peer: NodeId) -> Result<(), Status> {
-    require(!view.directory.is_distrusted(peer.0), "an operator has distrusted this node")
+    require(!view.directory.is_revoked(peer.0), "an operator has distrusted this node")
 }
 
 fn check_member(cluster: &Cluster, view: &View, peer: NodeId) -> Result<(), Status> {
-    if membership(cluster, view, peer).member {
+    if membership(cluster, view, peer).is_member {
         return Ok(());
     }
     Err(Status::permission_denied(format!("{peer} is not a member of this cluster")))
 }
 
-fn check_itself(peer: NodeId, named: u64) -> Result<(), Status> {
-    require(peer.0 == named, "a node speaks for itself alone")
+fn check_is_self(peer: NodeId, claimed: u64) -> Result<(), Status> {
+    require(peer.0 == claimed, "a node speaks for itself alone")
 }
 
-/// One row of the table.
-pub trait Row {
-    /// False if a certificate is enough: an evicted node must hear that it was evicted.
+/// The authorization rule for one type of peer message.
+pub trait PeerRule {
+    /// Whether the sender must be a member. If not, a certificate is enough, so that an evicted
+    /// node can learn of its eviction.
     const MEMBERS_ONLY: bool = true;
 
-    /// Refuses a message that this peer may not send.
+    /// Rejects the message unless `peer` may send it.
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status>;
 }
 
-/// Holds a call against its row, and gives the node that the certificate names.
-pub fn admit<T: Row>(cluster: &Cluster, request: &Request<T>) -> Result<NodeId, Status> {
+/// Authorizes a request and returns the node named by its client certificate.
+pub fn admit<T: PeerRule>(cluster: &Cluster, request: &Request<T>) -> Result<NodeId, Status> {
     let peer = request.extensions().get::<PeerIdentity>().and_then(|i| i.node);
     let peer = peer.ok_or_else(|| Status::unauthenticated("only nodes come in here"))?;
     let view = cluster.views.load();
@@ -132,8 +138,8 @@ pub fn admit<T: Row>(cluster: &Cluster, request: &Request<T>) -> Result<NodeId, 
     Ok(peer)
 }
 
-/// Each of its messages passes [`gossip::admit`].
-impl Row for Streaming<GossipRequest> {
+/// Each message is checked by [`gossip::admit`].
+impl PeerRule for Streaming<GossipRequest> {
     const MEMBERS_ONLY: bool = false;
 
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
@@ -141,12 +147,12 @@ impl Row for Streaming<GossipRequest> {
     }
 }
 
-/// Each of its messages has the next row.
-impl Row for Streaming<RaftRequest> {
+/// Each message is checked by the rule for `RaftRequest`.
+impl PeerRule for Streaming<RaftRequest> {
     const MEMBERS_ONLY: bool = false;
 
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
-        if votes_later(cluster, peer) {
+        if is_future_directory_voter(cluster, peer) {
             Ok(())
         } else {
             check_member(cluster, &cluster.views.load(), peer)
@@ -154,12 +160,12 @@ impl Row for Streaming<RaftRequest> {
     }
 }
 
-impl Row for RaftRequest {
+impl PeerRule for RaftRequest {
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
         let (group, generation) = (GroupId(self.group), self.generation);
-        let may = votes(cluster, peer, group)
-            || group == GroupId::DIRECTORY && votes_later(cluster, peer);
-        require(may, "only voters of a group speak in it")?;
+        let is_allowed = is_voter(cluster, peer, group)
+            || group == GroupId::DIRECTORY && is_future_directory_voter(cluster, peer);
+        require(is_allowed, "only voters of a group speak in it")?;
         require(
             cluster.origin(group) == Origin::Group { group, generation },
             "the group is in another generation here",
@@ -168,120 +174,123 @@ impl Row for RaftRequest {
     }
 }
 
-impl Row for ForwardRequest {
+impl PeerRule for ForwardRequest {
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
-        commands::check_speaker(cluster, peer, GroupId(self.group), &self.envelope)
+        commands::check_forwarded_command(cluster, peer, GroupId(self.group), &self.envelope)
     }
 }
 
 fn check_group_count(cluster: &Cluster, count: usize) -> Result<(), Status> {
     let known = cluster.views.load().directory.placements().count();
-    require(count <= known + gossip::UNHEARD_OF, "it names more groups than there are")
+    require(count <= known + gossip::MAX_UNKNOWN, "it names more groups than there are")
 }
 
-impl Row for ReadIndexRequest {
+impl PeerRule for ReadIndexRequest {
     fn check(&self, cluster: &Cluster, _: NodeId) -> Result<(), Status> {
         check_group_count(cluster, self.groups.len())
     }
 }
 
-impl Row for TransferLeaderRequest {
+impl PeerRule for TransferLeaderRequest {
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
-        // A voter of the directory has verified the operator who wants it.
-        let may =
-            votes(cluster, peer, GroupId(self.group)) || votes(cluster, peer, GroupId::DIRECTORY);
-        require(may, "only voters say who leads a group")
+        // A directory voter has already authorized the operator's request.
+        let is_allowed = is_voter(cluster, peer, GroupId(self.group))
+            || is_voter(cluster, peer, GroupId::DIRECTORY);
+        require(is_allowed, "only voters say who leads a group")
     }
 }
 
-impl Row for AccountDigestsRequest {
+impl PeerRule for AccountDigestsRequest {
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
-        pace(cluster, peer)
+        rate_limit(cluster, peer)
     }
 }
 
-/// Each step verifies the operator's order for its group.
-impl Row for RecoverRequest {
+/// Each step verifies the operator's signed plan for its group.
+impl PeerRule for RecoverRequest {
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
-        let conductor = RecoveryOrder::decode(self.order.clone()).unwrap_or_default().conductor;
-        require(conductor == 0 || conductor == peer.0, "the order is for another node: ask again")?;
+        let coordinator = RecoveryOrder::decode(self.order.clone()).unwrap_or_default().conductor;
+        require(
+            coordinator == 0 || coordinator == peer.0,
+            "the order is for another node: ask again",
+        )?;
         check_group_count(cluster, self.groups.len())
     }
 }
 
-/// Each of its frames passes [`gossip::check_frame`].
-impl Row for ComeBackRequest {
+/// Each frame is checked by [`gossip::check_frame`].
+impl PeerRule for ComeBackRequest {
     const MEMBERS_ONLY: bool = false;
 
     fn check(&self, _: &Cluster, peer: NodeId) -> Result<(), Status> {
-        check_itself(peer, self.node)?;
+        check_is_self(peer, self.node)?;
         require(self.frames.len() <= REJOIN_FRAMES_MAX, "it hands over too much at once")
     }
 }
 
-impl Row for IntroduceRequest {
+impl PeerRule for IntroduceRequest {
     fn check(&self, _: &Cluster, peer: NodeId) -> Result<(), Status> {
-        check_itself(peer, self.node)
+        check_is_self(peer, self.node)
     }
 }
 
-impl Row for RememberRequest {
+impl PeerRule for RememberRequest {
     fn check(&self, _: &Cluster, peer: NodeId) -> Result<(), Status> {
-        check_itself(peer, self.node)
+        check_is_self(peer, self.node)
     }
 }
 
-fn check_serves_others(cluster: &Cluster) -> Result<(), Status> {
-    if cluster.votes_nowhere() {
+fn check_is_voter(cluster: &Cluster) -> Result<(), Status> {
+    if cluster.is_read_replica() {
         return Err(Status::failed_precondition("this node votes in nothing itself"));
     }
     Ok(())
 }
 
-/// The call then passes the clients' own door, which verifies the client's proof.
-impl Row for CarryRequest {
+/// The forwarded request then goes through the client endpoint, which authenticates the client.
+impl PeerRule for CarryRequest {
     fn check(&self, cluster: &Cluster, _: NodeId) -> Result<(), Status> {
-        // The console of a development cluster sets links and holds changes at every node.
+        // In development mode, the console injects faults and delays changes on every node.
         let is_about_node = |uri: &str| {
             uri.starts_with("/tidegate.cluster.v1.") || uri.ends_with("/GetReplicationStatus")
         };
         let call = self.call.as_ref().filter(|call| call.door() == Door::Grpc);
-        if Cluster::development(&cluster.views.load())
+        if Cluster::is_development(&cluster.views.load())
             && call.is_some_and(|c| is_about_node(&c.uri))
         {
             return Ok(());
         }
-        check_serves_others(cluster)
+        check_is_voter(cluster)
     }
 }
 
 /// The client's signature is verified before any key is derived.
-impl Row for GrantRequest {
+impl PeerRule for GrantRequest {
     fn check(&self, cluster: &Cluster, _: NodeId) -> Result<(), Status> {
-        check_serves_others(cluster)
+        check_is_voter(cluster)
     }
 }
 
-/// Each block of an answer passes [`admits_block`].
-impl Row for PullTrailRequest {
+/// Each block of a response is checked by [`accepts_audit_block`].
+impl PeerRule for PullTrailRequest {
     fn check(&self, _: &Cluster, _: NodeId) -> Result<(), Status> {
         require(self.wanted.len() <= PULL_BLOCKS_MAX, "it wants too many blocks at once")
     }
 }
 
-/// True if this node takes a block of the audit trail from a peer.
-pub fn admits_block(view: &View, from: NodeId, block: &Block) -> bool {
+/// Returns true if this node accepts an audit log block from a peer.
+pub fn accepts_audit_block(view: &View, from: NodeId, block: &Block) -> bool {
     let directory = &view.directory;
-    // Such a voter has judged the block when it was new. Its node may have lost its place since.
-    if directory.votes(from.0, GroupId::DIRECTORY) {
+    // A directory voter verified the block when it was new. Its writer may have left since.
+    if directory.is_trusted_voter(from.0, GroupId::DIRECTORY) {
         return true;
     }
-    // Notes of a delivery name the keys that auditors trust.
-    let may_write =
-        block.kind() != Kind::Delivery || directory.votes(block.node, GroupId::DIRECTORY);
+    // Delivery records name the keys that auditors trust.
+    let may_write = block.kind() != BlockKind::Delivery
+        || directory.is_trusted_voter(block.node, GroupId::DIRECTORY);
     let cluster = Cluster::cluster_id(view);
     let mut keys = directory.signing_keys_of(block.node);
     may_write
-        && !directory.is_distrusted(block.node)
+        && !directory.is_revoked(block.node)
         && (block.node == from.0 || keys.any(|key| block.is_signed_by(&key.public, &cluster)))
 }

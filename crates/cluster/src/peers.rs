@@ -14,39 +14,38 @@ use tidegate_proto::peer::v1::{
     CarryRequest, CarryResponse, GossipRequest, Hello, Lane as WireLane, gossip_request::Frame,
     peer_service_client::PeerServiceClient,
 };
-use tidegate_replica::{Lane, NodeId, RegionName};
+use tidegate_replica::{Channel, NodeId, RegionName};
 use tidegate_service::View;
 use tokio::{
     sync::{Notify, mpsc},
     task::JoinHandle,
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
+use tonic::transport;
 
 use crate::{
     peers::{
         dial::Dialer,
-        raft_stream::{Carrier, RaftLane},
+        raft_stream::{RaftChannel, RaftSender},
     },
     views::Views,
 };
 use tidegate_net::fault_injection::{
     LinkModel,
-    shaper::{Ends, shape, travel},
+    shaper::{LinkEnds, delay_unary, shape},
 };
 
-/// Messages that may wait for the urgent lane of one peer.
+/// Queue capacity of each peer's urgent channel.
 const URGENT_MAX: usize = 4_096;
-/// Messages that may wait for the bulk lane of one peer. A push past it is lost and pulled later.
+/// Queue capacity of each peer's bulk channel. Excess pushes are dropped and pulled later.
 const BULK_MAX: usize = 8_192;
-/// Pause before a peer is dialled again.
-const REDIAL: Duration = Duration::from_millis(250);
-/// Largest message between peers, in bytes: a whole Raft batch or a chunk of a catch-up.
+const RECONNECT_DELAY: Duration = Duration::from_millis(250);
+/// The maximum size of a peer message in bytes: a whole Raft batch or one page of a catch-up.
 pub const PEER_MESSAGE_MAX: usize = 16 << 20;
 
-/// Where a node is.
+/// A peer's region and network address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct PeerAddress {
     /// The node's region.
     pub region: RegionName,
     /// The node's peer address, `host:port`.
@@ -55,11 +54,11 @@ pub struct Place {
 
 #[derive(Debug)]
 struct Peer {
-    place: Place,
+    address: PeerAddress,
     urgent: mpsc::Sender<Bytes>,
     bulk: mpsc::Sender<Bytes>,
-    calls: Mutex<Option<Channel>>,
-    raft: RaftLane,
+    rpc_channel: Mutex<Option<transport::Channel>>,
+    raft: RaftChannel,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -71,24 +70,24 @@ impl Drop for Peer {
     }
 }
 
-/// Who this node is to its peers.
+/// This node's identity, as presented to its peers.
 #[derive(Clone, Debug)]
-pub(crate) struct Me {
+pub(crate) struct LocalNode {
     pub(crate) cluster: String,
     pub(crate) node: NodeId,
     pub(crate) region: RegionName,
     pub(crate) views: Arc<Views>,
-    /// A peer has said that this node was evicted.
-    pub(crate) suspected: Arc<Notify>,
+    /// Notified when a peer reports that this node was evicted.
+    pub(crate) eviction_reported: Arc<Notify>,
 }
 
-/// Stands in the refusal of a stream of gossip from a node that was evicted.
-pub(crate) const EVICTED: &str = "x-tidegate-evicted";
+/// The metadata key set when a gossip stream is rejected because its sender was evicted.
+pub(crate) const EVICTED_HEADER: &str = "x-tidegate-evicted";
 
-/// All peers that this node calls.
+/// The connections to all peers.
 #[derive(Debug)]
 pub struct Peers {
-    me: Me,
+    me: LocalNode,
     dialer: Dialer,
     link: Arc<LinkModel>,
     known: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
@@ -97,13 +96,13 @@ pub struct Peers {
 
 /// Why a request to a peer failed.
 #[derive(Debug, thiserror::Error)]
-pub enum CallError {
+pub enum PeerCallError {
     /// The node is not a known peer. Nothing was sent.
     #[error("node {0} is not known here")]
     Unknown(NodeId),
     /// No connection could be established. Nothing was sent.
     #[error("no connection to node {0}")]
-    Connect(NodeId, #[source] tonic::transport::Error),
+    Connect(NodeId, #[source] transport::Error),
     /// The peer responded with a gRPC error.
     #[error("the peer refused the call")]
     Status(#[from] tonic::Status),
@@ -119,7 +118,7 @@ pub enum CallError {
 }
 
 impl Peers {
-    pub(crate) fn new(me: Me, dialer: Dialer, link: Arc<LinkModel>) -> Self {
+    pub(crate) fn new(me: LocalNode, dialer: Dialer, link: Arc<LinkModel>) -> Self {
         Self { me, dialer, link, known: RwLock::default(), task_panicked: Arc::default() }
     }
 
@@ -138,153 +137,158 @@ impl Peers {
         }))
     }
 
-    /// Returns when a peer has said that this node was evicted.
-    pub async fn suspected(&self) {
-        self.me.suspected.notified().await;
+    /// Waits until a peer reports that this node was evicted.
+    pub async fn wait_for_eviction_report(&self) {
+        self.me.eviction_reported.notified().await;
     }
 
-    /// Asks for what a peer's refusal does: this node looks how it stands.
-    pub fn suspect(&self) {
-        self.me.suspected.notify_one();
+    /// Triggers a membership check, as if a peer had reported an eviction.
+    pub fn report_eviction(&self) {
+        self.me.eviction_reported.notify_one();
     }
 
-    /// Everyone who is called.
+    /// Returns the IDs of all peers.
     pub fn known(&self) -> Vec<NodeId> {
         self.known.read().keys().copied().collect()
     }
 
-    /// Sets who is called. Connections to nodes that stay where they were go on.
-    pub fn set(&self, places: &BTreeMap<NodeId, Place>) {
+    /// Replaces the set of peers, keeping the connections of those whose address is unchanged.
+    pub fn set(&self, addresses: &BTreeMap<NodeId, PeerAddress>) {
         let mut peers = self.known.write();
-        peers.retain(|node, peer| places.get(node) == Some(&peer.place));
-        for (node, place) in places {
+        peers.retain(|node, peer| addresses.get(node) == Some(&peer.address));
+        for (node, address) in addresses {
             if *node != self.me.node && !peers.contains_key(node) {
-                peers.insert(*node, Arc::new(self.start(*node, place.clone())));
+                peers.insert(*node, Arc::new(self.start(*node, address.clone())));
             }
         }
     }
 
-    /// Hands a gossip message to the lane. A lane that is full loses it: gossip repairs.
-    pub fn send(&self, to: NodeId, lane: Lane, message: Bytes) {
+    /// Queues a gossip message. If the queue is full, drops it; anti-entropy repairs the loss.
+    pub fn send(&self, to: NodeId, channel: Channel, message: Bytes) {
         let peers = self.known.read();
         let Some(peer) = peers.get(&to) else { return };
-        let queue = match lane {
-            Lane::Urgent => &peer.urgent,
-            Lane::Bulk => &peer.bulk,
+        let queue = match channel {
+            Channel::Urgent => &peer.urgent,
+            Channel::Bulk => &peer.bulk,
         };
         if queue.try_send(message).is_err() {
-            tracing::debug!(%to, ?lane, "a lane is full; one message was lost");
+            tracing::debug!(%to, ?channel, "a lane is full; one message was lost");
         }
     }
 
-    fn start(&self, node: NodeId, place: Place) -> Peer {
-        let ends = Ends { from: self.me.region.clone(), to: place.region.clone() };
+    fn start(&self, node: NodeId, address: PeerAddress) -> Peer {
+        let ends = LinkEnds { from: self.me.region.clone(), to: address.region.clone() };
         let mut tasks = Vec::new();
-        let mut lane = |lane: WireLane, room: usize| {
-            let (input, waiting) = mpsc::channel(room);
-            let (shaped, output) = mpsc::channel(room);
-            tasks.push(self.spawn(shape(Arc::clone(&self.link), ends.clone(), waiting, shaped)));
-            let courier = Courier {
+        let mut open_channel = |open_channel: WireLane, capacity: usize| {
+            let (input, queued) = mpsc::channel(capacity);
+            let (shaped, output) = mpsc::channel(capacity);
+            tasks.push(self.spawn(shape(Arc::clone(&self.link), ends.clone(), queued, shaped)));
+            let sender = GossipSender {
                 me: self.me.clone(),
                 dialer: self.dialer.clone(),
                 node,
-                address: place.address.clone(),
-                lane,
+                address: address.address.clone(),
+                channel: open_channel,
             };
-            tasks.push(self.spawn(courier.run(output)));
+            tasks.push(self.spawn(sender.run(output)));
             input
         };
-        let urgent = lane(WireLane::Urgent, URGENT_MAX);
-        let bulk = lane(WireLane::Bulk, BULK_MAX);
-        let (raft, asked) = RaftLane::new();
-        let carrier = Carrier { dialer: self.dialer.clone(), node, address: place.address.clone() };
-        tasks.push(self.spawn(carrier.run(asked)));
-        Peer { place, urgent, bulk, calls: Mutex::new(None), raft, tasks }
+        let urgent = open_channel(WireLane::Urgent, URGENT_MAX);
+        let bulk = open_channel(WireLane::Bulk, BULK_MAX);
+        let (raft, requests) = RaftChannel::new();
+        let raft_sender =
+            RaftSender { dialer: self.dialer.clone(), node, address: address.address.clone() };
+        tasks.push(self.spawn(raft_sender.run(requests)));
+        Peer { address, urgent, bulk, rpc_channel: Mutex::new(None), raft, tasks }
     }
 
-    /// Brings a Raft message to a peer and its answer back, through the link model, within `deadline`.
+    /// Sends a Raft message and waits up to `timeout` for the response, subject to fault injection.
     pub async fn raft(
         &self,
         to: NodeId,
-        deadline: Duration,
+        timeout: Duration,
         message: RaftMessage,
-    ) -> Result<Bytes, CallError> {
-        let peer = self.known.read().get(&to).cloned().ok_or(CallError::Unknown(to))?;
-        self.there_and_back(&peer, deadline, peer.raft.ask(message)).await
+    ) -> Result<Bytes, PeerCallError> {
+        let peer = self.known.read().get(&to).cloned().ok_or(PeerCallError::Unknown(to))?;
+        self.with_fault_injection(&peer, timeout, peer.raft.request(message)).await
     }
 
-    /// Delays what is asked and what is answered as the link model says. What it loses ends with the deadline.
-    async fn there_and_back<T>(
+    /// Applies injected faults to a request and its response. A dropped message results in a
+    /// timeout.
+    async fn with_fault_injection<T>(
         &self,
         peer: &Peer,
-        deadline: Duration,
-        exchange: impl Future<Output = Result<T, CallError>>,
-    ) -> Result<T, CallError> {
-        let there = Ends { from: self.me.region.clone(), to: peer.place.region.clone() };
-        let back = Ends { from: there.to.clone(), to: there.from.clone() };
+        timeout: Duration,
+        exchange: impl Future<Output = Result<T, PeerCallError>>,
+    ) -> Result<T, PeerCallError> {
+        let outbound = LinkEnds { from: self.me.region.clone(), to: peer.address.region.clone() };
+        let inbound = LinkEnds { from: outbound.to.clone(), to: outbound.from.clone() };
         let exchange = async {
-            if !travel(&self.link, &there).await {
+            if !delay_unary(&self.link, &outbound).await {
                 core::future::pending::<()>().await;
             }
-            let answer = exchange.await;
-            if !travel(&self.link, &back).await {
+            let response = exchange.await;
+            if !delay_unary(&self.link, &inbound).await {
                 core::future::pending::<()>().await;
             }
-            answer
+            response
         };
-        tokio::time::timeout(deadline, exchange).await.unwrap_or(Err(CallError::Deadline))
+        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(PeerCallError::Deadline))
     }
 
-    /// Calls a peer: there and back through the link model, within `deadline`.
+    /// Runs an RPC on a peer within `timeout`, subject to fault injection.
     pub async fn call<T, F, R>(
         &self,
         to: NodeId,
-        deadline: Duration,
+        timeout: Duration,
         rpc: F,
-    ) -> Result<T, CallError>
+    ) -> Result<T, PeerCallError>
     where
-        F: FnOnce(PeerServiceClient<Channel>) -> R,
+        F: FnOnce(PeerServiceClient<transport::Channel>) -> R,
         R: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        let peer = self.known.read().get(&to).cloned().ok_or(CallError::Unknown(to))?;
+        let peer = self.known.read().get(&to).cloned().ok_or(PeerCallError::Unknown(to))?;
         let exchange = async {
-            let answer = rpc(self.client(to, &peer).await?).await;
-            if let Err(status) = &answer
+            let response = rpc(self.client(to, &peer).await?).await;
+            if let Err(status) = &response
                 && status.code() == tonic::Code::Unavailable
             {
-                peer.calls.lock().take();
+                peer.rpc_channel.lock().take();
             }
-            Ok(answer?.into_inner())
+            Ok(response?.into_inner())
         };
-        self.there_and_back(&peer, deadline, exchange).await
+        self.with_fault_injection(&peer, timeout, exchange).await
     }
 
-    /// Carries a call past the link model, so that the console can heal a link that it has cut.
-    pub async fn carry_unshaped(
+    /// Forwards a request, bypassing fault injection, so that the console can heal a partition that
+    /// it created.
+    pub async fn forward_without_faults(
         &self,
         to: NodeId,
-        deadline: Duration,
+        timeout: Duration,
         request: CarryRequest,
-    ) -> Result<CarryResponse, CallError> {
-        let peer = self.known.read().get(&to).cloned().ok_or(CallError::Unknown(to))?;
+    ) -> Result<CarryResponse, PeerCallError> {
+        let peer = self.known.read().get(&to).cloned().ok_or(PeerCallError::Unknown(to))?;
         let exchange =
             async { Ok(self.client(to, &peer).await?.carry(request).await?.into_inner()) };
-        let answer = tokio::time::timeout(deadline, exchange).await;
-        answer.unwrap_or(Err(CallError::Deadline)).inspect_err(|_| *peer.calls.lock() = None)
+        let response = tokio::time::timeout(timeout, exchange).await;
+        response
+            .unwrap_or(Err(PeerCallError::Deadline))
+            .inspect_err(|_| *peer.rpc_channel.lock() = None)
     }
 
     async fn client(
         &self,
         to: NodeId,
         peer: &Peer,
-    ) -> Result<PeerServiceClient<Channel>, CallError> {
-        let ready = peer.calls.lock().clone();
-        let channel = if let Some(channel) = ready {
+    ) -> Result<PeerServiceClient<transport::Channel>, PeerCallError> {
+        let cached = peer.rpc_channel.lock().clone();
+        let channel = if let Some(channel) = cached {
             channel
         } else {
-            let dialed = self.dialer.channel(to, &peer.place.address).await;
-            let channel = dialed.map_err(|e| CallError::Connect(to, e))?;
-            peer.calls.lock().get_or_insert(channel).clone()
+            let dialed = self.dialer.channel(to, &peer.address.address).await;
+            let channel = dialed.map_err(|e| PeerCallError::Connect(to, e))?;
+            peer.rpc_channel.lock().get_or_insert(channel).clone()
         };
         Ok(PeerServiceClient::new(channel)
             .max_decoding_message_size(PEER_MESSAGE_MAX)
@@ -292,66 +296,68 @@ impl Peers {
     }
 }
 
-/// How a hello says what the cluster was created as: 1 in earnest, 2 in development mode, 0 while this node does not know.
-pub fn development(view: &View) -> u32 {
+/// Returns the cluster's mode as encoded in a hello: 0 for unknown, 1 for production, 2 for
+/// development.
+pub fn mode_code(view: &View) -> u32 {
     view.directory.cluster().map_or(0, |c| if c.development { 2 } else { 1 })
 }
 
-/// Keeps one lane's stream to one peer open.
-struct Courier {
-    me: Me,
+/// Maintains one gossip stream to one peer.
+struct GossipSender {
+    me: LocalNode,
     dialer: Dialer,
     node: NodeId,
     address: String,
-    lane: WireLane,
+    channel: WireLane,
 }
 
-impl Courier {
+impl GossipSender {
     async fn run(self, mut messages: mpsc::Receiver<Bytes>) {
         loop {
-            if let Err(error) = self.carry(&mut messages).await {
-                tracing::debug!(node = %self.node, lane = ?self.lane, %error, "a lane broke");
+            if let Err(error) = self.run_stream(&mut messages).await {
+                tracing::debug!(node = %self.node, lane = ?self.channel, %error, "a lane broke");
             }
             if messages.is_closed() {
                 return;
             }
-            // What waited while the peer could not be reached is old: gossip sends anew.
+            // Messages queued while the peer was unreachable are stale. Gossip resends what is
+            // needed.
             while messages.try_recv().is_ok() {}
-            tokio::time::sleep(REDIAL).await;
+            tokio::time::sleep(RECONNECT_DELAY).await;
         }
     }
 
-    /// Notes where a peer refuses this node as one that was evicted.
-    fn heard(&self, refusal: tonic::Status) -> tonic::Status {
-        if refusal.metadata().contains_key(EVICTED) {
-            self.me.suspected.notify_one();
+    /// Triggers a membership check if the error reports that this node was evicted.
+    fn check_eviction(&self, status: tonic::Status) -> tonic::Status {
+        if status.metadata().contains_key(EVICTED_HEADER) {
+            self.me.eviction_reported.notify_one();
         }
-        refusal
+        status
     }
 
-    async fn carry(
+    async fn run_stream(
         &self,
         messages: &mut mpsc::Receiver<Bytes>,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let channel = self.dialer.channel(self.node, &self.address).await?;
+        let connection = self.dialer.channel(self.node, &self.address).await?;
         let mut client =
-            PeerServiceClient::new(channel).max_encoding_message_size(PEER_MESSAGE_MAX);
-        // Little may lie in buffers below: what is urgent must not wait behind it.
+            PeerServiceClient::new(connection).max_encoding_message_size(PEER_MESSAGE_MAX);
+        // Keep the buffer small, so that urgent messages do not wait behind it.
         let (tx, rx) = mpsc::channel(16);
         let hello = Hello {
             cluster: self.me.cluster.clone(),
             node: self.me.node.0,
             region: self.me.region.as_str().to_owned(),
-            lane: self.lane.into(),
-            development: development(&self.me.views.load()),
+            lane: self.channel.into(),
+            development: mode_code(&self.me.views.load()),
         };
         tx.send(GossipRequest { frame: Some(Frame::Hello(hello)) }).await?;
-        let answers = client.gossip(ReceiverStream::new(rx)).await;
-        let mut answers = answers.map_err(|refusal| self.heard(refusal))?.into_inner();
+        let responses = client.gossip(ReceiverStream::new(rx)).await;
+        let mut responses = responses.map_err(|status| self.check_eviction(status))?.into_inner();
         loop {
             tokio::select! {
                 biased;
-                answer = answers.message() => match answer.map_err(|refusal| self.heard(refusal))? {
+                response = responses.message() => match response.map_err(|status| self.check_eviction(status))? {
                     Some(_) => {}
                     None => return Ok(()),
                 },

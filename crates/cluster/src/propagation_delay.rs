@@ -1,8 +1,8 @@
 //! Delays the visibility of replicated changes, for testing clients in development mode.
 //!
 //! The delay sits between the store and the view. A held change is durable but unpublished, so
-//! tokens, staleness bounds and acknowledgements remain accurate. Order is preserved within a
-//! group, but not across groups. Entries that a voter applies from its own log are never delayed.
+//! tokens, staleness bounds and acknowledgments remain accurate. Order is preserved within a group,
+//! but not across groups. Entries that a voter applies from its own log are never delayed.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -18,83 +18,85 @@ use tidegate_replica::{Clock, GroupId, NodeId, Origin, Record};
 
 use tidegate_net::fault_injection::Delay;
 
-/// Changes whose makers are remembered, the last ones.
-const NOTED_MAX: usize = 10_000;
-/// Steps that may wait. Past it the oldest decide: legal, and the memory is bounded.
+/// The number of recent changes whose requester is remembered.
+const RECENT_CHANGES_MAX: usize = 10_000;
+/// The maximum number of delayed updates. Beyond it, the oldest are published early to bound
+/// memory.
 const HELD_MAX: usize = 65_536;
 
-/// How long changes take to decide once they have arrived.
+/// How long a change takes to become visible after it reaches a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Model {
-    /// No time.
+pub enum PropagationModel {
+    /// No delay.
     #[default]
     Instant,
-    /// No time, and a change is answered only once every node has it.
+    /// No delay, and a write responds only once every node has the change.
     Settled,
-    /// Always the same time, [`FIXED_MAX`] at most.
+    /// A constant delay of at most 10 minutes.
     Fixed(Duration),
-    /// As AWS IAM: deleted keys were measured to be valid for 3 to 4 s.
+    /// Like AWS IAM, where deleted keys were measured to stay valid for 3 to 4 s.
     AwsLike,
-    /// As Google Cloud IAM states it: typically 2 minutes, 7 or more possible.
+    /// Like Google Cloud IAM as documented: typically 2 minutes, possibly 7 or more.
     GoogleLike,
-    /// Each change of each group at each node at once or after 10 s, by a coin: the order between groups, and between nodes, is as bad as is
-    /// allowed.
+    /// Delays each change on each node by either 0 or 10 s at random, for the worst permitted
+    /// ordering across Raft groups and nodes.
     WorstLegalOrder,
 }
 
-/// The longest time of [`Model::Fixed`]: that of the slowest named model.
+/// The maximum fixed delay, equal to that of the slowest named model.
 const FIXED_MAX: Duration = Duration::from_mins(10);
 
-/// All models that are only a name.
-const MODELS: [(Model, &str); 5] = [
-    (Model::Instant, "instant"),
-    (Model::Settled, "none"),
-    (Model::AwsLike, "aws-like"),
-    (Model::GoogleLike, "google-like"),
-    (Model::WorstLegalOrder, "worst-legal-order"),
+/// The models that take no parameter.
+const NAMED_MODELS: [(PropagationModel, &str); 5] = [
+    (PropagationModel::Instant, "instant"),
+    (PropagationModel::Settled, "none"),
+    (PropagationModel::AwsLike, "aws-like"),
+    (PropagationModel::GoogleLike, "google-like"),
+    (PropagationModel::WorstLegalOrder, "worst-legal-order"),
 ];
 
-/// A name that no model has.
+/// The error for an unknown model name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{0}` is no propagation model: there are none, instant, fixed:500ms (any time up to 10m), \
      aws-like, google-like and worst-legal-order"
 )]
-pub struct NoSuchModel(pub String);
+pub struct UnknownPropagationModel(pub String);
 
-impl FromStr for Model {
-    type Err = NoSuchModel;
+impl FromStr for PropagationModel {
+    type Err = UnknownPropagationModel;
 
-    fn from_str(name: &str) -> Result<Self, NoSuchModel> {
+    fn from_str(name: &str) -> Result<Self, UnknownPropagationModel> {
         let fixed = name.strip_prefix("fixed:").and_then(|t| humantime::parse_duration(t).ok());
         let fixed = fixed.filter(|time| *time <= FIXED_MAX).map(Self::Fixed);
-        let named = || MODELS.iter().find(|(_, n)| *n == name).map(|(model, _)| *model);
-        fixed.or_else(named).ok_or_else(|| NoSuchModel(name.to_owned()))
+        let named = || NAMED_MODELS.iter().find(|(_, n)| *n == name).map(|(model, _)| *model);
+        fixed.or_else(named).ok_or_else(|| UnknownPropagationModel(name.to_owned()))
     }
 }
 
-impl fmt::Display for Model {
+impl fmt::Display for PropagationModel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Self::Fixed(time) = self {
             return write!(f, "fixed:{}", humantime::format_duration(*time));
         }
-        let name = MODELS.iter().find(|(model, _)| model == self).map_or("", |(_, name)| name);
+        let name =
+            NAMED_MODELS.iter().find(|(model, _)| model == self).map_or("", |(_, name)| name);
         f.write_str(name)
     }
 }
 
-impl Model {
-    /// True where changes wait after they have arrived.
-    pub fn delays(self) -> bool {
+impl PropagationModel {
+    /// Returns true if the model delays changes.
+    pub fn has_delay(self) -> bool {
         !matches!(self, Self::Instant | Self::Settled)
     }
 
-    /// How long the change at (`origin`, `sequence`) takes at `node`: the same every time.
+    /// Returns the deterministic delay of the change at (`origin`, `sequence`) on `node`.
     fn delay(self, seed: u64, node: NodeId, origin: Origin, sequence: u64) -> Duration {
         let group = origin.group().map_or(0, |g| u64::from(g.0));
         let mut mixed = seed;
         for part in [node.0, group, sequence] {
-            // SplitMix64: every bit of each part reaches every bit of the result.
+            // SplitMix64: every input bit affects every output bit.
             mixed = (mixed ^ part).wrapping_add(0x9e37_79b9_7f4a_7c15);
             mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
             mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -105,83 +107,83 @@ impl Model {
             Self::Instant | Self::Settled => Duration::ZERO,
             Self::Fixed(time) => time,
             Self::AwsLike => {
-                Delay::Uniform(Duration::from_secs(3), Duration::from_secs(4)).draw(&mut rng)
+                Delay::Uniform(Duration::from_secs(3), Duration::from_secs(4)).sample(&mut rng)
             }
             Self::GoogleLike => {
-                let around = Delay::LogNormal { median: Duration::from_secs(1), sigma: 0.5 };
-                // The link model cuts its tails at a minute: here a second of it stands for two minutes.
-                (around.draw(&mut rng) * 120).min(Duration::from_secs(600))
+                let base = Delay::LogNormal { median: Duration::from_secs(1), sigma: 0.5 };
+                // `Delay` caps samples at one minute, so sample in seconds and scale by 120.
+                (base.sample(&mut rng) * 120).min(Duration::from_secs(600))
             }
             Self::WorstLegalOrder => Duration::from_secs(if rng.random_bool(0.5) { 10 } else { 0 }),
         }
     }
 }
 
-/// What has arrived and may be published in one step.
+/// Durable changes that are published atomically.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Arrived {
+pub(crate) struct ViewUpdate {
     pub records: Vec<Record>,
     pub positions: Clock,
     pub digests: Vec<(GroupId, [u8; 32])>,
-    /// Groups of which these are all records that there are: what the view had of them is void.
-    pub anew: BTreeSet<GroupId>,
+    /// Groups whose state in the view is replaced entirely by these records.
+    pub replaced_groups: BTreeSet<GroupId>,
 }
 
-/// A change that waits.
+/// A change that is not visible yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Held {
-    /// The group.
+pub struct DelayedChange {
+    /// The Raft group.
     pub group: GroupId,
-    /// Up to where it leads.
+    /// The position that the change advances the group to.
     pub sequence: u64,
-    /// When its time has come, on the node's monotonic clock.
+    /// When the delay ends, on the node's monotonic clock.
     pub due: Duration,
-    /// Whether it waits for a release.
-    pub held: bool,
+    /// Whether the change waits for an explicit release.
+    pub is_held: bool,
     /// The records that it writes.
     pub records: Vec<Record>,
 }
 
-/// A change that a client has asked this node for.
+/// A change that a client requested through this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Noted {
-    /// The group.
+pub struct RecentChange {
+    /// The Raft group.
     pub group: GroupId,
-    /// Its position in the group.
+    /// The change's position in the group.
     pub sequence: u64,
-    /// ARN of the principal who asked.
-    pub by: String,
+    /// The ARN of the requesting principal.
+    pub principal: String,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct QueuedUpdate {
     upto: u64,
     due: Duration,
-    arrived: Arrived,
+    update: ViewUpdate,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    model: Model,
+    model: PropagationModel,
     seed: u64,
     frozen: bool,
-    /// From these sequences on nothing decides.
+    /// The first held position of each origin.
     holds: BTreeMap<Origin, u64>,
-    /// Up to here everything decides.
+    /// Changes up to these positions are never delayed.
     released: Clock,
-    queues: BTreeMap<Origin, VecDeque<Waiting>>,
-    /// What is in no one's way.
-    open: Vec<Arrived>,
-    /// Changes that clients have asked this node for, the oldest first.
-    noted: VecDeque<Noted>,
+    queues: BTreeMap<Origin, VecDeque<QueuedUpdate>>,
+    /// Updates that can be published immediately.
+    ready: Vec<ViewUpdate>,
+    /// Changes requested through this node, oldest first.
+    recent_changes: VecDeque<RecentChange>,
 }
 
 impl State {
     fn is_active(&self) -> bool {
-        self.model.delays() || self.frozen || !self.holds.is_empty()
+        self.model.has_delay() || self.frozen || !self.holds.is_empty()
     }
 
-    fn is_open(&self) -> bool {
+    fn is_pass_through(&self) -> bool {
         !self.is_active() && self.queues.is_empty()
     }
 
@@ -190,22 +192,22 @@ impl State {
         (self.frozen || held) && self.released.get(origin) < upto
     }
 
-    fn waiting(&self) -> usize {
+    fn queued_count(&self) -> usize {
         self.queues.values().map(VecDeque::len).sum()
     }
 }
 
-/// A change that can't be held: nothing was changed.
+/// The error for holding a change that is already visible. Nothing was held.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the change at {position} of {origin} decides here already")]
-pub struct DecidesAlready {
-    /// Whose.
+pub struct AlreadyVisible {
+    /// The change's origin.
     pub origin: Origin,
-    /// Which.
+    /// The change's position.
     pub position: u64,
 }
 
-/// Between the store and the view of one node.
+/// The delay queue between one node's store and its view.
 #[derive(Debug)]
 pub struct PropagationDelay {
     me: NodeId,
@@ -213,25 +215,25 @@ pub struct PropagationDelay {
 }
 
 impl PropagationDelay {
-    /// One that holds nothing.
+    /// Creates a queue that delays nothing.
     pub fn new(me: NodeId) -> Self {
         Self { me, state: Mutex::default() }
     }
 
-    /// Sets the model. What waits keeps its time, unless the new model delays nothing: then it is
-    /// due at once.
-    pub fn set(&self, model: Model, seed: u64) {
+    /// Sets the model. Queued changes keep their deadlines, unless the new model has no delay, in
+    /// which case they are due immediately.
+    pub fn set(&self, model: PropagationModel, seed: u64) {
         let mut state = self.state.lock();
         (state.model, state.seed) = (model, seed);
-        if !model.delays() {
+        if !model.has_delay() {
             for waiting in state.queues.values_mut().flatten() {
                 waiting.due = Duration::ZERO;
             }
         }
     }
 
-    /// The model, its seed, and whether the gate is frozen.
-    pub fn setting(&self) -> (Model, u64, bool) {
+    /// Returns the model, its seed, and whether the node is frozen.
+    pub fn settings(&self) -> (PropagationModel, u64, bool) {
         let state = self.state.lock();
         (state.model, state.seed, state.frozen)
     }
@@ -241,19 +243,21 @@ impl PropagationDelay {
         self.state.lock().is_active()
     }
 
-    /// Lets nothing through, or again what is due.
+    /// Stops or resumes the publication of changes.
     pub fn freeze(&self, frozen: bool) {
         self.state.lock().frozen = frozen;
     }
 
-    /// Holds back what stands at `positions`, and all that comes after it in the same groups. `published`: how far the view is.
+    /// Holds back the changes at `positions` and all later ones in the same groups. `published` is
+    /// the view's current position.
     ///
     /// # Errors
-    /// One of them decides here already.
-    pub fn hold(&self, positions: &Clock, published: &Clock) -> Result<(), DecidesAlready> {
+    ///
+    /// Fails if one of the changes is already visible.
+    pub fn hold(&self, positions: &Clock, published: &Clock) -> Result<(), AlreadyVisible> {
         let groups = || positions.iter().filter(|(origin, _)| origin.group().is_some());
         if let Some((origin, position)) = groups().find(|(o, n)| published.get(*o) >= *n) {
-            return Err(DecidesAlready { origin, position });
+            return Err(AlreadyVisible { origin, position });
         }
         let mut state = self.state.lock();
         for (origin, sequence) in groups() {
@@ -263,7 +267,7 @@ impl PropagationDelay {
         Ok(())
     }
 
-    /// Lets everything up to `positions` through, now or when it arrives.
+    /// Releases all changes up to `positions`, including those that have not arrived yet.
     pub fn release(&self, positions: &Clock) {
         let mut state = self.state.lock();
         state.released.join(positions);
@@ -271,88 +275,98 @@ impl PropagationDelay {
         holds.retain(|origin, from| released.get(*origin) < *from);
     }
 
-    /// The last position that waits, for each origin.
-    pub fn ends(&self) -> Clock {
+    /// Returns the last queued position of each origin.
+    pub fn last_queued_positions(&self) -> Clock {
         let queues = &self.state.lock().queues;
         queues.iter().filter_map(|(origin, queue)| Some((*origin, queue.back()?.upto))).collect()
     }
 
-    /// What waits, by group and position.
-    pub fn held(&self) -> Vec<Held> {
+    /// Returns the queued changes, ordered by group and position.
+    pub fn delayed_changes(&self) -> Vec<DelayedChange> {
         let state = self.state.lock();
-        let of = |(origin, queue): (&Origin, &VecDeque<Waiting>)| {
+        let changes_of = |(origin, queue): (&Origin, &VecDeque<QueuedUpdate>)| {
             let group = origin.group().unwrap_or(GroupId::DIRECTORY);
-            let held = |w: &Waiting| {
+            let held = |w: &QueuedUpdate| {
                 let held = state.is_held(*origin, w.upto);
-                let records = w.arrived.records.clone();
-                Held { group, sequence: w.upto, due: w.due, held, records }
+                let records = w.update.records.clone();
+                DelayedChange { group, sequence: w.upto, due: w.due, is_held: held, records }
             };
             queue.iter().map(held).collect::<Vec<_>>()
         };
-        state.queues.iter().flat_map(of).collect()
+        state.queues.iter().flat_map(changes_of).collect()
     }
 
-    /// Remembers who asked for a change. Records do not say it.
-    pub fn note(&self, group: GroupId, sequence: u64, by: &str) {
-        let noted = &mut self.state.lock().noted;
-        if noted.len() >= NOTED_MAX {
-            noted.pop_front();
+    /// Records who requested a change, which the records themselves do not include.
+    pub fn record_change(&self, group: GroupId, sequence: u64, principal: &str) {
+        let recent = &mut self.state.lock().recent_changes;
+        if recent.len() >= RECENT_CHANGES_MAX {
+            recent.pop_front();
         }
-        noted.push_back(Noted { group, sequence, by: by.to_owned() });
+        recent.push_back(RecentChange { group, sequence, principal: principal.to_owned() });
     }
 
-    /// The last changes that clients have asked this node for.
-    pub fn noted(&self) -> Vec<Noted> {
-        self.state.lock().noted.iter().cloned().collect()
+    /// Returns the most recent changes that clients requested through this node.
+    pub fn recent_changes(&self) -> Vec<RecentChange> {
+        self.state.lock().recent_changes.iter().cloned().collect()
     }
 
-    /// Takes what has arrived and is durable.
-    pub(crate) fn take(&self, now: Duration, arrived: Arrived) {
+    /// Queues a durable update.
+    pub(crate) fn enqueue(&self, now: Duration, update: ViewUpdate) {
         let mut state = self.state.lock();
-        if state.is_open() {
-            state.open.push(arrived);
+        if state.is_pass_through() {
+            state.ready.push(update);
             return;
         }
-        for (origin, upto) in arrived.positions.iter() {
+        for (origin, upto) in update.positions.iter() {
             let of_group = |(group, _): &&(GroupId, _)| origin.group() == Some(*group);
-            let part = Arrived {
-                records: arrived
+            let part = ViewUpdate {
+                records: update
                     .records
                     .iter()
                     .filter(|r| r.dot.origin == origin)
                     .cloned()
                     .collect(),
                 positions: Clock::from_iter([(origin, upto)]),
-                digests: arrived.digests.iter().filter(of_group).copied().collect(),
-                anew: arrived.anew.iter().copied().filter(|g| origin.group() == Some(*g)).collect(),
+                digests: update.digests.iter().filter(of_group).copied().collect(),
+                replaced_groups: update
+                    .replaced_groups
+                    .iter()
+                    .copied()
+                    .filter(|g| origin.group() == Some(*g))
+                    .collect(),
             };
             if origin.group().is_none() {
-                state.open.push(part);
+                state.ready.push(part);
                 continue;
             }
             let due = now + state.model.delay(state.seed, self.me, origin, upto);
-            state.queues.entry(origin).or_default().push_back(Waiting { upto, due, arrived: part });
+            state.queues.entry(origin).or_default().push_back(QueuedUpdate {
+                upto,
+                due,
+                update: part,
+            });
         }
     }
 
-    /// What may be published now, in its order.
-    pub(crate) fn due(&self, now: Duration) -> Vec<Arrived> {
+    /// Removes and returns the updates that may be published now, in order.
+    pub(crate) fn take_due(&self, now: Duration) -> Vec<ViewUpdate> {
         let mut state = self.state.lock();
-        let mut due = core::mem::take(&mut state.open);
+        let mut due = core::mem::take(&mut state.ready);
         if state.queues.is_empty() {
             return due;
         }
-        let mut beyond = state.waiting().saturating_sub(HELD_MAX);
+        let mut excess = state.queued_count().saturating_sub(HELD_MAX);
         let mut queues = core::mem::take(&mut state.queues);
         for (origin, queue) in &mut queues {
             while let Some(first) = queue.front() {
                 let released = state.released.get(*origin) >= first.upto;
-                let passes = released || (first.due <= now && !state.is_held(*origin, first.upto));
-                if !passes && beyond == 0 {
+                let is_ready =
+                    released || (first.due <= now && !state.is_held(*origin, first.upto));
+                if !is_ready && excess == 0 {
                     break;
                 }
-                beyond -= usize::from(!passes);
-                due.extend(queue.pop_front().map(|w| w.arrived));
+                excess -= usize::from(!is_ready);
+                due.extend(queue.pop_front().map(|w| w.update));
             }
         }
         queues.retain(|_, queue| !queue.is_empty());

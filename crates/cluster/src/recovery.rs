@@ -16,100 +16,100 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use prost::Message;
-use tidegate_model::recovery::{RecoverGroups, Recovered};
+use tidegate_model::recovery::{RecoverGroups, RecoveredGroup};
 use tidegate_proto::membership::v1::RecoveryOrder;
 use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::View;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
-/// Stands behind the group in the name of its row.
-const NAME: &[u8] = b"recovery";
+/// The suffix of the per-group key in the store.
+const KEY_SUFFIX: &[u8] = b"recovery";
 
 /// Returns the past generations of a group with their last positions, and its current generation.
 pub fn generations(group: GroupId, ended: &[u64]) -> (Vec<(Origin, u64)>, Origin) {
-    let of = |generation| Origin::Group { group, generation };
-    let past = (0..).zip(ended).map(|(generation, end)| (of(generation), *end)).collect();
-    (past, of(u32::try_from(ended.len()).unwrap_or(u32::MAX)))
+    let origin_for = |generation| Origin::Group { group, generation };
+    let past = (0..).zip(ended).map(|(generation, end)| (origin_for(generation), *end)).collect();
+    (past, origin_for(u32::try_from(ended.len()).unwrap_or(u32::MAX)))
 }
 
-/// What a node has done towards a recovery. The numbers are on disk.
+/// The phases of a recovery on one node. The values are persisted.
 pub mod phase {
-    /// It speaks in the group no more.
+    /// The node has stopped voting in the Raft group.
     pub const HALTED: u32 = 1;
-    /// The same, and what its log held is applied.
+    /// The node has stopped voting and has applied its whole log.
     pub const HARVESTED: u32 = 2;
-    /// It takes nothing above the end.
+    /// The node accepts nothing past the end of the generation.
     pub const CLOSED: u32 = 3;
-    /// It has begun the next generation.
+    /// The node has started the next generation.
     pub const OPEN: u32 = 4;
 }
 
-/// What a node has written down of the recovery of a group.
+/// A node's persisted progress in the recovery of one Raft group.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct Row {
+pub struct RecoveryRecord {
     /// One of [`phase`].
     #[prost(uint32, tag = "1")]
     pub phase: u32,
-    /// The generation that is to end.
+    /// The generation that the recovery ends.
     #[prost(uint32, tag = "2")]
     pub generation: u32,
-    /// From [`phase::CLOSED`] on: where generations ended, that one among them.
+    /// The last position of each ended generation, including this one. Set from [`phase::CLOSED`].
     #[prost(uint64, repeated, tag = "3")]
     pub ended: Vec<u64>,
-    /// From [`phase::CLOSED`] on: who begins the next one.
+    /// The node that starts the next generation. Set from [`phase::CLOSED`].
     #[prost(uint64, tag = "4")]
     pub seed: u64,
-    /// From [`phase::CLOSED`] on: the operator's order, as it was signed.
+    /// The operator's recovery plan, exactly as signed. Set from [`phase::CLOSED`].
     #[prost(bytes = "bytes", tag = "5")]
-    pub order: Bytes,
-    /// Its signature by the recovery key.
+    pub plan: Bytes,
+    /// The plan's signature by the recovery key.
     #[prost(bytes = "bytes", tag = "6")]
-    pub order_signature: Bytes,
+    pub plan_signature: Bytes,
 }
 
-/// The recoveries of a node's groups, as its store has them.
+/// The recovery records of all Raft groups on this node.
 #[derive(Debug)]
 pub struct Recoveries {
-    rows: RwLock<BTreeMap<GroupId, Row>>,
+    rows: RwLock<BTreeMap<GroupId, RecoveryRecord>>,
 }
 
-/// True if a node is a distrusted voter of a group of accounts. Its signature never counts again in
-/// the directory, where it could take the distrust back.
-pub fn is_distrusted_voter(view: &View, group: GroupId, node: u64) -> bool {
+/// Returns true if `node` is a revoked voter of an account group. The directory is excluded: a
+/// revoked node's signature never counts there, because it could undo the revocation.
+pub fn is_revoked_voter(view: &View, group: GroupId, node: u64) -> bool {
     group != GroupId::DIRECTORY
-        && view.directory.is_distrusted(node)
-        && view.directory.placement(group).is_some_and(|p| p.speakers().any(|n| n == node))
+        && view.directory.is_revoked(node)
+        && view.directory.placement(group).is_some_and(|p| p.members().any(|n| n == node))
 }
 
 fn key(group: GroupId) -> Bytes {
-    NodeStore::group_key(group, NAME)
+    NodeStore::group_key(group, KEY_SUFFIX)
 }
 
 impl Recoveries {
-    /// Those of a store.
+    /// Loads the records from the store.
     pub fn open(store: &NodeStore) -> Result<Self, StoreError> {
         let (all, none) = (core::ops::Bound::Unbounded, core::ops::Bound::Unbounded);
         let mut rows = BTreeMap::new();
         for (key, row) in store.engine().scan(Tree::Meta, all, none, usize::MAX)? {
-            let Some((group, NAME)) = key.split_first_chunk::<4>() else { continue };
-            let row = Row::decode(row);
+            let Some((group, KEY_SUFFIX)) = key.split_first_chunk::<4>() else { continue };
+            let row = RecoveryRecord::decode(row);
             let row = row.map_err(|e| StoreError::Corrupt(format!("a recovery: {e}")))?;
             rows.insert(GroupId(u32::from_be_bytes(*group)), row);
         }
         Ok(Self { rows: RwLock::new(rows) })
     }
 
-    /// What is written down of a group.
-    pub fn row(&self, group: GroupId) -> Option<Row> {
+    /// Returns a Raft group's most recent recovery record.
+    pub fn row(&self, group: GroupId) -> Option<RecoveryRecord> {
         self.rows.read().get(&group).cloned()
     }
 
-    /// Writes it down, durably.
+    /// Durably stores a Raft group's recovery record.
     pub async fn write(
         &self,
         store: &NodeStore,
         group: GroupId,
-        row: Row,
+        row: RecoveryRecord,
     ) -> Result<(), StoreError> {
         let mut batch = Batch::default();
         batch.put(Tree::Meta, key(group), row.encode_to_vec());
@@ -118,30 +118,32 @@ impl Recoveries {
         Ok(())
     }
 
-    /// Where a group's past generations ended, as this node knows from the directory or has promised itself.
+    /// Returns the last position of each ended generation, from the directory or from this node's
+    /// own record if that is newer.
     pub fn ended(&self, view: &View, group: GroupId) -> Vec<u64> {
-        let said = view.directory.placement(group).map(|p| p.ended.clone()).unwrap_or_default();
+        let listed =
+            view.directory.placement(group).map(|p| p.generation_ends.clone()).unwrap_or_default();
         match self.rows.read().get(&group) {
-            Some(row) if row.ended.len() > said.len() => row.ended.clone(),
-            _ => said,
+            Some(row) if row.ended.len() > listed.len() => row.ended.clone(),
+            _ => listed,
         }
     }
 
-    /// The same of all groups that were ever recovered.
+    /// Returns [`Self::ended`] for every Raft group that was ever recovered.
     pub fn all_ended(&self, view: &View) -> BTreeMap<GroupId, Vec<u64>> {
-        let said = view.directory.placements().map(|p| GroupId(p.group));
-        let groups: Vec<GroupId> = said.chain(self.rows.read().keys().copied()).collect();
+        let listed = view.directory.placements().map(|p| GroupId(p.group));
+        let groups: Vec<GroupId> = listed.chain(self.rows.read().keys().copied()).collect();
         let ended = groups.into_iter().map(|group| (group, self.ended(view, group)));
         ended.filter(|(_, ended)| !ended.is_empty()).collect()
     }
 
-    /// The present generation of a group.
+    /// Returns the origin of a Raft group's current generation.
     pub fn origin(&self, view: &View, group: GroupId) -> Origin {
         generations(group, &self.ended(view, group)).1
     }
 
-    /// What is under way: the directory does not say yet that it is done.
-    pub fn under_way(&self, view: &View, group: GroupId) -> Option<Row> {
+    /// Returns the record of a recovery that the directory does not list as complete yet.
+    pub fn in_progress(&self, view: &View, group: GroupId) -> Option<RecoveryRecord> {
         let generation = view
             .directory
             .placement(group)
@@ -149,27 +151,27 @@ impl Recoveries {
         self.row(group).filter(|row| row.generation == generation)
     }
 
-    /// True if this node has closed all groups of a command just so, by an order that names its voters.
-    /// A command without a group, or one of a recovery that is over, could still evict nodes.
+    /// Returns true if this node has closed every group exactly as `command` states, under a plan
+    /// that lists the same voters. Empty commands and those of a finished recovery do not match,
+    /// because they could still evict nodes.
     pub(crate) fn has_closed(&self, view: &View, command: &RecoverGroups) -> bool {
-        let names_voters = |order: Bytes| {
-            order.is_empty()
-                || RecoveryOrder::decode(order).is_ok_and(|o| o.voters == command.voters)
+        let voters_match = |plan: Bytes| {
+            plan.is_empty() || RecoveryOrder::decode(plan).is_ok_and(|o| o.voters == command.voters)
         };
-        let is_closed = |group: &Recovered| {
-            self.under_way(view, GroupId(group.group)).is_some_and(|row| {
+        let is_closed = |group: &RecoveredGroup| {
+            self.in_progress(view, GroupId(group.group)).is_some_and(|row| {
                 row.phase >= phase::CLOSED
                     && (row.generation, row.seed) == (group.generation, group.seed)
                     && row.ended.last() == Some(&group.base)
-                    && names_voters(row.order)
+                    && voters_match(row.plan)
             })
         };
         !command.groups.is_empty() && command.groups.iter().all(is_closed)
     }
 
-    /// Who begins the next generation, once this node has heard it.
+    /// Returns the node that starts the next generation, once the group is closed on this node.
     pub fn seed(&self, view: &View, group: GroupId) -> Option<NodeId> {
-        let row = self.under_way(view, group).filter(|row| row.phase >= phase::CLOSED)?;
+        let row = self.in_progress(view, group).filter(|row| row.phase >= phase::CLOSED)?;
         Some(NodeId(row.seed))
     }
 }
@@ -179,15 +181,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_this_node_has_closed_is_closed() {
-        let group = Recovered { group: 1, generation: 0, base: 40, seed: 3 };
-        let order =
+    fn has_closed_matches_only_local_records() {
+        let group = RecoveredGroup { group: 1, generation: 0, base: 40, seed: 3 };
+        let plan =
             RecoveryOrder { voters: vec![3], ..RecoveryOrder::default() }.encode_to_vec().into();
-        let row = Row { phase: phase::CLOSED, seed: 3, ended: vec![40], order, ..Row::default() };
-        let rows =
-            BTreeMap::from([(GroupId(5), Row { generation: 2, ..row.clone() }), (GroupId(1), row)]);
+        let row = RecoveryRecord {
+            phase: phase::CLOSED,
+            seed: 3,
+            ended: vec![40],
+            plan,
+            ..RecoveryRecord::default()
+        };
+        let rows = BTreeMap::from([
+            (GroupId(5), RecoveryRecord { generation: 2, ..row.clone() }),
+            (GroupId(1), row),
+        ]);
         let recoveries = Recoveries { rows: RwLock::new(rows) };
-        let has_closed = |groups: &[Recovered], voter| {
+        let has_closed = |groups: &[RecoveredGroup], voter| {
             let command =
                 RecoverGroups { groups: groups.to_vec(), voters: vec![voter], lost: vec![4] };
             recoveries.has_closed(&View::default(), &command)
@@ -196,14 +206,14 @@ mod tests {
         assert!(!has_closed(&[group], 5), "the order names the voters");
         assert!(!has_closed(&[], 3), "a command without a group could still evict nodes");
         assert!(
-            !has_closed(&[Recovered { group: 5, generation: 2, ..group }], 3),
+            !has_closed(&[RecoveredGroup { group: 5, generation: 2, ..group }], 3),
             "it is not under way"
         );
         for other in [
-            Recovered { group: 2, ..group },
-            Recovered { generation: 3, ..group },
-            Recovered { base: 41, ..group },
-            Recovered { seed: 4, ..group },
+            RecoveredGroup { group: 2, ..group },
+            RecoveredGroup { generation: 3, ..group },
+            RecoveredGroup { base: 41, ..group },
+            RecoveredGroup { seed: 4, ..group },
         ] {
             assert!(!has_closed(&[group, other], 3), "{other:?}");
         }

@@ -12,7 +12,7 @@ use prost::Message as _;
 use tidegate_consensus::{Group, ProposeError, ReadError};
 use tidegate_model::{
     Envelope, Outcome,
-    command::{ReplyBox, caller_kind},
+    command::{VersionedReply, caller_kind},
 };
 use tidegate_policy::AccountId;
 use tidegate_proto::peer::v1::{
@@ -22,7 +22,7 @@ use tidegate_replica::{Clock, GroupId, NodeId, Origin};
 use tidegate_service::{Reason, ServiceError};
 use tonic::Code;
 
-use crate::{cluster::Cluster, forks, peers::CallError};
+use crate::{cluster::Cluster, forks, peers::PeerCallError};
 
 /// Pause between two rounds of looking for a leader.
 pub const LEADER_RETRY: Duration = Duration::from_millis(40);
@@ -78,7 +78,7 @@ impl Cluster {
     pub fn candidates(&self, group: GroupId) -> Vec<NodeId> {
         let view = self.views.load();
         let mut voters: Vec<NodeId> = match view.directory.placement(group) {
-            Some(placement) => placement.speakers().map(NodeId).collect(),
+            Some(placement) => placement.members().map(NodeId).collect(),
             None => self
                 .config
                 .founding
@@ -87,7 +87,7 @@ impl Cluster {
                 .collect(),
         };
         if let Some(seed) = self.recoveries.seed(&view, group) {
-            // The directory does not name it yet.
+            // The directory does not list the seed yet.
             voters.push(seed);
         }
         let known = self
@@ -102,7 +102,9 @@ impl Cluster {
     /// be a rejection by the state machine.
     ///
     /// # Errors
-    /// [`Reason::UnknownOutcome`] if the entry may still take effect; otherwise nothing changed.
+    ///
+    /// [`Reason::UnknownOutcome`] if the entry may still take effect. After any other error,
+    /// nothing was changed.
     pub async fn submit(
         &self,
         group: GroupId,
@@ -117,12 +119,12 @@ impl Cluster {
         let mut leaderless_since = None;
         loop {
             for node in self.candidates(group) {
-                let left = deadline.saturating_sub(self.platform.monotonic());
-                if left.is_zero() {
+                let remaining = deadline.saturating_sub(self.platform.monotonic());
+                if remaining.is_zero() {
                     return Err(timed_out(in_doubt));
                 }
                 let entry = proposal.entry.clone();
-                match self.propose_at(node, group, entry, left.min(ATTEMPT_TIMEOUT)).await {
+                match self.propose_at(node, group, entry, remaining.min(ATTEMPT_TIMEOUT)).await {
                     Ok((index, outcome)) => {
                         self.leaders.write().insert(group, node);
                         let mut outcome = Outcome::decode(outcome)
@@ -147,7 +149,7 @@ impl Cluster {
                     Err(ProposeFailure::Unknown) if proposal.is_idempotent => in_doubt = true,
                     // Without a request id, a retry could apply the command twice.
                     Err(ProposeFailure::Unknown) => return Err(unknown_outcome(group)),
-                    // A rejection says nothing about the earlier attempt. A migration is the
+                    // A rejection reveals nothing about the earlier attempt. A migration is the
                     // exception: the idempotency records move to the new group with the account.
                     Err(ProposeFailure::Rejected(error))
                         if in_doubt && error.reason != Reason::NotReady =>
@@ -164,13 +166,14 @@ impl Cluster {
     /// Submits a command that has no audit event, and returns its log index and reply.
     ///
     /// # Errors
+    ///
     /// Those of [`Self::submit`], and rejections by the state machine.
     pub async fn propose(
         &self,
         group: GroupId,
         envelope: &Envelope,
         timeout: Duration,
-    ) -> Result<(u64, ReplyBox), ServiceError> {
+    ) -> Result<(u64, VersionedReply), ServiceError> {
         let proposal = Proposal {
             entry: envelope.to_bytes(),
             is_system: envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM),
@@ -201,7 +204,7 @@ impl Cluster {
         timeout: Duration,
     ) -> Result<(u64, Bytes), ProposeFailure> {
         if node == self.me {
-            return self.propose_here(group, envelope, timeout).await;
+            return self.propose_locally(group, envelope, timeout).await;
         }
         let patience_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         let request = ForwardRequest { group: group.0, envelope, patience_ms };
@@ -223,24 +226,24 @@ impl Cluster {
                     format!("{node} refused the change: {}", reason.row().0),
                 ))),
             },
-            Ok(None) | Err(CallError::Unknown(_) | CallError::Connect(..)) => {
+            Ok(None) | Err(PeerCallError::Unknown(_) | PeerCallError::Connect(..)) => {
                 Err(ProposeFailure::NotLeader(None))
             }
             // The peer did not process the command; it may not know yet that this node is a voter.
-            Err(CallError::Status(status)) if status.code() == Code::PermissionDenied => {
+            Err(PeerCallError::Status(status)) if status.code() == Code::PermissionDenied => {
                 Err(ProposeFailure::NotLeader(None))
             }
             Err(
-                CallError::Deadline
-                | CallError::Status(_)
-                | CallError::Refused(_)
-                | CallError::Broken,
+                PeerCallError::Deadline
+                | PeerCallError::Status(_)
+                | PeerCallError::Refused(_)
+                | PeerCallError::Broken,
             ) => Err(ProposeFailure::Unknown),
         }
     }
 
     /// Proposes an entry to this node's own Raft instance, and returns its index and outcome.
-    pub async fn propose_here(
+    pub async fn propose_locally(
         &self,
         group: GroupId,
         envelope: Bytes,
@@ -253,7 +256,7 @@ impl Cluster {
             Err(ProposeFailure::Rejected(ServiceError::new(reason, message)))
         };
         match handle.propose(envelope, timeout).await {
-            Ok(done) => Ok((done.index, done.response)),
+            Ok(committed) => Ok((committed.index, committed.response)),
             Err(ProposeError::NotLeader { leader: None } | ProposeError::NoQuorum) => {
                 Err(ProposeFailure::Leaderless)
             }
@@ -264,9 +267,9 @@ impl Cluster {
             Err(e @ ProposeError::Overloaded) => reject(Reason::Overloaded, e.to_string()),
             Err(e @ ProposeError::DiskFull) => reject(Reason::DiskFull, e.to_string()),
             Err(e @ ProposeError::TooLarge(_)) => reject(Reason::TooLarge, e.to_string()),
-            Err(ProposeError::Stopped(why)) => {
-                tracing::error!(%group, why, "the group has stopped");
-                // It may have been appended and sent before.
+            Err(ProposeError::Stopped(reason)) => {
+                tracing::error!(%group, reason, "the group has stopped");
+                // The entry may already have been appended and replicated.
                 Err(ProposeFailure::Unknown)
             }
         }
@@ -274,8 +277,8 @@ impl Cluster {
 
     /// Returns the positions of those `groups` that this node leads, confirmed by a quorum after
     /// the call began.
-    pub async fn read_index_here(&self, groups: Vec<GroupId>) -> Vec<(Origin, u64)> {
-        // A peer may name a group a million times.
+    pub async fn local_read_index(&self, groups: Vec<GroupId>) -> Vec<(Origin, u64)> {
+        // Iterate over the local groups, because a peer could list one group many times.
         let mut handles: Vec<Group> = self.groups.read().values().cloned().collect();
         handles.retain(|g| groups.contains(&g.id()) && forks::check(self, g.id()).is_ok());
         let reads = handles.iter().map(|handle| async move {
@@ -296,18 +299,18 @@ impl Cluster {
         timeout: Duration,
     ) -> Result<Clock, ServiceError> {
         forks::check(self, group)?;
-        let end = self.platform.monotonic() + timeout;
+        let deadline = self.platform.monotonic() + timeout;
         loop {
             for node in self.candidates(group) {
-                let left = end.saturating_sub(self.platform.monotonic());
-                if left.is_zero() {
+                let remaining = deadline.saturating_sub(self.platform.monotonic());
+                if remaining.is_zero() {
                     return Err(no_quorum(group));
                 }
-                let wait = left.min(ATTEMPT_TIMEOUT);
+                let wait = remaining.min(ATTEMPT_TIMEOUT);
                 let positions = if node == self.me {
-                    // A leader without a quorum would wait for it.
-                    let here = self.read_index_here(vec![group]);
-                    tokio::time::timeout(wait, here).await.unwrap_or_default()
+                    // A leader without a quorum would block.
+                    let local = self.local_read_index(vec![group]);
+                    tokio::time::timeout(wait, local).await.unwrap_or_default()
                 } else {
                     let request = ReadIndexRequest { groups: vec![group.0] };
                     let response = self
@@ -315,11 +318,11 @@ impl Cluster {
                         .call(node, wait, |mut c| async move { c.read_index(request).await })
                         .await;
                     let positions = response.map(|a| a.positions).unwrap_or_default();
-                    let of = |p: GroupPosition| {
+                    let to_position = |p: GroupPosition| {
                         let group = GroupId(p.group);
                         (Origin::Group { group, generation: p.generation }, p.index)
                     };
-                    positions.into_iter().map(of).collect()
+                    positions.into_iter().map(to_position).collect()
                 };
                 if !positions.is_empty() {
                     self.leaders.write().insert(group, node);

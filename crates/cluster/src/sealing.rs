@@ -6,26 +6,26 @@ use tidegate_service::{Reason, ServiceError, View};
 
 use crate::cluster::Cluster;
 
-/// Returns the first of `mine` that all `others` also hold.
-pub fn common(mine: &[u32], others: &[&[u32]]) -> Option<u32> {
-    mine.iter().copied().find(|key| others.iter().all(|held| held.contains(key)))
+/// Returns the first key in `local` that all `others` also have.
+pub fn first_common_key(local: &[u32], others: &[&[u32]]) -> Option<u32> {
+    local.iter().copied().find(|key| others.iter().all(|keys| keys.contains(key)))
 }
 
 /// Returns the current and outgoing voters of all groups, except revoked nodes.
 pub fn voters(view: &View) -> BTreeSet<u64> {
     view.directory
         .placements()
-        .flat_map(|p| p.speakers().filter(|n| !view.directory.is_distrusted(*n)))
+        .flat_map(|p| p.members().filter(|n| !view.directory.is_revoked(*n)))
         .collect()
 }
 
 impl Cluster {
     /// Returns the id of the key that seals new secrets, or `None` if the voters share none.
     pub fn key_in_use(&self, view: &View) -> Option<u32> {
-        let mine: Vec<u32> = self.cluster_key.sealing_keys().collect();
-        let held =
+        let local: Vec<u32> = self.cluster_key.sealing_keys().collect();
+        let keys =
             |n: &u64| view.directory.node(*n).map(|node| &*node.sealing_keys).unwrap_or_default();
-        common(&mine, &voters(view).iter().map(held).collect::<Vec<_>>())
+        first_common_key(&local, &voters(view).iter().map(keys).collect::<Vec<_>>())
     }
 
     /// Seals a secret for `owner` under the key in use.
@@ -52,15 +52,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_key_that_everybody_holds_is_used() {
-        assert_eq!(common(&[2, 1], &[&[2, 1], &[1, 2]]), Some(2));
-        assert_eq!(common(&[2, 1], &[&[2, 1], &[1]]), Some(1), "not before each holds it");
+    fn picks_newest_key_shared_by_all_voters() {
+        assert_eq!(first_common_key(&[2, 1], &[&[2, 1], &[1, 2]]), Some(2));
         assert_eq!(
-            common(&[2, 1], &[&[2, 1], &[]]),
+            first_common_key(&[2, 1], &[&[2, 1], &[1]]),
+            Some(1),
+            "not before each holds it"
+        );
+        assert_eq!(
+            first_common_key(&[2, 1], &[&[2, 1], &[]]),
             None,
             "somebody holds none, or has not said so"
         );
-        assert_eq!(common(&[2], &[&[1]]), None);
-        assert_eq!(common(&[], &[&[]]), None);
+        assert_eq!(first_common_key(&[2], &[&[1]]), None);
+        assert_eq!(first_common_key(&[], &[&[]]), None);
     }
 }

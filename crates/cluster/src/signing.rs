@@ -5,9 +5,9 @@
 //! local records individually, inside each record. See
 //! `docs/adr/0009-sign-replicated-data.md`.
 
-mod mark;
 pub mod proof;
 mod source;
+mod store_counter;
 mod verify;
 
 use core::time::Duration;
@@ -20,7 +20,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tidegate_authn::{
-    NodeKey, Verified,
+    NodeKey, VerifiedSignatures,
     merkle::{self, Hash},
 };
 use tidegate_replica::{Frame, GroupId, NodeId, Origin, Proof, Record, SetHash};
@@ -28,78 +28,82 @@ use tidegate_service::View;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::{
-    freshness::{Freshness, oldest},
-    recovery::{Recoveries, is_distrusted_voter, phase},
+    freshness::{Freshness, max_staleness},
+    recovery::{Recoveries, is_revoked_voter, phase},
     views::Views,
 };
 use tidegate_net::platform::Platform;
 
 pub use proof::BatchProof;
 use proof::{
-    BATCH, OWN, OwnProof, frame_leaf, key_id, leaf_of, own_leaf, path_bytes, records_hash,
+    BATCH_PURPOSE, RECORD_PURPOSE, RecordProof, frame_leaf, key_id, leaf_for_frame, path_bytes,
+    record_leaf, records_hash,
 };
-pub(crate) use source::{Vouched, put_head};
-pub use verify::Refused;
+pub(crate) use source::{AttestedStore, put_state_proof};
+pub use verify::RejectedFrame;
 
-/// Positions of a group whose states are remembered, so that they can be vouched for: the last pages of catch-ups end at one of the latest.
+/// The number of recent state hashes kept per group for signing. Catch-ups end at one of the latest
+/// positions.
 const STATES_MAX: usize = 1_024;
-/// While the directory is known to be no older than this, whoever it does not name as a voter is none.
-const DIRECTORY_FRESH: Duration = Duration::from_secs(2);
-/// How long strangers may vouch for the directory before it is said what to do: who comes back hears first of them, and then who they are.
-const STRANGE_MAX: Duration = Duration::from_secs(30);
+/// While the directory is at most this stale, a signer that it does not list is definitely not a
+/// voter.
+const DIRECTORY_MAX_STALENESS: Duration = Duration::from_secs(2);
+/// How long unknown nodes may sign the directory before an error is logged. A returning node sees
+/// their signatures before it learns who they are.
+const UNKNOWN_SIGNER_GRACE: Duration = Duration::from_secs(30);
 
-/// The fact of a store that holds the seed of its node's signing key.
-const SEED: &str = "signing";
+/// The store key of the seed of this node's signing key.
+const SEED_KEY: &str = "signing";
 
-/// The signing key of a store's node; a new store gets one.
+/// Loads the node's signing key from the store, generating one for a new store.
 pub async fn signing_key(
     store: &NodeStore,
     platform: &dyn Platform,
 ) -> Result<NodeKey, StoreError> {
-    let bad = |_| StoreError::Corrupt("the seed of the signing key".to_owned());
-    if let Some(seed) = store.fact(SEED)? {
-        return NodeKey::from_seed(&seed).map_err(bad);
+    let corrupt = |_| StoreError::Corrupt("the seed of the signing key".to_owned());
+    if let Some(seed) = store.metadata(SEED_KEY)? {
+        return NodeKey::from_seed(&seed).map_err(corrupt);
     }
     let mut seed = [0; 32];
     platform.entropy(&mut seed);
     let mut batch = Batch::default();
-    batch.put(Tree::Store, SEED, seed.to_vec());
+    batch.put(Tree::Store, SEED_KEY, seed.to_vec());
     store.committer().commit(&batch).await?;
-    NodeKey::from_seed(&seed).map_err(bad)
+    NodeKey::from_seed(&seed).map_err(corrupt)
 }
 
-/// Signs for this node, and verifies what others sent.
+/// Signs this node's data and verifies data from peers.
 #[derive(Debug)]
 pub struct Attestation {
     me: NodeId,
     key: Arc<NodeKey>,
     views: Arc<Views>,
     platform: Arc<dyn Platform>,
-    /// How fresh the view of each group is.
     freshness: Arc<Freshness>,
-    /// Hashes of the states of this node's own groups at their last positions.
+    /// Recent state hashes of the groups in which this node votes, by position.
     states: Mutex<BTreeMap<GroupId, BTreeMap<u64, Hash>>>,
-    verified: Mutex<Verified>,
-    /// Who is believed of the directory without a signature that can be verified: whom its settings name, by a node that knows nothing of it
-    /// yet, or is to learn it anew (`relearn` of the settings).
-    teachers: Mutex<BTreeSet<u64>>,
-    /// When something of the directory was first not believed because its signer is a stranger, until it is fresh again, and what was said.
-    strange: Mutex<Option<(Duration, bool)>>,
-    /// What is known beside the directory once the node is put together.
-    beside: OnceLock<Beside>,
+    verified: Mutex<VerifiedSignatures>,
+    /// Configured peers that are trusted to send the directory without a verifiable signature. Only
+    /// set while the node has no directory or was started with `--relearn`.
+    bootstrap_peers: Mutex<BTreeSet<u64>>,
+    /// When an unknown signer of the directory was first seen, and whether that was logged. Cleared
+    /// once the directory is fresh.
+    unknown_signer: Mutex<Option<(Duration, bool)>>,
+    /// Set once during startup.
+    context: OnceLock<AttestationContext>,
 }
 
-/// What vouching needs to know beside the directory.
+/// State other than the directory that signing and verification depend on.
 #[derive(Debug)]
-pub(crate) struct Beside {
-    /// Who begins lost groups anew.
+pub(crate) struct AttestationContext {
+    /// Identifies the seeds of Raft groups that are in recovery.
     pub recoveries: Arc<Recoveries>,
-    /// The hash of nothing.
-    pub empty: SetHash,
+    /// The hash of an empty state.
+    pub empty_hash: SetHash,
 }
 
-/// The cluster's id, which every signature is bound to.
-fn cluster(view: &View) -> Vec<u8> {
+/// Returns the cluster ID, to which every signature is bound.
+fn cluster_id(view: &View) -> Vec<u8> {
     view.directory.cluster().map(|c| c.id.clone().into_bytes()).unwrap_or_default()
 }
 
@@ -119,9 +123,9 @@ impl Attestation {
             freshness,
             states: Mutex::default(),
             verified: Mutex::default(),
-            teachers: Mutex::default(),
-            strange: Mutex::default(),
-            beside: OnceLock::new(),
+            bootstrap_peers: Mutex::default(),
+            unknown_signer: Mutex::default(),
+            context: OnceLock::new(),
         }
     }
 
@@ -131,42 +135,43 @@ impl Attestation {
     }
 
     /// Waits until the directory lists this node's signing key.
-    pub async fn registered(&self) {
+    pub async fn wait_until_registered(&self) {
         let mut changes = self.views.changes();
-        while !self.is_known(&self.views.load()) && changes.changed().await.is_ok() {}
+        while !self.is_registered(&self.views.load()) && changes.changed().await.is_ok() {}
     }
 
-    /// Believes these nodes of the directory until it is fresh.
-    pub fn learn_from(&self, teachers: impl IntoIterator<Item = u64>) {
-        *self.teachers.lock() = teachers.into_iter().collect();
+    /// Trusts these peers to send the directory until it is fresh.
+    pub fn trust_bootstrap_peers(&self, bootstrap_peers: impl IntoIterator<Item = u64>) {
+        *self.bootstrap_peers.lock() = bootstrap_peers.into_iter().collect();
     }
 
-    /// Whether the directory is learned anew; it ends once that is fresh.
-    pub fn learns(&self) -> bool {
-        let mut teachers = self.teachers.lock();
-        if !teachers.is_empty() && self.knows_directory() {
+    /// Returns true while the directory is being fetched from the configured peers, which ends once
+    /// it is fresh.
+    pub fn is_learning_directory(&self) -> bool {
+        let mut bootstrap_peers = self.bootstrap_peers.lock();
+        if !bootstrap_peers.is_empty() && self.is_directory_fresh() {
             tracing::info!("this node has learned the directory");
-            teachers.clear();
+            bootstrap_peers.clear();
         }
-        !teachers.is_empty()
+        !bootstrap_peers.is_empty()
     }
 
-    /// True while this node believes a peer of its settings about the directory.
-    pub fn is_taught_by(&self, from: NodeId) -> bool {
-        self.learns() && self.teachers.lock().contains(&from.0)
+    /// Returns true while `from` is a configured peer that is trusted to send the directory.
+    pub fn is_bootstrap_peer(&self, from: NodeId) -> bool {
+        self.is_learning_directory() && self.bootstrap_peers.lock().contains(&from.0)
     }
 
-    /// Notes that nobody known vouches for what a node sends of the directory, and says what to do where that goes on.
-    fn met_stranger(&self, from: NodeId, signer: u64) {
+    /// Records that the directory was signed by an unknown node, and logs a fix if that persists.
+    fn report_unknown_signer(&self, from: NodeId, signer: u64) {
         let now = self.platform.monotonic();
-        let mut strange = self.strange.lock();
-        if self.knows_directory() {
-            *strange = None;
+        let mut unknown_signer = self.unknown_signer.lock();
+        if self.is_directory_fresh() {
+            *unknown_signer = None;
             return;
         }
-        let (since, said) = strange.get_or_insert((now, false));
-        if !*said && now.saturating_sub(*since) >= STRANGE_MAX {
-            *said = true;
+        let (since, is_reported) = unknown_signer.get_or_insert((now, false));
+        if !*is_reported && now.saturating_sub(*since) >= UNKNOWN_SIGNER_GRACE {
+            *is_reported = true;
             tracing::error!(
                 %from,
                 signer,
@@ -175,70 +180,77 @@ impl Attestation {
         }
     }
 
-    /// Says what is known beside the directory; once.
-    pub(crate) fn know(&self, beside: Beside) {
-        let _first = self.beside.set(beside).is_ok();
+    /// Sets the context. Later calls have no effect.
+    pub(crate) fn set_context(&self, context: AttestationContext) {
+        let _was_unset = self.context.set(context).is_ok();
     }
 
-    /// Whether a node may speak in a group: it votes there, leaves, or begins the group anew and the directory does not say so yet.
-    fn speaks(&self, view: &View, group: GroupId, node: u64) -> bool {
-        let votes = view.directory.votes(node, group);
-        let begins = || {
-            let beside = self.beside.get()?;
-            Some(beside.recoveries.seed(view, group)? == NodeId(node))
+    /// Returns true if `node` is a current or outgoing voter of the group, or the seed of its
+    /// recovery.
+    fn may_sign(&self, view: &View, group: GroupId, node: u64) -> bool {
+        let votes = view.directory.is_trusted_voter(node, group);
+        let is_seed = || {
+            let context = self.context.get()?;
+            Some(context.recoveries.seed(view, group)? == NodeId(node))
         };
-        votes || begins().unwrap_or_default()
+        votes || is_seed().unwrap_or_default()
     }
 
-    /// True for a distrusted voter while an operator has halted its group. Nodes stopped to hear it at
-    /// different positions, and only its signature can bring them to one base.
-    fn spoke_last(&self, view: &View, group: GroupId, node: u64) -> bool {
-        let row = self.beside.get().and_then(|beside| beside.recoveries.under_way(view, group));
-        row.is_some_and(|row| row.phase < phase::CLOSED) && is_distrusted_voter(view, group, node)
+    /// Returns true for a revoked voter while a recovery has halted its group. Nodes stopped
+    /// accepting its data at different positions, and only its signature can bring them to a common
+    /// base.
+    fn may_sign_during_recovery(&self, view: &View, group: GroupId, node: u64) -> bool {
+        let row =
+            self.context.get().and_then(|context| context.recoveries.in_progress(view, group));
+        row.is_some_and(|row| row.phase < phase::CLOSED) && is_revoked_voter(view, group, node)
     }
 
-    /// Of a node whose key nobody knows.
+    /// Creates an instance whose key is not in the directory.
     #[cfg(test)]
-    pub(crate) fn alone(views: Arc<Views>, platform: Arc<dyn Platform>) -> Self {
+    pub(crate) fn unregistered(views: Arc<Views>, platform: Arc<dyn Platform>) -> Self {
         let key = Arc::new(NodeKey::from_seed(&[7; 32]).expect("a seed"));
         Self::new(NodeId(1), key, views, platform, Arc::default())
     }
 
-    /// Whether this node's key stands in the directory, so that what it signs can be verified.
-    pub fn is_known(&self, view: &View) -> bool {
+    /// Returns true if the directory lists this node's key, so that its signatures can be verified.
+    pub fn is_registered(&self, view: &View) -> bool {
         view.directory.signing_keys_of(self.me.0).any(|k| k.public[..] == self.key.public())
     }
 
-    /// Whether what a group writes must be signed: one of its voters has a key.
-    fn is_signed(view: &View, group: GroupId) -> bool {
+    /// Returns true if a group's data must be signed, which is once any of its voters has a key.
+    fn requires_signatures(view: &View, group: GroupId) -> bool {
         view.directory.placement(group).is_some_and(|p| {
-            p.speakers().any(|n| view.directory.signing_keys_of(n).next().is_some())
+            p.members().any(|n| view.directory.signing_keys_of(n).next().is_some())
         })
     }
 
-    /// Whether the directory is known to be as it was a moment ago.
-    fn knows_directory(&self) -> bool {
-        let age = oldest(&self.freshness.load(), self.platform.monotonic(), &[GroupId::DIRECTORY]);
-        age.is_some_and(|age| age <= DIRECTORY_FRESH)
+    fn is_directory_fresh(&self) -> bool {
+        let age =
+            max_staleness(&self.freshness.load(), self.platform.monotonic(), &[GroupId::DIRECTORY]);
+        age.is_some_and(|age| age <= DIRECTORY_MAX_STALENESS)
     }
 
-    /// Remembers what the states of a group of this node's hash to, ascending.
-    pub fn remember(&self, group: GroupId, states: impl IntoIterator<Item = (u64, Hash)>) {
+    /// Records a group's state hashes by position, in ascending order.
+    pub fn record_state_hashes(
+        &self,
+        group: GroupId,
+        states: impl IntoIterator<Item = (u64, Hash)>,
+    ) {
         let mut all = self.states.lock();
-        let known = all.entry(group).or_default();
-        known.extend(states);
-        while known.len() > STATES_MAX {
-            known.pop_first();
+        let hashes = all.entry(group).or_default();
+        hashes.extend(states);
+        while hashes.len() > STATES_MAX {
+            hashes.pop_first();
         }
     }
 
-    /// Forgets the states of a group, which is made anew.
-    pub fn forget(&self, group: GroupId) {
+    /// Discards a group's state hashes.
+    pub fn clear_state_hashes(&self, group: GroupId) {
         self.states.lock().remove(&group);
     }
 
-    /// Whether the states of a group are made by this node, from its log.
-    fn keeps(&self, group: GroupId) -> bool {
+    /// Returns true if this node computes the group's state from its own log.
+    fn has_state_hashes(&self, group: GroupId) -> bool {
         self.states.lock().contains_key(&group)
     }
 
@@ -248,7 +260,7 @@ impl Attestation {
 
     fn batch_proof(&self, view: &View, leaves: &[Hash]) -> BatchProof {
         let root = merkle::root(leaves);
-        let signature = self.key.sign(BATCH, &[&cluster(view), &root]);
+        let signature = self.key.sign(BATCH_PURPOSE, &[&cluster_id(view), &root]);
         BatchProof {
             node: self.me.0,
             key: key_id(&self.key.public()),
@@ -258,18 +270,20 @@ impl Attestation {
         }
     }
 
-    /// Signs the frames of a step of a group that this node votes in, all with one signature. Nothing is signed while nobody could verify it.
+    /// Signs all frames of one commit step with a single signature. Does nothing until this node's
+    /// key is registered.
     pub(crate) fn sign_frames(&self, group: GroupId, frames: &mut [Frame]) {
         let view = self.views.load();
-        if !self.is_known(&view) {
+        if !self.is_registered(&view) {
             return;
         }
         let states: Option<Vec<Hash>> =
             frames.iter().map(|frame| self.state(group, frame.upto)).collect();
-        // What is not remembered is not signed: peers pull it, and are given what vouches for the state.
+        // Without the hashes, leave the frames unsigned. Peers then pull, and get a signature over
+        // the state.
         let Some(states) = states else { return };
         let leaves: Vec<Hash> =
-            frames.iter().zip(&states).map(|(frame, state)| leaf_of(frame, state)).collect();
+            frames.iter().zip(&states).map(|(frame, state)| leaf_for_frame(frame, state)).collect();
         let proof = self.batch_proof(&view, &leaves);
         for (n, (frame, state)) in frames.iter_mut().zip(&states).enumerate() {
             let mut proof = proof.clone();
@@ -280,11 +294,15 @@ impl Attestation {
         }
     }
 
-    /// What this node, a voter, says of the state of its group at a position.
+    /// Signs, as a voter, the group's state at `position`.
     fn sign_state(&self, group: GroupId, origin: Origin, position: u64) -> Proof {
         let view = self.views.load();
-        if !self.is_known(&view) {
-            return if Self::is_signed(&view, group) { Proof::Missing } else { Proof::Unneeded };
+        if !self.is_registered(&view) {
+            return if Self::requires_signatures(&view, group) {
+                Proof::Missing
+            } else {
+                Proof::Unneeded
+            };
         }
         let Some(state) = self.state(group, position) else { return Proof::Missing };
         let records = records_hash(&[]);
@@ -296,54 +314,60 @@ impl Attestation {
         Proof::There(proof.encode_to_vec().into())
     }
 
-    /// What this node, a voter, says of what a past generation of its group has left: of its live records alone, since they make no state
-    /// without those of later ones.
-    fn sign_past(&self, store: &NodeStore, origin: Origin, end: u64) -> Proof {
+    /// Signs, as a voter, the live records of an ended generation. They are hashed separately,
+    /// because they form a complete state only together with later generations.
+    fn sign_ended_generation(&self, store: &NodeStore, origin: Origin, end: u64) -> Proof {
         let view = self.views.load();
         let group = origin.group().unwrap_or_default();
-        if !self.is_known(&view) {
-            return if Self::is_signed(&view, group) { Proof::Missing } else { Proof::Unneeded };
+        if !self.is_registered(&view) {
+            return if Self::requires_signatures(&view, group) {
+                Proof::Missing
+            } else {
+                Proof::Unneeded
+            };
         }
-        let (Some(beside), Ok(page)) = (self.beside.get(), store.page(origin, 0, usize::MAX))
+        let (Some(context), Ok(page)) = (self.context.get(), store.page(origin, 0, usize::MAX))
         else {
             return Proof::Missing;
         };
-        let mut left = beside.empty.clone();
-        page.records.iter().for_each(|record| left.add(record));
+        let mut live_hash = context.empty_hash.clone();
+        page.records.iter().for_each(|record| live_hash.add(record));
         let records = records_hash(&[]);
-        let leaf = frame_leaf(origin, end, end, &records, &left.to_bytes());
+        let leaf = frame_leaf(origin, end, end, &records, &live_hash.to_bytes());
         let mut proof = self.batch_proof(&view, &[leaf]);
-        proof.state = Bytes::copy_from_slice(&left.to_bytes());
+        proof.state = Bytes::copy_from_slice(&live_hash.to_bytes());
         proof.after = end;
         proof.records = Bytes::copy_from_slice(&records);
         Proof::There(proof.encode_to_vec().into())
     }
 
-    /// Signs records of this node, all with one signature. Nothing is signed while nobody could verify it.
-    pub(crate) fn sign_own(&self, records: &mut [Record]) {
+    /// Signs node-local records with a single signature. Does nothing until this node's key is
+    /// registered.
+    pub(crate) fn sign_local_records(&self, records: &mut [Record]) {
         let view = self.views.load();
-        if records.is_empty() || !self.is_known(&view) {
+        if records.is_empty() || !self.is_registered(&view) {
             return;
         }
-        let leaf = |r: &Record| own_leaf(r, r.value.as_deref().unwrap_or_default());
+        let leaf = |r: &Record| record_leaf(r, r.value.as_deref().unwrap_or_default());
         let leaves: Vec<Hash> = records.iter().map(leaf).collect();
-        let signature = self.key.sign(OWN, &[&cluster(&view), &merkle::root(&leaves)]);
+        let signature =
+            self.key.sign(RECORD_PURPOSE, &[&cluster_id(&view), &merkle::root(&leaves)]);
         for (n, record) in records.iter_mut().enumerate() {
             let Some(payload) = &record.value else { continue };
-            let proof = OwnProof {
+            let proof = RecordProof {
                 key: key_id(&self.key.public()),
                 signature: Bytes::copy_from_slice(&signature),
                 index: u32::try_from(n).unwrap_or(u32::MAX),
                 size: u32::try_from(leaves.len()).unwrap_or(u32::MAX),
                 path: path_bytes(&merkle::path(&leaves, n)),
             };
-            record.value = Some(proof::join(payload, &proof));
+            record.value = Some(proof::append_proof(payload, &proof));
         }
     }
 }
 
-/// The hash of the state that a proof vouches for.
-pub(crate) fn vouched_state(proof: &Bytes) -> Option<Bytes> {
+/// Returns the state hash that a proof attests.
+pub(crate) fn signed_state_hash(proof: &Bytes) -> Option<Bytes> {
     BatchProof::decode(proof.clone()).ok().map(|proof| proof.state)
 }
 

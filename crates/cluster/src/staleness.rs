@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 
-use crate::{cluster::Cluster, gossip::oldest};
+use crate::{cluster::Cluster, gossip::max_staleness};
 
 impl Cluster {
     /// Rejects a view whose state of `groups` is older than `limits.staleness_hard_ms`.
@@ -22,12 +22,12 @@ impl Cluster {
             let at = self.fresh_before_start?;
             Some(Duration::from_millis(self.platform.real_wall().0.saturating_sub(at.0)))
         };
-        let staleness = oldest(freshness, self.platform.monotonic(), groups);
+        let staleness = max_staleness(freshness, self.platform.monotonic(), groups);
         if staleness.or_else(since_previous_run).is_some_and(|age| age > hard) {
             let (node, seconds) = (self.me, hard.as_secs());
             let message =
                 format!("the view of {node} is older than its hard ceiling of {seconds} s");
-            return Err(ServiceError::new(Reason::TooStale, message).with("node", node));
+            return Err(ServiceError::new(Reason::TooStale, message).with_detail("node", node));
         }
         Ok(())
     }

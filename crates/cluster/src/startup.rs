@@ -8,7 +8,7 @@ use std::{
 
 use parking_lot::RwLock;
 use tidegate_authn::{ClusterKey, NodeKey};
-use tidegate_model::region::check_writer;
+use tidegate_model::node_local::check_writer;
 use tidegate_net::{
     fault_injection::LinkModel,
     platform::{BoxFuture, Platform},
@@ -20,23 +20,24 @@ use tokio::sync::{Notify, watch};
 
 use crate::{
     clock::ClusterClock,
-    cluster::{Cluster, NodeStatus, OwnHealth},
+    cluster::{Cluster, LocalHealth, NodeStatus},
     config::NodeConfig,
     gossip::{Gossip, Queues},
-    gossip_driver::{Collection, Confirm, Driver, Waiting, read_freshness},
+    gossip_driver::{ConfirmFn, GossipDriver, PendingMerges, TombstoneGc, read_freshness},
     histories::Forks,
     local_log::LocalLog,
-    peer_activity::{PeerAuthz, Refill},
-    peers::{Me, Peers, dial::Dialer},
+    peer_activity::{PeerAuthz, ResyncState},
+    peers::{LocalNode, Peers, dial::Dialer},
     propagation_delay::PropagationDelay,
     recovery::Recoveries,
-    signing::{self, Attestation, Beside},
+    signing::{self, Attestation, AttestationContext},
     storage::{OpenError, Storage},
     views::Views,
 };
 
 impl Cluster {
     /// Builds a node's cluster state. Starts no tasks, Raft groups or connections.
+    #[expect(clippy::too_many_lines, reason = "a linear sequence of steps")]
     pub async fn open(
         storage: Storage,
         platform: Arc<dyn Platform>,
@@ -66,17 +67,24 @@ impl Cluster {
         );
         let local_log = Arc::new(local_log.await?);
         let node_key = Arc::new(signing::signing_key(&store, platform.as_ref()).await?);
-        let cluster_key = cluster_key.issuing_as(config.node, Arc::clone(&node_key));
+        let cluster_key = cluster_key.with_issuer(config.node, Arc::clone(&node_key));
         let attestation = new_attestation(&config, is_new, node_key, &views, &platform, &gossip);
-        local_log.sign_with(Arc::clone(&attestation));
+        local_log.set_signer(Arc::clone(&attestation));
         let recoveries = Arc::new(Recoveries::open(&store)?);
-        attestation.know(Beside { recoveries: Arc::clone(&recoveries), empty: digests.empty() });
+        attestation.set_context(AttestationContext {
+            recoveries: Arc::clone(&recoveries),
+            empty_hash: digests.empty(),
+        });
         let engine = Arc::clone(store.engine());
         let cluster = Self {
             config,
             me,
             region,
-            own: OwnHealth { started: platform.monotonic(), expires, engine },
+            health: LocalHealth {
+                started: platform.monotonic(),
+                certificate_expiry: expires,
+                engine,
+            },
             platform,
             clock,
             link,
@@ -102,8 +110,8 @@ impl Cluster {
             recovery_key,
             reconcile_now: Notify::new(),
         };
-        if is_new && cluster.store.began_anew()? {
-            *cluster.peer_authz.refill.lock() = Some(Refill::default());
+        if is_new && cluster.store.was_wiped()? {
+            *cluster.peer_authz.resync.lock() = Some(ResyncState::default());
         }
         Ok((Arc::new(cluster), GossipTask { queues, positions, seed: u64::from_le_bytes(seed) }))
     }
@@ -125,12 +133,12 @@ fn new_peers(
     dialer: Dialer,
     link: &Arc<LinkModel>,
 ) -> Peers {
-    let identity = Me {
+    let identity = LocalNode {
         cluster: config.cluster.clone(),
         node: NodeId(config.node),
         region: region.clone(),
         views: Arc::clone(&dialer.views),
-        suspected: Arc::default(),
+        eviction_reported: Arc::default(),
     };
     Peers::new(identity, dialer, Arc::clone(link))
 }
@@ -155,7 +163,7 @@ fn new_attestation(
     }
     // A node without a directory has no keys to verify it with, so it trusts its configured peers.
     if config.relearn || is_new {
-        attestation.learn_from(config.peers.iter().map(|p| p.node));
+        attestation.trust_bootstrap_peers(config.peers.iter().map(|p| p.node));
     }
     Arc::new(attestation)
 }
@@ -183,36 +191,36 @@ impl GossipTask {
 }
 
 /// Returns the callback that runs a `ReadIndex` in the groups that this node leads.
-fn confirm(cluster: &Arc<Cluster>) -> Confirm {
+fn confirm(cluster: &Arc<Cluster>) -> ConfirmFn {
     let cluster = Arc::downgrade(cluster);
     Arc::new(move |groups| {
         let cluster = cluster.upgrade();
         Box::pin(async move {
             match cluster {
-                Some(cluster) => cluster.read_index_here(groups).await,
+                Some(cluster) => cluster.local_read_index(groups).await,
                 None => Vec::new(),
             }
         })
     })
 }
 
-async fn driver(cluster: &Arc<Cluster>, clock: Clock, seed: u64) -> Driver {
+async fn driver(cluster: &Arc<Cluster>, clock: Clock, seed: u64) -> GossipDriver {
     let gossip = &cluster.config.gossip;
     let config = ReplicaConfig {
         me: cluster.me,
         region: cluster.region.clone(),
-        digest_every: Duration::from_millis(gossip.digest_ms),
-        antientropy_every: Duration::from_millis(gossip.anti_entropy_ms),
-        probe_every: Duration::from_millis(gossip.probe_ms),
+        digest_interval: Duration::from_millis(gossip.digest_ms),
+        anti_entropy_interval: Duration::from_millis(gossip.anti_entropy_ms),
+        probe_interval: Duration::from_millis(gossip.probe_ms),
     };
     let mut replica = Replica::new(config, clock, seed);
-    replica.write_as(cluster.local_log.incarnation().await);
+    replica.set_incarnation(cluster.local_log.incarnation().await);
     let groups = replica.published_clock().iter().filter_map(|(origin, _)| origin.group());
-    let digests = cluster.digests.of(groups);
-    replica.begin_with(&digests);
+    let digests = cluster.digests.current(groups);
+    replica.set_initial_digests(&digests);
     replica.set_validator(check_writer);
-    replica.believe_writers_and_voters();
-    Driver {
+    replica.trust_only_writers_and_voters();
+    GossipDriver {
         replica,
         gossip: cluster.gossip.clone(),
         store: cluster.store.clone(),
@@ -225,16 +233,16 @@ async fn driver(cluster: &Arc<Cluster>, clock: Clock, seed: u64) -> Driver {
         confirm: confirm(cluster),
         me: cluster.me,
         home_region: cluster.config.region.clone(),
-        waiting: Waiting::default(),
-        fresh_noted: Duration::ZERO,
-        collection: Collection::new(Duration::from_millis(gossip.tombstone_grace_ms)),
+        pending: PendingMerges::default(),
+        freshness_persisted_at: Duration::ZERO,
+        tombstone_gc: TombstoneGc::new(Duration::from_millis(gossip.tombstone_grace_ms)),
         collecting: Clock::default(),
-        lane: Arc::clone(&cluster.local_log),
+        local_log: Arc::clone(&cluster.local_log),
         attestation: Arc::clone(&cluster.attestation),
-        forgotten: false,
-        answers: VecDeque::new(),
-        tended: Duration::ZERO,
-        examined: Duration::ZERO,
-        swept: cluster.platform.monotonic(),
+        has_lost_writes: false,
+        pull_responses: VecDeque::new(),
+        last_maintenance: Duration::ZERO,
+        last_self_check: Duration::ZERO,
+        last_sweep: cluster.platform.monotonic(),
     }
 }

@@ -8,24 +8,24 @@ use std::{
 };
 
 use tidegate_authn::{ClusterKey, PUBLIC_KEY_BYTES, recovery_public_key};
-use tidegate_model::region::RegionState;
+use tidegate_model::node_local::NodeLocalState;
 use tidegate_net::platform::Platform;
 use tidegate_replica::{GroupId, NodeId, RegionName, RegionNameError};
 use tidegate_service::View;
 use tidegate_store::{
-    Batch, Committer, Engine, NodeStore, SledEngine, StoreError, Tree, check_data_directory,
-    init_data_directory, set_aside,
+    Batch, Committer, Engine, NodeStore, SledEngine, StoreError, Tree, back_up_before_wipe,
+    check_data_directory, init_data_directory,
 };
 
 use crate::{
     config::NodeConfig,
-    state_machine::{AnyState, Digests},
+    state_machine::{AnyGroupState, StateHashes},
 };
 
 /// Store key of the cluster key's check value.
-const KEY_CHECK: &str = "cluster-key";
+const KEY_CHECK_KEY: &str = "cluster-key";
 /// Store key of the id of the node that owns the store.
-const OWNER: &str = "node";
+const OWNER_KEY: &str = "node";
 
 /// An error while opening a node's keys or store.
 #[derive(Debug, thiserror::Error)]
@@ -34,20 +34,20 @@ pub enum OpenError {
     #[error(transparent)]
     Region(#[from] RegionNameError),
     /// The cluster key or the sealing key is unusable.
-    #[error("the cluster key in `{path}` can't be used: {why}")]
+    #[error("the cluster key in `{path}` can't be used: {reason}")]
     ClusterKey {
         /// The key file.
         path: PathBuf,
         /// The cause.
-        why: String,
+        reason: String,
     },
     /// The recovery key is unusable.
-    #[error("the recovery key in `{path}` can't be used: {why}")]
+    #[error("the recovery key in `{path}` can't be used: {reason}")]
     RecoveryKey {
         /// The key file.
         path: PathBuf,
         /// The cause.
-        why: String,
+        reason: String,
     },
     /// The store failed.
     #[error("the store can't be opened")]
@@ -70,14 +70,14 @@ pub enum OpenError {
 /// A node's persistent state, loaded but not yet in use. The caller can validate it before passing
 /// it to [`Cluster::open`](crate::Cluster::open).
 pub struct Storage {
-    /// The configuration, without its `founding` section if the store was reset.
+    /// The configuration, without its `bootstrap` section if the store was reset.
     pub config: NodeConfig,
     /// The open store.
     pub store: NodeStore,
     /// The state that the stored records describe.
     pub view: View,
     pub(crate) region: RegionName,
-    pub(crate) digests: Digests,
+    pub(crate) digests: StateHashes,
     pub(crate) cluster_key: ClusterKey,
     pub(crate) recovery_key: Option<[u8; PUBLIC_KEY_BYTES]>,
 }
@@ -96,7 +96,7 @@ impl Storage {
         let recovery_key = config.recovery_key.as_deref().map(read_recovery_key).transpose()?;
         let store = open_store(&config, platform)?;
         claim(&config, &cluster_key, &store).await?;
-        if store.began_anew()? {
+        if store.was_wiped()? {
             // The node already belongs to a cluster and must never bootstrap another.
             config.founding = None;
         }
@@ -108,18 +108,20 @@ impl Storage {
 /// Reads the cluster key and, if one is configured, the sealing key.
 pub fn read_keys(config: &NodeConfig) -> Result<ClusterKey, OpenError> {
     let unusable =
-        |path: &Path, why: String| OpenError::ClusterKey { path: path.to_path_buf(), why };
+        |path: &Path, reason: String| OpenError::ClusterKey { path: path.to_path_buf(), reason };
     let read = |path: &Path| fs::read_to_string(path).map_err(|e| unusable(path, e.to_string()));
     let path = &config.cluster_key;
     let key = ClusterKey::from_hex(&read(path)?).map_err(|e| unusable(path, e.to_string()))?;
     match &config.sealing_key {
-        Some(path) => key.with_secrets(&read(path)?).map_err(|e| unusable(path, e.to_string())),
+        Some(path) => {
+            key.with_sealing_keys(&read(path)?).map_err(|e| unusable(path, e.to_string()))
+        }
         None => Ok(key),
     }
 }
 
 fn read_recovery_key(path: &Path) -> Result<[u8; PUBLIC_KEY_BYTES], OpenError> {
-    let unusable = |why: String| OpenError::RecoveryKey { path: path.to_path_buf(), why };
+    let unusable = |reason: String| OpenError::RecoveryKey { path: path.to_path_buf(), reason };
     let text = fs::read_to_string(path).map_err(|e| unusable(e.to_string()))?;
     recovery_public_key(&text).map_err(|e| unusable(e.to_string()))
 }
@@ -137,11 +139,11 @@ fn open_store(config: &NodeConfig, platform: &dyn Platform) -> Result<NodeStore,
     }
     let options = config.store.options();
     let engine: Arc<dyn Engine> = Arc::new(SledEngine::open(&config.data, options)?);
-    set_aside(engine.as_ref(), platform.wall().0, |time| {
+    back_up_before_wipe(engine.as_ref(), platform.wall().0, |time| {
         let name = tidegate_policy::UnixMillis(time).to_string().replace(':', "-");
-        let folder = config.data.join("set-aside").join(name);
-        tracing::warn!(folder = %folder.display(), "the old store is set aside: delete it once nobody needs it");
-        SledEngine::open(&folder, options)
+        let directory = config.data.join("set-aside").join(name);
+        tracing::warn!(directory = %directory.display(), "the old store is set aside: delete it once nobody needs it");
+        SledEngine::open(&directory, options)
     })?;
     let committer = Committer::threaded(Arc::clone(&engine))?;
     NodeStore::open(engine, committer)
@@ -151,14 +153,14 @@ fn open_store(config: &NodeConfig, platform: &dyn Platform) -> Result<NodeStore,
 /// cluster key. An empty store is claimed for this node.
 async fn claim(config: &NodeConfig, key: &ClusterKey, store: &NodeStore) -> Result<(), OpenError> {
     let (check, me) = (key.check_value(), config.node.to_be_bytes());
-    let (known, owner) = (store.fact(KEY_CHECK)?, store.fact(OWNER)?);
-    if known.as_deref() == Some(&check) && owner.as_deref() == Some(&me) {
+    let (stored_check, owner) = (store.metadata(KEY_CHECK_KEY)?, store.metadata(OWNER_KEY)?);
+    if stored_check.as_deref() == Some(&check) && owner.as_deref() == Some(&me) {
         return Ok(());
     }
     if !store.clock()?.is_empty() {
-        if known.is_some_and(|known| *known != check) {
-            let why = "the store in `data` was written with another one".to_owned();
-            return Err(OpenError::ClusterKey { path: config.cluster_key.clone(), why });
+        if stored_check.is_some_and(|stored_check| *stored_check != check) {
+            let reason = "the store in `data` was written with another one".to_owned();
+            return Err(OpenError::ClusterKey { path: config.cluster_key.clone(), reason });
         }
         if let Some(owner) =
             owner.and_then(|row| row.first_chunk().copied()).filter(|owner| *owner != me)
@@ -168,8 +170,8 @@ async fn claim(config: &NodeConfig, key: &ClusterKey, store: &NodeStore) -> Resu
         }
     }
     let mut batch = Batch::default();
-    batch.put(Tree::Store, KEY_CHECK, check.to_vec());
-    batch.put(Tree::Store, OWNER, me.to_vec());
+    batch.put(Tree::Store, KEY_CHECK_KEY, check.to_vec());
+    batch.put(Tree::Store, OWNER_KEY, me.to_vec());
     Ok(store.committer().commit(&batch).await?)
 }
 
@@ -185,37 +187,37 @@ fn drop_unfinished(store: &NodeStore) -> Result<(), StoreError> {
     })?;
     for origin in unfinished {
         tracing::warn!(%origin, "a catch-up was broken off; it begins anew");
-        store.engine().apply(&store.forget(origin)?)?;
+        store.engine().apply(&store.remove_origin(origin)?)?;
     }
     Ok(())
 }
 
 /// Builds the view and the state hashes from the stored records.
-fn load(store: &NodeStore, secret: [u8; 32]) -> Result<(View, Digests), StoreError> {
+fn load(store: &NodeStore, secret: [u8; 32]) -> Result<(View, StateHashes), StoreError> {
     drop_unfinished(store)?;
-    let mut states: BTreeMap<GroupId, AnyState> = BTreeMap::new();
-    let digests = Digests::keyed(secret);
-    let mut region = RegionState::default();
+    let mut states: BTreeMap<GroupId, AnyGroupState> = BTreeMap::new();
+    let digests = StateHashes::keyed(secret);
+    let mut region = NodeLocalState::default();
     store.for_each_record(|record| {
         let Some(group) = record.dot.origin.group() else {
-            if let Err(error) = region.absorb(&record) {
+            if let Err(error) = region.apply_record(&record) {
                 tracing::error!(%error, dot = %record.dot, "a stored record was set aside");
             }
             return;
         };
-        let state = states.entry(group).or_insert_with(|| AnyState::new(group));
+        let state = states.entry(group).or_insert_with(|| AnyGroupState::new(group));
         if let Err(error) = state.absorb(&record) {
             tracing::error!(%error, dot = %record.dot, "a stored record was set aside");
         }
-        digests.change(&[tidegate_store::Change { old: None, new: record }]);
+        digests.apply_changes(&[tidegate_store::RecordChange { old: None, new: record }]);
     })?;
     let mut view = View { positions: store.clock()?, region, ..View::default() };
-    let loaded = digests.of(view.positions.iter().filter_map(|(o, _)| o.group()));
+    let loaded = digests.current(view.positions.iter().filter_map(|(o, _)| o.group()));
     digests.publish(&view.positions, &loaded);
     for (group, state) in states {
         match state {
-            AnyState::Directory(state) => view.directory = state,
-            AnyState::Accounts(state) => drop(view.groups.insert(group.0, state)),
+            AnyGroupState::Directory(state) => view.directory = state,
+            AnyGroupState::Accounts(state) => drop(view.groups.insert(group.0, state)),
         }
     }
     Ok((view, digests))

@@ -15,7 +15,7 @@ use tidegate_net::platform::Platform;
 pub struct Views {
     platform: Arc<dyn Platform>,
     current: ArcSwap<View>,
-    writing: Mutex<()>,
+    write_lock: Mutex<()>,
     version: watch::Sender<u64>,
 }
 
@@ -25,20 +25,20 @@ impl Views {
         Self {
             platform,
             current: ArcSwap::from_pointee(view),
-            writing: Mutex::new(()),
+            write_lock: Mutex::new(()),
             version: watch::Sender::new(0),
         }
     }
 
-    /// The view as it stands. It never changes under the caller.
+    /// Returns the current view, which is immutable.
     pub fn load(&self) -> Arc<View> {
         self.current.load_full()
     }
 
-    /// Publishes the view that `change` makes of the present one. Readers see all of the change or nothing of it.
+    /// Applies `change` to a copy of the current view and publishes it atomically.
     pub fn publish<T>(&self, change: impl FnOnce(&mut View) -> T) -> T {
         let result = {
-            let _one_writer = self.writing.lock();
+            let _guard = self.write_lock.lock();
             let mut next = View::clone(&self.current.load());
             let result = change(&mut next);
             next.published_at = self.platform.monotonic();
@@ -49,13 +49,13 @@ impl Views {
         result
     }
 
-    /// Changes with every publication.
+    /// Returns a receiver that is notified of every publication.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.version.subscribe()
     }
 
-    /// Waits until the published positions cover `positions`; `None` when `patience` ran out first.
-    pub async fn covering(&self, positions: &Clock, patience: Duration) -> Option<Arc<View>> {
+    /// Waits until the published view covers `positions`. Returns `None` on timeout.
+    pub async fn wait_for(&self, positions: &Clock, timeout: Duration) -> Option<Arc<View>> {
         let mut changes = self.changes();
         let wait = async {
             loop {
@@ -68,6 +68,6 @@ impl Views {
                 }
             }
         };
-        tokio::time::timeout(patience, wait).await.ok().flatten()
+        tokio::time::timeout(timeout, wait).await.ok().flatten()
     }
 }

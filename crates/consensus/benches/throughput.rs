@@ -24,39 +24,39 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tidegate_consensus::{
-    Applied, Committed, EntryPosition, Frozen, Group, GroupConfig, Machine, RaftMessage, Timings,
-    Transport, TransportError,
+    ApplyResult, CommittedEntry, EntryPosition, FrozenState, Group, GroupConfig, RaftMessage,
+    StateMachine, Timings, Transport, TransportError,
 };
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, Committer, NodeStore, SledEngine, SledOptions, Tree};
 
-/// Writes what it is given under the last byte of the payload's number.
+/// A state machine that counts entries and stores each payload under its index modulo 10,000.
 #[derive(Default)]
-struct Rows(AtomicU64);
+struct CountingMachine(AtomicU64);
 
-struct Nothing;
+struct EmptySnapshot;
 
-impl Frozen for Nothing {
+impl FrozenState for EmptySnapshot {
     fn chunks(&self) -> Vec<Bytes> {
         Vec::new()
     }
 }
 
-impl Machine for Rows {
-    fn apply(&self, entries: &[Committed]) -> io::Result<Applied> {
+impl StateMachine for CountingMachine {
+    fn apply(&self, entries: &[CommittedEntry]) -> io::Result<ApplyResult> {
         let mut batch = Batch::default();
-        for Committed { at, payload } in entries {
+        for CommittedEntry { position: at, payload } in entries {
             let Some(bytes) = payload else { continue };
             self.0.fetch_add(1, Ordering::Relaxed);
             batch.put(Tree::Local, (at.index % 10_000).to_be_bytes().to_vec(), bytes.clone());
         }
-        Ok(Applied { responses: vec![Bytes::new(); entries.len()], batch })
+        Ok(ApplyResult { responses: vec![Bytes::new(); entries.len()], batch })
     }
 
-    fn stored(&self, _at: EntryPosition, _leading: bool) {}
+    fn on_persisted(&self, _at: EntryPosition, _leading: bool) {}
 
-    fn freeze(&self) -> io::Result<Arc<dyn Frozen>> {
-        Ok(Arc::new(Nothing))
+    fn freeze(&self) -> io::Result<Arc<dyn FrozenState>> {
+        Ok(Arc::new(EmptySnapshot))
     }
 
     fn restore(&self, _chunks: Vec<Bytes>, _index: u64) -> io::Result<Batch> {
@@ -65,9 +65,9 @@ impl Machine for Rows {
 }
 
 #[derive(Clone, Default)]
-struct Wires(Arc<Mutex<BTreeMap<NodeId, Group>>>);
+struct LocalTransport(Arc<Mutex<BTreeMap<NodeId, Group>>>);
 
-impl Transport for Wires {
+impl Transport for LocalTransport {
     fn call(
         &self,
         to: NodeId,
@@ -83,13 +83,13 @@ impl Transport for Wires {
     }
 }
 
-async fn start(folders: &[tempfile::TempDir]) -> (Group, Vec<Arc<Rows>>) {
-    let (wires, mut machines) = (Wires::default(), Vec::new());
+async fn start(folders: &[tempfile::TempDir]) -> (Group, Vec<Arc<CountingMachine>>) {
+    let (transport, mut machines) = (LocalTransport::default(), Vec::new());
     let voters: Vec<NodeId> = (1..=folders.len() as u64).map(NodeId).collect();
     for (me, folder) in voters.iter().zip(folders) {
         let engine = Arc::new(SledEngine::open(folder.path(), SledOptions::default()).unwrap());
         let store = NodeStore::open(engine.clone(), Committer::threaded(engine).unwrap()).unwrap();
-        let machine = Arc::new(Rows::default());
+        let machine = Arc::new(CountingMachine::default());
         machines.push(Arc::clone(&machine));
         let timings = Timings {
             heartbeat: Duration::from_millis(250),
@@ -102,13 +102,14 @@ async fn start(folders: &[tempfile::TempDir]) -> (Group, Vec<Arc<Rows>>) {
                 .unwrap()
         };
         let config = GroupConfig { me: *me, group: GroupId(1), timings, now: Arc::new(now) };
-        let group = Group::start(config, store, Arc::new(wires.clone()), machine).await.unwrap();
-        wires.0.lock().insert(*me, group);
+        let group =
+            Group::start(config, store, Arc::new(transport.clone()), machine).await.unwrap();
+        transport.0.lock().insert(*me, group);
     }
-    let first = wires.0.lock()[&NodeId(1)].clone();
+    let first = transport.0.lock()[&NodeId(1)].clone();
     first.initialize(&voters).await.unwrap();
     loop {
-        let leader = wires.0.lock().values().find(|g| g.is_leading()).cloned();
+        let leader = transport.0.lock().values().find(|g| g.is_leading()).cloned();
         if let Some(leader) = leader {
             return (leader, machines);
         }
@@ -124,12 +125,12 @@ async fn measure(leader: &Group, clients: usize, duration: Duration) -> (f64, Du
             tokio::spawn(async move {
                 let mut times = Vec::new();
                 while Instant::now() < until {
-                    let begun = Instant::now();
+                    let started = Instant::now();
                     leader
                         .propose(Bytes::from(vec![7; 256]), Duration::from_secs(10))
                         .await
                         .unwrap();
-                    times.push(begun.elapsed());
+                    times.push(started.elapsed());
                 }
                 times
             })
@@ -140,7 +141,7 @@ async fn measure(leader: &Group, clients: usize, duration: Duration) -> (f64, Du
         times.extend(client.await.unwrap());
     }
     times.sort();
-    #[expect(clippy::cast_precision_loss, reason = "a rate to look at")]
+    #[expect(clippy::cast_precision_loss, reason = "approximate rate")]
     let rate = times.len() as f64 / duration.as_secs_f64();
     (rate, times[times.len() / 2], times[times.len() * 99 / 100])
 }
@@ -153,14 +154,14 @@ async fn main() {
     let (leader, machines) = start(&folders).await;
     let mut proposed = 0.0;
     for clients in [1, 64] {
-        let (rate, half, most) = measure(&leader, clients, Duration::from_secs(seconds)).await;
-        println!("{clients:>3} clients: {rate:>6.0}/s, p50 {half:?}, p99 {most:?}");
+        let (rate, p50, max) = measure(&leader, clients, Duration::from_secs(seconds)).await;
+        println!("{clients:>3} clients: {rate:>6.0}/s, p50 {p50:?}, p99 {max:?}");
         assert!(rate > 20.0, "{clients} clients got {rate} writes a second");
-        #[expect(clippy::cast_precision_loss, reason = "a count to compare")]
+        #[expect(clippy::cast_precision_loss, reason = "approximate count")]
         let count = rate * seconds as f64;
         proposed += count;
     }
-    #[expect(clippy::cast_precision_loss, reason = "a count to compare")]
-    let most = machines.iter().map(|m| m.0.load(Ordering::Relaxed) as f64).fold(0.0, f64::max);
-    assert!(most >= proposed - 0.5, "{proposed} were answered, {most} applied");
+    #[expect(clippy::cast_precision_loss, reason = "approximate count")]
+    let max = machines.iter().map(|m| m.0.load(Ordering::Relaxed) as f64).fold(0.0, f64::max);
+    assert!(max >= proposed - 0.5, "{proposed} were answered, {max} applied");
 }

@@ -1,4 +1,4 @@
-//! A group as the rest of the node uses it.
+//! The handle to a Raft group.
 
 use core::time::Duration;
 use std::{
@@ -17,44 +17,46 @@ use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::NodeStore;
 use tokio::sync::Semaphore;
 
+mod batching;
 mod membership;
-mod rounds;
 
-pub use membership::{MembershipError, forget_group, is_half_forgotten, is_remembered, remembered};
+pub use membership::{
+    MembershipError, delete_group_state, has_stored_state, is_partially_deleted, stored_groups,
+};
 
 use crate::{
     log::GroupLog,
-    machine::{Driver, Machine, SnapshotData},
+    machine::{SnapshotData, StateMachine, StateMachineDriver},
     network::{Network, Transport},
     serve::Server,
     types::{ENTRY_MAX, Payload, Runtime, Types},
 };
 
-/// Proposals that may be under way in one group. Past it callers are refused and may retry.
+/// Maximum number of proposals in flight per Raft group. Further ones are rejected and can be
+/// retried.
 const PROPOSALS_MAX: usize = 4_096;
 
-/// Raft's timing.
+/// Raft timing parameters.
 #[derive(Clone, Copy, Debug)]
 pub struct Timings {
-    /// Between heartbeats.
+    /// Interval between heartbeats.
     pub heartbeat: Duration,
     /// Shortest election timeout.
     pub election_min: Duration,
     /// Longest election timeout.
     pub election_max: Duration,
-    /// Entries after which a snapshot is taken.
+    /// Number of entries between snapshots.
     pub snapshot_every: u64,
 }
 
-/// What a group needs to know.
+/// The configuration of a Raft group on this node.
 pub struct GroupConfig {
     /// This node.
     pub me: NodeId,
-    /// The group.
     pub group: GroupId,
-    /// Its timing.
     pub timings: Timings,
-    /// The wall clock, in milliseconds since the Unix epoch: stamps what is proposed here.
+    /// Returns the wall-clock time in milliseconds since the Unix epoch. Used to timestamp
+    /// proposals.
     pub now: Arc<dyn Fn() -> u64 + Send + Sync>,
 }
 
@@ -68,45 +70,45 @@ impl core::fmt::Debug for GroupConfig {
     }
 }
 
-/// Why a group did not start.
+/// A failure to start a Raft group.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Its timing contradicts itself.
+    /// The timing parameters are inconsistent.
     #[error("the Raft timing can't be used: {0}")]
     Timing(String),
-    /// Its stored state can't be read.
+    /// The stored state cannot be read.
     #[error("the group's stored state can't be read")]
     Store(#[from] std::io::Error),
-    /// openraft refused.
+    /// openraft returned an error.
     #[error("the group can't be started: {0}")]
     Raft(String),
 }
 
-/// Why a proposal has no outcome.
+/// A failed proposal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Another node leads. Nothing was changed.
+    /// This node is not the leader. Nothing was changed.
     #[error("this node does not lead the group")]
     NotLeader {
-        /// Who does, as far as this node knows.
+        /// The last known leader.
         leader: Option<NodeId>,
     },
-    /// This node led but has lost its quorum. Nothing was changed.
+    /// This node was the leader but lost its quorum. Nothing was changed.
     #[error("no quorum of the group answers")]
     NoQuorum,
-    /// No outcome within the deadline: it may yet be committed. Retry under the same request id.
+    /// The deadline passed, and the entry may still be committed. Retry with the same request ID.
     #[error("no outcome in time: it may yet take effect")]
     Unknown,
-    /// Too much is under way. Nothing was changed.
+    /// Too many proposals are in flight. Nothing was changed.
     #[error("the group has too much under way")]
     Overloaded,
-    /// The payload is larger than an entry may be. Nothing was changed.
+    /// The payload exceeds the entry size limit. Nothing was changed.
     #[error("{0} bytes are too large for one entry")]
     TooLarge(usize),
     /// The disk is nearly full. Nothing was changed.
     #[error("the disk is nearly full")]
     DiskFull,
-    /// The group has stopped, for a failure of the disk or for good.
+    /// The Raft group was shut down or stopped after a disk failure.
     #[error("the group has stopped: {0}")]
     Stopped(String),
 }
@@ -128,19 +130,19 @@ impl From<RaftError<Types, ClientWriteError<Types>>> for ProposeError {
     }
 }
 
-/// Why no linearizable read was possible.
+/// A failed linearizable read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// Another node leads.
+    /// This node is not the leader.
     #[error("this node does not lead the group")]
     NotLeader {
-        /// Who does, as far as this node knows.
+        /// The last known leader.
         leader: Option<NodeId>,
     },
-    /// No quorum answered.
+    /// A quorum did not respond.
     #[error("no quorum of the group answered")]
     NoQuorum,
-    /// The group has stopped.
+    /// The Raft group has stopped.
     #[error("the group has stopped: {0}")]
     Stopped(String),
 }
@@ -148,58 +150,56 @@ pub enum ReadError {
 /// The outcome of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposed {
-    /// Its log index.
+    /// Log index of the entry.
     pub index: u64,
-    /// What the machine answered.
+    /// The state machine's response.
     pub response: Bytes,
 }
 
-/// How a group is.
+/// The status of a Raft group on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupStatus {
-    /// Who leads, as far as this node knows.
+    /// The last known leader.
     pub leader: Option<NodeId>,
-    /// Whether this node leads.
+    /// `true` if this node is the leader.
     pub leading: bool,
-    /// The current term.
     pub term: u64,
-    /// Log index up to which this node has applied.
+    /// Index of the last entry applied on this node.
     pub applied: u64,
-    /// The voters.
     pub voters: Vec<NodeId>,
 }
 
-/// The state of a group at one log index.
+/// The state of a Raft group at one log index.
 #[derive(Debug, Default)]
-pub struct Image {
-    /// The log index; 0: nothing was applied yet.
+pub struct GroupSnapshot {
+    /// The log index, or 0 if nothing has been applied.
     pub index: u64,
-    /// The time of its last entry, in milliseconds since the Unix epoch.
+    /// Timestamp of the last entry, in milliseconds since the Unix epoch.
     pub time: u64,
     data: Option<SnapshotData>,
 }
 
-impl Image {
-    /// Writes the state out for [`Machine::restore`]. A large one takes a processor for long.
+impl GroupSnapshot {
+    /// Serializes the state for [`StateMachine::restore`]. This is CPU-intensive for a large state.
     pub fn chunks(&self) -> Vec<Bytes> {
         self.data.as_ref().map(SnapshotData::chunks).unwrap_or_default()
     }
 }
 
 struct Inner {
-    raft: Raft<Types, Driver>,
+    raft: Raft<Types, StateMachineDriver>,
     me: NodeId,
     group: GroupId,
     store: NodeStore,
     now: Arc<dyn Fn() -> u64 + Send + Sync>,
     proposals: Semaphore,
-    rounds: Arc<rounds::Rounds>,
-    /// For how long a leader goes on that no quorum hears.
-    alone_after: Duration,
+    batcher: Arc<batching::ProposalBatcher>,
+    /// How long a leader accepts proposals without acknowledgment from a quorum.
+    quorum_timeout: Duration,
     server: Server,
 }
 
-/// One group on this node. Clones are the same group.
+/// A cloneable handle to a Raft group on this node.
 #[derive(Clone)]
 pub struct Group(Arc<Inner>);
 
@@ -225,7 +225,8 @@ fn config(group: GroupId, timings: Timings) -> Result<Config, StartError> {
         max_in_snapshot_log_to_keep: timings.snapshot_every / 4,
         max_payload_entries: 512,
         enable_pre_vote: Some(true),
-        // A restarted leader may have lost what it had applied: it must win an election before it answers anything.
+        // A restarted leader may have lost applied state, so it must win an election before
+        // serving.
         enable_leader_restore: Some(false),
         quorum_loss_probe_interval: Some(2 * election_max),
         ..Config::default()
@@ -234,14 +235,16 @@ fn config(group: GroupId, timings: Timings) -> Result<Config, StartError> {
 }
 
 impl Group {
-    /// Starts the group from what is stored. Nothing happens in a group without voters until [`Group::initialize`].
+    /// Starts the Raft group from its stored state. A new one stays idle until
+    /// [`Group::initialize`] is called.
     ///
-    /// Election timeouts are drawn from a seed made of node, group and clock. See [`Group::start_seeded`].
+    /// Election timeouts are seeded from the node ID, group ID and clock. See
+    /// [`Group::start_seeded`].
     pub async fn start(
         config: GroupConfig,
         store: NodeStore,
         transport: Arc<dyn Transport>,
-        machine: Arc<dyn Machine>,
+        machine: Arc<dyn StateMachine>,
     ) -> Result<Self, StartError> {
         let seed = (config.now)()
             ^ config.me.0.rotate_left(48)
@@ -249,28 +252,28 @@ impl Group {
         Self::start_seeded(config, seed, store, transport, machine).await
     }
 
-    /// As [`Group::start`], with everything random drawn from `seed`: under a simulated clock and transport the same seed gives the
-    /// same run. The voters of one group must have different seeds, else they stand for election at the same moments.
+    /// Like [`Group::start`], but derives all randomness from `seed`, for deterministic simulation.
+    /// Voters need different seeds, or their elections collide.
     pub async fn start_seeded(
         config: GroupConfig,
         seed: u64,
         store: NodeStore,
         transport: Arc<dyn Transport>,
-        machine: Arc<dyn Machine>,
+        machine: Arc<dyn StateMachine>,
     ) -> Result<Self, StartError> {
         let GroupConfig { me, group, timings, now } = config;
         let raft_config = Arc::new(self::config(group, timings)?);
-        let cell: Arc<OnceLock<Raft<Types, Driver>>> = Arc::default();
+        let cell: Arc<OnceLock<Raft<Types, StateMachineDriver>>> = Arc::default();
         let leads = Arc::clone(&cell);
         let leading = Arc::new(move || leads.get().is_some_and(Raft::is_leader));
-        let driver = Driver::open(group, store.clone(), Arc::clone(&machine), leading)?;
+        let driver = StateMachineDriver::open(group, store.clone(), Arc::clone(&machine), leading)?;
         let history = Arc::clone(&driver.history);
         let network = Network {
             group,
             transport,
             machine,
-            told: Arc::default(),
-            confirmed: BTreeMap::new(),
+            announced_commit: Arc::default(),
+            acked: BTreeMap::new(),
             history: Arc::clone(&history),
         };
         let log = GroupLog::new(group, store.clone());
@@ -286,15 +289,15 @@ impl Group {
             store,
             now,
             proposals: Semaphore::new(PROPOSALS_MAX),
-            rounds: Arc::default(),
-            alone_after: 2 * timings.election_max,
+            batcher: Arc::default(),
+            quorum_timeout: 2 * timings.election_max,
             server,
         })))
     }
 
-    /// Gives a new group its voters. Does nothing when it has some.
+    /// Sets the voters of a new Raft group. Does nothing if it is already initialized.
     pub async fn initialize(&self, voters: &[NodeId]) -> Result<(), StartError> {
-        #[expect(clippy::zero_sized_map_values, reason = "the form that openraft takes")]
+        #[expect(clippy::zero_sized_map_values, reason = "required by openraft")]
         let nodes: BTreeMap<u64, EmptyNode> = voters.iter().map(|v| (v.0, EmptyNode {})).collect();
         match self.0.raft.initialize(nodes).await {
             Ok(()) | Err(RaftError::APIError(openraft::errors::InitializeError::NotAllowed(_))) => {
@@ -304,12 +307,12 @@ impl Group {
         }
     }
 
-    /// The group's number.
+    /// Returns the Raft group's ID.
     pub fn id(&self) -> GroupId {
         self.0.group
     }
 
-    /// Proposes an entry and waits until it is applied here.
+    /// Proposes an entry and waits until it is applied on this node.
     pub async fn propose(
         &self,
         payload: Bytes,
@@ -321,18 +324,19 @@ impl Group {
         if self.0.store.engine().is_nearly_full() {
             return Err(ProposeError::DiskFull);
         }
-        if self.is_alone() {
+        if self.has_lost_quorum() {
             return Err(ProposeError::NoQuorum);
         }
         let Ok(_permit) = self.0.proposals.try_acquire() else {
             return Err(ProposeError::Overloaded);
         };
         let entry = Payload { time: (self.0.now)(), bytes: payload };
-        let proposed = self.0.rounds.propose(&self.0.raft, entry, deadline);
+        let proposed = self.0.batcher.propose(&self.0.raft, entry, deadline);
         tokio::time::timeout(deadline, proposed).await.unwrap_or(Err(ProposeError::Unknown))
     }
 
-    /// A log index that a quorum has confirmed after the call began: whoever has applied it has seen every earlier write.
+    /// Returns a log index confirmed by a quorum after this call started. A node that has applied
+    /// it reflects all earlier writes.
     pub async fn read_index(&self) -> Result<u64, ReadError> {
         match self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => Ok(linearizer.read_log_id().log_id().index),
@@ -346,45 +350,49 @@ impl Group {
         }
     }
 
-    /// The state of this moment, as a new voter would get it. Other entries wait until it is read, not until it is written out.
+    /// Returns a snapshot of the current state. Applying pauses only while it is captured, not
+    /// while it is serialized.
     ///
     /// # Errors
-    /// It can't be read, or the group has stopped.
-    pub async fn image(&self) -> Result<Image, ReadError> {
+    ///
+    /// Fails if the state cannot be read or the Raft group has stopped.
+    pub async fn snapshot(&self) -> Result<GroupSnapshot, ReadError> {
         let snapshot = self.0.raft.get_snapshot().await;
         let snapshot = snapshot.map_err(|e| ReadError::Stopped(e.to_string()))?;
-        Ok(snapshot.map_or_else(Image::default, |snapshot| Image {
+        Ok(snapshot.map_or_else(GroupSnapshot::default, |snapshot| GroupSnapshot {
             index: snapshot.meta.last_log_id.as_ref().map_or(0, |id| id.index),
             time: snapshot.snapshot.time(),
             data: Some(snapshot.snapshot),
         }))
     }
 
-    /// Who leads, as far as this node knows.
+    /// Returns the last known leader.
     pub fn leader(&self) -> Option<NodeId> {
         self.0.raft.server_metrics().borrow_watched().current_leader.map(NodeId)
     }
 
-    /// Whether this node leads.
+    /// Returns `true` if this node is the leader.
     pub fn is_leading(&self) -> bool {
         self.leader() == Some(self.0.me) && self.0.raft.is_leader()
     }
 
-    /// True where this node leads, but no quorum has answered it for long. A change that it took now could be lost.
-    fn is_alone(&self) -> bool {
+    /// Returns `true` if this node is the leader but has had no recent quorum acknowledgment, so a
+    /// new entry could be lost.
+    fn has_lost_quorum(&self) -> bool {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
-        // A single voter is a quorum by itself, and gets no answers.
+        // A single voter is its own quorum and receives no acknowledgments.
         if metrics.membership_config.membership().voter_ids().nth(1).is_none() {
             return false;
         }
         let elapsed =
             |at: InstantOf<Types>| InstantOf::<Types>::now().saturating_duration_since(at);
         let acked = metrics.last_quorum_acked.map(|at| elapsed(at.into_inner()));
-        metrics.state == ServerState::Leader && acked.is_some_and(|ago| ago > self.0.alone_after)
+        metrics.state == ServerState::Leader
+            && acked.is_some_and(|elapsed_since_ack| elapsed_since_ack > self.0.quorum_timeout)
     }
 
-    /// How the group is.
+    /// Returns the current status.
     pub fn status(&self) -> GroupStatus {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -397,7 +405,7 @@ impl Group {
         }
     }
 
-    /// Returns once the group has stopped on this node, with the reason where that was a failure.
+    /// Waits until the Raft group stops on this node. Returns the error if it failed.
     pub async fn stopped(&self) -> Option<String> {
         let mut metrics = self.0.raft.metrics();
         loop {
@@ -415,12 +423,13 @@ impl Group {
         }
     }
 
-    /// Answers a message of another voter.
+    /// Handles a message from another voter and returns the response.
     pub async fn handle(&self, kind: u32, body: Bytes) -> Result<Bytes, String> {
         self.0.server.handle(kind, body).await.map_err(|error| error.to_string())
     }
 
-    /// Asks another voter to lead. Returns once it has been asked; [`Group::leader`] tells when it does.
+    /// Starts transferring leadership to another voter. Use [`Group::leader`] to observe
+    /// completion.
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), ReadError> {
         if !self.is_leading() {
             return Err(ReadError::NotLeader { leader: self.leader() });
@@ -433,7 +442,7 @@ impl Group {
             .map_err(|e| ReadError::Stopped(e.to_string()))
     }
 
-    /// Stops the group on this node.
+    /// Stops the Raft group on this node.
     pub async fn shutdown(&self) {
         if let Err(error) = self.0.raft.shutdown().await {
             tracing::debug!(%error, group = %self.0.group, "a group did not stop cleanly");

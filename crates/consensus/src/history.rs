@@ -1,10 +1,10 @@
-//! A short description of a group's committed log, by which two nodes see if they have the same log.
+//! Compact summary of a committed Raft log, used to detect forks between nodes.
 //!
-//! Raft promises one log while a majority keeps its disks. Where operators put older copies in the
-//! place of a majority, the group commits other entries under indexes that it has used before. Each
-//! such fork begins with an election, so the places where leaders began tell the two logs apart, as
-//! Kafka's leader epochs do. Old copies can elect the same node in the same term again: therefore
-//! the time of each leader's first command counts, too.
+//! Raft guarantees a single log only while a majority keeps its disks. If operators restore a
+//! majority from older copies, the Raft group commits different entries at indexes it has already
+//! used. Every such fork starts with an election, so the indexes at which leaders took over
+//! distinguish the two logs, like Kafka's leader epochs. Restored nodes can elect the same node in
+//! the same term again, so the time of each leader's first command is recorded too.
 
 use std::{io, sync::Arc};
 
@@ -15,10 +15,10 @@ use tidegate_store::NodeStore;
 
 use crate::{machine::read_applied, types::LogId};
 
-/// A history keeps this many epochs, two for each leader: less than a kilobyte.
+/// Maximum number of epochs in a history (two per leader, under a kilobyte in total).
 const EPOCHS_MAX: usize = 64;
 
-/// The entries from a leader's election on, or from its first command on.
+/// A run of entries that starts at a leader's election or at its first command.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub(crate) struct Epoch {
     /// The log index of the first entry.
@@ -33,51 +33,53 @@ pub(crate) struct Epoch {
     time: u64,
 }
 
-/// The last epochs of a committed log, and its end.
+/// The most recent epochs of a committed log, and its last index.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct History {
     /// The log index of the last applied entry.
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// The oldest epoch stands first.
+    /// Oldest first.
     #[prost(message, repeated, tag = "2")]
     pub(crate) epochs: Vec<Epoch>,
 }
 
-/// The history that a running group has applied.
+/// The applied history of a running Raft group.
 pub(crate) type SharedHistory = Arc<Mutex<History>>;
 
 impl History {
-    /// Reads the history that a store has applied. It is empty where the node has no log.
+    /// Reads the applied history from the store. It is empty if the node has no log.
     ///
     /// # Errors
-    /// The store can't be read.
+    ///
+    /// Fails if the store cannot be read.
     pub fn read(group: GroupId, store: &NodeStore) -> io::Result<Self> {
         Ok(read_applied(group, store)?.history.unwrap_or_default())
     }
 
-    /// The first log index that the history describes. `None`: it describes nothing.
+    /// Returns the first log index that the history covers, or `None` if it is empty.
     pub fn start(&self) -> Option<u64> {
         self.epochs.first().map(|epoch| epoch.start)
     }
 
-    /// The first log index at which two logs have different entries. `None`: one is the beginning
-    /// of the other, or the two histories describe no index in common.
+    /// Returns the first index at which the two logs differ, or `None` if one is a prefix of the
+    /// other or the histories do not overlap.
     pub fn fork(&self, other: &Self) -> Option<u64> {
         let common = self.start()?.max(other.start()?)..=self.index.min(other.index);
-        let alone = |own: &Self, other: &Self| {
+        let first_unshared = |own: &Self, other: &Self| {
             let mut epochs = own.epochs.iter().filter(|epoch| common.contains(&epoch.start));
             epochs.find(|epoch| !other.epochs.contains(epoch)).map(|epoch| epoch.start)
         };
-        alone(self, other).into_iter().chain(alone(other, self)).min()
+        first_unshared(self, other).into_iter().chain(first_unshared(other, self)).min()
     }
 
-    /// Adds the entry `id`, which follows `last`. `time` is that of its command, if it has one.
+    /// Appends the entry `id`, which follows `last`. `time` is `Some` if the entry is a command.
     pub(crate) fn push(&mut self, last: Option<&LogId>, id: &LogId, time: Option<u64>) {
         self.index = id.index;
-        let is_elected = last.is_none_or(|last| last.leader_id != id.leader_id);
-        let is_first = time.is_some() && self.epochs.last().is_some_and(|epoch| epoch.time == 0);
-        if !is_elected && !is_first {
+        let is_new_leader = last.is_none_or(|last| last.leader_id != id.leader_id);
+        let is_first_command =
+            time.is_some() && self.epochs.last().is_some_and(|epoch| epoch.time == 0);
+        if !is_new_leader && !is_first_command {
             return;
         }
         if self.epochs.len() >= EPOCHS_MAX {
@@ -88,13 +90,13 @@ impl History {
         self.epochs.push(Epoch { start: id.index, term, leader, time });
     }
 
-    /// True if the leader of `term` has the entry `id` where this log has another leader's. A
-    /// leader of an earlier term may have such entries: Raft itself deposes it.
+    /// Returns true if `id`, sent by the leader of `term`, conflicts with a committed entry. Stale
+    /// leaders are exempt, because Raft deposes them.
     pub(crate) fn contradicts(&self, term: u64, id: &LogId) -> bool {
-        let other = |e: &Epoch| (e.term, e.leader) != (id.leader_id.term, id.leader_id.node_id);
+        let differs = |e: &Epoch| (e.term, e.leader) != (id.leader_id.term, id.leader_id.node_id);
         id.index <= self.index
             && self.epochs.last().is_some_and(|last| last.term < term)
-            && self.epochs.iter().rfind(|epoch| epoch.start <= id.index).is_some_and(other)
+            && self.epochs.iter().rfind(|epoch| epoch.start <= id.index).is_some_and(differs)
     }
 }
 
@@ -105,7 +107,7 @@ mod tests {
     use super::*;
     use crate::types::LeaderId;
 
-    /// An entry as its term and the time of its command.
+    /// The term and command time of each entry.
     type Log = Vec<(u64, Option<u64>)>;
 
     fn history(log: &[(u64, Option<u64>)]) -> History {
@@ -118,8 +120,8 @@ mod tests {
         history
     }
 
-    /// Continues a log: `true` is an election, `false` a command at `time`.
-    fn grown(mut log: Log, steps: &[bool], time: u64) -> Log {
+    /// Extends a log. A `true` step is an election and a `false` step is a command at `time`.
+    fn extend(mut log: Log, steps: &[bool], time: u64) -> Log {
         for elects in steps {
             let term = log.last().map_or(0, |(term, _)| *term);
             log.push(if *elects { (term + 1, None) } else { (term, Some(time)) });
@@ -127,24 +129,24 @@ mod tests {
         log
     }
 
-    fn steps(most: usize) -> impl Strategy<Value = Vec<bool>> {
-        prop::collection::vec(any::<bool>(), 0..most)
+    fn steps(max_len: usize) -> impl Strategy<Value = Vec<bool>> {
+        prop::collection::vec(any::<bool>(), 0..max_len)
     }
 
     proptest! {
         #[test]
-        fn no_beginning_of_a_log_forks_from_it(steps in steps(300), end in 0..300usize) {
-            let log = grown(vec![(0, None)], &steps, 1);
+        fn prefix_is_not_a_fork(steps in steps(300), end in 0..300usize) {
+            let log = extend(vec![(0, None)], &steps, 1);
             let (whole, part) = (history(&log), history(&log[..end.min(log.len())]));
             prop_assert_eq!((whole.fork(&part), part.fork(&whole)), (None, None));
             prop_assert!(whole.epochs.len() <= EPOCHS_MAX);
         }
 
         #[test]
-        fn a_fork_is_found_at_its_first_entry(both in steps(99), a in steps(20), b in steps(20)) {
-            let copied = grown(vec![(0, None)], &both, 1);
-            let a = grown(copied.clone(), &a, 2);
-            let b = grown(grown(copied, &[true], 3), &b, 3);
+        fn finds_first_index_of_fork(shared in steps(99), a in steps(20), b in steps(20)) {
+            let copied = extend(vec![(0, None)], &shared, 1);
+            let a = extend(copied.clone(), &a, 2);
+            let b = extend(extend(copied, &[true], 3), &b, 3);
             let first = a.iter().zip(&b).position(|(a, b)| a != b).map(|index| index as u64);
             prop_assert_eq!(history(&a).fork(&history(&b)), first);
         }

@@ -1,12 +1,17 @@
-//! One Raft group on one node: an ordered, durable sequence of entries, applied to a machine. The only crate that names openraft.
+//! One Raft group on one node: a durable, ordered log applied to a state machine. This is the only
+//! crate that depends on openraft.
 //!
-//! The one idea: openraft decides, we own the bytes. What goes to disk and over the wire are messages of this crate, so that another
-//! version of the library is no migration. The world is met through [`Transport`], the replicated state through [`Machine`].
+//! openraft runs the protocol, but this crate defines all disk and wire formats, so upgrading the
+//! library needs no data migration. [`Group`] is the main type. It reaches peers through
+//! [`Transport`] and applies entries through [`StateMachine`].
 //!
-//! Invariants:
-//! - an append is reported as flushed only after the fsync that covers it; a vote is durable before it is answered;
-//! - entries are applied in log order, each exactly once as far as the store is durable, and applying reads no clock;
-//! - every call to a peer has a deadline.
+//! # Invariants
+//!
+//! - An append is reported as flushed only after the fsync that covers it, and a vote is durable
+//!   before it is sent.
+//! - Entries are applied in log order, exactly once relative to the durable store, and applying
+//!   never reads a clock.
+//! - Every request to a peer has a deadline.
 
 #[cfg(test)]
 mod golden;
@@ -24,12 +29,15 @@ mod types;
 mod wire;
 
 pub use group::{
-    Group, GroupConfig, GroupStatus, Image, MembershipError, ProposeError, Proposed, ReadError,
-    StartError, Timings, forget_group, is_half_forgotten, is_remembered, remembered,
+    Group, GroupConfig, GroupSnapshot, GroupStatus, MembershipError, ProposeError, Proposed,
+    ReadError, StartError, Timings, delete_group_state, has_stored_state, is_partially_deleted,
+    stored_groups,
 };
 pub use history::History;
-pub use machine::{Applied, Committed, EntryPosition, Frozen, Machine, applied_index};
+pub use machine::{
+    ApplyResult, CommittedEntry, EntryPosition, FrozenState, StateMachine, applied_index,
+};
 pub use network::{Transport, TransportError};
-pub use recovery::{LogEnd, begin_at, commit_tail, log_end, tail};
+pub use recovery::{LogEnd, commit_tail, log_end, reinitialize_at, unapplied_entries};
 pub use types::ENTRY_MAX;
 pub use wire::RaftMessage;

@@ -1,4 +1,4 @@
-//! The log of one group in the node's store.
+//! Raft log storage on top of the node's store.
 
 use core::{
     fmt::Debug,
@@ -19,22 +19,22 @@ use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::{
     row,
-    tail::{self, Tail},
+    tail::{self, TailCache},
     types::{Entry, LogId, Types, Vote},
-    wire::{self, EntryW, LogIdW, VoteW},
+    wire::{self, EntryProto, LogIdProto, VoteProto},
 };
 
-/// Entries that one read gives at most; openraft asks again.
+/// Maximum entries per read. openraft requests the rest separately.
 const READ_MAX: u64 = 4_096;
-/// Bytes of entries that one append to a peer carries at most: below the transport's message limit.
+/// Maximum entry bytes per append request. Must be below the transport's message limit.
 const APPEND_BYTES: usize = 2 << 20;
 
-/// Log, vote and bookkeeping of one group.
+/// The log, vote and metadata of one Raft group.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupLog {
     group: GroupId,
     store: NodeStore,
-    tail: Arc<Mutex<Tail>>,
+    tail: Arc<Mutex<TailCache>>,
 }
 
 pub(crate) fn io_error(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
@@ -56,7 +56,7 @@ impl GroupLog {
 
     fn meta<M: Message + Default>(&self, name: &str) -> io::Result<Option<M>> {
         let row = self.store.engine().get(Tree::Meta, &self.meta_key(name)).map_err(io_error)?;
-        row.map(|row| row::open(&row)).transpose()
+        row.map(|row| row::decode(&row)).transpose()
     }
 
     fn read(&self, from: u64, to: u64, bytes: usize) -> io::Result<Vec<Entry>> {
@@ -72,7 +72,7 @@ impl GroupLog {
             limit,
         );
         let entries = rows.map_err(io_error)?.into_iter().map(|(_, row)| read_row(&row));
-        Ok(tail::fitting(entries.collect::<io::Result<Vec<_>>>()?.into_iter(), bytes))
+        Ok(tail::take_within_bytes(entries.collect::<io::Result<Vec<_>>>()?.into_iter(), bytes))
     }
 
     fn remove(&self, from: u64, to: u64, batch: &mut Batch) -> io::Result<()> {
@@ -95,10 +95,10 @@ impl GroupLog {
 }
 
 fn read_row(row: &Bytes) -> io::Result<Entry> {
-    wire::read_entry(row::open::<EntryW>(row)?).map_err(io_error)
+    wire::read_entry(row::decode::<EntryProto>(row)?).map_err(io_error)
 }
 
-fn ends(range: &impl RangeBounds<u64>) -> (u64, u64) {
+fn half_open_bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let from = match range.start_bound() {
         Bound::Included(n) => *n,
         Bound::Excluded(n) => n.saturating_add(1),
@@ -117,7 +117,7 @@ impl RaftLogReader<Types> for GroupLog {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
-        let (from, to) = ends(&range);
+        let (from, to) = half_open_bounds(&range);
         self.read(from, to, usize::MAX)
     }
 
@@ -130,7 +130,7 @@ impl RaftLogReader<Types> for GroupLog {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        let vote: Option<VoteW> = self.meta("vote")?;
+        let vote: Option<VoteProto> = self.meta("vote")?;
         vote.map(|v| wire::read_vote(Some(v)).map_err(io_error)).transpose()
     }
 }
@@ -139,7 +139,7 @@ impl RaftLogStorage<Types> for GroupLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
-        let purged: Option<LogIdW> = self.meta("purged")?;
+        let purged: Option<LogIdProto> = self.meta("purged")?;
         let purged = purged.map(wire::read_log_id);
         let prefix = NodeStore::group_key(self.group, &[]);
         let last = self.store.engine().last(Tree::Log, &prefix).map_err(io_error)?;
@@ -156,7 +156,7 @@ impl RaftLogStorage<Types> for GroupLog {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let mut batch = Batch::default();
-        batch.put(Tree::Meta, self.meta_key("vote"), row::seal(&wire::vote(vote)));
+        batch.put(Tree::Meta, self.meta_key("vote"), row::encode(&wire::vote(vote)));
         self.store.committer().commit(&batch).await.map_err(io_error)
     }
 
@@ -164,7 +164,7 @@ impl RaftLogStorage<Types> for GroupLog {
         let mut batch = Batch::default();
         match committed {
             Some(id) => {
-                batch.put(Tree::Meta, self.meta_key("committed"), row::seal(&wire::log_id(&id)));
+                batch.put(Tree::Meta, self.meta_key("committed"), row::encode(&wire::log_id(&id)));
             }
             None => batch.delete(Tree::Meta, self.meta_key("committed")),
         }
@@ -172,7 +172,7 @@ impl RaftLogStorage<Types> for GroupLog {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        let committed: Option<LogIdW> = self.meta("committed")?;
+        let committed: Option<LogIdProto> = self.meta("committed")?;
         Ok(committed.map(wire::read_log_id))
     }
 
@@ -184,7 +184,11 @@ impl RaftLogStorage<Types> for GroupLog {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let mut batch = Batch::default();
         for entry in &entries {
-            batch.put(Tree::Log, self.log_key(entry.log_id.index), row::seal(&wire::entry(entry)));
+            batch.put(
+                Tree::Log,
+                self.log_key(entry.log_id.index),
+                row::encode(&wire::entry(entry)),
+            );
         }
         self.apply(&batch)?;
         {
@@ -193,8 +197,9 @@ impl RaftLogStorage<Types> for GroupLog {
                 tail.push(entry);
             }
         }
-        let done = |result: Result<(), StoreError>| callback.io_completed(result.map_err(io_error));
-        self.store.committer().sync_then(done).await;
+        let on_synced =
+            |result: Result<(), StoreError>| callback.io_completed(result.map_err(io_error));
+        self.store.committer().sync_then(on_synced).await;
         Ok(())
     }
 
@@ -208,7 +213,7 @@ impl RaftLogStorage<Types> for GroupLog {
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         let mut batch = Batch::default();
-        batch.put(Tree::Meta, self.meta_key("purged"), row::seal(&wire::log_id(&log_id)));
+        batch.put(Tree::Meta, self.meta_key("purged"), row::encode(&wire::log_id(&log_id)));
         // The log has no gaps, so its first key determines all the others and no entry is loaded.
         let (start, end) = (self.log_key(0), self.log_key(log_id.index));
         let engine = self.store.engine();

@@ -1,4 +1,4 @@
-//! The replicated state as consensus sees it, and its driver.
+//! The state machine interface and its openraft adapter.
 
 use std::{io, sync::Arc};
 
@@ -18,80 +18,84 @@ use crate::{
     types::{
         GroupPayload, GroupSnapshot, LogId, Reply, SnapshotMeta, StoredMembership, Types, size,
     },
-    wire::{self, AppliedW},
+    wire::{self, AppliedProto},
 };
 
-/// Entries that are applied in one step, at most: whoever waits for the first of them waits for all.
+/// Maximum entries applied in one step. A proposer waits for the whole step.
 const STEP_ENTRIES: usize = 256;
-/// Bytes of entries after which a step takes no more.
+/// Size in bytes at which a step stops accepting entries.
 const STEP_BYTES: usize = 512 << 10;
 
-/// Where an entry stands.
+/// The position of an entry in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryPosition {
-    /// Its log index.
+    /// The log index.
     pub index: u64,
-    /// The term in which it was proposed.
+    /// The term in which the entry was proposed.
     pub term: u64,
-    /// Its time, in milliseconds since the Unix epoch: never before that of an earlier entry.
+    /// Milliseconds since the Unix epoch. Never decreases along the log.
     pub time: u64,
 }
 
 /// A committed entry.
 #[derive(Clone, Debug)]
-pub struct Committed {
-    /// Where it stands.
-    pub at: EntryPosition,
-    /// What was proposed. `None`: an entry of Raft's own, which changes nothing but the position.
+pub struct CommittedEntry {
+    /// The entry's position in the log.
+    pub position: EntryPosition,
+    /// The proposed bytes, or `None` for an internal Raft entry, which only advances the position.
     pub payload: Option<Bytes>,
 }
 
-/// What applying entries gave.
+/// The result of applying entries.
 #[derive(Clone, Debug, Default)]
-pub struct Applied {
-    /// The answers to whoever proposed them, in their order: one for each entry.
+pub struct ApplyResult {
+    /// One response per entry, in log order.
     pub responses: Vec<Bytes>,
-    /// The rows that they change: stored together with the position.
+    /// The changed rows, written atomically with the applied position.
     pub batch: Batch,
 }
 
-/// A state that no longer changes.
-pub trait Frozen: Send + Sync + 'static {
-    /// The state as chunks of at most 48 KiB.
+/// An immutable copy of a state machine's state.
+pub trait FrozenState: Send + Sync + 'static {
+    /// Serializes the state into chunks of at most 48 KiB.
     fn chunks(&self) -> Vec<Bytes>;
 }
 
-/// The replicated state of one group.
-pub trait Machine: Send + Sync + 'static {
-    /// Applies entries, in their order. Must depend on nothing but the state and the entries, and not on how they are divided among
-    /// calls: other voters divide them otherwise.
-    fn apply(&self, entries: &[Committed]) -> io::Result<Applied>;
-    /// This node, leading, is about to tell the other voters for the first time that everything up to `index` is committed. No voter
-    /// applies it before.
-    fn telling(&self, _index: u64) {}
-    /// The rows of everything that was applied up to this position are in the store and durable: what is published now is still there
-    /// after a crash.
-    fn stored(&self, at: EntryPosition, leading: bool);
-    /// The state as it is now, without holding anything up.
+/// The replicated state machine of one Raft group.
+pub trait StateMachine: Send + Sync + 'static {
+    /// Applies entries in order.
+    ///
+    /// The result must depend only on the state and the entries. Voters batch entries differently,
+    /// so it must not depend on the batching.
+    fn apply(&self, entries: &[CommittedEntry]) -> io::Result<ApplyResult>;
+    /// Called on the leader before it first announces `index` as committed. No other voter applies
+    /// that index before this call.
+    fn before_commit_broadcast(&self, _index: u64) {}
+    /// Called once everything applied up to this position is durable, so anything published now
+    /// survives a crash.
+    fn on_persisted(&self, position: EntryPosition, is_leader: bool);
+    /// Returns an immutable copy of the current state without blocking writers.
     ///
     /// # Errors
-    /// It can't be read. An error is never an empty state: that would wipe whoever installs it.
-    fn freeze(&self) -> io::Result<Arc<dyn Frozen>>;
-    /// Replaces the state by what [`Frozen::chunks`] gave at another node, and says which rows change.
+    ///
+    /// Fails if the state cannot be read. Never return an empty state instead: it would wipe the
+    /// node that installs it.
+    fn freeze(&self) -> io::Result<Arc<dyn FrozenState>>;
+    /// Replaces the state with another node's [`FrozenState::chunks`] and returns the changed rows.
     fn restore(&self, chunks: Vec<Bytes>, index: u64) -> io::Result<Batch>;
 }
 
-/// Where the chunks of a snapshot come from: a state of this node that is not written out yet, or another node.
+/// The source of a snapshot's chunks: local state that is not yet serialized, or a peer.
 #[derive(Clone)]
-enum Source {
-    Frozen(Arc<dyn Frozen>),
+enum SnapshotSource {
+    Frozen(Arc<dyn FrozenState>),
     Received(Vec<Bytes>),
 }
 
-/// A snapshot of a machine, with the time that entries behind it may not fall below.
+/// A state machine snapshot. `time` is the lower bound for the timestamps of later entries.
 #[derive(Clone)]
 pub(crate) struct SnapshotData {
-    source: Source,
+    source: SnapshotSource,
     pub(crate) history: History,
     time: u64,
 }
@@ -103,83 +107,83 @@ impl core::fmt::Debug for SnapshotData {
 }
 
 impl SnapshotData {
-    /// What another node sent.
+    /// Wraps a snapshot received from a peer.
     pub(crate) fn received(chunks: Vec<Bytes>, time: u64, history: History) -> Self {
-        Self { source: Source::Received(chunks), history, time }
+        Self { source: SnapshotSource::Received(chunks), history, time }
     }
 
-    /// The time of its last entry.
+    /// Returns the time of the last included entry.
     pub(crate) fn time(&self) -> u64 {
         self.time
     }
 
-    /// The state.
     pub(crate) fn chunks(&self) -> Vec<Bytes> {
         match &self.source {
-            Source::Frozen(frozen) => frozen.chunks(),
-            Source::Received(chunks) => chunks.clone(),
+            SnapshotSource::Frozen(frozen) => frozen.chunks(),
+            SnapshotSource::Received(chunks) => chunks.clone(),
         }
     }
 }
 
-pub(crate) fn read_applied(group: GroupId, store: &NodeStore) -> io::Result<AppliedW> {
+pub(crate) fn read_applied(group: GroupId, store: &NodeStore) -> io::Result<AppliedProto> {
     let key = NodeStore::group_key(group, b"applied");
     let row = store.engine().get(Tree::Meta, &key).map_err(io_error)?;
-    Ok(row.map(|row| row::open(&row)).transpose()?.unwrap_or_default())
+    Ok(row.map(|row| row::decode(&row)).transpose()?.unwrap_or_default())
 }
 
-/// The log index up to which this node has applied a group's entries; 0 where it never voted in it.
+/// Returns the last log index that this node applied, or 0 if it never voted in the Raft group.
 ///
 /// # Errors
-/// The store can't be read.
+///
+/// Fails if the store cannot be read.
 pub fn applied_index(group: GroupId, store: &NodeStore) -> io::Result<u64> {
     Ok(read_applied(group, store)?.last.map(wire::read_log_id).map_or(0, |id| id.index))
 }
 
-/// Feeds a machine from the log and keeps its position.
+/// Applies log entries to a state machine and tracks the applied position.
 #[derive(Clone)]
-pub(crate) struct Driver {
+pub(crate) struct StateMachineDriver {
     group: GroupId,
     store: NodeStore,
-    machine: Arc<dyn Machine>,
+    machine: Arc<dyn StateMachine>,
     last: Option<LogId>,
     membership: StoredMembership,
     pub(crate) history: SharedHistory,
     time: u64,
-    leading: Arc<dyn Fn() -> bool + Send + Sync>,
+    is_leader: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
-impl Driver {
+impl StateMachineDriver {
     pub(crate) fn open(
         group: GroupId,
         store: NodeStore,
-        machine: Arc<dyn Machine>,
-        leading: Arc<dyn Fn() -> bool + Send + Sync>,
+        machine: Arc<dyn StateMachine>,
+        is_leader: Arc<dyn Fn() -> bool + Send + Sync>,
     ) -> io::Result<Self> {
         let applied = read_applied(group, &store)?;
         let membership =
             wire::read_stored_membership(applied.membership.as_ref()).map_err(io_error)?;
         let last = applied.last.map(wire::read_log_id);
         let history = Arc::new(applied.history.unwrap_or_default().into());
-        Ok(Self { group, store, machine, last, membership, history, time: applied.time, leading })
+        Ok(Self { group, store, machine, last, membership, history, time: applied.time, is_leader })
     }
 
-    fn position(&self, batch: &mut Batch) {
-        let applied = AppliedW {
+    fn write_position(&self, batch: &mut Batch) {
+        let applied = AppliedProto {
             last: self.last.as_ref().map(wire::log_id),
             membership: Some(wire::stored_membership(&self.membership)),
             time: self.time,
             history: Some(self.history.lock().clone()),
         };
-        batch.put(Tree::Meta, NodeStore::group_key(self.group, b"applied"), row::seal(&applied));
+        batch.put(Tree::Meta, NodeStore::group_key(self.group, b"applied"), row::encode(&applied));
     }
 
-    /// Log index of the last entry that was applied; 0: none was.
+    /// Returns the last applied index, or 0 if nothing was applied.
     pub(crate) fn applied(&self) -> u64 {
         self.last.as_ref().map_or(0, |id| id.index)
     }
 
-    pub(crate) fn committed(&mut self, log_id: LogId, payload: GroupPayload) -> Committed {
+    pub(crate) fn advance(&mut self, log_id: LogId, payload: GroupPayload) -> CommittedEntry {
         let payload = match payload {
             EntryPayload::Blank => None,
             EntryPayload::Normal(payload) => {
@@ -193,26 +197,27 @@ impl Driver {
         };
         self.history.lock().push(self.last.as_ref(), &log_id, payload.as_ref().map(|_| self.time));
         self.last = Some(log_id);
-        let at =
+        let position =
             EntryPosition { index: log_id.index, term: log_id.leader_id.term, time: self.time };
-        Committed { at, payload }
+        CommittedEntry { position, payload }
     }
 
-    /// Applies entries in one step: one batch of rows, one view.
+    /// Applies entries as one write batch and publishes one view.
     pub(crate) async fn apply_step(&mut self, step: Vec<EntryResponder<Types>>) -> io::Result<()> {
         let (mut entries, mut responders) = (Vec::new(), Vec::new());
         for (entry, responder) in step {
-            entries.push(self.committed(entry.log_id, entry.payload));
+            entries.push(self.advance(entry.log_id, entry.payload));
             responders.push(responder);
         }
-        let Some(last) = entries.last().map(|e| e.at) else { return Ok(()) };
+        let Some(last) = entries.last().map(|e| e.position) else { return Ok(()) };
         let mut applied = self.machine.apply(&entries)?;
-        self.position(&mut applied.batch);
+        self.write_position(&mut applied.batch);
         self.store.engine().apply(&applied.batch).map_err(io_error)?;
-        // The log is durable, but not that it was committed: without this a node that was killed would answer from an older state than
-        // before until a leader tells it. Under load the sync is one that appends wait for, too.
+        // The entries are durable, but their commit index is not. Without this sync, a crashed node
+        // would serve older state than before until it reaches a leader. Under load, the sync is
+        // shared with appends.
         self.store.committer().sync().await.map_err(io_error)?;
-        self.machine.stored(last, (self.leading)());
+        self.machine.on_persisted(last, (self.is_leader)());
         let mut responses = applied.responses.into_iter();
         for responder in responders {
             let response = responses.next().unwrap_or_default();
@@ -225,7 +230,7 @@ impl Driver {
 
     fn freeze(&self) -> io::Result<GroupSnapshot> {
         let snapshot = SnapshotData {
-            source: Source::Frozen(self.machine.freeze()?),
+            source: SnapshotSource::Frozen(self.machine.freeze()?),
             history: self.history.lock().clone(),
             time: self.time,
         };
@@ -237,9 +242,9 @@ impl Driver {
     }
 }
 
-impl RaftStateMachine<Types> for Driver {
+impl RaftStateMachine<Types> for StateMachineDriver {
     type SnapshotData = SnapshotData;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         Ok((self.last, self.membership.clone()))
@@ -253,7 +258,7 @@ impl RaftStateMachine<Types> for Driver {
             let first = first?;
             let mut bytes = size(&first.0);
             let mut step = vec![first];
-            // What is there already is applied together.
+            // Batch the entries that are already available.
             while step.len() < STEP_ENTRIES
                 && bytes < STEP_BYTES
                 && let Some(Some(next)) = entries.next().now_or_never()
@@ -267,8 +272,8 @@ impl RaftStateMachine<Types> for Driver {
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder { snapshot: self.freeze(), store: self.store.clone() }
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        SnapshotBuilder { snapshot: self.freeze(), store: self.store.clone() }
     }
 
     async fn install_snapshot(
@@ -280,13 +285,14 @@ impl RaftStateMachine<Types> for Driver {
         let mut batch = self.machine.restore(snapshot.chunks(), index)?;
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        // Part of the state: a node that took a snapshot must give later entries the same times as one that applied everything.
+        // The time is replicated state: a node restored from a snapshot must timestamp later
+        // entries exactly like one that applied the whole log.
         self.time = snapshot.time;
         *self.history.lock() = snapshot.history;
-        self.position(&mut batch);
+        self.write_position(&mut batch);
         self.store.committer().commit(&batch).await.map_err(io_error)?;
         let term = meta.last_log_id.as_ref().map_or(0, |id| id.leader_id.term);
-        self.machine.stored(EntryPosition { index, term, time: self.time }, false);
+        self.machine.on_persisted(EntryPosition { index, term, time: self.time }, false);
         Ok(())
     }
 
@@ -294,23 +300,23 @@ impl RaftStateMachine<Types> for Driver {
         if self.last.is_none() {
             return Ok(None);
         }
-        // The state itself is durable: a snapshot of this very moment always exists.
+        // The state is durable, so a snapshot of the current state is always available.
         self.store.committer().sync().await.map_err(io_error)?;
         self.freeze().map(Some)
     }
 }
 
-/// Makes a snapshot of a frozen state.
-pub(crate) struct Builder {
+/// Builds a snapshot from frozen state.
+pub(crate) struct SnapshotBuilder {
     snapshot: io::Result<GroupSnapshot>,
     store: NodeStore,
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<GroupSnapshot, io::Error> {
-        // The log before it may be purged afterwards, so what it holds must be durable first.
+        // The log may be purged up to the snapshot, so the state must be durable first.
         self.store.committer().sync().await.map_err(io_error)?;
         match &self.snapshot {
             Ok(snapshot) => Ok(snapshot.clone()),

@@ -1,4 +1,4 @@
-//! Calls to the other voters, as bytes over a transport.
+//! Outgoing Raft RPCs, sent as bytes over a [`Transport`].
 
 use core::{future::Future, pin::Pin, time::Duration};
 use std::collections::BTreeMap;
@@ -23,100 +23,100 @@ use tidegate_replica::{GroupId, NodeId};
 
 use crate::{
     history::{Epoch, SharedHistory},
-    machine::{Machine, SnapshotData},
+    machine::{SnapshotData, StateMachine},
     types::{GroupSnapshot, Types, Vote},
     wire::{
-        self, AppendReplyW, AppendW, RaftMessage, SnapshotW, TransferReplyW, TransferW, VoteReplyW,
-        VoteRequestW, WireError,
+        self, AppendProto, AppendReplyProto, RaftMessage, SnapshotProto, TransferProto,
+        TransferReplyProto, VoteReplyProto, VoteRequestProto, WireError,
     },
 };
 
-/// Why a peer did not answer.
+/// An error from a request to a peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
-    /// It can't be reached.
+    /// The peer is unreachable.
     #[error("the peer can't be reached: {0}")]
     Unreachable(String),
-    /// No answer within the deadline.
+    /// The request timed out.
     #[error("the peer did not answer in time")]
     Deadline,
-    /// It refused.
+    /// The peer rejected the request.
     #[error("the peer refused: {0}")]
     Refused(String),
 }
 
-/// Carries messages between voters.
+/// Delivers Raft messages between voters.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends a message and waits for the answer, no longer than `deadline`.
+    /// Sends a message and waits up to `timeout` for the response.
     fn call(
         &self,
         to: NodeId,
         message: RaftMessage,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send>>;
 }
 
-/// Bytes of one part of a snapshot, unless a single chunk is larger. Small enough that no heartbeat waits long behind it.
+/// Maximum size of a snapshot part, unless a single chunk is larger. Kept small so that parts do
+/// not delay heartbeats.
 const PART_BYTES: usize = 256 << 10;
-/// How long a peer may take over one part; the last one includes installing the whole.
-const PART_DEADLINE: Duration = Duration::from_secs(30);
-/// How often a part is sent before the whole snapshot is begun anew.
-const PART_TRIES: u32 = 10;
-/// Pause before a part is sent again.
-const PART_PAUSE: Duration = Duration::from_millis(200);
+/// Timeout per part. For the last part, it includes installing the snapshot.
+const PART_TIMEOUT: Duration = Duration::from_secs(30);
+/// Attempts per part before the snapshot transfer restarts.
+const PART_MAX_ATTEMPTS: u32 = 10;
+const PART_RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// The last log index that a voter has confirmed, and the vote of the leader that it confirmed it to.
-type Confirmed = Arc<Mutex<Option<(Vote, u64)>>>;
+/// The last index that a voter acknowledged, and the vote of the leader it acknowledged it to.
+type AckedIndex = Arc<Mutex<Option<(Vote, u64)>>>;
 
-/// Makes connections for one group.
+/// Creates connections for one Raft group.
 pub(crate) struct Network {
     pub(crate) group: GroupId,
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) machine: Arc<dyn Machine>,
-    /// The greatest index that some voter was told to be committed.
-    pub(crate) told: Arc<AtomicU64>,
+    pub(crate) machine: Arc<dyn StateMachine>,
+    /// The highest commit index announced to any voter.
+    pub(crate) announced_commit: Arc<AtomicU64>,
     pub(crate) history: SharedHistory,
-    /// By voter. Heartbeats and entries take different connections.
-    pub(crate) confirmed: BTreeMap<u64, Confirmed>,
+    /// Keyed by voter, and shared because heartbeats and entries use separate connections.
+    pub(crate) acked: BTreeMap<u64, AckedIndex>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: u64, _node: &openraft::EmptyNode) -> Connection {
-        // A voter that was taken out and in again begins with nothing.
-        let confirmed = Arc::clone(self.confirmed.entry(target).or_default());
-        *confirmed.lock() = None;
+        // A voter that was removed and added again starts with an empty log.
+        let acked = Arc::clone(self.acked.entry(target).or_default());
+        *acked.lock() = None;
         Connection {
-            confirmed,
+            acked,
             group: self.group,
             target: NodeId(target),
             transport: Arc::clone(&self.transport),
             machine: Arc::clone(&self.machine),
-            told: Arc::clone(&self.told),
+            announced_commit: Arc::clone(&self.announced_commit),
             history: Arc::clone(&self.history),
             accepted: None,
         }
     }
 }
 
-/// The way to one voter.
+/// A connection to one voter.
 pub(crate) struct Connection {
     group: GroupId,
     target: NodeId,
     transport: Arc<dyn Transport>,
-    machine: Arc<dyn Machine>,
-    told: Arc<AtomicU64>,
+    machine: Arc<dyn StateMachine>,
+    announced_commit: Arc<AtomicU64>,
     history: SharedHistory,
-    /// The last epoch that the voter has accepted since the last failure.
+    /// The latest epoch that the voter accepted. Reset on failure.
     accepted: Option<Epoch>,
-    confirmed: Confirmed,
+    acked: AckedIndex,
 }
 
 impl From<TransportError> for RPCError<Types> {
     fn from(error: TransportError) -> Self {
         match error {
-            // openraft backs off from a node that can't be reached, and tries again at once after other failures.
+            // openraft backs off from unreachable nodes and retries other failures immediately.
             TransportError::Unreachable(_) => Self::Unreachable(Unreachable::new(&error)),
             TransportError::Deadline | TransportError::Refused(_) => {
                 Self::Network(NetworkError::new(&error))
@@ -136,38 +136,39 @@ impl Connection {
         &self,
         kind: u32,
         body: &impl Message,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, TransportError> {
         let body = body.encode_to_vec().into();
         let message = RaftMessage { group: self.group, generation: 0, kind, body };
-        // The transport keeps the deadline too. A call without an end would stop replication to this peer for good.
-        let call = self.transport.call(self.target, message, deadline);
-        tokio::time::timeout(deadline, call).await.unwrap_or(Err(TransportError::Deadline))
+        // The transport also enforces the timeout, but a request that hangs would stall replication
+        // to this peer forever.
+        let call = self.transport.call(self.target, message, timeout);
+        tokio::time::timeout(timeout, call).await.unwrap_or(Err(TransportError::Deadline))
     }
 
     async fn rpc<R: Message + Default>(
         &self,
         kind: u32,
         body: &impl Message,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<R, RPCError<Types>> {
-        let answer = self.call(kind, body, deadline).await?;
-        Ok(R::decode(answer).map_err(WireError::from)?)
+        let response = self.call(kind, body, timeout).await?;
+        Ok(R::decode(response).map_err(WireError::from)?)
     }
 
-    /// Sends one part of a snapshot, again and again if need be, and gives the vote that the peer answered with.
-    async fn part(&self, part: &SnapshotW) -> Result<Vote, RPCError<Types>> {
-        let mut tries = 1;
+    /// Sends one snapshot part, with retries, and returns the peer's vote.
+    async fn send_part(&self, part: &SnapshotProto) -> Result<Vote, RPCError<Types>> {
+        let mut attempts = 1;
         loop {
-            match self.rpc::<VoteReplyW>(wire::SNAPSHOT, part, PART_DEADLINE).await {
+            match self.rpc::<VoteReplyProto>(wire::SNAPSHOT, part, PART_TIMEOUT).await {
                 Ok(reply) => return Ok(wire::read_vote(reply.vote)?),
-                Err(error) if tries == PART_TRIES => return Err(error),
+                Err(error) if attempts == PART_MAX_ATTEMPTS => return Err(error),
                 Err(error) => {
                     tracing::debug!(%error, part = part.part, to = %self.target, "a part of a snapshot is sent again");
                 }
             }
-            tries += 1;
-            tokio::time::sleep(PART_PAUSE).await;
+            attempts += 1;
+            tokio::time::sleep(PART_RETRY_DELAY).await;
         }
     }
 
@@ -175,15 +176,15 @@ impl Connection {
         &self,
         kind: u32,
         rpc: VoteRequest<Types>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let body = VoteRequestW {
+        let body = VoteRequestProto {
             vote: Some(wire::vote(&rpc.vote)),
             last: rpc.last_log_id.as_ref().map(wire::log_id),
             transfer: rpc.leadership_transfer,
             history: Some(self.history.lock().clone()),
         };
-        let reply: VoteReplyW = self.rpc(kind, &body, deadline).await?;
+        let reply: VoteReplyProto = self.rpc(kind, &body, timeout).await?;
         let vote = wire::read_vote(reply.vote)?;
         Ok(VoteResponse::new(vote, reply.last.map(wire::read_log_id), reply.granted))
     }
@@ -198,38 +199,38 @@ impl RaftNetworkV2<Types> for Connection {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         if let Some(committed) = rpc.leader_commit.as_ref().map(|id| id.index)
-            && self.told.fetch_max(committed, Ordering::AcqRel) < committed
+            && self.announced_commit.fetch_max(committed, Ordering::AcqRel) < committed
         {
-            self.machine.telling(committed);
+            self.machine.before_commit_broadcast(committed);
         }
         let (epoch, history) = {
             let history = self.history.lock();
             let epoch = history.epochs.last().copied();
             (epoch, (self.accepted.take() != epoch).then(|| history.clone()))
         };
-        let body = AppendW {
+        let body = AppendProto {
             vote: Some(wire::vote(&rpc.vote)),
             prev: rpc.prev_log_id.as_ref().map(wire::log_id),
             entries: rpc.entries.iter().map(wire::entry).collect(),
             commit: rpc.leader_commit.as_ref().map(wire::log_id),
             history,
         };
-        let confirmed =
-            self.confirmed.lock().filter(|(vote, _)| *vote == rpc.vote).map(|(_, index)| index);
+        let acked = self.acked.lock().filter(|(vote, _)| *vote == rpc.vote).map(|(_, index)| index);
         let prev = rpc.prev_log_id.map(|id| id.index);
-        let reply: AppendReplyW = self.rpc(wire::APPEND, &body, option.soft_ttl()).await?;
+        let reply: AppendReplyProto = self.rpc(wire::APPEND, &body, option.soft_ttl()).await?;
         self.accepted = epoch;
         Ok(match reply.kind {
             0 => {
                 let last = rpc.entries.last().map(|entry| entry.log_id.index).or(prev);
-                *self.confirmed.lock() = last.max(confirmed).map(|index| (rpc.vote, index));
+                *self.acked.lock() = last.max(acked).map(|index| (rpc.vote, index));
                 AppendEntriesResponse::Success
             }
             1 => AppendEntriesResponse::PartialSuccess(reply.log_id.map(wire::read_log_id)),
-            // openraft would stop at it. The voter hears from its peers that its store is an older copy.
-            2 if confirmed.is_some() && prev <= confirmed => {
-                let why = "it has forgotten entries that it had confirmed".to_owned();
-                return Err(TransportError::Unreachable(why).into());
+            // openraft would treat this as fatal. The voter learns from its peers that its store
+            // was rolled back.
+            2 if acked.is_some() && prev <= acked => {
+                let reason = "it has forgotten entries that it had confirmed".to_owned();
+                return Err(TransportError::Unreachable(reason).into());
             }
             2 => AppendEntriesResponse::Conflict,
             _ => AppendEntriesResponse::HigherVote(wire::read_vote(reply.vote)?),
@@ -260,14 +261,14 @@ impl RaftNetworkV2<Types> for Connection {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let send = async {
-            let mut answered = vote;
+            let mut peer_vote = vote;
             for part in parts(&vote, &snapshot) {
-                answered = self.part(&part).await?;
-                if answered > vote {
+                peer_vote = self.send_part(&part).await?;
+                if peer_vote > vote {
                     break;
                 }
             }
-            Ok(SnapshotResponse::new(answered))
+            Ok(SnapshotResponse::new(peer_vote))
         };
         tokio::select! {
             biased;
@@ -283,12 +284,12 @@ impl RaftNetworkV2<Types> for Connection {
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         let from = *req.from_leader();
         let last = req.last_log_id().copied();
-        let body = TransferW {
+        let body = TransferProto {
             from: Some(wire::vote(&from)),
             to: *req.to_node_id(),
             last: last.as_ref().map(wire::log_id),
         };
-        let reply: TransferReplyW = self.rpc(wire::TRANSFER, &body, option.soft_ttl()).await?;
+        let reply: TransferReplyProto = self.rpc(wire::TRANSFER, &body, option.soft_ttl()).await?;
         Ok(match (reply.vote, reply.flushed) {
             (None, None) => Ok(()),
             (Some(vote), _) => {
@@ -303,21 +304,24 @@ impl RaftNetworkV2<Types> for Connection {
     }
 }
 
-/// The parts of a snapshot, made one by one. There is always one, and the last says so.
-fn parts(vote: &Vote, snapshot: &GroupSnapshot) -> impl Iterator<Item = SnapshotW> + Send + use<> {
-    let head = SnapshotW {
+/// Lazily splits a snapshot into one or more parts, and flags the last one.
+fn parts(
+    vote: &Vote,
+    snapshot: &GroupSnapshot,
+) -> impl Iterator<Item = SnapshotProto> + Send + use<> {
+    let head = SnapshotProto {
         vote: Some(wire::vote(vote)),
         last: snapshot.meta.last_log_id.as_ref().map(wire::log_id),
         membership: Some(wire::stored_membership(&snapshot.meta.last_membership)),
         time: snapshot.snapshot.time(),
         history: Some(snapshot.snapshot.history.clone()),
-        ..SnapshotW::default()
+        ..SnapshotProto::default()
     };
     let mut chunks = snapshot.snapshot.chunks().into_iter().peekable();
     let mut next = Some(0);
     core::iter::from_fn(move || {
         let number = next?;
-        let (mut part, mut bytes) = (SnapshotW { part: number, ..head.clone() }, 0);
+        let (mut part, mut bytes) = (SnapshotProto { part: number, ..head.clone() }, 0);
         while let Some(chunk) =
             chunks.next_if(|c| bytes + c.len() <= PART_BYTES || part.chunks.is_empty())
         {
@@ -333,10 +337,10 @@ fn parts(vote: &Vote, snapshot: &GroupSnapshot) -> impl Iterator<Item = Snapshot
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{History, receive::Receiving, types::SnapshotMeta};
+    use crate::{History, receive::SnapshotReceiver, types::SnapshotMeta};
 
     #[test]
-    fn a_snapshot_survives_its_parts() {
+    fn snapshot_round_trips_through_parts() {
         for sizes in [
             vec![],
             vec![0],
@@ -353,15 +357,15 @@ mod tests {
             let snapshot = SnapshotData::received(chunks.clone(), 77, History::default());
             let snapshot = GroupSnapshot { meta: SnapshotMeta::default(), snapshot };
             let vote = Vote::new_committed(3, 1);
-            let mut receiving = Receiving::default();
-            let mut whole = None;
+            let mut receiver = SnapshotReceiver::default();
+            let mut assembled = None;
             for part in parts(&vote, &snapshot) {
-                assert!(whole.is_none(), "nothing comes behind the last part");
+                assert!(assembled.is_none(), "nothing comes behind the last part");
                 assert_eq!(part.time, 77);
                 assert!(part.chunks.len() <= 1 || part.encoded_len() < PART_BYTES + 1_024);
-                whole = receiving.part(part).unwrap();
+                assembled = receiver.push_part(part).unwrap();
             }
-            assert_eq!(whole, Some(chunks));
+            assert_eq!(assembled, Some(chunks));
         }
     }
 }

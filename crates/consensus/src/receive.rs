@@ -1,22 +1,22 @@
-//! A snapshot that is being received, part by part.
+//! Reassembly of a snapshot from its parts.
 
 use bytes::Bytes;
 
-use crate::wire::SnapshotW;
+use crate::wire::SnapshotProto;
 
-/// Bytes of a snapshot, at most. The state of a group must fit into memory anyway.
+/// Maximum snapshot size. A Raft group's state has to fit in memory anyway.
 const BYTES_MAX: usize = 4 << 30;
 
-/// What was received so far.
+/// A partially received snapshot.
 #[derive(Debug, Default)]
-pub(crate) struct Receiving {
-    head: Option<SnapshotW>,
+pub(crate) struct SnapshotReceiver {
+    head: Option<SnapshotProto>,
     chunks: Vec<Bytes>,
     bytes: usize,
     next: u64,
 }
 
-/// Why a part was not taken. The sender begins anew.
+/// The reason a part was rejected. The sender restarts the transfer.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PartError {
     #[error("part {got} of a snapshot came where {expected} was expected")]
@@ -25,20 +25,23 @@ pub(crate) enum PartError {
     TooLarge,
 }
 
-impl Receiving {
-    /// Takes a part, and gives the chunks of the whole snapshot with the last one. A part that came before (its answer was lost on
-    /// the way) is taken once.
-    pub(crate) fn part(&mut self, part: SnapshotW) -> Result<Option<Vec<Bytes>>, PartError> {
+impl SnapshotReceiver {
+    /// Adds a part, and returns all chunks once the last part arrives. Ignores a duplicate of the
+    /// previous part, which is resent if its response was lost.
+    pub(crate) fn push_part(
+        &mut self,
+        part: SnapshotProto,
+    ) -> Result<Option<Vec<Bytes>>, PartError> {
         let (number, is_last) = (part.part, part.is_last);
         let (head, chunks) = split(part);
-        let known = self.head.as_ref() == Some(&head);
-        if known && number + 1 == self.next {
+        let is_same_snapshot = self.head.as_ref() == Some(&head);
+        if is_same_snapshot && number + 1 == self.next {
             return Ok(None);
         }
         if number == 0 {
             *self = Self { head: Some(head), ..Self::default() };
-        } else if !known || number != self.next {
-            let expected = if known { self.next } else { 0 };
+        } else if !is_same_snapshot || number != self.next {
+            let expected = if is_same_snapshot { self.next } else { 0 };
             return Err(PartError::Order { got: number, expected });
         }
         self.next += 1;
@@ -52,44 +55,54 @@ impl Receiving {
     }
 }
 
-/// What all parts of one snapshot have in common, and what this one brings.
-fn split(mut part: SnapshotW) -> (SnapshotW, Vec<Bytes>) {
+/// Splits a part into the header shared by all parts and its own chunks.
+fn split(mut part: SnapshotProto) -> (SnapshotProto, Vec<Bytes>) {
     let chunks = core::mem::take(&mut part.chunks);
-    (SnapshotW { part: 0, is_last: false, ..part }, chunks)
+    (SnapshotProto { part: 0, is_last: false, ..part }, chunks)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn part(time: u64, part: u64, is_last: bool, chunk: &'static str) -> SnapshotW {
-        SnapshotW { time, part, is_last, chunks: vec![chunk.into()], ..SnapshotW::default() }
+    fn part(time: u64, part: u64, is_last: bool, chunk: &'static str) -> SnapshotProto {
+        SnapshotProto {
+            time,
+            part,
+            is_last,
+            chunks: vec![chunk.into()],
+            ..SnapshotProto::default()
+        }
     }
 
     #[test]
-    fn parts_make_a_snapshot_whatever_is_repeated() {
-        let mut receiving = Receiving::default();
-        assert_eq!(receiving.part(part(1, 0, false, "a")), Ok(None));
-        assert_eq!(receiving.part(part(1, 1, false, "b")), Ok(None));
-        assert_eq!(receiving.part(part(1, 1, false, "b")), Ok(None), "a repeated part counts once");
+    fn ignores_duplicate_parts() {
+        let mut receiver = SnapshotReceiver::default();
+        assert_eq!(receiver.push_part(part(1, 0, false, "a")), Ok(None));
+        assert_eq!(receiver.push_part(part(1, 1, false, "b")), Ok(None));
         assert_eq!(
-            receiving.part(part(1, 2, true, "c")),
+            receiver.push_part(part(1, 1, false, "b")),
+            Ok(None),
+            "a repeated part counts once"
+        );
+        assert_eq!(
+            receiver.push_part(part(1, 2, true, "c")),
             Ok(Some(vec!["a".into(), "b".into(), "c".into()]))
         );
     }
 
     #[test]
-    fn parts_of_different_snapshots_never_mix() {
-        let mut receiving = Receiving::default();
-        assert_eq!(receiving.part(part(1, 0, false, "a")), Ok(None));
+    fn rejects_parts_of_another_snapshot() {
+        let mut receiver = SnapshotReceiver::default();
+        assert_eq!(receiver.push_part(part(1, 0, false, "a")), Ok(None));
         assert_eq!(
-            receiving.part(part(2, 1, true, "b")),
+            receiver.push_part(part(2, 1, true, "b")),
             Err(PartError::Order { got: 1, expected: 0 })
         );
         assert_eq!(
-            receiving.part(part(1, 2, true, "c")),
+            receiver.push_part(part(1, 2, true, "c")),
             Err(PartError::Order { got: 2, expected: 1 })
         );
-        assert_eq!(receiving.part(part(2, 0, true, "x")), Ok(Some(vec!["x".into()])));
+        assert_eq!(receiver.push_part(part(2, 0, true, "x")), Ok(Some(vec!["x".into()])));
     }
 }

@@ -1,8 +1,10 @@
-//! What is done with a group whose voters are lost, on a node where the group has been shut down: see how far its log goes, take the rest of
-//! the log for committed, and begin the group anew from a state that stands.
+//! Offline log operations for recovering a Raft group that has lost its quorum.
 //!
-//! An entry that a lost majority had acknowledged stands in the log of a voter that survives, or nowhere. Whether one that stands there had
-//! been acknowledged nobody can tell any more: so all of them count.
+//! The Raft group must be shut down on this node. Recovery finds the end of the log, treats the
+//! remaining entries as committed, and reinitializes the Raft group from the resulting state.
+//!
+//! An entry that the lost majority acknowledged is either in a surviving voter's log or gone. There
+//! is no way to know which surviving entries were acknowledged, so all of them are kept.
 
 use core::ops::Bound;
 use std::{
@@ -17,30 +19,32 @@ use tidegate_store::{Batch, NodeStore, Tree};
 
 use crate::{
     log::io_error,
-    machine::{Committed, Driver, Machine, read_applied},
+    machine::{CommittedEntry, StateMachine, StateMachineDriver, read_applied},
     row,
     types::{Entry, LeaderId, LogId, Membership, StoredMembership},
-    wire::{self, AppliedW, EntryW, LogIdW, VoteW},
+    wire::{self, AppliedProto, EntryProto, LogIdProto, VoteProto},
 };
 
-/// Rows of the log that one step reads or removes.
-const STEP: usize = 1_024;
+/// Log rows deleted per batch.
+const BATCH_ROWS: usize = 1_024;
 
-/// How far the log of a group goes on this node.
+/// The end of a Raft group's log on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEnd {
-    /// The term of its last entry.
+    /// The term of the last entry.
     pub term: u64,
-    /// Its last index: of two logs the one with the greater term, then the greater index, holds all that the other has acknowledged.
+    /// The last index. Of two logs, the one with the higher term, then the higher index, contains
+    /// every acknowledged entry of the other.
     pub last: u64,
-    /// Up to where this node has applied it.
+    /// The last index that this node applied.
     pub applied: u64,
 }
 
-/// How far the log of a group goes on this node.
+/// Returns the end of a Raft group's log on this node.
 ///
 /// # Errors
-/// The store can't be read.
+///
+/// Fails if the store cannot be read.
 pub fn log_end(group: GroupId, store: &NodeStore) -> io::Result<LogEnd> {
     let applied = read_applied(group, store)?.last.map(wire::read_log_id);
     let last = store.engine().last(Tree::Log, &NodeStore::group_key(group, &[]));
@@ -54,11 +58,11 @@ pub fn log_end(group: GroupId, store: &NodeStore) -> io::Result<LogEnd> {
 }
 
 fn read_entry(row: &bytes::Bytes) -> io::Result<Entry> {
-    wire::read_entry(row::open::<EntryW>(row)?).map_err(io_error)
+    wire::read_entry(row::decode::<EntryProto>(row)?).map_err(io_error)
 }
 
-/// The entries of the log behind `after`, in their order.
-fn entries(group: GroupId, store: &NodeStore, after: u64) -> io::Result<Vec<Entry>> {
+/// Returns the log entries after index `after`, in order.
+fn entries_after(group: GroupId, store: &NodeStore, after: u64) -> io::Result<Vec<Entry>> {
     let key = |index: u64| NodeStore::group_key(group, &index.to_be_bytes());
     let (from, to) = (key(after), key(u64::MAX));
     let rows =
@@ -66,42 +70,48 @@ fn entries(group: GroupId, store: &NodeStore, after: u64) -> io::Result<Vec<Entr
     rows.map_err(io_error)?.iter().map(|(_, row)| read_entry(row)).collect()
 }
 
-/// The entries of the log that this node has not applied, in their order, as a machine would be given them.
+/// Returns the entries that this node has not applied, in order and in the form that the state
+/// machine would receive them.
 ///
 /// # Errors
-/// The store can't be read.
-pub fn tail(
+///
+/// Fails if the store cannot be read.
+pub fn unapplied_entries(
     group: GroupId,
     store: &NodeStore,
-    machine: Arc<dyn Machine>,
-) -> io::Result<Vec<Committed>> {
-    let mut driver = Driver::open(group, store.clone(), machine, Arc::new(|| false))?;
-    let behind = entries(group, store, driver.applied())?;
-    Ok(behind.into_iter().map(|entry| driver.committed(entry.log_id, entry.payload)).collect())
+    machine: Arc<dyn StateMachine>,
+) -> io::Result<Vec<CommittedEntry>> {
+    let mut driver = StateMachineDriver::open(group, store.clone(), machine, Arc::new(|| false))?;
+    let unapplied = entries_after(group, store, driver.applied())?;
+    Ok(unapplied.into_iter().map(|entry| driver.advance(entry.log_id, entry.payload)).collect())
 }
 
-/// Takes everything in the log for committed, and applies it. Gives the index of its last entry.
+/// Treats the whole log as committed, applies it, and returns the last index.
 ///
 /// # Errors
-/// The store can't be read or written, or the machine can't apply an entry.
+///
+/// Fails if the store cannot be read or written, or if an entry cannot be applied.
 pub async fn commit_tail(
     group: GroupId,
     store: &NodeStore,
-    machine: Arc<dyn Machine>,
+    machine: Arc<dyn StateMachine>,
 ) -> io::Result<u64> {
-    let mut driver = Driver::open(group, store.clone(), machine, Arc::new(|| true))?;
-    for entry in entries(group, store, driver.applied())? {
+    let mut driver = StateMachineDriver::open(group, store.clone(), machine, Arc::new(|| true))?;
+    for entry in entries_after(group, store, driver.applied())? {
         driver.apply_step(vec![(entry, None)]).await?;
     }
     Ok(driver.applied())
 }
 
-/// Begins a group anew on this node, alone: its machine's state stands at `base`, and its log goes on behind it. What the log held goes.
-/// `time`: no entry is given an earlier one, in milliseconds since the Unix epoch.
+/// Reinitializes a Raft group with this node as its only voter.
+///
+/// Discards the existing log and starts a new one after `base`, the position of the state machine.
+/// `time` is the minimum timestamp of new entries, in milliseconds since the Unix epoch.
 ///
 /// # Errors
-/// The store can't be read or written.
-pub async fn begin_at(
+///
+/// Fails if the store cannot be read or written.
+pub async fn reinitialize_at(
     group: GroupId,
     store: &NodeStore,
     me: NodeId,
@@ -110,15 +120,19 @@ pub async fn begin_at(
 ) -> io::Result<()> {
     let key = |name: &[u8]| NodeStore::group_key(group, name);
     let vote = store.engine().get(Tree::Meta, &key(b"vote")).map_err(io_error)?;
-    let vote: VoteW = vote.map(|row| row::open(&row)).transpose()?.unwrap_or_default();
+    let vote: VoteProto = vote.map(|row| row::decode(&row)).transpose()?.unwrap_or_default();
     let end = log_end(group, store)?;
-    // A term that no vote was given in.
+    // Pick a term in which this node has not voted.
     let term = vote.term.max(end.term) + 1;
     let (first, last) =
         (NodeStore::group_key(group, &[]), NodeStore::group_key(GroupId(group.0 + 1), &[]));
     loop {
-        let rows =
-            store.engine().scan(Tree::Log, Bound::Included(&first), Bound::Excluded(&last), STEP);
+        let rows = store.engine().scan(
+            Tree::Log,
+            Bound::Included(&first),
+            Bound::Excluded(&last),
+            BATCH_ROWS,
+        );
         let rows = rows.map_err(io_error)?;
         if rows.is_empty() {
             break;
@@ -129,21 +143,28 @@ pub async fn begin_at(
         }
         store.committer().commit(&batch).await.map_err(io_error)?;
     }
-    let at = LogId::new(LeaderId { term, node_id: me.0 }, base);
-    #[expect(clippy::zero_sized_map_values, reason = "the form that openraft takes")]
+    let base_id = LogId::new(LeaderId { term, node_id: me.0 }, base);
+    #[expect(clippy::zero_sized_map_values, reason = "required by openraft's API")]
     let nodes: BTreeMap<u64, EmptyNode> = BTreeMap::from([(me.0, EmptyNode {})]);
-    let alone = Membership::new(vec![BTreeSet::from([me.0])], nodes).map_err(io_error)?;
-    let applied = AppliedW {
-        last: Some(wire::log_id(&at)),
-        membership: Some(wire::stored_membership(&StoredMembership::new(Some(at), alone))),
+    let single_voter = Membership::new(vec![BTreeSet::from([me.0])], nodes).map_err(io_error)?;
+    let applied = AppliedProto {
+        last: Some(wire::log_id(&base_id)),
+        membership: Some(wire::stored_membership(&StoredMembership::new(
+            Some(base_id),
+            single_voter,
+        ))),
         time: time.max(read_applied(group, store)?.time),
         history: None,
     };
-    let place: LogIdW = wire::log_id(&at);
+    let encoded_id: LogIdProto = wire::log_id(&base_id);
     let mut batch = Batch::default();
-    batch.put(Tree::Meta, key(b"vote"), row::seal(&VoteW { term, node: me.0, committed: false }));
-    batch.put(Tree::Meta, key(b"purged"), row::seal(&place));
-    batch.put(Tree::Meta, key(b"committed"), row::seal(&place));
-    batch.put(Tree::Meta, key(b"applied"), row::seal(&applied));
+    batch.put(
+        Tree::Meta,
+        key(b"vote"),
+        row::encode(&VoteProto { term, node: me.0, committed: false }),
+    );
+    batch.put(Tree::Meta, key(b"purged"), row::encode(&encoded_id));
+    batch.put(Tree::Meta, key(b"committed"), row::encode(&encoded_id));
+    batch.put(Tree::Meta, key(b"applied"), row::encode(&applied));
     store.committer().commit(&batch).await.map_err(io_error)
 }

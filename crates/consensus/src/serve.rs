@@ -1,4 +1,4 @@
-//! Answers to the messages of other voters.
+//! Handlers for Raft RPCs from other voters.
 
 use std::sync::OnceLock;
 
@@ -16,16 +16,16 @@ use tidegate_store::NodeStore;
 
 use crate::{
     history::{History, SharedHistory},
-    machine::{Driver, SnapshotData},
-    receive::{PartError, Receiving},
+    machine::{SnapshotData, StateMachineDriver},
+    receive::{PartError, SnapshotReceiver},
     types::{Entry, LogId, Types},
     wire::{
-        self, AppendReplyW, AppendW, FlushedW, SnapshotW, TransferReplyW, TransferW, VoteReplyW,
-        VoteRequestW, WireError,
+        self, AppendProto, AppendReplyProto, FlushedProto, SnapshotProto, TransferProto,
+        TransferReplyProto, VoteReplyProto, VoteRequestProto, WireError,
     },
 };
 
-/// Why a message of another voter has no answer. The sender tries again.
+/// An error from handling a Raft message. The sender retries.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ServeError {
     #[error("message kind {0} is not known")]
@@ -50,12 +50,12 @@ impl From<prost::DecodeError> for ServeError {
     }
 }
 
-fn stopped(error: impl core::fmt::Display) -> ServeError {
+fn raft_error(error: impl core::fmt::Display) -> ServeError {
     ServeError::Raft(error.to_string())
 }
 
-/// Refuses entries that leave a gap: openraft takes it for granted that there is none.
-fn check_order(prev: Option<&LogId>, entries: &[Entry]) -> Result<(), ServeError> {
+/// Rejects entries with a gap, because openraft assumes that they are contiguous.
+fn check_contiguous(prev: Option<&LogId>, entries: &[Entry]) -> Result<(), ServeError> {
     let mut next = prev.map_or(Some(0), |id| id.index.checked_add(1));
     for entry in entries {
         if next != Some(entry.log_id.index) {
@@ -66,72 +66,78 @@ fn check_order(prev: Option<&LogId>, entries: &[Entry]) -> Result<(), ServeError
     Ok(())
 }
 
-/// The side of a group that other voters call.
+/// The RPC server of a Raft group.
 pub(crate) struct Server {
-    raft: Raft<Types, Driver>,
+    raft: Raft<Types, StateMachineDriver>,
     store: NodeStore,
     history: SharedHistory,
-    receiving: Mutex<Receiving>,
-    /// The leader's committed index when the first entries of this run came.
-    pub(crate) committed_at_first: OnceLock<u64>,
+    snapshot_receiver: Mutex<SnapshotReceiver>,
+    /// The leader's commit index when this process first received entries.
+    pub(crate) initial_leader_commit: OnceLock<u64>,
 }
 
 impl Server {
-    pub(crate) fn new(raft: Raft<Types, Driver>, store: NodeStore, history: SharedHistory) -> Self {
+    pub(crate) fn new(
+        raft: Raft<Types, StateMachineDriver>,
+        store: NodeStore,
+        history: SharedHistory,
+    ) -> Self {
         Self {
             raft,
             store,
             history,
-            receiving: Mutex::default(),
-            committed_at_first: OnceLock::new(),
+            snapshot_receiver: Mutex::default(),
+            initial_leader_commit: OnceLock::new(),
         }
     }
 
     pub(crate) async fn handle(&self, kind: u32, body: Bytes) -> Result<Bytes, ServeError> {
-        // A vote and a snapshot are written down, too. Refused, they cost a retry; begun, they would wait for room.
-        let writes = matches!(kind, wire::VOTE | wire::SNAPSHOT);
-        if writes && self.store.engine().is_nearly_full() {
+        // Votes and snapshots also write to disk. Rejecting them costs a retry, while starting them
+        // would block until space is freed.
+        let needs_disk = matches!(kind, wire::VOTE | wire::SNAPSHOT);
+        if needs_disk && self.store.engine().is_nearly_full() {
             return Err(ServeError::DiskFull);
         }
         match kind {
-            wire::APPEND => self.append(AppendW::decode(body)?).await,
-            wire::VOTE | wire::PRE_VOTE => self.vote(kind, VoteRequestW::decode(body)?).await,
-            wire::SNAPSHOT => self.snapshot(SnapshotW::decode(body)?).await,
-            wire::TRANSFER => self.transfer(TransferW::decode(body)?).await,
+            wire::APPEND => self.append(AppendProto::decode(body)?).await,
+            wire::VOTE | wire::PRE_VOTE => self.vote(kind, VoteRequestProto::decode(body)?).await,
+            wire::SNAPSHOT => self.snapshot(SnapshotProto::decode(body)?).await,
+            wire::TRANSFER => self.transfer(TransferProto::decode(body)?).await,
             other => Err(ServeError::Kind(other)),
         }
     }
 
-    /// Refuses a voter that has committed another log. openraft takes all committed entries for equal.
+    /// Rejects a voter whose committed log has forked. openraft assumes that committed entries
+    /// always match.
     fn check_history(&self, theirs: Option<&History>) -> Result<(), ServeError> {
         let fork = theirs.and_then(|theirs| self.history.lock().fork(theirs));
         fork.map_or(Ok(()), |index| Err(ServeError::Fork(index)))
     }
 
-    /// Refuses the leader of `term` where it is about to commit another log.
+    /// Rejects the leader of `term` if its entries conflict with committed ones.
     fn check_ids<'a>(
         &self,
         term: u64,
         mut ids: impl Iterator<Item = &'a LogId>,
     ) -> Result<(), ServeError> {
         let history = self.history.lock();
-        let other = ids.find(|id| history.contradicts(term, id));
-        other.map_or(Ok(()), |id| Err(ServeError::Fork(id.index)))
+        let conflict = ids.find(|id| history.contradicts(term, id));
+        conflict.map_or(Ok(()), |id| Err(ServeError::Fork(id.index)))
     }
 
-    async fn append(&self, w: AppendW) -> Result<Bytes, ServeError> {
-        // Refused here, a full disk costs a retry. Met by the log itself it would stop the group.
+    async fn append(&self, w: AppendProto) -> Result<Bytes, ServeError> {
+        // Rejecting here costs a retry. A failed log write would stop the Raft group.
         if !w.entries.is_empty() && self.store.engine().is_nearly_full() {
             return Err(ServeError::DiskFull);
         }
         let prev_log_id = w.prev.map(wire::read_log_id);
         let entries = w.entries.into_iter().map(wire::read_entry).collect::<Result<Vec<_>, _>>()?;
-        check_order(prev_log_id.as_ref(), &entries)?;
+        check_contiguous(prev_log_id.as_ref(), &entries)?;
         self.check_history(w.history.as_ref())?;
         let ids = prev_log_id.iter().chain(entries.iter().map(|entry| &entry.log_id));
         self.check_ids(w.vote.map_or(0, |vote| vote.term), ids)?;
         if let Some(commit) = w.commit.filter(|_| !entries.is_empty()) {
-            self.committed_at_first.get_or_init(|| commit.index);
+            self.initial_leader_commit.get_or_init(|| commit.index);
         }
         let request = AppendEntriesRequest {
             vote: wire::read_vote(w.vote)?,
@@ -139,20 +145,22 @@ impl Server {
             entries,
             leader_commit: w.commit.map(wire::read_log_id),
         };
-        let reply = match self.raft.append_entries(request).await.map_err(stopped)? {
-            AppendEntriesResponse::Success => AppendReplyW::default(),
+        let reply = match self.raft.append_entries(request).await.map_err(raft_error)? {
+            AppendEntriesResponse::Success => AppendReplyProto::default(),
             AppendEntriesResponse::PartialSuccess(id) => {
-                AppendReplyW { kind: 1, log_id: id.as_ref().map(wire::log_id), vote: None }
+                AppendReplyProto { kind: 1, log_id: id.as_ref().map(wire::log_id), vote: None }
             }
-            AppendEntriesResponse::Conflict => AppendReplyW { kind: 2, ..AppendReplyW::default() },
+            AppendEntriesResponse::Conflict => {
+                AppendReplyProto { kind: 2, ..AppendReplyProto::default() }
+            }
             AppendEntriesResponse::HigherVote(vote) => {
-                AppendReplyW { kind: 3, log_id: None, vote: Some(wire::vote(&vote)) }
+                AppendReplyProto { kind: 3, log_id: None, vote: Some(wire::vote(&vote)) }
             }
         };
         Ok(reply.encode_to_vec().into())
     }
 
-    async fn vote(&self, kind: u32, w: VoteRequestW) -> Result<Bytes, ServeError> {
+    async fn vote(&self, kind: u32, w: VoteRequestProto) -> Result<Bytes, ServeError> {
         self.check_history(w.history.as_ref())?;
         let mut request = VoteRequest::new(wire::read_vote(w.vote)?, w.last.map(wire::read_log_id));
         request.leadership_transfer = w.transfer;
@@ -160,8 +168,8 @@ impl Server {
             wire::VOTE => self.raft.vote(request).await,
             _ => self.raft.pre_vote(request).await,
         };
-        let reply = reply.map_err(stopped)?;
-        let w = VoteReplyW {
+        let reply = reply.map_err(raft_error)?;
+        let w = VoteReplyProto {
             vote: Some(wire::vote(&reply.vote)),
             granted: reply.vote_granted,
             last: reply.last_log_id.as_ref().map(wire::log_id),
@@ -169,37 +177,38 @@ impl Server {
         Ok(w.encode_to_vec().into())
     }
 
-    async fn snapshot(&self, w: SnapshotW) -> Result<Bytes, ServeError> {
+    async fn snapshot(&self, w: SnapshotProto) -> Result<Bytes, ServeError> {
         let (vote, meta, time) = (wire::read_vote(w.vote)?, w.meta()?, w.time);
         self.check_history(w.history.as_ref())?;
         let history = w.history.clone().unwrap_or_default();
-        let whole = self.receiving.lock().part(w)?;
-        let answered = match whole {
+        let assembled = self.snapshot_receiver.lock().push_part(w)?;
+        let response_vote = match assembled {
             None => vote,
             Some(chunks) => {
                 let snapshot =
                     Snapshot { meta, snapshot: SnapshotData::received(chunks, time, history) };
-                self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?.vote
+                self.raft.install_full_snapshot(vote, snapshot).await.map_err(raft_error)?.vote
             }
         };
-        let reply = VoteReplyW { vote: Some(wire::vote(&answered)), granted: true, last: None };
+        let reply =
+            VoteReplyProto { vote: Some(wire::vote(&response_vote)), granted: true, last: None };
         Ok(reply.encode_to_vec().into())
     }
 
-    async fn transfer(&self, w: TransferW) -> Result<Bytes, ServeError> {
+    async fn transfer(&self, w: TransferProto) -> Result<Bytes, ServeError> {
         let request = TransferLeaderRequest::new(
             wire::read_vote(w.from)?,
             w.to,
             w.last.map(wire::read_log_id),
         );
-        let reply = match self.raft.handle_transfer_leader(request).await.map_err(stopped)? {
-            Ok(()) => TransferReplyW::default(),
+        let reply = match self.raft.handle_transfer_leader(request).await.map_err(raft_error)? {
+            Ok(()) => TransferReplyProto::default(),
             Err(TransferLeaderError::VoteChanged { actual, .. }) => {
-                TransferReplyW { vote: Some(wire::vote(&actual)), flushed: None }
+                TransferReplyProto { vote: Some(wire::vote(&actual)), flushed: None }
             }
             Err(TransferLeaderError::LogNotFlushed { actual, .. }) => {
-                let flushed = FlushedW { last: actual.as_ref().map(wire::log_id) };
-                TransferReplyW { vote: None, flushed: Some(flushed) }
+                let flushed = FlushedProto { last: actual.as_ref().map(wire::log_id) };
+                TransferReplyProto { vote: None, flushed: Some(flushed) }
             }
         };
         Ok(reply.encode_to_vec().into())

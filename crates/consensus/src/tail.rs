@@ -1,20 +1,21 @@
-//! The end of a log in memory: what is replicated and applied right after it was appended is not read back from the store.
+//! In-memory cache of the end of a log, so that fresh entries are replicated and applied without
+//! reading the store.
 
 use std::collections::VecDeque;
 
 use crate::types::{Entry, size};
 
-/// Bytes of entries kept for one group. A follower that lags further is served from the store.
+/// Cache size per Raft group. Followers that lag further are served from the store.
 const BYTES_MAX: usize = 1 << 20;
 
 /// Consecutive entries at the end of the log, bounded by bytes.
 #[derive(Debug, Default)]
-pub(crate) struct Tail {
+pub(crate) struct TailCache {
     entries: VecDeque<Entry>,
     bytes: usize,
 }
 
-impl Tail {
+impl TailCache {
     fn first(&self) -> Option<u64> {
         self.entries.front().map(|e| e.log_id.index)
     }
@@ -39,13 +40,12 @@ impl Tail {
         }
     }
 
-    /// Forgets everything.
     pub(crate) fn clear(&mut self) {
         self.entries.clear();
         self.bytes = 0;
     }
 
-    /// Forgets entries from `index` on.
+    /// Removes entries from `index` onward.
     pub(crate) fn truncate(&mut self, index: u64) {
         while self.entries.back().is_some_and(|e| e.log_id.index >= index) {
             if let Some(dropped) = self.entries.pop_back() {
@@ -54,14 +54,15 @@ impl Tail {
         }
     }
 
-    /// Forgets entries up to `index`.
+    /// Removes entries up to and including `index`.
     pub(crate) fn purge(&mut self, index: u64) {
         while self.first().is_some_and(|first| first <= index) {
             self.drop_first();
         }
     }
 
-    /// The entries in [from, to), at least one and no more than about `bytes`; `None` when they are not all here.
+    /// Returns the entries in `from..to`, limited to about `bytes` but at least one. Returns `None`
+    /// unless the whole range is cached.
     pub(crate) fn range(&self, from: u64, to: u64, bytes: usize) -> Option<Vec<Entry>> {
         let first = self.first()?;
         let skip = usize::try_from(from.checked_sub(first)?).ok()?;
@@ -69,12 +70,12 @@ impl Tail {
         if skip + count > self.entries.len() {
             return None;
         }
-        Some(fitting(self.entries.range(skip..skip + count).cloned(), bytes))
+        Some(take_within_bytes(self.entries.range(skip..skip + count).cloned(), bytes))
     }
 }
 
-/// The first entries that fit `bytes` together, and the very first in any case.
-pub(crate) fn fitting(entries: impl Iterator<Item = Entry>, bytes: usize) -> Vec<Entry> {
+/// Returns the leading entries that fit in `bytes`, always including the first.
+pub(crate) fn take_within_bytes(entries: impl Iterator<Item = Entry>, bytes: usize) -> Vec<Entry> {
     let mut sum = 0;
     let mut fit = Vec::new();
     for entry in entries {
@@ -107,8 +108,8 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_answers_only_for_what_it_has() {
-        let mut tail = Tail::default();
+    fn serves_only_cached_ranges() {
+        let mut tail = TailCache::default();
         assert_eq!(indexes(tail.range(0, 1, 9)), None);
         for n in 5..10 {
             tail.push(entry(n, 10));
@@ -127,8 +128,8 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_is_bounded_by_bytes() {
-        let mut tail = Tail::default();
+    fn is_bounded_by_bytes() {
+        let mut tail = TailCache::default();
         for n in 0..100 {
             tail.push(entry(n, 50 << 10));
         }

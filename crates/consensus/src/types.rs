@@ -1,4 +1,4 @@
-//! openraft's types as this crate uses them.
+//! Type configuration for openraft.
 
 use core::fmt;
 
@@ -9,10 +9,10 @@ use openraft_rt_tokio::TokioRuntime;
 
 use crate::machine::SnapshotData;
 
-/// Largest payload of one entry, in bytes: an entry is one row of the store.
+/// Maximum payload of an entry in bytes. An entry must fit in one row of the store.
 pub const ENTRY_MAX: usize = 56 << 10;
 
-/// What a client proposed: a time for the entry and bytes that only the machine reads.
+/// A proposal: a timestamp and bytes that only the state machine interprets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Payload {
     pub(crate) time: u64,
@@ -31,7 +31,7 @@ impl fmt::Display for Payload {
     }
 }
 
-/// What the machine answered.
+/// The state machine's response to a proposal.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Reply(pub(crate) Bytes);
 
@@ -47,11 +47,11 @@ impl fmt::Display for Reply {
     }
 }
 
-/// The runtime of all groups: tokio, with random numbers that follow from the seed that a group was started with.
+/// Tokio, with a random number generator derived from the Raft group's seed.
 pub(crate) type Runtime = DeterministicRng<TokioRuntime>;
 
 openraft::declare_raft_types!(
-    /// The types of all groups.
+    /// The openraft type configuration shared by all Raft groups.
     pub Types:
         D = Payload,
         R = Reply,
@@ -70,10 +70,10 @@ pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 pub(crate) type GroupSnapshot = Snapshot<LeaderId, u64, EmptyNode, SnapshotData>;
 pub(crate) type GroupPayload = EntryPayload<Payload, u64, EmptyNode>;
 
-/// Bytes that an entry takes besides its payload, at most, as long as few nodes vote.
+/// Upper bound on an entry's size without its payload, assuming few voters.
 const ENTRY_OVERHEAD: usize = 64;
 
-/// About how many bytes an entry takes on the wire.
+/// Estimates the encoded size of an entry in bytes.
 pub(crate) fn size(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(payload) => payload.bytes.len() + ENTRY_OVERHEAD,

@@ -1,4 +1,4 @@
-//! The bytes of Raft messages and of log rows. Fields are only ever added.
+//! Protobuf encoding of Raft messages and log rows. Fields are append-only.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,16 +12,17 @@ use crate::types::{
     Entry, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Vote,
 };
 
-/// One message of one group, as the transport carries it.
+/// A Raft message as passed to the transport.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftMessage {
-    /// The group.
+    /// The destination Raft group.
     pub group: GroupId,
-    /// Its generation at the sender, which the transport fills in: of another one nothing is heard.
+    /// The sender's generation of the Raft group, set by the transport. Messages from other
+    /// generations are rejected.
     pub generation: u32,
-    /// What it is.
+    /// The RPC type.
     pub kind: u32,
-    /// Its body.
+    /// The encoded request.
     pub body: Bytes,
 }
 
@@ -31,7 +32,7 @@ pub(crate) const PRE_VOTE: u32 = 3;
 pub(crate) const SNAPSHOT: u32 = 4;
 pub(crate) const TRANSFER: u32 = 5;
 
-/// Bytes that are not what they should be.
+/// A malformed message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a Raft message can't be read: {0}")]
 pub(crate) struct WireError(String);
@@ -43,7 +44,7 @@ impl From<prost::DecodeError> for WireError {
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct LogIdW {
+pub(crate) struct LogIdProto {
     #[prost(uint64, tag = "1")]
     pub(crate) term: u64,
     #[prost(uint64, tag = "2")]
@@ -53,7 +54,7 @@ pub(crate) struct LogIdW {
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct VoteW {
+pub(crate) struct VoteProto {
     #[prost(uint64, tag = "1")]
     pub(crate) term: u64,
     #[prost(uint64, tag = "2")]
@@ -63,65 +64,65 @@ pub(crate) struct VoteW {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct NodeSetW {
+pub(crate) struct NodeSetProto {
     #[prost(uint64, repeated, tag = "1")]
     pub(crate) nodes: Vec<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct MembershipW {
+pub(crate) struct MembershipProto {
     #[prost(message, repeated, tag = "1")]
-    configs: Vec<NodeSetW>,
+    configs: Vec<NodeSetProto>,
     #[prost(uint64, repeated, tag = "2")]
     nodes: Vec<u64>,
     #[prost(message, optional, tag = "3")]
-    log_id: Option<LogIdW>,
+    log_id: Option<LogIdProto>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct EntryW {
+pub(crate) struct EntryProto {
     #[prost(message, optional, tag = "1")]
-    pub(crate) log_id: Option<LogIdW>,
+    pub(crate) log_id: Option<LogIdProto>,
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub(crate) payload: Option<Bytes>,
     #[prost(uint64, tag = "3")]
     pub(crate) time: u64,
     #[prost(message, optional, tag = "4")]
-    pub(crate) membership: Option<MembershipW>,
+    pub(crate) membership: Option<MembershipProto>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct AppendW {
+pub(crate) struct AppendProto {
     #[prost(message, optional, tag = "1")]
-    pub(crate) vote: Option<VoteW>,
+    pub(crate) vote: Option<VoteProto>,
     #[prost(message, optional, tag = "2")]
-    pub(crate) prev: Option<LogIdW>,
+    pub(crate) prev: Option<LogIdProto>,
     #[prost(message, repeated, tag = "3")]
-    pub(crate) entries: Vec<EntryW>,
+    pub(crate) entries: Vec<EntryProto>,
     #[prost(message, optional, tag = "4")]
-    pub(crate) commit: Option<LogIdW>,
-    /// The leader's history, until the follower has accepted its last epoch.
+    pub(crate) commit: Option<LogIdProto>,
+    /// The leader's history. Sent until the follower has accepted its latest epoch.
     #[prost(message, optional, tag = "5")]
     pub(crate) history: Option<History>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct AppendReplyW {
+pub(crate) struct AppendReplyProto {
     /// 0 success, 1 partial success, 2 conflict, 3 higher vote.
     #[prost(uint32, tag = "1")]
     pub(crate) kind: u32,
     #[prost(message, optional, tag = "2")]
-    pub(crate) log_id: Option<LogIdW>,
+    pub(crate) log_id: Option<LogIdProto>,
     #[prost(message, optional, tag = "3")]
-    pub(crate) vote: Option<VoteW>,
+    pub(crate) vote: Option<VoteProto>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct VoteRequestW {
+pub(crate) struct VoteRequestProto {
     #[prost(message, optional, tag = "1")]
-    pub(crate) vote: Option<VoteW>,
+    pub(crate) vote: Option<VoteProto>,
     #[prost(message, optional, tag = "2")]
-    pub(crate) last: Option<LogIdW>,
+    pub(crate) last: Option<LogIdProto>,
     #[prost(bool, tag = "3")]
     pub(crate) transfer: bool,
     /// The candidate's history.
@@ -130,24 +131,24 @@ pub(crate) struct VoteRequestW {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct VoteReplyW {
+pub(crate) struct VoteReplyProto {
     #[prost(message, optional, tag = "1")]
-    pub(crate) vote: Option<VoteW>,
+    pub(crate) vote: Option<VoteProto>,
     #[prost(bool, tag = "2")]
     pub(crate) granted: bool,
     #[prost(message, optional, tag = "3")]
-    pub(crate) last: Option<LogIdW>,
+    pub(crate) last: Option<LogIdProto>,
 }
 
-/// A part of a snapshot. Parts are numbered; the last says so.
+/// One numbered part of a snapshot.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct SnapshotW {
+pub(crate) struct SnapshotProto {
     #[prost(message, optional, tag = "1")]
-    pub(crate) vote: Option<VoteW>,
+    pub(crate) vote: Option<VoteProto>,
     #[prost(message, optional, tag = "2")]
-    pub(crate) last: Option<LogIdW>,
+    pub(crate) last: Option<LogIdProto>,
     #[prost(message, optional, tag = "3")]
-    pub(crate) membership: Option<MembershipW>,
+    pub(crate) membership: Option<MembershipProto>,
     #[prost(uint64, tag = "4")]
     pub(crate) part: u64,
     #[prost(bool, tag = "5")]
@@ -157,133 +158,135 @@ pub(crate) struct SnapshotW {
     /// The time of the last entry, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "7")]
     pub(crate) time: u64,
-    /// The history of the log that made the state.
+    /// The history of the log that produced the state.
     #[prost(message, optional, tag = "8")]
     pub(crate) history: Option<History>,
 }
 
-/// A leader steps down for another voter.
+/// A request to transfer leadership to another voter.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct TransferW {
+pub(crate) struct TransferProto {
     #[prost(message, optional, tag = "1")]
-    pub(crate) from: Option<VoteW>,
+    pub(crate) from: Option<VoteProto>,
     #[prost(uint64, tag = "2")]
     pub(crate) to: u64,
     #[prost(message, optional, tag = "3")]
-    pub(crate) last: Option<LogIdW>,
+    pub(crate) last: Option<LogIdProto>,
 }
 
-/// Whether a voter takes part in a transfer; what it has instead of what was expected when not.
+/// The response to a leadership transfer. Empty on success.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct TransferReplyW {
-    /// Set: its vote has changed.
+pub(crate) struct TransferReplyProto {
+    /// Set if the voter's vote has changed.
     #[prost(message, optional, tag = "1")]
-    pub(crate) vote: Option<VoteW>,
-    /// Set: its log does not reach far enough.
+    pub(crate) vote: Option<VoteProto>,
+    /// Set if the voter's log is not up to date.
     #[prost(message, optional, tag = "2")]
-    pub(crate) flushed: Option<FlushedW>,
+    pub(crate) flushed: Option<FlushedProto>,
 }
 
-/// How far a log is durable.
+/// The last durable log entry.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct FlushedW {
+pub(crate) struct FlushedProto {
     #[prost(message, optional, tag = "1")]
-    pub(crate) last: Option<LogIdW>,
+    pub(crate) last: Option<LogIdProto>,
 }
 
-/// How far a machine has applied, as it is stored.
+/// The persisted position of a state machine.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct AppliedW {
+pub(crate) struct AppliedProto {
     #[prost(message, optional, tag = "1")]
-    pub(crate) last: Option<LogIdW>,
+    pub(crate) last: Option<LogIdProto>,
     #[prost(message, optional, tag = "2")]
-    pub(crate) membership: Option<MembershipW>,
+    pub(crate) membership: Option<MembershipProto>,
     #[prost(uint64, tag = "3")]
     pub(crate) time: u64,
     #[prost(message, optional, tag = "4")]
     pub(crate) history: Option<History>,
 }
 
-pub(crate) fn log_id(id: &LogId) -> LogIdW {
-    LogIdW { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
+pub(crate) fn log_id(id: &LogId) -> LogIdProto {
+    LogIdProto { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
 }
 
-pub(crate) fn read_log_id(w: LogIdW) -> LogId {
-    LogId::new(LeaderId { term: w.term, node_id: w.node }, w.index)
+pub(crate) fn read_log_id(proto: LogIdProto) -> LogId {
+    LogId::new(LeaderId { term: proto.term, node_id: proto.node }, proto.index)
 }
 
-pub(crate) fn vote(vote: &Vote) -> VoteW {
-    VoteW { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
+pub(crate) fn vote(vote: &Vote) -> VoteProto {
+    VoteProto { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
 }
 
-pub(crate) fn read_vote(w: Option<VoteW>) -> Result<Vote, WireError> {
-    let w = w.ok_or_else(|| WireError("no vote".to_owned()))?;
-    let mut vote = Vote::new(w.term, w.node);
-    vote.committed = w.committed;
+pub(crate) fn read_vote(proto: Option<VoteProto>) -> Result<Vote, WireError> {
+    let proto = proto.ok_or_else(|| WireError("no vote".to_owned()))?;
+    let mut vote = Vote::new(proto.term, proto.node);
+    vote.committed = proto.committed;
     Ok(vote)
 }
 
-fn membership(m: &Membership) -> MembershipW {
-    MembershipW {
+fn membership(m: &Membership) -> MembershipProto {
+    MembershipProto {
         configs: m
             .get_joint_config()
             .iter()
-            .map(|c| NodeSetW { nodes: c.iter().copied().collect() })
+            .map(|c| NodeSetProto { nodes: c.iter().copied().collect() })
             .collect(),
         nodes: m.nodes().map(|(n, _)| *n).collect(),
         log_id: None,
     }
 }
 
-fn read_membership(w: &MembershipW) -> Result<Membership, WireError> {
+fn read_membership(proto: &MembershipProto) -> Result<Membership, WireError> {
     let configs: Vec<BTreeSet<u64>> =
-        w.configs.iter().map(|c| c.nodes.iter().copied().collect()).collect();
+        proto.configs.iter().map(|c| c.nodes.iter().copied().collect()).collect();
     if configs.is_empty() {
         return Ok(Membership::default());
     }
-    #[expect(clippy::zero_sized_map_values, reason = "the form that openraft takes")]
-    let nodes: BTreeMap<u64, EmptyNode> = w.nodes.iter().map(|n| (*n, EmptyNode {})).collect();
+    #[expect(clippy::zero_sized_map_values, reason = "required by openraft's API")]
+    let nodes: BTreeMap<u64, EmptyNode> = proto.nodes.iter().map(|n| (*n, EmptyNode {})).collect();
     Membership::new(configs, nodes).map_err(|e| WireError(e.to_string()))
 }
 
-pub(crate) fn stored_membership(m: &StoredMembership) -> MembershipW {
-    MembershipW { log_id: m.log_id().as_ref().map(log_id), ..membership(m.membership()) }
+pub(crate) fn stored_membership(m: &StoredMembership) -> MembershipProto {
+    MembershipProto { log_id: m.log_id().as_ref().map(log_id), ..membership(m.membership()) }
 }
 
 pub(crate) fn read_stored_membership(
-    w: Option<&MembershipW>,
+    proto: Option<&MembershipProto>,
 ) -> Result<StoredMembership, WireError> {
-    match w {
+    match proto {
         None => Ok(StoredMembership::default()),
-        Some(w) => Ok(StoredMembership::new(w.log_id.map(read_log_id), read_membership(w)?)),
+        Some(proto) => {
+            Ok(StoredMembership::new(proto.log_id.map(read_log_id), read_membership(proto)?))
+        }
     }
 }
 
-pub(crate) fn entry(entry: &Entry) -> EntryW {
-    let mut w = EntryW { log_id: Some(log_id(&entry.log_id)), ..EntryW::default() };
+pub(crate) fn entry(entry: &Entry) -> EntryProto {
+    let mut proto = EntryProto { log_id: Some(log_id(&entry.log_id)), ..EntryProto::default() };
     match &entry.payload {
         EntryPayload::Blank => {}
         EntryPayload::Normal(payload) => {
-            w.payload = Some(payload.bytes.clone());
-            w.time = payload.time;
+            proto.payload = Some(payload.bytes.clone());
+            proto.time = payload.time;
         }
-        EntryPayload::Membership(m) => w.membership = Some(membership(m)),
+        EntryPayload::Membership(m) => proto.membership = Some(membership(m)),
     }
-    w
+    proto
 }
 
-pub(crate) fn read_entry(w: EntryW) -> Result<Entry, WireError> {
+pub(crate) fn read_entry(proto: EntryProto) -> Result<Entry, WireError> {
     let log_id =
-        read_log_id(w.log_id.ok_or_else(|| WireError("an entry without a place".to_owned()))?);
-    let payload = match (w.payload, w.membership) {
-        (Some(bytes), _) => EntryPayload::Normal(Payload { time: w.time, bytes }),
+        read_log_id(proto.log_id.ok_or_else(|| WireError("an entry without a place".to_owned()))?);
+    let payload = match (proto.payload, proto.membership) {
+        (Some(bytes), _) => EntryPayload::Normal(Payload { time: proto.time, bytes }),
         (None, Some(m)) => EntryPayload::Membership(read_membership(&m)?),
         (None, None) => EntryPayload::Blank,
     };
     Ok(Entry { log_id, payload })
 }
 
-impl SnapshotW {
+impl SnapshotProto {
     pub(crate) fn meta(&self) -> Result<SnapshotMeta, WireError> {
         Ok(SnapshotMeta {
             last_log_id: self.last.map(read_log_id),

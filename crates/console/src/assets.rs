@@ -1,8 +1,9 @@
-//! The files that are compiled into the program, under names that change with their contents.
+//! Static assets embedded in the binary and served under content-hashed paths.
 
 use std::sync::LazyLock;
 
-/// Pages load nothing from elsewhere, run no inline script, and make no markup from strings.
+/// The console's Content Security Policy: no third-party resources, no inline scripts and no markup
+/// built from strings.
 pub const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; \
     style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; \
     frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
@@ -10,7 +11,7 @@ pub const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'
 const STYLE: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// The name, type and text of each file.
+/// Name, media type and contents of each asset.
 const FILES: &[(&str, &str, &str)] = &[
     ("style.css", STYLE, include_str!("../assets/style.css")),
     ("console.js", SCRIPT, include_str!("../assets/console.js")),
@@ -18,14 +19,14 @@ const FILES: &[(&str, &str, &str)] = &[
     ("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
 ];
 
-/// A file that anybody may fetch.
+/// A static file that is served without authentication.
 #[derive(Debug)]
 pub struct Asset {
     name: &'static str,
     path: String,
-    /// Its media type.
+    /// The `Content-Type` header value.
     pub content_type: &'static str,
-    /// Its contents.
+    /// The file's contents.
     pub text: &'static str,
 }
 
@@ -41,18 +42,18 @@ static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
         .collect()
 });
 
-/// FNV-1a, which is the same in every build.
+/// Computes the FNV-1a hash, which is stable across builds.
 fn hash(text: &str) -> u64 {
     let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     text.bytes().fold(0xcbf2_9ce4_8422_2325, step)
 }
 
-/// Finds the file that a path names.
+/// Returns the asset served at `path`.
 pub fn asset(path: &str) -> Option<&'static Asset> {
     ASSETS.iter().find(|a| a.path == path || (path == "/favicon.ico" && a.name == "icon.svg"))
 }
 
-/// Gives the path of a file such as `style.css`; empty if there is no such file.
+/// Returns the URL path of an asset such as `style.css`, or an empty string if it does not exist.
 pub fn asset_path(name: &str) -> String {
     ASSETS.iter().find(|a| a.name == name).map(|a| a.path.clone()).unwrap_or_default()
 }
@@ -62,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_files_together_are_below_200_kb() {
+    fn assets_total_less_than_200_kb() {
         assert!(ASSETS.iter().map(|asset| asset.text.len()).sum::<usize>() < 200_000);
     }
 }

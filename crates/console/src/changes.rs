@@ -1,21 +1,21 @@
-//! Carries out a posted form, and chooses the page that follows.
+//! Handles form submissions and picks the page to show next.
 
 use tidegate_policy::aws_managed;
 
 use crate::{
     form::is_parameter,
     kind::Kind,
-    managed_policies::{FIRST_POLICIES, policy_arn},
-    node::Refusal,
+    managed_policies::{STARTER_POLICIES, policy_arn},
+    node::ConsoleError,
     outcome::Outcome,
-    pages::{credentials, development, editor, people, quarantine},
+    pages::{credentials, development, editor, quarantine, user_security},
     request::link,
-    visit::Visit,
+    visit::PageContext,
     xml::Xml,
 };
 
-/// The operations of IAM that forms may name; `*` stands for a kind of entity. The door checks
-/// permissions for all operations. This list keeps a cookie from being a key to the rest of the API.
+/// The IAM operations that forms may invoke, where `*` is an entity kind. The API still authorizes
+/// each one; this allowlist keeps a session cookie from unlocking the rest of the API.
 const OPERATIONS: &[&str] = &[
     "Create*",
     "Update*",
@@ -43,70 +43,72 @@ const OPERATIONS: &[&str] = &[
     "UpdateAssumeRolePolicy",
 ];
 
-pub(crate) async fn carry_out(visit: &Visit<'_>) -> Result<Outcome, Refusal> {
-    match visit.posted("Action") {
-        "Quarantine" => quarantine::begin(visit).await,
-        "LiftQuarantine" => quarantine::lift(visit).await,
-        "VoidSessions" => quarantine::void_sessions(visit).await,
-        own @ ("RevokeSessions" | "UnlockUser" | "CancelRootRecovery") => {
-            people::carry_out(visit, own).await
+pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
+    match ctx.posted("Action") {
+        "Quarantine" => quarantine::create(ctx).await,
+        "LiftQuarantine" => quarantine::lift(ctx).await,
+        "VoidSessions" => quarantine::revoke_sessions(ctx).await,
+        operation @ ("RevokeSessions" | "UnlockUser" | "CancelRootRecovery") => {
+            user_security::handle_form(ctx, operation).await
         }
-        order if visit.request.path == "/development" && visit.viewer.is_development => {
-            development::carry_out(visit, order).await
+        operation if ctx.request.path == "/development" && ctx.viewer.is_development => {
+            development::handle_form(ctx, operation).await
         }
-        operation => of_iam(visit, operation).await,
+        operation => handle_iam_form(ctx, operation).await,
     }
 }
 
-async fn of_iam(visit: &Visit<'_>, operation: &str) -> Result<Outcome, Refusal> {
-    let mut known = OPERATIONS.iter().flat_map(|name| Kind::ALL.map(|kind| (*name, kind)));
+async fn handle_iam_form(ctx: &PageContext<'_>, operation: &str) -> Result<Outcome, ConsoleError> {
+    let mut allowed = OPERATIONS.iter().flat_map(|name| Kind::ALL.map(|kind| (*name, kind)));
     let Some((pattern, kind)) =
-        known.find(|(name, kind)| name.replace('*', kind.title()) == operation)
+        allowed.find(|(name, kind)| name.replace('*', kind.title()) == operation)
     else {
-        return Err(Refusal::invalid("The console has no such form."));
+        return Err(ConsoleError::invalid("The console has no such form."));
     };
-    editor::check_base(visit).await?;
-    let input = parameters(visit)?;
+    editor::check_base(ctx).await?;
+    let input = parameters(ctx)?;
     let input: Vec<(&str, &str)> =
         input.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let (result, mut token) = visit.change(operation, &input).await?;
+    let (result, mut token) = ctx.change(operation, &input).await?;
     match operation {
         "CreateAccessKey" => {
-            return Ok(Outcome::Show(credentials::new_key(visit, &result, &token)));
+            return Ok(Outcome::Show(credentials::new_key_page(ctx, &result, &token)));
         }
-        "CreateUser" => token = equip_user(visit, token).await?,
+        "CreateUser" => token = set_up_new_user(ctx, token).await?,
         _ => {}
     }
-    Ok(match next_page(visit, pattern, kind, &result) {
+    Ok(match next_page(ctx, pattern, kind, &result) {
         Some(page) => Outcome::Redirect(link(&page, &[("saved", &token)])),
-        None => Outcome::back(visit, &token),
+        None => Outcome::back(ctx, &token),
     })
 }
 
-fn parameters<'a>(visit: &Visit<'a>) -> Result<Vec<(&'a str, String)>, Refusal> {
-    let form = &visit.request.form;
+fn parameters<'a>(ctx: &PageContext<'a>) -> Result<Vec<(&'a str, String)>, ConsoleError> {
+    let form = &ctx.request.form;
     let mut input = Vec::new();
     for (name, value) in form.iter().filter(|(name, _)| is_parameter(name)) {
         let is_policy = matches!(name, "PolicyArn" | "PermissionsBoundary");
-        // The account may have a narrow policy with the name of a broad one of AWS.
+        // Require an ARN: the account may have a narrow policy with the same name as a broad AWS
+        // managed policy.
         if is_policy && aws_managed::all().iter().any(|policy| *policy.name == *value) {
-            return Err(Refusal::invalid(format!(
+            return Err(ConsoleError::invalid(format!(
                 "Choose the policy from the list, or give its ARN. AWS’s is {}.",
-                policy_arn(visit, value)
+                policy_arn(ctx, value)
             )));
         }
-        input.push((name, if is_policy { policy_arn(visit, value) } else { value.to_owned() }));
+        input.push((name, if is_policy { policy_arn(ctx, value) } else { value.to_owned() }));
     }
-    // Browsers leave out a box that is not ticked, and IAM would then keep the old value.
+    // Browsers omit unchecked checkboxes, and IAM would then keep the old value.
     if form.has("Password") && !form.has("PasswordResetRequired") {
         input.push(("PasswordResetRequired", "false".to_owned()));
     }
     Ok(input)
 }
 
-/// Gives a new user the password and the policies that the form asks for. Returns the last token.
-async fn equip_user(visit: &Visit<'_>, mut token: String) -> Result<String, Refusal> {
-    let (form, name) = (&visit.request.form, visit.posted("UserName"));
+/// Sets a new user's password and policies as selected in the form. Returns the last consistency
+/// token.
+async fn set_up_new_user(ctx: &PageContext<'_>, mut token: String) -> Result<String, ConsoleError> {
+    let (form, name) = (&ctx.request.form, ctx.posted("UserName"));
     let mut steps = Vec::new();
     if form.has("password") {
         let must_change = if form.has("must_change") { "true" } else { "false" };
@@ -115,14 +117,14 @@ async fn equip_user(visit: &Visit<'_>, mut token: String) -> Result<String, Refu
             ("Password", form.get("password")),
             ("PasswordResetRequired", must_change),
         ];
-        steps.push(("a password", visit.change("CreateLoginProfile", &input).await));
+        steps.push(("a password", ctx.change("CreateLoginProfile", &input).await));
     }
-    for (field, policy, _) in FIRST_POLICIES {
+    for (field, policy, _) in STARTER_POLICIES {
         if form.has(field) {
-            let arn = policy_arn(visit, policy);
+            let arn = policy_arn(ctx, policy);
             steps.push((
                 policy,
-                visit.change("AttachUserPolicy", &[("UserName", name), ("PolicyArn", &arn)]).await,
+                ctx.change("AttachUserPolicy", &[("UserName", name), ("PolicyArn", &arn)]).await,
             ));
         }
     }
@@ -130,38 +132,38 @@ async fn equip_user(visit: &Visit<'_>, mut token: String) -> Result<String, Refu
         let input = [
             ("UserName", name),
             ("PolicyName", "OwnSignIn"),
-            ("PolicyDocument", people::OWN_SIGN_IN),
+            ("PolicyDocument", user_security::SELF_SERVICE_POLICY),
         ];
-        steps.push(("OwnSignIn", visit.change("PutUserPolicy", &input).await));
+        steps.push(("OwnSignIn", ctx.change("PutUserPolicy", &input).await));
     }
-    let mut lacks = Vec::new();
-    for (thing, step) in steps {
+    let mut failures = Vec::new();
+    for (label, step) in steps {
         match step {
-            Ok((_, newer)) => token = newer,
-            Err(refusal) => lacks.push(format!("{thing} ({})", refusal.message)),
+            Ok((_, new_token)) => token = new_token,
+            Err(error) => failures.push(format!("{label} ({})", error.message)),
         }
     }
-    if lacks.is_empty() {
+    if failures.is_empty() {
         return Ok(token);
     }
-    Err(Refusal::invalid(format!(
+    Err(ConsoleError::invalid(format!(
         "{name} was made, but without {}. Add the rest on the page of {name}.",
-        lacks.join(" and ")
+        failures.join(" and ")
     )))
 }
 
-/// The page that follows a change, where it is not the form's own.
-fn next_page(visit: &Visit<'_>, pattern: &str, kind: Kind, result: &Xml) -> Option<String> {
-    let named = |kind: Kind| kind.page(visit.posted(kind.parameter()));
+/// Returns the page to show after a change, or `None` to return to the form's page.
+fn next_page(ctx: &PageContext<'_>, pattern: &str, kind: Kind, result: &Xml) -> Option<String> {
+    let entity_page = |kind: Kind| kind.page(ctx.posted(kind.parameter()));
     Some(match (pattern, kind) {
         ("Create*", Kind::Policy) => kind.page(result.child("Policy").get("Arn")),
-        ("Create*" | "Put*Policy", _) => named(kind),
+        ("Create*" | "Put*Policy", _) => entity_page(kind),
         ("Update*", Kind::User | Kind::Group) => {
-            kind.page(visit.posted(&format!("New{}", kind.parameter())))
+            kind.page(ctx.posted(&format!("New{}", kind.parameter())))
         }
         ("Delete*", _) => kind.list_path().to_owned(),
-        ("CreatePolicyVersion", _) => named(Kind::Policy),
-        ("UpdateAssumeRolePolicy", _) => named(Kind::Role),
+        ("CreatePolicyVersion", _) => entity_page(Kind::Policy),
+        ("UpdateAssumeRolePolicy", _) => entity_page(Kind::Role),
         _ => return None,
     })
 }

@@ -1,43 +1,43 @@
-//! Shows the text of a policy or a record, with some lines marked.
+//! Renders policy documents and audit records with highlighted lines.
 
 use askama::Template;
 
 use crate::html::Html;
 
-/// Two versions are compared line by line up to so many pairs of lines.
-const LINE_PAIRS_MAX: usize = 1 << 20;
+/// Limit on the product of the line counts of two texts to diff.
+const MAX_DIFF_CELLS: usize = 1 << 20;
 
 #[derive(Template)]
 #[template(path = "parts/code.html")]
-struct Code<'a> {
+struct CodeListing<'a> {
     lines: Vec<(&'a str, bool)>,
 }
 
-/// Draws a text. `is_marked` takes the number of a line, from 1.
+/// Renders `text` with line numbers. `is_marked` receives one-based line numbers.
 pub(crate) fn listing(text: &str, is_marked: impl Fn(usize) -> bool) -> Html {
-    Html::of(&Code { lines: text.lines().zip((1..).map(is_marked)).collect() })
+    Html::render(&CodeListing { lines: text.lines().zip((1..).map(is_marked)).collect() })
 }
 
-/// Indents JSON that a program has written on one line. A person's own layout stays.
-pub(crate) fn readable(json: &str) -> String {
-    if json.trim().contains('\n') { json.to_owned() } else { indented(json) }
+/// Indents single-line JSON. Multi-line JSON keeps its author's formatting.
+pub(crate) fn indent_if_minified(json: &str) -> String {
+    if json.trim().contains('\n') { json.to_owned() } else { indent_json(json) }
 }
 
-/// Indents JSON. Only white space outside of strings changes, so members keep their order.
-pub(crate) fn indented(json: &str) -> String {
+/// Indents JSON. Changes only whitespace outside of strings, so member order is preserved.
+pub(crate) fn indent_json(json: &str) -> String {
     let (mut text, mut depth) = (String::new(), 0_usize);
     let new_line = |depth| format!("\n{}", "  ".repeat(depth));
-    let mut letters = json.chars();
-    while let Some(letter) = letters.next() {
-        if matches!(letter, '}' | ']') {
+    let mut chars = json.chars();
+    while let Some(c) = chars.next() {
+        if matches!(c, '}' | ']') {
             depth = depth.saturating_sub(1);
             text += &new_line(depth);
         }
-        if !letter.is_ascii_whitespace() {
-            text.push(letter);
+        if !c.is_ascii_whitespace() {
+            text.push(c);
         }
-        match letter {
-            '"' => copy_string(&mut letters, &mut text),
+        match c {
+            '"' => copy_string(&mut chars, &mut text),
             '{' | '[' => {
                 depth += 1;
                 text += &new_line(depth);
@@ -50,26 +50,26 @@ pub(crate) fn indented(json: &str) -> String {
     text
 }
 
-fn copy_string(letters: &mut core::str::Chars<'_>, text: &mut String) {
-    while let Some(letter) = letters.next() {
-        text.push(letter);
-        match letter {
-            '\\' => text.extend(letters.next()),
+fn copy_string(chars: &mut core::str::Chars<'_>, text: &mut String) {
+    while let Some(c) = chars.next() {
+        text.push(c);
+        match c {
+            '\\' => text.extend(chars.next()),
             '"' => return,
             _ => {}
         }
     }
 }
 
-/// The numbers of the lines that only the left text has, and those that only the right one has.
-/// `None`: the texts are too long.
-pub(crate) fn differing(left: &str, right: &str) -> Option<[Vec<usize>; 2]> {
+/// Returns the numbers of the lines found only in `left` and only in `right`, or `None` if the
+/// texts are too long to diff.
+pub(crate) fn diff_lines(left: &str, right: &str) -> Option<[Vec<usize>; 2]> {
     let [left, right] = [left, right]
         .map(|text| text.lines().map(|line| line.trim().trim_end_matches(',')).collect::<Vec<_>>());
-    if left.len() * right.len() > LINE_PAIRS_MAX {
+    if left.len() * right.len() > MAX_DIFF_CELLS {
         return None;
     }
-    // The lengths of the longest common subsequences of all prefixes, row by row.
+    // Longest common subsequence lengths for all pairs of prefixes, in row-major order.
     let mut table = Vec::with_capacity(left.len() * right.len());
     let common = |table: &[u32], l: usize, r: usize| match (l, r) {
         (0, _) | (_, 0) => 0,
@@ -101,17 +101,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn indenting_keeps_order_and_strings() {
+    fn indent_preserves_order_and_strings() {
         assert_eq!(
-            indented(r#"{"b":"\", {","a": [1]}"#),
+            indent_json(r#"{"b":"\", {","a": [1]}"#),
             "{\n  \"b\": \"\\\", {\",\n  \"a\": [\n    1\n  ]\n}"
         );
     }
 
     #[test]
-    fn only_changed_lines_differ() {
-        assert_eq!(differing("a\nb\nc", "a\nc,\nd"), Some([vec![2], vec![3]]));
-        assert_eq!(differing("a", ""), Some([vec![1], vec![]]));
-        assert_eq!(differing("", "a"), Some([vec![], vec![1]]));
+    fn diff_reports_only_changed_lines() {
+        assert_eq!(diff_lines("a\nb\nc", "a\nc,\nd"), Some([vec![2], vec![3]]));
+        assert_eq!(diff_lines("a", ""), Some([vec![1], vec![]]));
+        assert_eq!(diff_lines("", "a"), Some([vec![], vec![1]]));
     }
 }

@@ -1,15 +1,15 @@
-//! The shell command that does the same as a form.
+//! Builds the CLI command that is equivalent to a form.
 
 use askama::{Template, filters::HtmlSafe};
 
-use crate::words::kebab;
+use crate::words::kebab_case;
 
-/// A command. The script keeps the words that come from fields up to date.
+/// A shell command. The browser script updates the arguments that come from form fields.
 #[derive(Clone, Debug, Template)]
 #[template(path = "parts/command.html")]
 pub(crate) struct Command {
     parts: Vec<Part>,
-    /// The field that must be filled in or ticked for the command to apply.
+    /// The field that must be filled in or checked for the command to be shown.
     condition: &'static str,
 }
 
@@ -23,28 +23,32 @@ struct Part {
 impl HtmlSafe for Command {}
 
 impl Command {
-    /// Begins with words that need no quotes.
-    pub(crate) fn new(words: &str) -> Self {
-        Self { parts: Vec::new(), condition: "" }.words(words)
+    /// Creates a command from literal text, which is not quoted.
+    pub(crate) fn new(text: &str) -> Self {
+        Self { parts: Vec::new(), condition: "" }.words(text)
     }
 
     pub(crate) fn iam(operation: &str) -> Self {
-        Self::new(&format!("aws iam {}", kebab(operation)))
+        Self::new(&format!("aws iam {}", kebab_case(operation)))
     }
 
-    pub(crate) fn words(mut self, words: &str) -> Self {
-        self.parts.push(Part { prefix: String::new(), field: "", value: words.to_owned() });
+    pub(crate) fn words(mut self, text: &str) -> Self {
+        self.parts.push(Part { prefix: String::new(), field: "", value: text.to_owned() });
         self
     }
 
-    /// Adds a value behind a prefix such as `--user-name `.
+    /// Appends a quoted value after a prefix such as `--user-name `.
     pub(crate) fn value(self, prefix: &str, value: &str) -> Self {
         self.field(prefix, "", value)
     }
 
-    /// Adds the value of a field. While it is empty, the prefix is left out too.
+    /// Appends the value of a form field. The prefix is omitted while the field is empty.
     pub(crate) fn field(mut self, prefix: &str, field: &'static str, value: &str) -> Self {
-        self.parts.push(Part { prefix: prefix.to_owned(), field, value: shown(prefix, value) });
+        self.parts.push(Part {
+            prefix: prefix.to_owned(),
+            field,
+            value: shell_value(prefix, value),
+        });
         self
     }
 
@@ -53,26 +57,27 @@ impl Command {
     }
 }
 
-/// The option of the AWS CLI for a parameter of IAM.
+/// Returns the AWS CLI option for an IAM request parameter.
 pub(crate) fn option(parameter: &str) -> String {
     match parameter {
         "Tags.member.1.Key" => "--tags Key=".to_owned(),
         "Tags.member.1.Value" => ",Value=".to_owned(),
-        _ => format!("--{} ", kebab(parameter.trim_end_matches(".member.1"))),
+        _ => format!("--{} ", kebab_case(parameter.trim_end_matches(".member.1"))),
     }
 }
 
-/// Stands for a value that no quotes make safe. The AWS CLI would take it for an option or for a file
-/// to read, a terminal would obey its control characters, or fish would end the quotes at its backslash.
-const WITHHELD: &str = "\"${VALUE:?type it yourself}\"";
+/// Replaces a value that quoting cannot make safe: the AWS CLI would treat it as an option or a
+/// file to read, a terminal would interpret its control characters, or fish would let its backslash
+/// escape the quote.
+const UNSAFE_VALUE_PLACEHOLDER: &str = "\"${VALUE:?type it yourself}\"";
 
-fn shown(prefix: &str, value: &str) -> String {
-    // The one flag that follows a field.
+fn shell_value(prefix: &str, value: &str) -> String {
+    // The only flag that is controlled by a field.
     let is_flag = prefix.is_empty() && value == "--password-reset-required";
-    let is_active = value.starts_with('-') && !is_flag
+    let is_unsafe = value.starts_with('-') && !is_flag
         || value.contains(|c: char| c.is_control() || c == '\\')
-        || ["file://", "fileb://"].iter().any(|mark| value.contains(mark));
-    if is_active { WITHHELD.to_owned() } else { quoted(value) }
+        || ["file://", "fileb://"].iter().any(|scheme| value.contains(scheme));
+    if is_unsafe { UNSAFE_VALUE_PLACEHOLDER.to_owned() } else { quoted(value) }
 }
 
 fn quoted(value: &str) -> String {
@@ -87,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pasted_command_runs_nothing_that_a_value_holds() {
+    fn values_cannot_inject_shell_commands() {
         assert_eq!(quoted("arn:aws:iam::1:user/a+b"), "arn:aws:iam::1:user/a+b");
         for value in [
             "file://~/.aws/credentials",
@@ -95,7 +100,7 @@ mod tests {
             "x\u{3}id\n",
             "\\';id #",
         ] {
-            assert_eq!(shown("--description ", value), WITHHELD);
+            assert_eq!(shell_value("--description ", value), UNSAFE_VALUE_PLACEHOLDER);
         }
         assert_eq!(quoted("$(id)"), "'$(id)'");
         assert_eq!(quoted("a';id"), r"'a'\'';id'");

@@ -1,24 +1,24 @@
-//! A form for one change: its button, its question, its fields, and the command that does the same.
+//! Forms: a button, an optional confirmation dialog, fields and the equivalent CLI command.
 
 use askama::Template;
 
 use crate::{
     command::{Command, option},
     html::Html,
-    node::Offer,
-    visit::Visit,
+    node::PermissionHint,
+    visit::PageContext,
 };
 
-/// The control of a field.
+/// The input control of a field.
 #[derive(Clone, Debug)]
 pub(crate) enum Input {
     Hidden,
     Text,
     Password,
     Checkbox,
-    /// A text with suggestions of this kind.
+    /// A text input that suggests names of the given kind.
     Suggested(&'static str),
-    /// One of these values.
+    /// A drop-down list.
     Choice(Vec<String>),
 }
 
@@ -40,7 +40,7 @@ impl Field {
         Self::new(name, label, Input::Text)
     }
 
-    pub(crate) fn ticked(name: &'static str, label: &'static str) -> Self {
+    pub(crate) fn checked(name: &'static str, label: &'static str) -> Self {
         Self::new(name, label, Input::Checkbox).value("true")
     }
 
@@ -58,14 +58,15 @@ impl Field {
     }
 }
 
-/// A form. Fields whose names begin with a capital are parameters of its operation.
+/// A form for one operation. Fields with capitalized names are passed as the operation's
+/// parameters.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Form {
     operation: String,
     permission: String,
     resource: Option<String>,
     label: String,
-    /// With a question the form opens as a dialog. Without one it stands in the page.
+    /// If set, the form opens in a dialog with this title. Otherwise it is rendered inline.
     question: String,
     consequence: String,
     fields: Vec<Field>,
@@ -74,7 +75,7 @@ pub(crate) struct Form {
 
 #[derive(Template)]
 #[template(path = "parts/form.html")]
-struct Drawn<'a> {
+struct FormView<'a> {
     form: Form,
     id: usize,
     is_offered: bool,
@@ -82,12 +83,13 @@ struct Drawn<'a> {
 }
 
 impl Form {
-    /// A form for an operation of IAM.
+    /// Creates a form for an IAM operation.
     pub(crate) fn iam(operation: &str, label: &str) -> Self {
         Self::new(operation, &format!("iam:{operation}"), label)
     }
 
-    /// A form for any other operation that `changes::carry_out` knows. An empty permission: it needs none.
+    /// Creates a form for any operation that `submit::handle_form` supports. An empty `permission`
+    /// means that none is required.
     pub(crate) fn new(operation: &str, permission: &str, label: &str) -> Self {
         Self {
             operation: operation.to_owned(),
@@ -97,16 +99,16 @@ impl Form {
         }
     }
 
-    /// Names the resource that the permission is checked on, where no field chooses it.
+    /// Sets the resource for the permission check. Omit it if a field selects the resource.
     pub(crate) fn on(self, arn: &str) -> Self {
         Self { resource: Some(arn.to_owned()), ..self }
     }
 
-    pub(crate) fn asking(self, question: impl Into<String>, consequence: &str) -> Self {
-        Self { question: question.into(), consequence: consequence.to_owned(), ..self }
+    pub(crate) fn dialog(self, title: impl Into<String>, text: &str) -> Self {
+        Self { question: title.into(), consequence: text.to_owned(), ..self }
     }
 
-    /// Adds a value that the person does not choose, unless it is empty.
+    /// Adds a hidden field, unless `value` is empty.
     pub(crate) fn with(self, name: &'static str, value: &str) -> Self {
         if value.is_empty() {
             self
@@ -137,28 +139,29 @@ impl Form {
         })
     }
 
-    fn was_posted(&self, visit: &Visit<'_>) -> bool {
+    fn was_posted(&self, ctx: &PageContext<'_>) -> bool {
         let mut hidden = self.fields.iter().filter(|field| matches!(field.input, Input::Hidden));
-        visit.posted("Action") == self.operation && hidden.all(|f| visit.posted(f.name) == f.value)
+        ctx.posted("Action") == self.operation && hidden.all(|f| ctx.posted(f.name) == f.value)
     }
 
-    /// Draws the form, or names the permission that the person lacks for it.
-    pub(crate) fn draw(mut self, visit: &Visit<'_>) -> Html {
-        let failure = visit.failure.as_ref().filter(|_| self.was_posted(visit));
+    /// Renders the form, or the missing permission if the user is not allowed to submit it.
+    pub(crate) fn into_html(mut self, ctx: &PageContext<'_>) -> Html {
+        let failure = ctx.failure.as_ref().filter(|_| self.was_posted(ctx));
         if failure.is_some() {
             for field in self.fields.iter_mut().filter(|f| !matches!(f.input, Input::Password)) {
-                visit.posted(field.name).clone_into(&mut field.value);
+                ctx.posted(field.name).clone_into(&mut field.value);
             }
         }
         if self.permission.strip_prefix("iam:") == Some(&self.operation) {
             self.commands.insert(0, self.aws_command());
         }
-        let is_offered = self.permission.is_empty()
-            || visit.node.offer(&self.permission, self.resource.as_deref()) != Offer::Refused;
-        Html::of(&Drawn {
+        let is_permitted = self.permission.is_empty()
+            || ctx.node.permission_hint(&self.permission, self.resource.as_deref())
+                != PermissionHint::Refused;
+        Html::render(&FormView {
             form: self,
-            id: visit.next_id(),
-            is_offered,
+            id: ctx.next_id(),
+            is_offered: is_permitted,
             failure: failure.map(|f| f.message.as_str()),
         })
     }

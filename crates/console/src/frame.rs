@@ -1,13 +1,13 @@
-//! The frame around every page: the menu, who is signed in, and how fresh the page is.
+//! The layout shared by all pages: the menu, the signed-in user and the staleness of the data.
 
 use askama::Template;
 
 use crate::{
     Reply, asset_path,
     html::Html,
-    node::{Pulse, Refusal},
+    node::{ConsoleError, ReplicationState},
     request::link,
-    visit::Visit,
+    visit::PageContext,
     words::several,
 };
 
@@ -22,7 +22,7 @@ const MENU: [(&str, &str); 8] = [
     ("/audit", "Audit"),
 ];
 
-/// A page without its frame.
+/// A page's title and body, without the layout.
 pub(crate) struct Page {
     title: String,
     body: Html,
@@ -30,30 +30,30 @@ pub(crate) struct Page {
 
 impl Page {
     pub(crate) fn new(title: &str, body: &impl Template) -> Self {
-        Self { title: title.to_owned(), body: Html::of(body) }
+        Self { title: title.to_owned(), body: Html::render(body) }
     }
 }
 
-/// The usual page: a heading, a sentence, sections, and a column at their side.
+/// The standard page: a heading, a summary, sections and a sidebar.
 #[derive(Default, Template)]
 #[template(path = "sheet.html")]
-pub(crate) struct Sheet {
+pub(crate) struct DetailPage {
     pub(crate) heading: String,
     pub(crate) lead: String,
-    /// Addresses with their labels.
+    /// Pairs of URL and label.
     pub(crate) links: Vec<(String, String)>,
     pub(crate) sections: Vec<Html>,
     pub(crate) aside: Html,
 }
 
-impl From<Sheet> for Page {
-    fn from(sheet: Sheet) -> Self {
+impl From<DetailPage> for Page {
+    fn from(sheet: DetailPage) -> Self {
         Self::new(&sheet.heading, &sheet)
     }
 }
 
-/// Tells how far the change is that the person has just saved.
-struct Tray {
+/// A notification that shows the propagation of the change that the user just saved.
+struct Toast {
     marks: Html,
     text: String,
     map: String,
@@ -62,67 +62,74 @@ struct Tray {
 
 #[derive(Template)]
 #[template(path = "frame.html")]
-struct Frame<'a> {
-    visit: &'a Visit<'a>,
+struct Layout<'a> {
+    visit: &'a PageContext<'a>,
     page: Page,
-    /// Each entry's path and label, and true for the present one.
+    /// Path, label and whether it is the current page.
     menu: Vec<(&'a str, &'a str, bool)>,
     marks: Html,
-    tray: Option<Tray>,
+    tray: Option<Toast>,
 }
 
 #[derive(Template)]
 #[template(path = "live.html")]
-struct Live<'a> {
-    pulse: &'a Pulse,
+struct LiveStatus<'a> {
+    pulse: &'a ReplicationState,
 }
 
-/// The page that the script polls: the frame, and the age of each node's view.
-pub(crate) fn live(visit: &Visit<'_>) -> Page {
-    Page::new("Nodes", &Live { pulse: &visit.pulse })
+/// Returns the page that the browser script polls for the layout and each node's staleness.
+pub(crate) fn live(ctx: &PageContext<'_>) -> Page {
+    Page::new("Nodes", &LiveStatus { pulse: &ctx.pulse })
 }
 
-fn tray(visit: &Visit<'_>) -> Option<Tray> {
-    let pulse = &visit.pulse;
-    let is_shown = pulse.shows_saved?;
-    let (reach, missing) = (pulse.reach(|m| m.has_saved), pulse.places(|m| !m.has_saved));
-    let text = if !is_shown {
+fn tray(ctx: &PageContext<'_>) -> Option<Toast> {
+    let replication = &ctx.pulse;
+    let is_visible = replication.has_saved_change?;
+    let (coverage, missing) = (
+        replication.coverage(|m| m.has_saved_change),
+        replication.locations(|m| !m.has_saved_change),
+    );
+    let text = if !is_visible {
         "Saved. This node does not show it yet.".to_owned()
-    } else if pulse.members.is_empty() {
+    } else if replication.members.is_empty() {
         "Saved.".to_owned()
     } else if missing.is_empty() {
-        format!("Saved. On {reach}.")
+        format!("Saved. On {coverage}.")
     } else {
-        format!("Saved. On {reach}, not yet in {}.", several(&missing))
+        format!("Saved. On {coverage}, not yet in {}.", several(&missing))
     };
-    Some(Tray {
-        marks: pulse.marks(|m| m.has_saved),
+    Some(Toast {
+        marks: replication.marks(|m| m.has_saved_change),
         text,
-        map: link("/map", &[("change", visit.query("saved"))]),
-        is_done: is_shown && missing.is_empty(),
+        map: link("/map", &[("change", ctx.query("saved"))]),
+        is_done: is_visible && missing.is_empty(),
     })
 }
 
-fn refused(refusal: Refusal) -> Page {
-    let heading = match refusal.status() {
+fn error_page(error: ConsoleError) -> Page {
+    let heading = match error.status() {
         400 => "That can’t be asked",
         403 => "You may not see this",
         404 => "That is not here",
         _ => "This page can’t be shown now",
     };
-    Sheet { heading: heading.to_owned(), lead: refusal.message, ..Sheet::default() }.into()
+    DetailPage { heading: heading.to_owned(), lead: error.message, ..DetailPage::default() }.into()
 }
 
-pub(crate) fn around(visit: &Visit<'_>, current: &str, page: Result<Page, Refusal>) -> Reply {
-    let status = page.as_ref().map_or_else(Refusal::status, |_| 200);
-    let is_operator = visit.viewer.is_operator && visit.may("tidegate:DescribeCluster", "*");
+pub(crate) fn render_page(
+    ctx: &PageContext<'_>,
+    current: &str,
+    page: Result<Page, ConsoleError>,
+) -> Reply {
+    let status = page.as_ref().map_or_else(ConsoleError::status, |_| 200);
+    let is_operator = ctx.viewer.is_operator && ctx.may("tidegate:DescribeCluster", "*");
     let menu = MENU.into_iter().chain(is_operator.then_some(("/cluster", "Cluster")));
-    let frame = Frame {
-        visit,
-        page: page.unwrap_or_else(refused),
+    let frame = Layout {
+        visit: ctx,
+        page: page.unwrap_or_else(error_page),
         menu: menu.map(|(path, label)| (path, label, path == current)).collect(),
-        marks: visit.pulse.marks(|member| member.silent.is_none() && member.behind.is_none()),
-        tray: tray(visit),
+        marks: ctx.pulse.marks(|member| member.silent.is_none() && member.lag.is_none()),
+        tray: tray(ctx),
     };
-    Reply::Page { status, html: Html::of(&frame).to_string() }
+    Reply::Page { status, html: Html::render(&frame).to_string() }
 }

@@ -1,15 +1,15 @@
-//! Markup that a template has made, and that another template takes without escaping it.
+//! Rendered markup that other templates embed without escaping.
 
 use core::fmt;
 
 use askama::{Template, filters::HtmlSafe};
 
-/// A drawn template.
+/// The output of a template.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Html(String);
 
 impl Html {
-    pub(crate) fn of(template: &impl Template) -> Self {
+    pub(crate) fn render(template: &impl Template) -> Self {
         Self(template.render().unwrap_or_else(|_| "This part can’t be drawn.".to_owned()))
     }
 

@@ -1,4 +1,4 @@
-//! The four kinds of entity, their names in IAM's operations, and the addresses of their pages.
+//! The four IAM entity kinds, with their names in IAM operations and their page URLs.
 
 use tidegate_model::Collection;
 
@@ -25,11 +25,11 @@ impl Kind {
 
     pub(crate) const ALL: [Self; 4] = [Self::User, Self::Group, Self::Role, Self::Policy];
 
-    pub(crate) fn named(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.word() == word)
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.word() == name)
     }
 
-    /// Its name in ARNs and sentences.
+    /// Returns the lowercase name used in ARNs and text.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::User => "user",
@@ -39,7 +39,7 @@ impl Kind {
         }
     }
 
-    /// Its name in operations.
+    /// Returns the capitalized name used in operation names.
     pub(crate) fn title(self) -> &'static str {
         match self {
             Self::User => "User",
@@ -49,7 +49,7 @@ impl Kind {
         }
     }
 
-    /// The parameter that names one.
+    /// Returns the request parameter that identifies an entity of this kind.
     pub(crate) fn parameter(self) -> &'static str {
         match self {
             Self::User => "UserName",
@@ -77,18 +77,20 @@ impl Kind {
         }
     }
 
-    /// The page of an entity; a policy is named by its ARN. The name stands in the query, since
-    /// `..` is a valid name and browsers would resolve it in a path.
+    /// Returns the URL of an entity's page. For a policy, `name` is its ARN.
+    ///
+    /// The name goes in the query string because `..` is a valid name, and browsers would resolve
+    /// it in a path.
     pub(crate) fn page(self, name: &str) -> String {
         link(&format!("/{}", self.word()), &[("name", name)])
     }
 }
 
-/// The page of an ARN in `account` or of AWS; empty if it has none.
-pub(crate) fn page_of(arn: &str, account: &str) -> String {
+/// Returns the page URL for an ARN owned by `account` or AWS, or an empty string if there is none.
+pub(crate) fn page_url_for_arn(arn: &str, account: &str) -> String {
     let parts: Vec<&str> = arn.splitn(6, ':').collect();
     let ["arn", _, "iam", "", owner, resource] = parts[..] else { return String::new() };
-    let kind = resource.split_once('/').and_then(|(word, _)| Kind::named(word));
+    let kind = resource.split_once('/').and_then(|(name, _)| Kind::parse(name));
     match kind.filter(|_| [account, "aws"].contains(&owner) && !arn.ends_with('*')) {
         Some(Kind::Policy) => Kind::Policy.page(arn),
         Some(kind) => kind.page(short(arn)),

@@ -1,16 +1,18 @@
-//! The pages that people see in a browser.
+//! Tidegate's web console.
 //!
-//! The one idea: the console is a client. A page knows nothing but what [`node::Node`] gives it, and
-//! that trait acts as the person who has signed in. The server draws every page. The script only
-//! fetches pages again and swaps their parts.
+//! The console is an ordinary API client. Pages get all of their data through [`node::Node`], which
+//! acts with the permissions of the signed-in user. Every page is rendered on the server; the
+//! browser script only refetches pages and swaps in the parts that changed.
+//!
+//! The entry point turns a [`Request`] into a [`Reply`]. The sign-in pages are in [`sign_in`].
 //!
 //! # Invariants
 //!
-//! - A `GET` changes nothing.
-//! - Only templates make markup, and they escape every text.
-//! - A redirect never goes to an address that the request names.
+//! - `GET` requests have no side effects.
+//! - Only templates produce markup, and they escape all text.
+//! - Redirect targets never come from the request.
 
-// The way in, and the way to the node.
+// Request handling and access to the node.
 mod assets;
 pub mod node;
 mod request;
@@ -18,7 +20,8 @@ mod routes;
 mod visit;
 mod xml;
 
-// The parts that pages are made of.
+// Shared page components.
+mod audit_log;
 mod code;
 mod command;
 mod form;
@@ -29,10 +32,9 @@ mod managed_policies;
 mod outcome;
 mod pulse;
 mod section;
-mod trail;
 mod words;
 
-// Pages, and the changes that their forms make.
+// Pages and form submission.
 mod changes;
 mod pages;
 pub mod sign_in;

@@ -1,11 +1,11 @@
-//! The managed policies that forms offer or name.
+//! Managed policies that forms refer to.
 
 use tidegate_policy::aws_managed;
 
-use crate::visit::Visit;
+use crate::visit::PageContext;
 
-/// The policies of AWS that a new user is offered: each one's field, name and label.
-pub(crate) const FIRST_POLICIES: [(&str, &str, &str); 2] = [
+/// AWS managed policies offered for a new user: form field, policy name and label.
+pub(crate) const STARTER_POLICIES: [(&str, &str, &str); 2] = [
     (
         "may_log_in",
         "SignInLocalDevelopmentAccess",
@@ -14,15 +14,15 @@ pub(crate) const FIRST_POLICIES: [(&str, &str, &str); 2] = [
     ("may_read", "IAMReadOnlyAccess", "May read IAM (IAMReadOnlyAccess)"),
 ];
 
-/// Completes the bare name of a policy: to AWS's policy of that name, or else to the account's.
-pub(crate) fn policy_arn(visit: &Visit<'_>, typed: &str) -> String {
-    if typed.starts_with("arn:") {
-        return typed.to_owned();
+/// Expands a policy name to an ARN, preferring an AWS managed policy over the account's own.
+pub(crate) fn policy_arn(ctx: &PageContext<'_>, input: &str) -> String {
+    if input.starts_with("arn:") {
+        return input.to_owned();
     }
-    match aws_managed::all().iter().find(|policy| *policy.name == *typed) {
+    match aws_managed::all().iter().find(|policy| *policy.name == *input) {
         Some(policy) => {
-            format!("arn:{}:iam::aws:policy{}{typed}", visit.viewer.partition, policy.path)
+            format!("arn:{}:iam::aws:policy{}{input}", ctx.viewer.partition, policy.path)
         }
-        None => visit.arn(&format!("policy/{typed}")),
+        None => ctx.arn(&format!("policy/{input}")),
     }
 }

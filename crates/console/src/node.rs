@@ -1,4 +1,4 @@
-//! The one trait through which pages meet a node, and the values that pass through it.
+//! The [`Node`] trait, through which pages access the cluster, and its data types.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -6,102 +6,107 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidegate_model::{AccountState, Collection};
 use tidegate_policy::{AccountId, Explanation, Principal, UnixMillis};
-use tidegate_service::{Answered, Question, ServiceError, View};
+use tidegate_service::{AuthorizationRequest, AuthorizationResponse, ServiceError, View};
 
-/// A node that acts for the person who has signed in. No method does more than she may.
+/// A node acting on behalf of the signed-in user. Every method is limited to that user's
+/// permissions.
 pub trait Node: Sync {
-    /// Names the person.
+    /// Returns the signed-in user.
     fn viewer(&self) -> Viewer;
 
-    /// Signs a form of IAM's Query protocol and sends it through the AWS door.
-    fn iam(&self, form: String) -> BoxFuture<'_, Result<IamAnswer, Refusal>>;
+    /// Signs a form-encoded IAM Query request and sends it to the AWS endpoint.
+    fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>>;
 
-    /// Signs a message and sends it through the gRPC door. Gives the whole body of the answer, so a
-    /// stream must end by itself.
+    /// Signs a gRPC message and sends it to the gRPC endpoint. Returns the whole response body, so
+    /// a streaming call must terminate on its own.
     fn grpc<'a>(
         &'a self,
-        at: At,
+        target: TargetNode,
         path: &'a str,
         message: Vec<u8>,
-    ) -> BoxFuture<'a, Result<Bytes, Refusal>>;
+    ) -> BoxFuture<'a, Result<Bytes, ConsoleError>>;
 
-    /// Asks her policies about an action, and records nothing. `None`: the form names the resource.
-    fn offer(&self, action: &str, arn: Option<&str>) -> Offer;
+    /// Checks whether the user's policies allow `action`, without writing an audit event. Pass
+    /// `None` for `arn` if a form field selects the resource.
+    fn permission_hint(&self, action: &str, arn: Option<&str>) -> PermissionHint;
 
-    /// Gives her account, if she may call an operation of IAM on all entities of a kind, or else on
-    /// `*`. The page must show no more than that operation tells.
+    /// Returns a snapshot of the user's account if the user may call the IAM `operation` on
+    /// `collection`, or on `*` if that is `None`. The page must not reveal more than that operation
+    /// would.
     fn snapshot(
         &self,
         operation: &'static str,
         collection: Option<Collection>,
-    ) -> BoxFuture<'_, Result<Snapshot, Refusal>>;
+    ) -> BoxFuture<'_, Result<Snapshot, ConsoleError>>;
 
-    /// Does what the operation `Explain` does, and decides again at earlier positions of the log.
+    /// Performs the `Explain` operation, and also evaluates the request at the given earlier log
+    /// positions.
     fn explain<'a>(
         &'a self,
-        question: Question<'a>,
+        request: AuthorizationRequest<'a>,
         positions: &'a [u64],
-    ) -> BoxFuture<'a, Result<Explained, Refusal>>;
+    ) -> BoxFuture<'a, Result<ExplainedDecision, ConsoleError>>;
 
-    /// Waits a moment for the change that `token` covers, and tells how the nodes stand.
-    fn pulse<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Pulse>;
+    /// Waits briefly for the change that `token` covers, then returns the replication state.
+    fn pulse<'a>(&'a self, token: &'a str) -> BoxFuture<'a, ReplicationState>;
 
-    /// Runs long work in the account's turn, away from the threads that answer calls.
+    /// Runs CPU-bound work off the request threads, subject to the account's fair share.
     fn compute(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, ()>;
 
-    /// Reads the machine's clock, which a development cluster can't set.
-    fn machine_time(&self) -> UnixMillis;
+    /// Returns the system time, which is unaffected by the development mode clock.
+    fn system_time(&self) -> UnixMillis;
 
-    /// Waits.
+    /// Sleeps for the given duration.
     fn sleep(&self, time: Duration) -> BoxFuture<'_, ()>;
 }
 
-/// The person who looks at a page.
+/// The signed-in user.
 #[derive(Debug)]
 pub struct Viewer {
-    /// Her identity.
+    /// The user's principal.
     pub principal: Principal,
-    /// Her account.
+    /// The user's account.
     pub account: AccountId,
-    /// The partition in the account's ARNs.
+    /// The account's ARN partition.
     pub partition: String,
-    /// True in the operator's account.
+    /// True if this is the operator account.
     pub is_operator: bool,
-    /// True in a development cluster.
+    /// True if the cluster is in development mode.
     pub is_development: bool,
-    /// The cluster's time.
+    /// The current time on the cluster clock.
     pub now: UnixMillis,
 }
 
-/// The node that answers a call.
+/// The node to send a request to.
 #[derive(Clone, Copy, Debug)]
-pub enum At {
-    /// The one that serves the page.
+pub enum TargetNode {
+    /// The node that serves the page.
     Here,
-    /// A voter of the account. In a development cluster any node answers calls about itself.
+    /// A voter of the account's Raft group. In development mode, any node can be queried about
+    /// itself.
     Node(u64),
 }
 
-/// An answer or an error of IAM.
+/// An IAM response, successful or not.
 #[derive(Debug)]
-pub struct IamAnswer {
-    /// Its body.
+pub struct IamResponse {
+    /// The response body.
     pub xml: String,
-    /// The consistency token that covers it.
+    /// The response's consistency token.
     pub token: String,
 }
 
-/// A call that has failed.
+/// An error to show to the console user.
 #[derive(Clone, Debug)]
-pub struct Refusal {
-    /// The code, as the door writes it.
+pub struct ConsoleError {
+    /// The API error code.
     pub code: String,
-    /// The sentence for people.
+    /// The human-readable message.
     pub message: String,
 }
 
-impl Refusal {
-    /// Makes one.
+impl ConsoleError {
+    /// Creates an error.
     pub fn new(code: &str, message: impl Into<String>) -> Self {
         Self { code: code.to_owned(), message: message.into() }
     }
@@ -110,12 +115,13 @@ impl Refusal {
         Self::new("ValidationError", message)
     }
 
-    pub(crate) fn lacking(action: &str) -> Self {
+    pub(crate) fn missing_permission(action: &str) -> Self {
         Self::new("AccessDenied", format!("To see this you need {action}."))
     }
 
-    /// Rewords the one error that speaks to programs. IAM has no code of its own for it.
-    pub(crate) fn for_people(self) -> Self {
+    /// Rewords the unknown-outcome error, whose message is aimed at programs. IAM has no dedicated
+    /// code for it, so it is recognized by its text.
+    pub(crate) fn into_user_facing(self) -> Self {
         if !self.message.starts_with("no outcome from group") {
             return self;
         }
@@ -125,7 +131,7 @@ impl Refusal {
         )
     }
 
-    /// The HTTP status of a page that can't be shown for this reason.
+    /// Returns the HTTP status for a page that fails with this error.
     pub(crate) fn status(&self) -> u16 {
         match self.code.replace('_', "").to_ascii_lowercase().as_str() {
             "accessdenied" | "quarantined" => 403,
@@ -136,98 +142,102 @@ impl Refusal {
     }
 }
 
-impl From<ServiceError> for Refusal {
+impl From<ServiceError> for ConsoleError {
     fn from(error: ServiceError) -> Self {
         Self::new(error.reason.row().0, error.message)
     }
 }
 
-/// The answer of a person's policies before a form is filled in.
+/// The result of checking the user's permissions before a form is filled in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Offer {
-    /// They allow the action.
+pub enum PermissionHint {
+    /// The action is allowed.
     Allowed,
-    /// They may allow it with some values of the fields.
+    /// The result depends on the field values.
     Depends,
-    /// They refuse it.
+    /// The action is denied.
     Refused,
 }
 
-/// An account at one moment.
+/// A point-in-time snapshot of an account.
 #[derive(Debug)]
 pub struct Snapshot {
     pub(crate) account: Arc<AccountState>,
-    // Private: it holds the other accounts, too.
+    // Private because it also contains other accounts.
     view: Arc<View>,
     now: UnixMillis,
 }
 
 impl Snapshot {
-    /// Makes one. The view gives the last uses.
+    /// Creates a snapshot. `view` provides the last-used times.
     pub fn new(account: Arc<AccountState>, view: Arc<View>, now: UnixMillis) -> Self {
         Self { account, view, now }
     }
 
-    /// The last use of a key or a role, by its id.
+    /// Returns when the access key or role with this ID was last used.
     pub(crate) fn last_used(&self, id: &str) -> Option<UnixMillis> {
-        let used = self.view.region.uses(self.now.0).last_used(self.account.id().as_u64(), id)?;
+        let used = self.view.region.usage(self.now.0).last_used(self.account.id().as_u64(), id)?;
         Some(UnixMillis(used.minute.saturating_mul(60_000)))
     }
 }
 
-/// A decision with its reasons.
+/// A decision and its explanation.
 #[derive(Debug)]
-pub struct Explained {
-    /// The decision, which a quarantine overrides.
-    pub answered: Answered,
-    /// The reasoning of the policies.
+pub struct ExplainedDecision {
+    /// The final decision, including the effect of any quarantine.
+    pub result: AuthorizationResponse,
+    /// The explanation of the policy evaluation.
     pub explanation: Explanation,
-    /// For each asked position whose state the node still has: true if the policies allowed it.
-    pub earlier: BTreeMap<u64, bool>,
+    /// Whether the policies allowed the request at each requested position that the node still
+    /// retains.
+    pub allowed_at: BTreeMap<u64, bool>,
 }
 
-/// The state of replication. The fields from `home` on need `tidegate:GetReplicationStatus`.
+/// The replication state as seen by the serving node. `home` and the fields after it require
+/// `tidegate:GetReplicationStatus`.
 #[derive(Debug, Default)]
-pub struct Pulse {
-    /// The serving node.
+pub struct ReplicationState {
+    /// ID of the serving node.
     pub node: u64,
-    /// Its region.
+    /// Region of the serving node.
     pub region: String,
-    /// Its view is at most this old. `None`: it has not heard home since its start.
+    /// Upper bound on the view's staleness, or `None` if the node has not synced with the home
+    /// region since startup.
     pub age: Option<Duration>,
-    /// True if its view has the person's change. `None`: she has brought no good token.
-    pub shows_saved: Option<bool>,
+    /// Whether the view includes the change that the user saved, or `None` if the request has no
+    /// valid token.
+    pub has_saved_change: Option<bool>,
     /// The account's home region.
     pub home: String,
-    /// The leader of the account's group, where the serving node votes in it.
+    /// Leader of the account's Raft group, if the serving node is a voter.
     pub leader: Option<u64>,
-    /// The serving node's position in that group.
+    /// The serving node's position in that Raft group.
     pub position: u64,
-    /// The token of that position.
+    /// The consistency token for that position.
     pub token: String,
-    /// True if the person may see the other nodes, but the gossip has not answered.
-    pub is_blind: bool,
+    /// True if the user may see other nodes, but the gossip task did not respond.
+    pub peers_unknown: bool,
     /// All nodes.
     pub members: Vec<Member>,
 }
 
-/// A node as the serving one has heard of it.
+/// The last known state of a node.
 #[derive(Debug, Default)]
 pub struct Member {
-    /// Its number.
+    /// Node ID.
     pub node: u64,
-    /// Its region.
+    /// The node's region.
     pub region: String,
-    /// True if it votes on the account.
+    /// True if the node votes in the account's Raft group.
     pub is_voter: bool,
-    /// The time since it was heard, if that is long.
+    /// Time since the last contact, if the node is considered unreachable.
     pub silent: Option<Duration>,
-    /// The time for which it has lacked a change that the serving node has.
-    pub behind: Option<Duration>,
-    /// Its position in the account's group.
+    /// How long the node has been missing a change that the serving node has.
+    pub lag: Option<Duration>,
+    /// The node's position in the account's Raft group.
     pub position: u64,
-    /// True if it has the person's change.
-    pub has_saved: bool,
-    /// The nodes whose latest own records, such as quarantines, it has not confirmed.
-    pub lacks_writes_of: Vec<u64>,
+    /// True if the node has the change that the user saved.
+    pub has_saved_change: bool,
+    /// Nodes whose latest local records, such as quarantines, this node has not confirmed.
+    pub unconfirmed_origins: Vec<u64>,
 }

@@ -1,17 +1,17 @@
 //! The response to a form that was submitted successfully.
 
-use crate::{frame::Page, visit::Visit};
+use crate::{frame::Page, visit::PageContext};
 
-/// The end of a change that has succeeded.
+/// The result of a successful form submission.
 pub(crate) enum Outcome {
     Redirect(String),
-    /// A page that can be shown only once: a secret or a receipt.
+    /// A page that can be shown only once, such as a secret or a receipt.
     Show(Page),
 }
 
 impl Outcome {
-    /// Goes back to the form's page, which waits until it shows the change of this token.
-    pub(crate) fn back(visit: &Visit<'_>, token: &str) -> Self {
-        Self::Redirect(visit.request.with("saved", token))
+    /// Redirects to the form's page, which waits until the change covered by `token` is visible.
+    pub(crate) fn back(ctx: &PageContext<'_>, token: &str) -> Self {
+        Self::Redirect(ctx.request.with("saved", token))
     }
 }

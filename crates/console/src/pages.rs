@@ -1,4 +1,4 @@
-//! The pages, in the order of the menu.
+//! The console's pages.
 
 pub(crate) mod home;
 
@@ -7,9 +7,9 @@ pub(crate) mod map;
 pub(crate) mod credentials;
 pub(crate) mod entity;
 pub(crate) mod list;
-pub(crate) mod people;
 pub(crate) mod quarantine;
 pub(crate) mod suggestions;
+pub(crate) mod user_security;
 
 pub(crate) mod editor;
 pub(crate) mod policy;

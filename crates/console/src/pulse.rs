@@ -1,4 +1,4 @@
-//! Puts the state of replication into words and marks.
+//! Presents the replication state as text and per-node indicators.
 
 use std::time::Duration;
 
@@ -6,41 +6,44 @@ use askama::Template;
 
 use crate::{
     html::Html,
-    node::{Member, Pulse},
-    words::{several, span},
+    node::{Member, ReplicationState},
+    words::{duration, several},
 };
 
-/// A view that may be older is worth a warning.
-const OLD: Duration = Duration::from_secs(3);
-/// With more nodes there is one mark for each region.
-const MARKS_MAX: usize = 9;
+/// Staleness at which pages show a warning.
+const STALE_THRESHOLD: Duration = Duration::from_secs(3);
+/// Larger clusters get one indicator per region instead of one per node.
+const MAX_NODE_INDICATORS: usize = 9;
 
 #[derive(Template)]
 #[template(path = "parts/marks.html")]
-struct Marks {
+struct Indicators {
     label: String,
-    /// The classes of each region's marks.
+    /// CSS classes of each region's indicators.
     regions: Vec<Vec<&'static str>>,
 }
 
-/// The class of a mark: arrived, cut off, or on its way.
-pub(crate) fn mark(members: &[Member], has: impl Fn(&Member) -> bool) -> &'static str {
-    if members.iter().all(&has) {
+/// Returns the CSS class of an indicator: propagated, partitioned or pending.
+pub(crate) fn indicator_class(
+    members: &[Member],
+    has_change: impl Fn(&Member) -> bool,
+) -> &'static str {
+    if members.iter().all(&has_change) {
         "on"
-    } else if members.iter().any(|member| member.silent.is_some() && !has(member)) {
+    } else if members.iter().any(|member| member.silent.is_some() && !has_change(member)) {
         "cut"
     } else {
         "off"
     }
 }
 
-/// The name of the region of some nodes.
+/// Returns the region of the first member.
 pub(crate) fn region_of(members: &[Member]) -> &str {
     members.first().map_or("", |member| &member.region)
 }
 
-impl Pulse {
-    /// Orders the members: home first, then the regions by their first nodes.
+impl ReplicationState {
+    /// Sorts the members by region: the home region first, then by lowest node ID.
     pub fn sort(&mut self) {
         self.members.sort_by_key(|member| member.node);
         let order: Vec<String> = self.members.iter().map(|m| m.region.clone()).collect();
@@ -52,69 +55,77 @@ impl Pulse {
         self.members.chunk_by(|a, b| a.region == b.region)
     }
 
-    /// `all 5 nodes` or `4 of 5 nodes`.
-    pub(crate) fn reach(&self, has: impl Fn(&Member) -> bool) -> String {
-        match (self.members.iter().filter(|member| has(member)).count(), self.members.len()) {
-            (some, all) if some == all => format!("all {all} nodes"),
-            (some, all) => format!("{some} of {all} nodes"),
+    /// Returns text such as `all 5 nodes` or `4 of 5 nodes`.
+    pub(crate) fn coverage(&self, has_change: impl Fn(&Member) -> bool) -> String {
+        match (self.members.iter().filter(|member| has_change(member)).count(), self.members.len())
+        {
+            (count, all) if count == all => format!("all {all} nodes"),
+            (count, all) => format!("{count} of {all} nodes"),
         }
     }
 
-    pub(crate) fn marks(&self, has: impl Fn(&Member) -> bool) -> Html {
+    pub(crate) fn marks(&self, has_change: impl Fn(&Member) -> bool) -> Html {
         if self.members.is_empty() {
             return Html::default();
         }
-        let size = if self.members.len() > MARKS_MAX { usize::MAX } else { 1 };
-        let regions = self.regions().map(|r| r.chunks(size).map(|m| mark(m, &has)).collect());
-        Html::of(&Marks { regions: regions.collect(), label: format!("On {}", self.reach(&has)) })
+        let size = if self.members.len() > MAX_NODE_INDICATORS { usize::MAX } else { 1 };
+        let regions = self
+            .regions()
+            .map(|r| r.chunks(size).map(|m| indicator_class(m, &has_change)).collect());
+        Html::render(&Indicators {
+            regions: regions.collect(),
+            label: format!("On {}", self.coverage(&has_change)),
+        })
     }
 
-    /// Names the nodes that a test picks, and a region in place of all its nodes.
-    pub(crate) fn places(&self, test: impl Fn(&Member) -> bool) -> Vec<String> {
-        let mut places = Vec::new();
+    /// Returns the names of the matching nodes, using the region's name if all of its nodes match.
+    pub(crate) fn locations(&self, predicate: impl Fn(&Member) -> bool) -> Vec<String> {
+        let mut locations = Vec::new();
         for region in self.regions() {
-            if region.iter().all(&test) {
-                places.push(region_of(region).to_owned());
+            if region.iter().all(&predicate) {
+                locations.push(region_of(region).to_owned());
             } else {
-                places.extend(region.iter().filter(|m| test(m)).map(|m| format!("n{}", m.node)));
+                locations
+                    .extend(region.iter().filter(|m| predicate(m)).map(|m| format!("n{}", m.node)));
             }
         }
-        places
+        locations
     }
 
-    pub(crate) fn is_old(&self) -> bool {
-        self.age.is_none_or(|age| age >= OLD)
+    pub(crate) fn is_stale(&self) -> bool {
+        self.age.is_none_or(|age| age >= STALE_THRESHOLD)
     }
 
     pub(crate) fn seen(&self) -> String {
         match self.age {
-            Some(age) if age < OLD => {
+            Some(age) if age < STALE_THRESHOLD => {
                 let tenths = age.as_millis().div_ceil(100).max(1);
                 format!("Seen from n{}, at most {}.{} s old", self.node, tenths / 10, tenths % 10)
             }
-            Some(age) => format!("Seen from n{}, {} old", self.node, span(age)),
+            Some(age) => format!("Seen from n{}, {} old", self.node, duration(age)),
             None => format!("Seen from n{}, age unknown", self.node),
         }
     }
 
-    /// Bounds the age of a node's view. One that has all our changes is no older than we are.
+    /// Describes a node's staleness. A node that has all of the serving node's changes shares its
+    /// bound.
     pub(crate) fn age_of(&self, member: &Member) -> String {
-        match (member.silent, member.behind, self.age) {
-            (Some(silent), ..) => format!("not heard for {}", span(silent)),
-            (_, Some(behind), _) => format!("{} behind", span(behind)),
-            (.., Some(age)) => format!("view at most {} old", span(age)),
+        match (member.silent, member.lag, self.age) {
+            (Some(silent), ..) => format!("not heard for {}", duration(silent)),
+            (_, Some(behind), _) => format!("{} behind", duration(behind)),
+            (.., Some(age)) => format!("view at most {} old", duration(age)),
             _ => "age unknown".to_owned(),
         }
     }
 
-    /// The warning that stands above every page: a headline, and its meaning.
+    /// Returns the headline and detail of the warning banner, if one is needed.
     pub(crate) fn warning(&self) -> Option<(String, &'static str)> {
-        if self.is_old() {
+        if self.is_stale() {
             let voters = self.members.iter().filter(|member| member.is_voter);
-            let (heard, all) =
+            let (reachable, all) =
                 (voters.clone().filter(|m| m.silent.is_none()).count(), voters.count());
-            let headline = if heard > 0 && heard * 2 <= all {
-                format!("Nothing can be changed now: home has {heard} of {all} voters")
+            let headline = if reachable > 0 && reachable * 2 <= all {
+                format!("Nothing can be changed now: home has {reachable} of {all} voters")
             } else {
                 format!(
                     "This page may be old: n{} in {} has no news from home",
@@ -126,25 +137,28 @@ impl Pulse {
                 "You can read, and you can quarantine. Saving may have to wait.",
             ));
         }
-        if self.is_blind {
+        if self.peers_unknown {
             return Some((
                 "The state of the other nodes is unknown".to_owned(),
                 "This node is too busy to tell.",
             ));
         }
-        let cut = self.places(|member| member.silent.is_some());
-        let late = self.places(|member| member.behind.is_some_and(|behind| behind >= OLD));
-        let (places, state) = if cut.is_empty() { (late, "behind") } else { (cut, "cut off") };
-        let verb = if places.len() == 1 { "is" } else { "are" };
-        let meaning = "Decisions there may not follow the latest changes.";
-        (!places.is_empty()).then(|| (format!("{} {verb} {state}", several(&places)), meaning))
+        let unreachable = self.locations(|member| member.silent.is_some());
+        let lagging =
+            self.locations(|member| member.lag.is_some_and(|behind| behind >= STALE_THRESHOLD));
+        let (locations, state) =
+            if unreachable.is_empty() { (lagging, "behind") } else { (unreachable, "cut off") };
+        let verb = if locations.len() == 1 { "is" } else { "are" };
+        let detail = "Decisions there may not follow the latest changes.";
+        (!locations.is_empty()).then(|| (format!("{} {verb} {state}", several(&locations)), detail))
     }
 
-    /// A text that changes when a node gets a change, falls silent or comes back.
+    /// Returns a string that changes whenever a node receives a change, becomes unreachable or
+    /// recovers.
     pub(crate) fn stamp(&self) -> String {
-        let of =
+        let member_key =
             |m: &Member| format!("{}{}", m.position, if m.silent.is_some() { "!" } else { "" });
-        self.members.iter().map(of).collect::<Vec<_>>().join(" ")
+        self.members.iter().map(member_key).collect::<Vec<_>>().join(" ")
     }
 }
 
@@ -157,16 +171,20 @@ mod tests {
             node,
             region: region.to_owned(),
             is_voter: node <= 3,
-            silent: silent.contains(&node).then_some(OLD),
+            silent: silent.contains(&node).then_some(STALE_THRESHOLD),
             ..Member::default()
         };
         let members = (1..).zip(["eu", "eu", "eu", "us", "ap"]).map(member).collect();
-        let pulse = Pulse { members, age: Some(Duration::from_secs(age)), ..Pulse::default() };
-        pulse.warning().unwrap_or_default().0
+        let replication = ReplicationState {
+            members,
+            age: Some(Duration::from_secs(age)),
+            ..ReplicationState::default()
+        };
+        replication.warning().unwrap_or_default().0
     }
 
     #[test]
-    fn the_warning_names_the_worst_trouble() {
+    fn warning_reports_most_severe_problem() {
         assert_eq!(headline(0, &[]), "");
         assert_eq!(headline(0, &[5]), "ap is cut off");
         assert_eq!(headline(0, &[2, 4]), "n2 and us are cut off");

@@ -1,8 +1,8 @@
-//! A browser's request and the console's reply, without HTTP.
+//! Console requests and replies, independent of the HTTP server.
 
 use url::form_urlencoded;
 
-/// Fields of a query or a form that are read.
+/// Maximum number of query or form fields parsed.
 const FIELDS_MAX: usize = 64;
 
 /// A request for a page.
@@ -14,48 +14,48 @@ pub struct Request {
     pub(crate) form: Fields,
 }
 
-/// The answer to a request.
+/// The console's reply to a request.
 #[derive(Debug)]
 pub enum Reply {
-    /// A whole page.
+    /// An HTML page.
     Page {
-        /// The HTTP status.
+        /// The HTTP status code.
         status: u16,
-        /// The document.
+        /// The HTML document.
         html: String,
     },
-    /// A redirect to a path of the console.
+    /// A 303 redirect to a console path.
     SeeOther(String),
 }
 
 impl Request {
-    /// Reads a request. `form` is the body of a `POST`.
+    /// Parses a request. `form` is the body of a `POST`.
     pub fn new(path: &str, query: &str, form: Option<&[u8]>) -> Self {
         Self {
             path: path.to_owned(),
-            query: Fields::read(query.as_bytes()),
-            form: Fields::read(form.unwrap_or_default()),
+            query: Fields::parse(query.as_bytes()),
+            form: Fields::parse(form.unwrap_or_default()),
         }
     }
 
-    /// The address of this page with another value for one field of its query.
+    /// Returns this page's URL with one query field replaced.
     pub(crate) fn with(&self, name: &str, value: &str) -> String {
-        let kept = self.query.iter().filter(|(key, _)| ![name, "saved"].contains(key));
-        link(&self.path, &kept.chain([(name, value)]).collect::<Vec<_>>())
+        let retained = self.query.iter().filter(|(key, _)| ![name, "saved"].contains(key));
+        link(&self.path, &retained.chain([(name, value)]).collect::<Vec<_>>())
     }
 }
 
-/// The fields of a query or a form, in their order.
+/// Query or form fields, in their original order.
 pub(crate) struct Fields(Vec<(String, String)>);
 
 impl Fields {
-    fn read(bytes: &[u8]) -> Self {
+    fn parse(bytes: &[u8]) -> Self {
         let pairs = form_urlencoded::parse(bytes).take(FIELDS_MAX);
-        // Browsers end the lines of a text area with CR LF.
+        // Browsers submit text areas with CRLF line endings.
         Self(pairs.map(|(name, value)| (name.into_owned(), value.replace("\r\n", "\n"))).collect())
     }
 
-    /// The first value of a field; empty if there is none.
+    /// Returns the first value of a field, or an empty string if it is missing.
     pub(crate) fn get(&self, name: &str) -> &str {
         self.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
     }
@@ -69,20 +69,20 @@ impl Fields {
     }
 }
 
-/// Prints the names alone: a value may be a password.
+/// Prints only field names, because a value may be a password.
 impl core::fmt::Debug for Fields {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.debug_list().entries(self.iter().map(|(name, _)| name)).finish()
     }
 }
 
-pub(crate) fn encoded<'a>(fields: impl Iterator<Item = &'a (&'a str, &'a str)>) -> String {
+pub(crate) fn encode_fields<'a>(fields: impl Iterator<Item = &'a (&'a str, &'a str)>) -> String {
     form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish()
 }
 
-/// Adds the fields that have values to the query of an address.
-pub(crate) fn link(address: &str, fields: &[(&str, &str)]) -> String {
-    let query = encoded(fields.iter().filter(|(_, value)| !value.is_empty()));
-    let separator = if address.contains('?') { '&' } else { '?' };
-    if query.is_empty() { address.to_owned() } else { format!("{address}{separator}{query}") }
+/// Appends the non-empty `fields` to a URL's query string.
+pub(crate) fn link(url: &str, fields: &[(&str, &str)]) -> String {
+    let query = encode_fields(fields.iter().filter(|(_, value)| !value.is_empty()));
+    let separator = if url.contains('?') { '&' } else { '?' };
+    if query.is_empty() { url.to_owned() } else { format!("{url}{separator}{query}") }
 }

@@ -1,4 +1,4 @@
-//! Finds the page of a path, after it has carried out a posted form.
+//! Routes a request to its page, after handling any submitted form.
 
 use futures::future::BoxFuture;
 
@@ -6,18 +6,18 @@ use crate::{
     Reply, Request, changes,
     frame::{self, Page},
     kind::Kind,
-    node::{Node, Refusal},
+    node::{ConsoleError, Node},
     outcome::Outcome,
     pages::{
         audit, cluster, development, editor, entity, home, list, map, policy, suggestions, why,
     },
-    visit::Visit,
+    visit::PageContext,
 };
 
-type Draw = for<'a> fn(&'a Visit<'a>) -> BoxFuture<'a, Result<Page, Refusal>>;
+type PageHandler = for<'a> fn(&'a PageContext<'a>) -> BoxFuture<'a, Result<Page, ConsoleError>>;
 
-/// Each page's path, the entry of the menu that it belongs to, and its function.
-const ROUTES: &[(&str, &str, Draw)] = &[
+/// Each page's path, menu entry and handler.
+const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/", "/", |v| Box::pin(home::page(v))),
     ("/map", "/map", |v| Box::pin(map::page(v))),
     ("/users", "/users", |v| Box::pin(list::page(v, Kind::User))),
@@ -39,27 +39,28 @@ const ROUTES: &[(&str, &str, Draw)] = &[
     ("/live", "", |v| Box::pin(async { Ok(frame::live(v)) })),
 ];
 
-/// Answers a request of the person whom `node` acts for.
+/// Handles a request on behalf of the user that `node` acts for.
 ///
-/// A form posts to the page that shows it. A change that succeeds ends in a redirect. One that fails
-/// draws the page again, with the reason and with the values that were typed.
+/// Forms post to the page that contains them. A successful submission redirects. A failed one
+/// renders the page again with the error and the submitted values.
 pub fn answer<'a>(node: &'a dyn Node, request: &'a Request) -> BoxFuture<'a, Reply> {
     Box::pin(async move {
-        let mut visit = Visit::begin(node, request).await;
-        let Some((_, menu, draw)) = ROUTES.iter().find(|(path, ..)| *path == request.path) else {
-            return frame::around(
-                &visit,
+        let mut ctx = PageContext::new(node, request).await;
+        let Some((_, menu, handler)) = ROUTES.iter().find(|(path, ..)| *path == request.path)
+        else {
+            return frame::render_page(
+                &ctx,
                 "",
-                Err(Refusal::new("NoSuchEntity", "The console has no page at this address.")),
+                Err(ConsoleError::new("NoSuchEntity", "The console has no page at this address.")),
             );
         };
         if request.form.has("Action") {
-            match changes::carry_out(&visit).await {
-                Ok(Outcome::Redirect(address)) => return Reply::SeeOther(address),
-                Ok(Outcome::Show(page)) => return frame::around(&visit, menu, Ok(page)),
-                Err(refusal) => visit.failure = Some(refusal.for_people()),
+            match changes::handle_form(&ctx).await {
+                Ok(Outcome::Redirect(url)) => return Reply::SeeOther(url),
+                Ok(Outcome::Show(page)) => return frame::render_page(&ctx, menu, Ok(page)),
+                Err(error) => ctx.failure = Some(error.into_user_facing()),
             }
         }
-        frame::around(&visit, menu, draw(&visit).await)
+        frame::render_page(&ctx, menu, handler(&ctx).await)
     })
 }

@@ -1,11 +1,11 @@
-//! A named part of a page: rows, notes, and the forms that change them.
+//! A titled page section with rows, notes and forms.
 
 use askama::Template;
 
 use crate::{
     html::Html,
-    node::{Offer, Refusal},
-    visit::Visit,
+    node::{ConsoleError, PermissionHint},
+    visit::PageContext,
 };
 
 #[derive(Default, Template)]
@@ -14,7 +14,7 @@ pub(crate) struct Section {
     title: String,
     pub(crate) rows: Vec<Row>,
     pub(crate) notes: Vec<String>,
-    /// Stands below the rows.
+    /// Rendered below the rows.
     pub(crate) body: Html,
     pub(crate) actions: Vec<Html>,
 }
@@ -33,24 +33,24 @@ impl Section {
         Self { title: title.to_owned(), ..Self::default() }
     }
 
-    /// Gives the value of a read. If the read has failed, the section says why.
-    pub(crate) fn noting<T: Default>(&mut self, read: Result<T, Refusal>) -> T {
-        read.unwrap_or_else(|refusal| {
-            self.notes.push(refusal.message);
+    /// Unwraps `result`, or adds its error as a note and returns the default value.
+    pub(crate) fn or_note<T: Default>(&mut self, result: Result<T, ConsoleError>) -> T {
+        result.unwrap_or_else(|error| {
+            self.notes.push(error.message);
             T::default()
         })
     }
 
-    /// Draws the section, with `empty` if it has neither rows nor notes.
-    pub(crate) fn draw_or(mut self, empty: &str) -> Html {
+    /// Renders the section, showing `empty` if it has no rows or notes.
+    pub(crate) fn into_html_or(mut self, empty: &str) -> Html {
         if self.rows.is_empty() && self.notes.is_empty() {
             self.notes.push(empty.to_owned());
         }
-        self.draw()
+        self.into_html()
     }
 
-    pub(crate) fn draw(self) -> Html {
-        Html::of(&self)
+    pub(crate) fn into_html(self) -> Html {
+        Html::render(&self)
     }
 }
 
@@ -59,8 +59,8 @@ impl Row {
         Self { label: label.into(), text: text.into(), ..Self::default() }
     }
 
-    pub(crate) fn linked(self, address: String) -> Self {
-        Self { address, ..self }
+    pub(crate) fn linked(self, url: String) -> Self {
+        Self { address: url, ..self }
     }
 
     pub(crate) fn warning_if(self, applies: bool, warning: &str) -> Self {
@@ -73,7 +73,7 @@ impl Row {
     }
 }
 
-/// A link that stands among buttons.
+/// A link styled as a button.
 #[derive(Template)]
 #[template(path = "parts/link.html")]
 pub(crate) struct Link<'a> {
@@ -83,16 +83,25 @@ pub(crate) struct Link<'a> {
 }
 
 impl<'a> Link<'a> {
-    pub(crate) fn new(label: &'a str, address: String) -> Self {
-        Self { label, address, lacks: None }
+    pub(crate) fn new(label: &'a str, url: String) -> Self {
+        Self { label, address: url, lacks: None }
     }
 
-    /// Offers the link only if the person may do what it leads to.
-    pub(crate) fn needing(self, visit: &Visit<'_>, action: &'a str, arn: Option<&str>) -> Self {
-        Self { lacks: (visit.node.offer(action, arn) == Offer::Refused).then_some(action), ..self }
+    /// Enables the link only if the user may be allowed to perform `action`.
+    pub(crate) fn requiring(
+        self,
+        ctx: &PageContext<'_>,
+        action: &'a str,
+        arn: Option<&str>,
+    ) -> Self {
+        Self {
+            lacks: (ctx.node.permission_hint(action, arn) == PermissionHint::Refused)
+                .then_some(action),
+            ..self
+        }
     }
 
-    pub(crate) fn draw(self) -> Html {
-        Html::of(&self)
+    pub(crate) fn into_html(self) -> Html {
+        Html::render(&self)
     }
 }

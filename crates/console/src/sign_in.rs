@@ -1,185 +1,185 @@
-//! The pages of the sign-in door. They show no state of the cluster.
+//! Templates for the sign-in pages. They reveal nothing about the cluster's state.
 
-#![expect(missing_debug_implementations, reason = "the pages hold secrets")]
+#![expect(missing_debug_implementations, reason = "these pages contain secrets")]
 
 pub use askama::Template;
 
-/// The name that a person has typed.
-pub struct Name<'a> {
-    /// True for the root user, who has an e-mail address in place of the next two.
+/// The identity entered on the sign-in form.
+pub struct SignInName<'a> {
+    /// True for the root user, who is identified by `email` instead of `account` and `user`.
     pub is_root: bool,
-    /// The account's number or alias.
+    /// Account ID or alias.
     pub account: &'a str,
-    /// The user's name.
+    /// IAM user name.
     pub user: &'a str,
-    /// The account's e-mail address.
+    /// The root user's email address.
     pub email: &'a str,
 }
 
-/// A request to the browser's `WebAuthn`.
+/// A `WebAuthn` ceremony for the browser to perform.
 pub struct Ceremony {
-    /// Its options, as JSON.
+    /// The ceremony options, as JSON.
     pub options: String,
-    /// The time of its challenge, in milliseconds since the Unix epoch.
+    /// Time of the challenge, in milliseconds since the Unix epoch.
     pub time: u64,
 }
 
-/// Asks for a name and a password, or a passkey.
+/// The first sign-in step: name and password, or a passkey.
 #[derive(Template)]
 #[template(path = "sign_in/first_step.html")]
-pub struct FirstStep<'a> {
-    /// The typed name.
-    pub name: Name<'a>,
-    /// The reason for this sign-in, or empty.
+pub struct PasswordStep<'a> {
+    /// The identity entered so far.
+    pub name: SignInName<'a>,
+    /// Explains why sign-in is required. May be empty.
     pub lead: &'a str,
-    /// The reason why the form is shown again; empty at first.
+    /// Error from the previous attempt, or empty.
     pub problem: &'a str,
-    /// The request for a passkey.
+    /// The passkey authentication ceremony.
     pub ceremony: Ceremony,
 }
 
-/// Asks for a second factor, whether the password was right or not.
+/// The MFA step. Also shown after a wrong password, so that it reveals nothing.
 #[derive(Template)]
 #[template(path = "sign_in/second_step.html")]
-pub struct SecondStep<'a> {
-    /// The typed name.
-    pub name: Name<'a>,
-    /// The ticket that ties the next step to this one.
+pub struct MfaStep<'a> {
+    /// The identity entered in the first step.
+    pub name: SignInName<'a>,
+    /// Binds the next step to this one.
     pub ticket: &'a str,
-    /// The request for a passkey.
+    /// The passkey authentication ceremony.
     pub ceremony: Ceremony,
 }
 
-/// Asks for a new password before the session begins.
+/// Prompts for a required password change before the session starts.
 #[derive(Template)]
 #[template(path = "sign_in/new_password.html")]
 pub struct NewPassword<'a> {
-    /// The typed name.
-    pub name: Name<'a>,
-    /// The ticket that ties the next step to this one.
+    /// The identity entered in the first step.
+    pub name: SignInName<'a>,
+    /// Binds the next step to this one.
     pub ticket: &'a str,
-    /// The reason why the form is shown again; empty at first.
+    /// Error from the previous attempt, or empty.
     pub problem: &'a str,
 }
 
-/// Changes the password of a person who is signed in.
+/// The password change page for a signed-in user.
 #[derive(Template)]
 #[template(path = "sign_in/own_password.html")]
-pub struct OwnPassword<'a> {
-    /// The reason why the form is shown again; empty at first.
+pub struct ChangePasswordPage<'a> {
+    /// Error from the previous attempt, or empty.
     pub problem: &'a str,
 }
 
-/// Registers a passkey.
+/// The passkey registration page.
 #[derive(Template)]
 #[template(path = "sign_in/add_passkey.html")]
 pub struct AddPasskey<'a> {
-    /// The reason why the form is shown again; empty at first.
+    /// Error from the previous attempt, or empty.
     pub problem: &'a str,
-    /// The request for a passkey.
+    /// The passkey registration ceremony.
     pub ceremony: Ceremony,
 }
 
-/// Enrols an authenticator app.
+/// The enrollment page for an authenticator app.
 #[derive(Template)]
 #[template(path = "sign_in/add_app.html")]
-pub struct AddApp<'a> {
-    /// The reason why the form is shown again; empty at first.
+pub struct AddAuthenticatorApp<'a> {
+    /// Error from the previous attempt, or empty.
     pub problem: &'a str,
-    /// The seed in Base32.
+    /// The Base32-encoded TOTP seed.
     pub secret: &'a str,
-    /// The same, sealed.
+    /// The encrypted seed, which the form posts back.
     pub sealed: &'a str,
-    /// Its QR code, in Base64.
+    /// The QR code, as a Base64-encoded PNG.
     pub png: &'a str,
 }
 
-/// Asks one question.
+/// A confirmation page.
 #[derive(Template)]
 #[template(path = "sign_in/confirm.html")]
 pub struct Confirm<'a> {
-    /// The question.
+    /// The confirmation prompt.
     pub heading: &'a str,
-    /// The consequences.
+    /// Describes the consequences.
     pub text: &'a str,
-    /// The word on the button.
+    /// Label of the confirm button.
     pub verb: &'a str,
-    /// The reason why the form is shown again; empty at first.
+    /// Error from the previous attempt, or empty.
     pub problem: &'a str,
 }
 
-/// Says one thing.
+/// An informational page.
 #[derive(Template)]
 #[template(path = "sign_in/notice.html")]
 pub struct Notice<'a> {
-    /// The news.
+    /// The headline.
     pub heading: &'a str,
-    /// The next step.
+    /// Describes what to do next.
     pub text: &'a str,
-    /// Codes that are shown once.
+    /// Codes that are shown only once.
     pub secrets: &'a [String],
 }
 
-/// Asks if a command line may act as the person.
+/// The consent page that authorizes a CLI to act as the user.
 #[derive(Template)]
 #[template(path = "sign_in/consent.html")]
 pub struct Consent<'a> {
-    /// Her name.
+    /// The user's name.
     pub name: &'a str,
-    /// Her ARN.
+    /// The user's ARN.
     pub arn: &'a str,
-    /// Her browser and its address.
+    /// The user's browser and IP address.
     pub device: &'a str,
-    /// The port of a command line on the same device.
+    /// The CLI's loopback port, if it runs on the same device.
     pub port: Option<u16>,
-    /// The hours that are left of her sign-in.
+    /// Hours until the sign-in session expires.
     pub hours: u64,
-    /// The id of her session.
+    /// The sign-in session ID.
     pub session: &'a str,
-    /// The link to sign in as somebody else.
+    /// URL for signing in as a different user.
     pub other: &'a str,
-    /// The reason why she may not, or empty.
+    /// The reason that the user cannot grant access, or empty.
     pub problem: &'a str,
 }
 
-/// Lists an account's identity providers.
+/// The list of an account's identity providers.
 #[derive(Template)]
 #[template(path = "sign_in/providers.html")]
 pub struct Providers<'a> {
-    /// The typed account.
+    /// The account that was entered.
     pub account: &'a str,
-    /// The proof that a link was clicked on this page.
+    /// Token proving that a link was followed from this page.
     pub click: &'a str,
-    /// Its providers.
+    /// Provider names.
     pub names: &'a [&'a str],
 }
 
-/// Offers the roles that trust a person.
+/// The role selection page for a federated user.
 #[derive(Template)]
 #[template(path = "sign_in/roles.html")]
 pub struct Roles<'a> {
-    /// The provider's name for her.
+    /// The user's name at the identity provider.
     pub name: &'a str,
-    /// The provider.
+    /// Provider name.
     pub provider: &'a str,
-    /// The account.
+    /// Account ID.
     pub account: &'a str,
-    /// The ARNs of the roles.
+    /// ARNs of the roles that the user can assume.
     pub roles: &'a [&'a str],
-    /// True if this browser has not asked the provider.
+    /// True for an IdP-initiated sign-in.
     pub is_unsolicited: bool,
-    /// The path that takes the choice.
+    /// The path that the form posts to.
     pub action: &'a str,
-    /// The provider's answer, to be brought again.
+    /// The provider's response, which the form posts again.
     pub fields: &'a [(&'a str, &'a str)],
 }
 
-/// Completes a root user's recovery.
+/// The page that completes a root user recovery.
 #[derive(Template)]
 #[template(path = "sign_in/recover_root.html")]
 pub struct RecoverRoot<'a> {
-    /// The typed account.
+    /// The account that was entered.
     pub account: &'a str,
-    /// The reason why the form is shown again; empty at first.
+    /// Error from the previous attempt, or empty.
     pub problem: &'a str,
 }

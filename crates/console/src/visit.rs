@@ -1,4 +1,4 @@
-//! One request for a page, and typed calls to the node on its behalf.
+//! The per-request context, with typed API calls on behalf of the signed-in user.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -9,35 +9,35 @@ use tidegate_policy::UnixMillis;
 
 use crate::{
     Request,
-    node::{At, Node, Offer, Pulse, Refusal, Viewer},
-    request::encoded,
+    node::{ConsoleError, Node, PermissionHint, ReplicationState, TargetNode, Viewer},
+    request::encode_fields,
     words,
     xml::Xml,
 };
 
-/// Everything that a page draws from.
-pub(crate) struct Visit<'a> {
+/// Everything that a page needs to render.
+pub(crate) struct PageContext<'a> {
     pub(crate) node: &'a dyn Node,
     pub(crate) request: &'a Request,
     pub(crate) viewer: Viewer,
-    pub(crate) pulse: Pulse,
-    /// The reason why the posted form has failed.
-    pub(crate) failure: Option<Refusal>,
+    pub(crate) pulse: ReplicationState,
+    /// The error from the submitted form, if it failed.
+    pub(crate) failure: Option<ConsoleError>,
     ids: AtomicUsize,
 }
 
-fn unreadable() -> Refusal {
-    Refusal::new("InternalFailure", "The node’s answer can’t be read.")
+fn decode_error() -> ConsoleError {
+    ConsoleError::new("InternalFailure", "The node’s answer can’t be read.")
 }
 
-impl<'a> Visit<'a> {
-    pub(crate) async fn begin(node: &'a dyn Node, request: &'a Request) -> Self {
-        let pulse = node.pulse(request.query.get("saved")).await;
+impl<'a> PageContext<'a> {
+    pub(crate) async fn new(node: &'a dyn Node, request: &'a Request) -> Self {
+        let replication = node.pulse(request.query.get("saved")).await;
         Self {
             node,
             request,
             viewer: node.viewer(),
-            pulse,
+            pulse: replication,
             failure: None,
             ids: AtomicUsize::new(0),
         }
@@ -51,18 +51,18 @@ impl<'a> Visit<'a> {
         self.request.form.get(name)
     }
 
-    /// A number that no other element of the page has.
+    /// Returns a number that is unique within the page, for element IDs.
     pub(crate) fn next_id(&self) -> usize {
         self.ids.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// The person's name. A session of a role is `role/session`.
+    /// Returns the user's name, or `role/session` for a role session.
     pub(crate) fn name(&self) -> &str {
         let arn = &*self.viewer.principal.arn;
         arn.split_once(":assumed-role/").map_or(words::short(arn), |(_, session)| session)
     }
 
-    /// The ARN of a resource of IAM in her account, such as `user/ada`.
+    /// Returns the ARN of an IAM resource, such as `user/ada`, in the user's account.
     pub(crate) fn arn(&self, resource: &str) -> String {
         format!("arn:{}:iam::{}:{resource}", self.viewer.partition, self.viewer.account)
     }
@@ -72,92 +72,93 @@ impl<'a> Visit<'a> {
     }
 
     pub(crate) fn may(&self, action: &str, arn: &str) -> bool {
-        self.node.offer(action, Some(arn)) == Offer::Allowed
+        self.node.permission_hint(action, Some(arn)) == PermissionHint::Allowed
     }
 
-    /// Refuses a read that is sure to fail. The page does not make that call: the trail would count
-    /// a refusal that the person has not asked for, and many of them raise an alarm.
-    pub(crate) fn require(&self, action: &str, arn: &str) -> Result<(), Refusal> {
-        if self.node.offer(action, Some(arn)) == Offer::Refused {
-            return Err(Refusal::lacking(action));
+    /// Fails early if a read is certain to be denied. Making the call would log a denial that the
+    /// user did not cause, and many of those raise an alarm.
+    pub(crate) fn require(&self, action: &str, arn: &str) -> Result<(), ConsoleError> {
+        if self.node.permission_hint(action, Some(arn)) == PermissionHint::Refused {
+            return Err(ConsoleError::missing_permission(action));
         }
         Ok(())
     }
 
-    /// Calls an operation of IAM. Gives its result and its token.
+    /// Calls an IAM operation and returns its result and consistency token.
     pub(crate) async fn change(
         &self,
         operation: &str,
         input: &[(&str, &str)],
-    ) -> Result<(Xml, String), Refusal> {
-        let form = encoded([("Action", operation), ("Version", "2010-05-08")].iter().chain(input));
-        let answer = self.node.iam(form).await?;
-        Ok((Xml::result(&answer.xml)?, answer.token))
+    ) -> Result<(Xml, String), ConsoleError> {
+        let form =
+            encode_fields([("Action", operation), ("Version", "2010-05-08")].iter().chain(input));
+        let response = self.node.iam(form).await?;
+        Ok((Xml::parse_response(&response.xml)?, response.token))
     }
 
-    /// Calls a read of IAM. An empty parameter is left out.
+    /// Calls an IAM read operation, omitting empty parameters.
     pub(crate) async fn iam(
         &self,
         operation: &str,
         input: &[(&str, &str)],
-    ) -> Result<Xml, Refusal> {
+    ) -> Result<Xml, ConsoleError> {
         let input: Vec<_> = input.iter().copied().filter(|(_, value)| !value.is_empty()).collect();
         Ok(self.change(operation, &input).await?.0)
     }
 
-    /// The same for a side part of a page, after [`Self::require`].
-    pub(crate) async fn read(
+    /// Calls an IAM read operation if [`Self::require`] passes. Used for optional page sections.
+    pub(crate) async fn iam_if_permitted(
         &self,
         operation: &str,
         arn: &str,
         input: &[(&str, &str)],
-    ) -> Result<Xml, Refusal> {
+    ) -> Result<Xml, ConsoleError> {
         self.require(&format!("iam:{operation}"), arn)?;
         self.iam(operation, input).await
     }
 
-    /// Makes a unary gRPC call at the serving node.
+    /// Makes a unary gRPC call to the serving node.
     pub(crate) async fn grpc<A: Message + Default>(
         &self,
         path: &str,
         request: &impl Message,
-    ) -> Result<A, Refusal> {
-        self.grpc_at(At::Here, path, request).await
+    ) -> Result<A, ConsoleError> {
+        self.grpc_at(TargetNode::Here, path, request).await
     }
 
     pub(crate) async fn grpc_at<A: Message + Default>(
         &self,
-        at: At,
+        target: TargetNode,
         path: &str,
         request: &impl Message,
-    ) -> Result<A, Refusal> {
-        self.stream(at, path, request).await?.pop().ok_or_else(unreadable)
+    ) -> Result<A, ConsoleError> {
+        self.stream(target, path, request).await?.pop().ok_or_else(decode_error)
     }
 
-    /// Makes a gRPC call, and gives all its answers.
+    /// Makes a gRPC call and collects all response messages.
     pub(crate) async fn stream<A: Message + Default>(
         &self,
-        at: At,
+        target: TargetNode,
         path: &str,
         request: &impl Message,
-    ) -> Result<Vec<A>, Refusal> {
-        let mut body = self.node.grpc(at, path, request.encode_to_vec()).await?;
-        let mut answers = Vec::new();
-        // Each message has one byte of flags and four of length before it.
+    ) -> Result<Vec<A>, ConsoleError> {
+        let mut body = self.node.grpc(target, path, request.encode_to_vec()).await?;
+        let mut responses = Vec::new();
+        // Each message is prefixed with a flag byte and a four-byte length.
         while body.try_get_u8().is_ok() {
-            let length = body.try_get_u32().map_err(|_| unreadable())? as usize;
-            answers.push(A::decode((&mut body).take(length)).map_err(|_| unreadable())?);
+            let length = body.try_get_u32().map_err(|_| decode_error())? as usize;
+            responses.push(A::decode((&mut body).take(length)).map_err(|_| decode_error())?);
         }
-        Ok(answers)
+        Ok(responses)
     }
 
-    /// Runs work that may take a processor for long.
+    /// Runs CPU-bound work off the request threads.
     pub(crate) async fn compute<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, ConsoleError> {
         let (sender, result) = oneshot::channel();
         self.node.compute(Box::new(move || drop(sender.send(work())))).await;
-        result.await.map_err(|_| unreadable())
+        result.await.map_err(|_| decode_error())
     }
 }

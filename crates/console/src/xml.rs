@@ -1,10 +1,10 @@
-//! Reads the answers of IAM's Query protocol.
+//! Parses IAM Query protocol responses.
 
-use tidegate_policy::{UnixMillis, percent_decoded};
+use tidegate_policy::{UnixMillis, percent_decode};
 
-use crate::{node::Refusal, words};
+use crate::{node::ConsoleError, words};
 
-/// An element. One that is absent reads as empty.
+/// An XML element. Missing children read as empty elements.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Xml {
     name: String,
@@ -15,23 +15,27 @@ pub(crate) struct Xml {
 static ABSENT: Xml = Xml { name: String::new(), text: String::new(), children: Vec::new() };
 
 impl Xml {
-    /// Gives the result of an operation, or its error.
-    pub(crate) fn result(text: &str) -> Result<Self, Refusal> {
+    /// Parses a response into the operation's result element or its error.
+    pub(crate) fn parse_response(text: &str) -> Result<Self, ConsoleError> {
         let document = roxmltree::Document::parse(text)
-            .map_err(|error| Refusal::new("InternalFailure", error.to_string()))?;
-        let root = Self::copy(document.root_element());
+            .map_err(|error| ConsoleError::new("InternalFailure", error.to_string()))?;
+        let root = Self::from_node(document.root_element());
         if root.name == "ErrorResponse" {
             let error = root.child("Error");
-            return Err(Refusal::new(error.get("Code"), error.get("Message")));
+            return Err(ConsoleError::new(error.get("Code"), error.get("Message")));
         }
         Ok(root.children.into_iter().find(|c| c.name.ends_with("Result")).unwrap_or_default())
     }
 
-    fn copy(node: roxmltree::Node<'_, '_>) -> Self {
+    fn from_node(node: roxmltree::Node<'_, '_>) -> Self {
         Self {
             name: node.tag_name().name().to_owned(),
             text: node.text().unwrap_or_default().to_owned(),
-            children: node.children().filter(roxmltree::Node::is_element).map(Self::copy).collect(),
+            children: node
+                .children()
+                .filter(roxmltree::Node::is_element)
+                .map(Self::from_node)
+                .collect(),
         }
     }
 
@@ -48,11 +52,11 @@ impl Xml {
     }
 
     pub(crate) fn time(&self, name: &str) -> Option<UnixMillis> {
-        words::read_time(self.get(name))
+        words::parse_time(self.get(name))
     }
 
-    /// A policy, which IAM sends percent-encoded.
+    /// Returns a policy document, decoding IAM's percent-encoding.
     pub(crate) fn document(&self, name: &str) -> String {
-        percent_decoded(self.get(name)).unwrap_or_default()
+        percent_decode(self.get(name)).unwrap_or_default()
     }
 }

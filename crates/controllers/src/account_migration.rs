@@ -5,13 +5,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tidegate_cluster::{Cluster, gossip::Input};
+use tidegate_cluster::{Cluster, gossip::GossipInput};
 use tidegate_model::{
     CallerRef, Command, Envelope, GroupState, Key,
     command::caller_kind,
     membership::{
-        AccountMoved, AccountReleased, AdoptAccount, Change, FenceAccount, ReleaseAccount,
-        Relocation, Row,
+        AccountMoved, AccountReleased, AdoptAccount, FenceAccount, MembershipChange, MigratedRow,
+        MigrationStep, ReleaseAccount,
     },
     record::{AccountPlacement, Fence},
 };
@@ -35,44 +35,44 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Row bytes per part, so that a part fits a log entry. A larger row is sent alone.
 const PART_BYTES: usize = 40 << 10;
 /// Rows per store read.
-const ROWS_AT_ONCE: usize = 256;
+const ROWS_PER_READ: usize = 256;
 /// The cursor prefix of idempotency records, which sorts after every row key.
-const REQUESTS: u8 = 0xff;
+const IDEMPOTENCY_PREFIX: u8 = 0xff;
 
 /// Migrates accounts out of the Raft groups that this node leads.
 #[derive(Default)]
 pub(crate) struct AccountMigration {
     /// By account and epoch, the positions at which the migration was first seen to be complete.
-    settled: BTreeMap<(u64, u64), Clock>,
+    completed_at: BTreeMap<(u64, u64), Clock>,
 }
 
 impl Controller for AccountMigration {
     const NAME: &'static str = "account_migration";
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        Migrator { cluster, settled: &mut self.settled }.advance_all().await;
-        Ok(Requeue::OnViewChange { at_most: POLL_INTERVAL, debounce: DEBOUNCE })
+        Migrator { cluster, completed_at: &mut self.completed_at }.advance_all().await;
+        Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: DEBOUNCE })
     }
 }
 
 /// One pass over the migrations in progress.
 struct Migrator<'a> {
     cluster: &'a Cluster,
-    settled: &'a mut BTreeMap<(u64, u64), Clock>,
+    completed_at: &'a mut BTreeMap<(u64, u64), Clock>,
 }
 
-fn failed(error: &StoreError) -> ServiceError {
+fn read_error(error: &StoreError) -> ServiceError {
     ServiceError::new(Reason::Internal, format!("rows of the account can't be read: {error}"))
 }
 
-fn unknown(account: AccountId) -> ServiceError {
+fn account_not_found(account: AccountId) -> ServiceError {
     ServiceError::new(Reason::AccountNotFound, format!("the account {account} is not here yet"))
 }
 
 /// A batch of an account's rows and idempotency records.
 #[derive(Debug, Default)]
 struct Part {
-    rows: Vec<Row>,
+    rows: Vec<MigratedRow>,
     requests: Vec<Vec<u8>>,
     bytes: usize,
     upto: Vec<u8>,
@@ -81,10 +81,10 @@ struct Part {
 
 impl Part {
     /// Counts an item of this size, and returns true if it fits.
-    fn takes(&mut self, bytes: usize) -> bool {
-        let takes = self.bytes == 0 || self.bytes + bytes <= PART_BYTES;
+    fn try_reserve(&mut self, bytes: usize) -> bool {
+        let fits = self.bytes == 0 || self.bytes + bytes <= PART_BYTES;
         self.bytes += bytes;
-        takes
+        fits
     }
 }
 
@@ -102,7 +102,7 @@ impl Migration<'_> {
         self.placement.epoch - 1
     }
 
-    /// Returns about [`ROWS_AT_ONCE`] live rows from the source group, ordered by their epoch-free
+    /// Returns about [`ROWS_PER_READ`] live rows from the source group, ordered by their epoch-free
     /// key and starting after `after`.
     fn rows(
         &self,
@@ -116,17 +116,17 @@ impl Migration<'_> {
             let plain = [&[kind][..], &number].concat();
             let (mut prefix, mut last) = (plain.clone(), after.to_vec());
             if self.old_epoch() > 0 {
-                let placed = |key: &[u8]| {
+                let with_epoch = |key: &[u8]| {
                     let (kind, rest) = (key.first().copied()?, key.get(9..)?);
                     let epoch = self.old_epoch().to_be_bytes();
                     Some([&[76][..], &number, &epoch, &[kind], rest].concat())
                 };
-                prefix = placed(&plain).unwrap_or_default();
-                last = placed(after).unwrap_or_default();
+                prefix = with_epoch(&plain).unwrap_or_default();
+                last = with_epoch(after).unwrap_or_default();
             }
             loop {
-                let step = store.records_under(&prefix, &last, ROWS_AT_ONCE);
-                let step = step.map_err(|e| failed(&e))?;
+                let step = store.records_with_prefix(&prefix, &last, ROWS_PER_READ);
+                let step = step.map_err(|e| read_error(&e))?;
                 let Some(end) = step.last() else { break };
                 last = end.key.to_vec();
                 for record in step {
@@ -141,7 +141,7 @@ impl Migration<'_> {
                     })?;
                     found.push((key.encode().to_vec(), record));
                 }
-                if found.len() >= ROWS_AT_ONCE {
+                if found.len() >= ROWS_PER_READ {
                     return Ok(found);
                 }
             }
@@ -157,28 +157,28 @@ impl Migration<'_> {
         after: &[u8],
     ) -> Result<Part, ServiceError> {
         let mut part = Part { upto: after.to_vec(), ..Part::default() };
-        while part.upto.first() != Some(&REQUESTS) {
+        while part.upto.first() != Some(&IDEMPOTENCY_PREFIX) {
             let rows = self.rows(store, &part.upto)?;
             if rows.is_empty() {
-                part.upto = vec![REQUESTS];
+                part.upto = vec![IDEMPOTENCY_PREFIX];
             }
             for (key, record) in rows {
                 let value = record.value.unwrap_or_default().to_vec();
-                if !part.takes(key.len() + value.len() + 32) {
+                if !part.try_reserve(key.len() + value.len() + 32) {
                     return Ok(part);
                 }
                 part.upto.clone_from(&key);
-                part.rows.push(Row { key, value, revision: record.stamp.revision });
+                part.rows.push(MigratedRow { key, value, revision: record.stamp.revision });
             }
         }
         let id =
             part.upto.get(1..).and_then(|id| core::str::from_utf8(id).ok()).unwrap_or_default();
         let id = (!id.is_empty()).then(|| id.to_owned());
         for (id, row) in old.requests_after(self.account, id.as_deref()) {
-            if !part.takes(row.len() + 16) {
+            if !part.try_reserve(row.len() + 16) {
                 return Ok(part);
             }
-            part.upto = [&[REQUESTS], id.as_bytes()].concat();
+            part.upto = [&[IDEMPOTENCY_PREFIX], id.as_bytes()].concat();
             part.requests.push(row);
         }
         part.last = true;
@@ -189,22 +189,22 @@ impl Migration<'_> {
 impl Migrator<'_> {
     async fn advance_all(&mut self) {
         let view = self.cluster.views.load();
-        self.settled.retain(|(account, epoch), _| {
-            view.directory.moving().any(|m| m.account == *account && m.epoch == *epoch)
+        self.completed_at.retain(|(account, epoch), _| {
+            view.directory.migrating().any(|m| m.account == *account && m.epoch == *epoch)
         });
-        for placement in view.directory.moving() {
+        for placement in view.directory.migrating() {
             let Ok(account) = AccountId::from_u64(placement.account) else { continue };
             let (old, new) = (GroupId(placement.previous), GroupId(placement.group));
             if !self.cluster.group(old).is_some_and(|group| group.is_leading()) {
                 continue;
             }
-            let moving = Migration { account, old, new, placement };
-            let done = if placement.moved {
-                self.release(&moving).await
+            let migration = Migration { account, old, new, placement };
+            let result = if placement.moved {
+                self.release(&migration).await
             } else {
-                self.transfer(&moving).await
+                self.transfer(&migration).await
             };
-            if let Err(error) = done {
+            if let Err(error) = result {
                 tracing::info!(%account, from = %old, to = %new, %error, "a move of an account goes on");
             }
         }
@@ -224,98 +224,99 @@ impl Migrator<'_> {
             ..Envelope::default()
         };
         let (index, _) = self.cluster.propose(group, &envelope, STEP_TIMEOUT).await?;
-        self.covering(&Clock::from_iter([(self.cluster.origin(group), index)])).await
+        self.wait_for_view(&Clock::from_iter([(self.cluster.origin(group), index)])).await
     }
 
-    async fn covering(&self, positions: &Clock) -> Result<(), ServiceError> {
-        let covering = self.cluster.views.covering(positions, STEP_TIMEOUT).await;
-        covering.map(drop).ok_or_else(|| {
+    async fn wait_for_view(&self, positions: &Clock) -> Result<(), ServiceError> {
+        let wait_for_view = self.cluster.views.wait_for(positions, STEP_TIMEOUT).await;
+        wait_for_view.map(drop).ok_or_else(|| {
             ServiceError::new(Reason::NotReady, "timed out waiting for the local view to catch up")
         })
     }
 
     /// Fences the account in the source group, and transfers it part by part.
-    async fn transfer(&self, moving: &Migration<'_>) -> Result<(), ServiceError> {
-        let Migration { account, old, new, placement } = moving;
+    async fn transfer(&self, migration: &Migration<'_>) -> Result<(), ServiceError> {
+        let Migration { account, old, new, placement } = migration;
         // Catch up with the log first: gossip does not replicate idempotency records.
-        let positions = self.cluster.read_index_here(vec![*old]).await;
+        let positions = self.cluster.local_read_index(vec![*old]).await;
         if positions.is_empty() {
             return Ok(());
         }
-        self.covering(&positions.into_iter().collect()).await?;
+        self.wait_for_view(&positions.into_iter().collect()).await?;
         let fence = loop {
-            if let Some(fence) = self.fence_of(moving)? {
+            if let Some(fence) = self.current_fence(migration)? {
                 break fence;
             }
             let fence = FenceAccount { epoch: placement.epoch, to: new.0 };
-            self.propose(*old, *account, Relocation::Fence(fence)).await?;
+            self.propose(*old, *account, MigrationStep::Fence(fence)).await?;
         };
         loop {
             let view = self.cluster.views.load();
-            let place = view.groups.get(&new.0).and_then(|group| group.place(*account));
-            let place = place.filter(|place| place.epoch == placement.epoch);
-            if place.is_some_and(tidegate_model::Place::is_installed) {
+            let residency = view.groups.get(&new.0).and_then(|group| group.placement(*account));
+            let residency = residency.filter(|residency| residency.epoch == placement.epoch);
+            if residency.is_some_and(tidegate_model::LocalPlacement::is_installed) {
                 break;
             }
-            let home = place.and_then(|place| place.home.as_ref());
-            let after = home.map(|home| home.upto.clone()).unwrap_or_default();
-            let state = view.groups.get(&old.0).ok_or_else(|| unknown(*account))?;
+            let home = residency.and_then(|residency| residency.source.as_ref());
+            let after = home.map(|home| home.up_to.clone()).unwrap_or_default();
+            let state = view.groups.get(&old.0).ok_or_else(|| account_not_found(*account))?;
             let Part { rows, requests, upto, last, .. } =
-                moving.part(&self.cluster.store, state, &after)?;
+                migration.part(&self.cluster.store, state, &after)?;
             let adopt = AdoptAccount {
                 epoch: placement.epoch,
                 from: old.0,
                 fence: fence.index,
                 base: fence.base,
                 after,
-                upto,
-                last,
+                up_to: upto,
+                is_last: last,
                 rows,
                 requests,
             };
-            self.propose(*new, *account, Relocation::Adopt(adopt)).await?;
+            self.propose(*new, *account, MigrationStep::Adopt(adopt)).await?;
         }
         tracing::info!(%account, from = %old, to = %new, "an account was moved");
         let moved = AccountMoved { account: account.as_u64(), epoch: placement.epoch };
-        self.propose(GroupId::DIRECTORY, *account, Change::Moved(moved)).await
+        self.propose(GroupId::DIRECTORY, *account, MembershipChange::Moved(moved)).await
     }
 
-    /// The fence of the account, as this node's view has it.
-    fn fence_of(&self, moving: &Migration<'_>) -> Result<Option<Fence>, ServiceError> {
+    /// Returns the account's fence in this node's view.
+    fn current_fence(&self, migration: &Migration<'_>) -> Result<Option<Fence>, ServiceError> {
         let view = self.cluster.views.load();
-        let place = view.groups.get(&moving.old.0).and_then(|group| group.place(moving.account));
-        let place = place.filter(|place| place.epoch == moving.old_epoch());
-        let place = place.ok_or_else(|| unknown(moving.account))?;
-        Ok(place.fence.as_deref().cloned())
+        let residency =
+            view.groups.get(&migration.old.0).and_then(|group| group.placement(migration.account));
+        let residency = residency.filter(|residency| residency.epoch == migration.old_epoch());
+        let residency = residency.ok_or_else(|| account_not_found(migration.account))?;
+        Ok(residency.fence.as_deref().cloned())
     }
 
     /// Deletes the account from the source group, once every node serves it from the new one.
-    async fn release(&mut self, moving: &Migration<'_>) -> Result<(), ServiceError> {
-        let Migration { account, old, new, placement } = moving;
+    async fn release(&mut self, migration: &Migration<'_>) -> Result<(), ServiceError> {
+        let Migration { account, old, new, placement } = migration;
         let view = self.cluster.views.load();
-        let name = (account.as_u64(), placement.epoch);
+        let key = (account.as_u64(), placement.epoch);
         let now = || view.positions_of(&[GroupId::DIRECTORY, *new]);
-        let settled = self.settled.entry(name).or_insert_with(now).clone();
+        let completed_at = self.completed_at.entry(key).or_insert_with(now).clone();
         let (reply, status) = oneshot::channel();
-        self.cluster.gossip.tell(Input::Status(reply)).await;
+        self.cluster.gossip.send(GossipInput::Status(reply)).await;
         let Ok(status) = status.await else { return Ok(()) };
         // This node's own view already covered these positions when they were recorded.
         let mut others = status.peers.iter().filter(|peer| peer.node != self.cluster.me);
-        if !others.all(|peer| peer.published.covers_clock(&settled)) {
+        if !others.all(|peer| peer.published.covers_clock(&completed_at)) {
             return Ok(());
         }
         loop {
-            let rows = moving.rows(&self.cluster.store, &[])?;
+            let rows = migration.rows(&self.cluster.store, &[])?;
             if rows.is_empty() {
                 break;
             }
             let mut part = Part::default();
             let keys = rows.into_iter().map(|(key, _)| key);
-            let keys = keys.take_while(|key| part.takes(key.len() + 8)).collect();
-            let release = ReleaseAccount { epoch: moving.old_epoch(), keys };
-            self.propose(*old, *account, Relocation::Release(release)).await?;
+            let keys = keys.take_while(|key| part.try_reserve(key.len() + 8)).collect();
+            let release = ReleaseAccount { epoch: migration.old_epoch(), keys };
+            self.propose(*old, *account, MigrationStep::Release(release)).await?;
         }
         let released = AccountReleased { account: account.as_u64(), epoch: placement.epoch };
-        self.propose(GroupId::DIRECTORY, *account, Change::Released(released)).await
+        self.propose(GroupId::DIRECTORY, *account, MembershipChange::Released(released)).await
     }
 }

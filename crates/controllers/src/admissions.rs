@@ -10,18 +10,17 @@ use std::sync::{
 use parking_lot::RwLock;
 use prost::Message;
 use tidegate_cluster::{Cluster, recovery::phase};
-use tidegate_consensus::forget_group;
+use tidegate_consensus::delete_group_state;
 use tidegate_replica::GroupId;
 use tidegate_service::View;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 /// The key of the row in the store.
-const NAME: &str = "admission";
+const STORE_KEY: &str = "admission";
 
 /// A Raft group in which the node waits to be readmitted.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct Waiting {
-    /// The group.
+pub(crate) struct PendingAdmission {
     #[prost(uint32, tag = "1")]
     pub(crate) group: u32,
     /// The group's generation. A later one does not depend on the node's earlier votes.
@@ -30,24 +29,24 @@ pub(crate) struct Waiting {
     /// The leader has removed the node. The log comes from the leader and is never initialized
     /// here.
     #[prost(bool, tag = "3")]
-    pub(crate) out: bool,
+    pub(crate) is_removed: bool,
 }
 
 /// The persisted admission state of a store.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct Admission {
-    /// The store does not know a cluster yet.
+    /// The store has not joined a cluster yet.
     #[prost(bool, tag = "1")]
-    pub(crate) new: bool,
+    pub(crate) is_new: bool,
     /// The groups that existed before the store did.
     #[prost(message, repeated, tag = "2")]
-    pub(crate) older: Vec<Waiting>,
+    pub(crate) preexisting: Vec<PendingAdmission>,
     /// The store counter must still skip past the value that peers remember.
     #[prost(bool, tag = "3")]
-    pub(crate) behind: bool,
+    pub(crate) needs_counter_skip: bool,
     /// The store replaced one that had more data, and serves no decisions until it has caught up.
     #[prost(bool, tag = "4")]
-    pub(crate) copied: bool,
+    pub(crate) is_rolled_back: bool,
 }
 
 /// The Raft groups in which this node may vote.
@@ -63,29 +62,29 @@ impl Admissions {
     /// Loads the state. A store without a directory is recorded as new.
     pub(crate) async fn open(cluster: &Cluster) -> Result<Self, StoreError> {
         let (store, view) = (&cluster.store, cluster.views.load());
-        let known = store.fact(NAME)?.map(Admission::decode).transpose();
-        let known = known.map_err(|e| StoreError::Corrupt(format!("the admission: {e}")))?;
+        let stored = store.metadata(STORE_KEY)?.map(Admission::decode).transpose();
+        let stored = stored.map_err(|e| StoreError::Corrupt(format!("the admission: {e}")))?;
         let admissions = Self {
             store: store.clone(),
             row: RwLock::default(),
             incomplete: Arc::clone(&cluster.store_incomplete),
         };
-        if let Some(row) = known {
-            admissions.set_incomplete(row.new || row.copied);
+        if let Some(row) = stored {
+            admissions.set_incomplete(row.is_new || row.is_rolled_back);
             *admissions.row.write() = row;
         } else {
             // A store that was restored from a backup has no such row, but it has a directory.
-            let new = view.directory.cluster().is_none();
-            admissions.write(Admission { new, ..Admission::default() }).await?;
+            let is_new = view.directory.cluster().is_none();
+            admissions.write(Admission { is_new, ..Admission::default() }).await?;
         }
         Ok(admissions)
     }
 
     pub(crate) async fn write(&self, row: Admission) -> Result<(), StoreError> {
         let mut batch = Batch::default();
-        batch.put(Tree::Store, NAME, row.encode_to_vec());
+        batch.put(Tree::Store, STORE_KEY, row.encode_to_vec());
         self.store.committer().commit(&batch).await?;
-        self.set_incomplete(row.new || row.copied);
+        self.set_incomplete(row.is_new || row.is_rolled_back);
         *self.row.write() = row;
         Ok(())
     }
@@ -104,28 +103,35 @@ impl Admissions {
     pub(crate) fn may_vote(&self, cluster: &Cluster, view: &View, group: GroupId) -> bool {
         let generation = cluster.generation(view, group);
         // A recovery started the current generation on this node.
-        let began = |row: tidegate_cluster::recovery::Row| {
+        let was_seeded_here = |row: tidegate_cluster::recovery::RecoveryRecord| {
             row.phase == phase::OPEN
                 && row.seed == cluster.me.0
                 && u32::try_from(row.ended.len()) == Ok(generation)
         };
-        !self.waits(group, generation) || cluster.recoveries.row(group).is_some_and(began)
+        !self.is_waiting_in(group, generation)
+            || cluster.recoveries.row(group).is_some_and(was_seeded_here)
     }
 
-    /// True until the store has learned whether there is a cluster.
+    /// Returns true until the store has learned whether a cluster exists.
     pub(crate) fn is_new(&self) -> bool {
-        self.row.read().new
+        self.row.read().is_new
     }
 
     /// Records that the store is an old copy, so the node waits in every group.
     pub(crate) async fn mark_rolled_back(&self) -> Result<(), StoreError> {
-        self.write(Admission { new: true, behind: true, copied: true, older: Vec::new() }).await
+        self.write(Admission {
+            is_new: true,
+            needs_counter_skip: true,
+            is_rolled_back: true,
+            preexisting: Vec::new(),
+        })
+        .await
     }
 
     /// Returns true once the store is fully admitted.
-    pub(crate) fn is_settled(&self) -> bool {
+    pub(crate) fn is_admitted(&self) -> bool {
         let row = self.row.read();
-        !row.new && !row.behind && row.older.iter().all(|w| w.out)
+        !row.is_new && !row.needs_counter_skip && row.preexisting.iter().all(|w| w.is_removed)
     }
 
     /// Returns true while the store lacks too much data to serve decisions.
@@ -134,40 +140,46 @@ impl Admissions {
     }
 
     /// Returns true while the group's log must be kept although the node does not vote.
-    pub(crate) fn keeps(&self, group: GroupId) -> bool {
+    pub(crate) fn must_keep_log(&self, group: GroupId) -> bool {
         let row = self.row.read();
-        row.new || row.older.iter().any(|w| w.group == group.0 && !w.out)
+        row.is_new || row.preexisting.iter().any(|w| w.group == group.0 && !w.is_removed)
     }
 
     /// Returns true if the node waits to be removed from the group and added again.
-    pub(crate) fn waits(&self, group: GroupId, generation: u32) -> bool {
+    pub(crate) fn is_waiting_in(&self, group: GroupId, generation: u32) -> bool {
         let row = self.row.read();
-        let of = |w: &Waiting| w.group == group.0 && w.generation == generation && !w.out;
-        row.new || row.older.iter().any(of)
+        let is_pending = |w: &PendingAdmission| {
+            w.group == group.0 && w.generation == generation && !w.is_removed
+        };
+        row.is_new || row.preexisting.iter().any(is_pending)
     }
 
     /// Returns true if the group predates the store, and so must never be initialized here.
-    pub(crate) fn is_older(&self, group: GroupId) -> bool {
-        self.row.read().older.iter().any(|w| w.group == group.0)
+    pub(crate) fn predates_store(&self, group: GroupId) -> bool {
+        self.row.read().preexisting.iter().any(|w| w.group == group.0)
     }
 
-    /// The groups in which the node waits.
-    pub(crate) fn waiting(&self) -> Vec<GroupId> {
+    /// Returns the Raft groups in which the node awaits readmission.
+    pub(crate) fn waiting_groups(&self) -> Vec<GroupId> {
         let row = self.row.read();
-        row.older.iter().filter(|w| !w.out).map(|w| GroupId(w.group)).collect()
+        row.preexisting.iter().filter(|w| !w.is_removed).map(|w| GroupId(w.group)).collect()
     }
 
-    /// Stops waiting in a group. `began` is true if the group has a log that predates the store.
-    pub(crate) async fn settle(&self, group: GroupId, began: bool) -> Result<(), StoreError> {
+    /// Stops waiting in a Raft group. `has_log` is true if its log predates the store.
+    pub(crate) async fn finish_waiting(
+        &self,
+        group: GroupId,
+        has_log: bool,
+    ) -> Result<(), StoreError> {
         let mut row = self.row.read().clone();
-        if began {
-            // The leader sends the log again, whatever an old copy has of it.
-            let forgotten = forget_group(group, &self.store).await;
-            forgotten.map_err(|e| StoreError::Io(e.to_string()))?;
-            let mut of = row.older.iter_mut().filter(|w| w.group == group.0);
-            of.by_ref().for_each(|w| w.out = true);
+        if has_log {
+            // Discard any restored log. The leader sends it again.
+            let result = delete_group_state(group, &self.store).await;
+            result.map_err(|e| StoreError::Io(e.to_string()))?;
+            let mut entries = row.preexisting.iter_mut().filter(|w| w.group == group.0);
+            entries.by_ref().for_each(|w| w.is_removed = true);
         } else {
-            row.older.retain(|w| w.group != group.0);
+            row.preexisting.retain(|w| w.group != group.0);
         }
         self.write(row).await
     }

@@ -39,8 +39,8 @@ const FRAME_BYTES_MAX: usize = 16 << 20;
 
 /// The header of a part.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct Head {
-    /// The cluster's id.
+pub struct BackupHeader {
+    /// The cluster's ID.
     #[prost(string, tag = "1")]
     pub cluster_id: String,
     /// The cluster's name.
@@ -48,16 +48,16 @@ pub struct Head {
     pub cluster_name: String,
     /// When the part was started, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "3")]
-    pub taken: u64,
+    pub created_at: u64,
     /// The node that wrote it.
     #[prost(uint64, tag = "4")]
     pub node: u64,
-    /// The same in all parts of one backup, and in no other.
+    /// A unique ID shared by all parts of one backup.
     #[prost(string, tag = "5")]
     pub backup_id: String,
 }
 
-/// A piece of a group's state.
+/// A chunk of a Raft group's state.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct Chunk {
     #[prost(uint32, tag = "1")]
@@ -65,10 +65,10 @@ pub(crate) struct Chunk {
     /// The log index of the state.
     #[prost(uint64, tag = "2")]
     index: u64,
-    /// No later entry may have an earlier time, in milliseconds since the Unix epoch.
+    /// The minimum timestamp of later entries, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "3")]
     time: u64,
-    /// Empty: the group has no state yet.
+    /// Empty if the Raft group has no state yet.
     #[prost(bytes = "bytes", tag = "4")]
     data: Bytes,
 }
@@ -80,7 +80,7 @@ pub(crate) struct End {}
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct Frame {
     #[prost(message, optional, tag = "1")]
-    head: Option<Head>,
+    header: Option<BackupHeader>,
     #[prost(message, optional, tag = "2")]
     chunk: Option<Chunk>,
     #[prost(message, optional, tag = "3")]
@@ -88,7 +88,7 @@ pub(crate) struct Frame {
 }
 
 /// Returns the associated data that binds a frame to its part and index.
-fn place(id: &[u8], number: u64) -> String {
+fn frame_aad(id: &[u8], number: u64) -> String {
     format!("backup {} {number}", hex::encode(id))
 }
 
@@ -103,21 +103,21 @@ impl Writer {
     fn frame(&mut self, frame: &Frame) -> Result<Bytes, ServiceError> {
         let mut nonce = [0; 12];
         self.cluster.platform.entropy(&mut nonce);
-        let place = place(&self.id, self.frames);
+        let aad = frame_aad(&self.id, self.frames);
         self.frames += 1;
-        let failed = |why: String| ServiceError::new(Reason::Internal, why);
-        let sealed = self.cluster.cluster_key.seal(&place, &frame.encode_to_vec(), nonce);
-        let sealed = sealed.map_err(|e| failed(e.to_string()))?;
-        let length = u32::try_from(sealed.len()).map_err(|e| failed(e.to_string()))?;
+        let to_error = |reason: String| ServiceError::new(Reason::Internal, reason);
+        let sealed = self.cluster.cluster_key.seal(&aad, &frame.encode_to_vec(), nonce);
+        let sealed = sealed.map_err(|e| to_error(e.to_string()))?;
+        let length = u32::try_from(sealed.len()).map_err(|e| to_error(e.to_string()))?;
         Ok([&length.to_be_bytes()[..], &sealed].concat().into())
     }
 }
 
 /// Returns each account's group and epoch, or fails during a migration. Groups are read in turn, so
 /// a migrating account could end up in neither or both.
-fn places(cluster: &Cluster) -> Result<BTreeMap<u64, (u32, u64)>, ServiceError> {
+fn account_placements(cluster: &Cluster) -> Result<BTreeMap<u64, (u32, u64)>, ServiceError> {
     let view = cluster.views.load();
-    if let Some(account) = view.directory.moving().next() {
+    if let Some(account) = view.directory.migrating().next() {
         let message = format!(
             "account {:012} is being moved between groups: try again once it has arrived",
             account.account
@@ -137,30 +137,30 @@ pub fn write(
     let mut id = [0; ID_BYTES];
     cluster.platform.entropy(&mut id);
     async_stream::try_stream! {
-        let before = places(&cluster)?;
+        let before = account_placements(&cluster)?;
         yield [MAGIC, &id].concat().into();
         let view = cluster.views.load();
         let identity = view.directory.cluster().map(|c| (c.id.clone(), c.name.clone()));
         let (cluster_id, cluster_name) = identity.unwrap_or_default();
-        let (taken, node) = (cluster.platform.real_wall().0, cluster.me.0);
+        let (created_at, node) = (cluster.platform.real_wall().0, cluster.me.0);
         let mut writer = Writer { cluster: Arc::clone(&cluster), id, frames: 0 };
-        let head = Some(Head { cluster_id, cluster_name, taken, node, backup_id });
-        yield writer.frame(&Frame { head, ..Frame::default() })?;
+        let head = Some(BackupHeader { cluster_id, cluster_name, created_at, node, backup_id });
+        yield writer.frame(&Frame { header: head, ..Frame::default() })?;
         for group in groups {
             let number = group.id().0;
-            let failed = |why: String| {
-                ServiceError::new(Reason::NotReady, format!("g{number} can't be read now: {why}"))
+            let to_error = |reason: String| {
+                ServiceError::new(Reason::NotReady, format!("g{number} can't be read now: {reason}"))
             };
             // A new voter's state machine may lag behind its view, which gossip filled. The view is
             // read first because writes continue.
-            let known = cluster.views.load().positions.get(cluster.origin(group.id()));
-            let image = group.image().await.map_err(|e| failed(e.to_string()))?;
+            let view_index = cluster.views.load().positions.get(cluster.origin(group.id()));
+            let image = group.snapshot().await.map_err(|e| to_error(e.to_string()))?;
             let (index, time) = (image.index, image.time);
-            if index < known {
-                Err(failed(format!("{} is still learning it", cluster.me)))?;
+            if index < view_index {
+                Err(to_error(format!("{} is still learning it", cluster.me)))?;
             }
             let chunks = tokio::task::spawn_blocking(move || image.chunks()).await;
-            let mut chunks = chunks.map_err(|e| failed(e.to_string()))?;
+            let mut chunks = chunks.map_err(|e| to_error(e.to_string()))?;
             if chunks.is_empty() {
                 chunks.push(Bytes::new());
             }
@@ -169,8 +169,8 @@ pub fn write(
                 yield writer.frame(&Frame { chunk, ..Frame::default() })?;
             }
         }
-        let after = places(&cluster)?;
-        if before.iter().any(|(account, place)| after.get(account).is_some_and(|now| now != place)) {
+        let after = account_placements(&cluster)?;
+        if before.iter().any(|(account, placement)| after.get(account).is_some_and(|current| current != placement)) {
             let message = "an account was moved between groups meanwhile: try again";
             Err(ServiceError::new(Reason::NotReady, message))?;
         }
@@ -179,31 +179,31 @@ pub fn write(
 }
 
 /// The store key of the time of the last backup.
-const LAST: &str = "last-backup";
+const LAST_BACKUP_KEY: &str = "last-backup";
 
 /// Records that this node has completed its part of a backup.
-pub async fn note(cluster: &Cluster) -> Result<(), StoreError> {
+pub async fn record_completion(cluster: &Cluster) -> Result<(), StoreError> {
     let now = cluster.platform.real_wall().0 / 1_000;
     cluster.metrics.last_backup.set(i64::try_from(now).unwrap_or(i64::MAX));
     let mut batch = Batch::default();
-    batch.put(Tree::Store, LAST, now.to_be_bytes().to_vec());
+    batch.put(Tree::Store, LAST_BACKUP_KEY, now.to_be_bytes().to_vec());
     cluster.store.committer().commit(&batch).await
 }
 
 /// Restores the last backup time to the metrics after a restart.
-pub fn recall(cluster: &Cluster) -> Result<(), StoreError> {
+pub fn load_last_backup_time(cluster: &Cluster) -> Result<(), StoreError> {
     let last = cluster
         .store
-        .fact(LAST)?
+        .metadata(LAST_BACKUP_KEY)?
         .and_then(|row| Some(i64::from_be_bytes(row[..].try_into().ok()?)));
     cluster.metrics.last_backup.set(last.unwrap_or_default());
     Ok(())
 }
 
-/// The reason why a backup cannot be read.
+/// An error from reading a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The file can't be read.
+    /// The file cannot be read.
     #[error("the backup can't be read")]
     Io(#[from] io::Error),
     /// The file is not a backup.
@@ -224,20 +224,20 @@ pub enum BackupError {
     /// The cluster key is wrong, or the file was modified.
     #[error("the backup can't be opened: the cluster key is another one, or the file was altered")]
     Sealed(#[source] SealError),
-    /// A frame that no build writes.
+    /// The backup contains a frame or record that this build cannot decode.
     #[error("the backup holds what this build does not know: {0}")]
     Unknown(String),
-    /// Parts of different clusters, or a group twice.
+    /// The parts come from different backups, or contain a Raft group twice.
     #[error("the backup has parts that do not belong together: {0}")]
     Mixed(String),
-    /// A group that the directory names is not in it.
+    /// A Raft group listed in the directory is missing.
     #[error("the backup is not whole: g{0} is missing")]
     Missing(u32),
 }
 
-/// The state of a group.
+/// The snapshot of a Raft group.
 #[derive(Debug, Default)]
-struct Image {
+struct GroupImage {
     index: u64,
     time: u64,
     chunks: Vec<Bytes>,
@@ -246,33 +246,29 @@ struct Image {
 /// A backup that has been read and verified to be complete.
 #[derive(Debug)]
 pub struct Backup {
-    head: Head,
-    images: BTreeMap<u32, Image>,
+    header: BackupHeader,
+    images: BTreeMap<u32, GroupImage>,
 }
 
-/// Counts the entities of a backup.
+/// Entity counts of a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Contents {
-    /// Accounts.
+pub struct BackupContents {
     pub accounts: usize,
-    /// Users.
     pub users: usize,
-    /// Roles.
     pub roles: usize,
     /// Customer managed policies.
     pub policies: usize,
-    /// Access keys.
     pub access_keys: usize,
 }
 
 /// Fills `buffer`. Returns false at the end of the input.
-fn fill(from: &mut impl Read, buffer: &mut [u8]) -> Result<bool, BackupError> {
+fn read_exact_or_eof(reader: &mut impl Read, buffer: &mut [u8]) -> Result<bool, BackupError> {
     let mut read = 0;
     while let Some(rest) = buffer.get_mut(read..).filter(|rest| !rest.is_empty()) {
-        match from.read(rest) {
+        match reader.read(rest) {
             Ok(0) if read == 0 => return Ok(false),
             Ok(0) => return Err(BackupError::Cut),
-            Ok(more) => read += more,
+            Ok(count) => read += count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error.into()),
         }
@@ -284,12 +280,13 @@ impl Backup {
     /// Reads a backup and checks that it is complete.
     ///
     /// # Errors
+    ///
     /// See [`BackupError`].
-    pub fn read(mut from: impl Read, key: &ClusterKey) -> Result<Self, BackupError> {
+    pub fn read(mut reader: impl Read, key: &ClusterKey) -> Result<Self, BackupError> {
         let mut backup: Option<Self> = None;
         let mut magic = [0; MAGIC.len()];
         loop {
-            match fill(&mut from, &mut magic) {
+            match read_exact_or_eof(&mut reader, &mut magic) {
                 Ok(true) if magic == MAGIC => {}
                 Ok(true) if magic.starts_with(MAGIC_PREFIX) => {
                     return Err(if magic.ends_with(b" 1\n") {
@@ -303,10 +300,10 @@ impl Backup {
                 Ok(_) | Err(BackupError::Cut) => return Err(BackupError::Foreign),
                 Err(error) => return Err(error),
             }
-            let part = Self::read_part(&mut from, key)?;
+            let part = Self::read_part(&mut reader, key)?;
             match &mut backup {
                 None => backup = Some(part),
-                Some(whole) => whole.add(part)?,
+                Some(merged) => merged.merge(part)?,
             }
         }
         let backup = backup.ok_or(BackupError::Foreign)?;
@@ -321,26 +318,27 @@ impl Backup {
         }
     }
 
-    fn read_part(from: &mut impl Read, key: &ClusterKey) -> Result<Self, BackupError> {
+    fn read_part(reader: &mut impl Read, key: &ClusterKey) -> Result<Self, BackupError> {
         let mut id = [0; ID_BYTES];
-        let mut whole = |buffer: &mut [u8]| {
-            fill(from, buffer).and_then(|there| if there { Ok(()) } else { Err(BackupError::Cut) })
+        let mut read_exact = |buffer: &mut [u8]| {
+            read_exact_or_eof(reader, buffer)
+                .and_then(|filled| if filled { Ok(()) } else { Err(BackupError::Cut) })
         };
-        whole(&mut id)?;
-        let mut part = Self { head: Head::default(), images: BTreeMap::new() };
+        read_exact(&mut id)?;
+        let mut part = Self { header: BackupHeader::default(), images: BTreeMap::new() };
         for number in 0.. {
             let mut length = [0; 4];
-            whole(&mut length)?;
+            read_exact(&mut length)?;
             let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
             if length > FRAME_BYTES_MAX {
                 return Err(BackupError::Unknown(format!("a frame of {length} bytes")));
             }
             let mut sealed = vec![0; length];
-            whole(&mut sealed)?;
-            let plain = key.open(&place(&id, number), &sealed).map_err(BackupError::Sealed)?;
+            read_exact(&mut sealed)?;
+            let plain = key.open(&frame_aad(&id, number), &sealed).map_err(BackupError::Sealed)?;
             let frame = Frame::decode(Bytes::from(plain));
             match frame.map_err(|e| BackupError::Unknown(e.to_string()))? {
-                Frame { head: Some(head), .. } => part.head = head,
+                Frame { header: Some(head), .. } => part.header = head,
                 Frame { chunk: Some(chunk), .. } => {
                     let image = part.images.entry(chunk.group).or_default();
                     (image.index, image.time) = (chunk.index, chunk.time);
@@ -356,12 +354,12 @@ impl Backup {
     }
 
     /// Adds another node's part.
-    fn add(&mut self, part: Self) -> Result<(), BackupError> {
-        if part.head.cluster_id != self.head.cluster_id {
-            let (one, other) = (&self.head.cluster_id, part.head.cluster_id);
+    fn merge(&mut self, part: Self) -> Result<(), BackupError> {
+        if part.header.cluster_id != self.header.cluster_id {
+            let (one, other) = (&self.header.cluster_id, part.header.cluster_id);
             return Err(BackupError::Mixed(format!("clusters {one} and {other}")));
         }
-        if part.head.backup_id != self.head.backup_id {
+        if part.header.backup_id != self.header.backup_id {
             return Err(BackupError::Mixed("they are of two backups".to_owned()));
         }
         for (group, image) in part.images {
@@ -373,11 +371,11 @@ impl Backup {
     }
 
     /// Returns the header of the first part.
-    pub fn head(&self) -> &Head {
-        &self.head
+    pub fn header(&self) -> &BackupHeader {
+        &self.header
     }
 
-    /// The groups, each with the log index of its state.
+    /// Returns each Raft group and the log index of its snapshot.
     pub fn groups(&self) -> impl Iterator<Item = (GroupId, u64)> + '_ {
         self.images.iter().map(|(group, image)| (GroupId(*group), image.index))
     }
@@ -385,11 +383,12 @@ impl Backup {
     /// Decodes every record and counts the entities.
     ///
     /// # Errors
-    /// This build cannot decode a record.
-    pub fn contents(&self) -> Result<Contents, BackupError> {
-        let mut contents = Contents::default();
+    ///
+    /// Fails if this build cannot decode a record.
+    pub fn contents(&self) -> Result<BackupContents, BackupError> {
+        let mut contents = BackupContents::default();
         for (group, image) in &self.images {
-            let mut state = tidegate_cluster::state_machine::AnyState::new(GroupId(*group));
+            let mut state = tidegate_cluster::state_machine::AnyGroupState::new(GroupId(*group));
             let (records, _) = read_chunks(image.chunks.clone())?;
             for record in records {
                 let unknown = |e: tidegate_model::BadRecord| BackupError::Unknown(e.to_string());

@@ -6,7 +6,7 @@ use std::{fs, time::Duration};
 
 use tidegate_cluster::{
     Cluster,
-    config::{Founding, NodeConfig},
+    config::{BootstrapConfig, NodeConfig},
 };
 use tidegate_model::{
     CallerRef, Command, Envelope,
@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the caller of commands that the cluster issues itself.
-pub fn system() -> CallerRef {
+pub fn system_caller() -> CallerRef {
     CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }
 }
 
@@ -41,20 +41,20 @@ impl Controller for Bootstrap {
         if cluster.group(GroupId::DIRECTORY).is_some_and(|g| g.is_leading()) {
             step(cluster).await;
         }
-        Ok(Requeue::OnViewChange { at_most: POLL_INTERVAL, debounce: Duration::ZERO })
+        Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: Duration::ZERO })
     }
 }
 
 async fn step(cluster: &Cluster) {
     let view = cluster.views.load();
     if view.directory.cluster().is_none() {
-        if let Some(founding) = &cluster.config.founding {
-            match create_cluster(cluster, founding) {
-                Ok(envelope) => report(
+        if let Some(bootstrap) = &cluster.config.founding {
+            match create_cluster(cluster, bootstrap) {
+                Ok(envelope) => log_failure(
                     "the cluster can't be founded",
                     cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await,
                 ),
-                Err(why) => tracing::error!(why, "the cluster can't be founded"),
+                Err(reason) => tracing::error!(reason, "the cluster can't be founded"),
             }
         }
         return;
@@ -65,19 +65,19 @@ async fn step(cluster: &Cluster) {
         if account.closing {
             closing::erase(cluster, &account).await;
         } else {
-            complete(cluster, &account).await;
+            complete_account(cluster, &account).await;
         }
     }
 }
 
-fn report<T>(what: &str, result: Result<T, tidegate_service::ServiceError>) {
+fn log_failure<T>(message: &str, result: Result<T, tidegate_service::ServiceError>) {
     if let Err(error) = result {
-        tracing::warn!(%error, "{what}");
+        tracing::warn!(%error, "{message}");
     }
 }
 
 /// Runs the second and third step of account creation. Both are idempotent.
-async fn complete(cluster: &Cluster, account: &AccountPlacement) {
+async fn complete_account(cluster: &Cluster, account: &AccountPlacement) {
     let init = InitAccount {
         name: account.name.clone(),
         email: account.email.clone(),
@@ -87,7 +87,7 @@ async fn complete(cluster: &Cluster, account: &AccountPlacement) {
     let envelope = Envelope {
         request_id: format!("init-{:012}-{}", account.account, account.created),
         account: account.account,
-        caller: Some(system()),
+        caller: Some(system_caller()),
         command: Some(Command::InitAccount(init)),
         ..Envelope::default()
     };
@@ -98,11 +98,11 @@ async fn complete(cluster: &Cluster, account: &AccountPlacement) {
     let activate = Envelope {
         request_id: format!("activate-{:012}-{}", account.account, account.created),
         account: account.account,
-        caller: Some(system()),
+        caller: Some(system_caller()),
         command: Some(Command::ActivateAccount(ActivateAccount { account: account.account })),
         ..Envelope::default()
     };
-    report(
+    log_failure(
         "an account can't be activated",
         cluster.propose(GroupId::DIRECTORY, &activate, STEP_TIMEOUT).await,
     );
@@ -130,27 +130,27 @@ pub(crate) fn nodes(config: &NodeConfig) -> Vec<Node> {
     nodes
 }
 
-fn create_cluster(cluster: &Cluster, founding: &Founding) -> Result<Envelope, String> {
+fn create_cluster(cluster: &Cluster, bootstrap: &BootstrapConfig) -> Result<Envelope, String> {
     let config = &cluster.config;
     let mut id = [0; 16];
     cluster.platform.entropy(&mut id);
     let operator: AccountId =
-        founding.operator_account.parse().map_err(|e| format!("operator_account: {e}"))?;
-    let secret = fs::read_to_string(&founding.operator_secret_file)
+        bootstrap.operator_account.parse().map_err(|e| format!("operator_account: {e}"))?;
+    let secret = fs::read_to_string(&bootstrap.operator_secret_file)
         .map_err(|e| format!("operator_secret_file: {e}"))?;
     let mut nonce = [0; 12];
     cluster.platform.entropy(&mut nonce);
-    let key_id = &founding.operator_access_key_id;
+    let key_id = &bootstrap.operator_access_key_id;
     let sealed = cluster
         .cluster_key
         .seal_secret(key_id, secret.trim().as_bytes(), nonce, None)
         .map_err(|e| e.to_string())?;
     let nodes = nodes(config);
-    let placements: Vec<Placement> = (0..=founding.groups)
+    let placements: Vec<Placement> = (0..=bootstrap.groups)
         .map(|group| Placement {
             group,
             region: config.region.clone(),
-            voters: founding.voters.clone(),
+            voters: bootstrap.voters.clone(),
             ..Placement::default()
         })
         .collect();
@@ -163,7 +163,7 @@ fn create_cluster(cluster: &Cluster, founding: &Founding) -> Result<Envelope, St
     let operator = AccountPlacement {
         account: operator.as_u64(),
         group: 1,
-        email: founding.operator_email.clone(),
+        email: bootstrap.operator_email.clone(),
         name: "operator".to_owned(),
         active: false,
         root_key: Some(root_key),
@@ -172,11 +172,11 @@ fn create_cluster(cluster: &Cluster, founding: &Founding) -> Result<Envelope, St
     let record = ClusterRecord {
         id: hex::encode(id),
         name: config.cluster.clone(),
-        development: founding.development,
+        development: bootstrap.development,
         operator: operator.account,
         ..ClusterRecord::default()
     };
-    if founding.development {
+    if bootstrap.development {
         tracing::warn!(
             "this cluster is created in DEVELOPMENT MODE: links can be broken on purpose. It must guard nothing."
         );
@@ -185,7 +185,7 @@ fn create_cluster(cluster: &Cluster, founding: &Founding) -> Result<Envelope, St
         CreateCluster { cluster: Some(record), nodes, placements, operator: Some(operator) };
     Ok(Envelope {
         request_id: "found".to_owned(),
-        caller: Some(system()),
+        caller: Some(system_caller()),
         command: Some(Command::CreateCluster(command)),
         ..Envelope::default()
     })

@@ -26,13 +26,13 @@ impl Controller for CertExpiry {
     const NAME: &'static str = "cert_expiry";
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        let (node, authority) = cluster.own.expires;
-        let all = [("node", node), ("authority", authority), ("console", self.console)];
+        let (node, ca) = cluster.health.certificate_expiry;
+        let all = [("node", node), ("authority", ca), ("console", self.console)];
         for (certificate, expiry) in all {
             let Some(expiry) = expiry else { continue };
             let seconds = i64::try_from(expiry.0 / 1_000).unwrap_or(i64::MAX);
             let label = CertificateLabel { certificate };
-            cluster.metrics.certificate_ends.get_or_create(&label).set(seconds);
+            cluster.metrics.certificate_expiration.get_or_create(&label).set(seconds);
             if let Some(warning) = warning(expiry, cluster.platform.real_wall()) {
                 tracing::warn!(certificate, "{warning}");
             }
@@ -41,13 +41,13 @@ impl Controller for CertExpiry {
     }
 }
 
-fn warning(ends: UnixMillis, now: UnixMillis) -> Option<String> {
-    let Some(left) = ends.0.checked_sub(now.0) else {
+fn warning(expiry: UnixMillis, now: UnixMillis) -> Option<String> {
+    let Some(remaining) = expiry.0.checked_sub(now.0) else {
         return Some("the certificate has ended: others refuse this node; issue a new one and start the node with it".into());
     };
-    let left = Duration::from_millis(left);
-    let days = left.as_secs() / (24 * 3_600);
-    (left < WARN_BEFORE).then(|| {
+    let remaining = Duration::from_millis(remaining);
+    let days = remaining.as_secs() / (24 * 3_600);
+    (remaining < WARN_BEFORE).then(|| {
         format!("the certificate ends in {days} days: issue a new one and start the node with it")
     })
 }
@@ -57,12 +57,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_is_warned_of_from_thirty_days_on() {
+    fn warns_thirty_days_before_expiry() {
         const DAY: u64 = 24 * 3_600 * 1_000;
         let now = UnixMillis(1_000 * DAY);
-        let said = |ends| warning(UnixMillis(ends), now);
-        assert_eq!(said(1_030 * DAY), None);
-        assert!(said(1_030 * DAY - 1).unwrap().contains("in 29 days"));
-        assert!(said(1_000 * DAY - 1).unwrap().contains("has ended"));
+        let warning_at = |expiry| warning(UnixMillis(expiry), now);
+        assert_eq!(warning_at(1_030 * DAY), None);
+        assert!(warning_at(1_030 * DAY - 1).unwrap().contains("in 29 days"));
+        assert!(warning_at(1_000 * DAY - 1).unwrap().contains("has ended"));
     }
 }

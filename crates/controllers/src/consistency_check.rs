@@ -1,13 +1,13 @@
 //! Detects accounts whose local state differs from the voters', fences them, and repairs them.
 //!
-//! Every acknowledgement includes a digest of the whole group, and a mismatch raises a
-//! `tidegate_replica::Alarm`. The node then asks a voter for per-account digests, and serves no
-//! decisions for accounts that differ. A read replica resyncs the group. A voter cannot, because
+//! Every acknowledgment includes a digest of the whole Raft group, and a mismatch raises a
+//! `tidegate_replica::Alarm`. The node then requests per-account digests from a voter, and serves
+//! no decisions for accounts that differ. A read replica resyncs the group. A voter cannot, because
 //! its state must follow from its log, so it stays fenced until it is replaced.
 //!
-//! A read replica also checks its state against a hash signed by a voter ([`Examined`]). In a group
-//! that is never idle, no account can be singled out or fenced, but a replica that started with a
-//! corrupt store still resyncs it.
+//! A read replica also checks its state against a hash signed by a voter ([`SelfCheck`]). In a
+//! group that is never idle, no account can be singled out or fenced, but a replica that started
+//! with a corrupt store still resyncs it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,8 +19,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidegate_cluster::{
     Cluster, forks,
-    gossip::{Examined, Input, Verdict},
-    peers::CallError,
+    gossip::{GossipInput, SelfCheck, SelfCheckVerdict},
+    peers::PeerCallError,
     state_machine::generations,
 };
 use tidegate_model::Key;
@@ -38,7 +38,7 @@ use crate::{
 };
 
 /// The suffix of the per-group key in the store.
-const NAME: &[u8] = b"fenced";
+const KEY_SUFFIX: &[u8] = b"fenced";
 /// The timeout of a peer request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay between passes while a group is under investigation.
@@ -47,7 +47,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// is never idle.
 const PASSES_MAX: u32 = 40;
 /// Passes after which a resync is restarted.
-const FETCH_PASSES: u32 = 20;
+const RESYNC_PASSES: u32 = 20;
 /// A corrupt replica resyncs after this many passes in which the group was too busy to compare.
 const BUSY_PASSES_MAX: u32 = 6;
 /// Attempts to compute digests without a concurrent write.
@@ -57,7 +57,7 @@ const DIGEST_ATTEMPTS: u32 = 5;
 #[derive(Debug, thiserror::Error)]
 enum CompareError {
     #[error("the voter does not answer")]
-    Call(#[from] CallError),
+    Call(#[from] PeerCallError),
     #[error("the store can't be read or written")]
     Store(#[from] StoreError),
     #[error("they are at different positions")]
@@ -66,42 +66,42 @@ enum CompareError {
 
 /// An account that is fenced on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fenced {
+pub struct FencedAccount {
     /// The account ID.
     pub account: u64,
     /// The account's Raft group.
     pub group: GroupId,
     /// The voter whose state differs.
-    pub with: NodeId,
+    pub peer: NodeId,
     /// Whether a resync is in progress.
-    pub fetching: bool,
+    pub is_resyncing: bool,
 }
 
 /// The fenced accounts, and the number repaired since startup.
 #[derive(Debug, Default)]
 pub struct Fences {
-    of: Mutex<BTreeMap<GroupId, Vec<Fenced>>>,
-    mended: Mutex<u64>,
+    by_group: Mutex<BTreeMap<GroupId, Vec<FencedAccount>>>,
+    repaired: Mutex<u64>,
 }
 
 impl Fences {
     /// Returns the fenced accounts and the number repaired since startup.
-    pub fn all(&self) -> (Vec<Fenced>, u64) {
-        let all = self.of.lock().values().flatten().cloned().collect();
-        (all, *self.mended.lock())
+    pub fn snapshot(&self) -> (Vec<FencedAccount>, u64) {
+        let all = self.by_group.lock().values().flatten().cloned().collect();
+        (all, *self.repaired.lock())
     }
 }
 
 fn key(group: GroupId) -> Bytes {
-    NodeStore::group_key(group, NAME)
+    NodeStore::group_key(group, KEY_SUFFIX)
 }
 
 /// Reads the persisted fences of each group.
-fn read(store: &NodeStore) -> Result<BTreeMap<GroupId, BTreeSet<u64>>, StoreError> {
+fn read_fences(store: &NodeStore) -> Result<BTreeMap<GroupId, BTreeSet<u64>>, StoreError> {
     let (all, none) = (core::ops::Bound::Unbounded, core::ops::Bound::Unbounded);
     let mut fenced = BTreeMap::new();
     for (key, row) in store.engine().scan(Tree::Meta, all, none, usize::MAX)? {
-        let Some((group, NAME)) = key.split_first_chunk::<4>() else { continue };
+        let Some((group, KEY_SUFFIX)) = key.split_first_chunk::<4>() else { continue };
         let accounts = row.chunks_exact(8).filter_map(|n| n.try_into().ok());
         let accounts: BTreeSet<u64> = accounts.map(u64::from_be_bytes).collect();
         fenced.insert(GroupId(u32::from_be_bytes(*group)), accounts);
@@ -109,7 +109,7 @@ fn read(store: &NodeStore) -> Result<BTreeMap<GroupId, BTreeSet<u64>>, StoreErro
     Ok(fenced)
 }
 
-async fn write(
+async fn write_fences(
     store: &NodeStore,
     group: GroupId,
     accounts: &BTreeSet<u64>,
@@ -125,19 +125,22 @@ async fn write(
 }
 
 /// Digests by account.
-type Accounts = BTreeMap<u64, [u8; 32]>;
+type DigestsByAccount = BTreeMap<u64, [u8; 32]>;
 
 /// Returns the digest of each stored account of a group and the positions they belong to, or `None`
 /// if writes keep interfering. Records without an account count as account 0.
-fn digests(cluster: &Cluster, group: GroupId) -> Result<Option<(Clock, Accounts)>, StoreError> {
-    let (past, present) =
+fn digests(
+    cluster: &Cluster,
+    group: GroupId,
+) -> Result<Option<(Clock, DigestsByAccount)>, StoreError> {
+    let (past, current) =
         generations(group, &cluster.recoveries.ended(&cluster.views.load(), group));
-    let origins: Vec<Origin> = past.into_iter().map(|(o, _)| o).chain([present]).collect();
+    let origins: Vec<Origin> = past.into_iter().map(|(o, _)| o).chain([current]).collect();
     let positions = || -> Result<Clock, StoreError> {
-        let at = origins.iter().map(|origin| Ok((*origin, cluster.store.position(*origin)?)));
-        at.collect()
+        let pairs = origins.iter().map(|origin| Ok((*origin, cluster.store.position(*origin)?)));
+        pairs.collect()
     };
-    for _try in 0..DIGEST_ATTEMPTS {
+    for _attempt in 0..DIGEST_ATTEMPTS {
         let before = positions()?;
         let mut accounts: BTreeMap<u64, SetHash> = BTreeMap::new();
         for origin in &origins {
@@ -163,7 +166,7 @@ pub fn handle(
     cluster: &Cluster,
     request: AccountDigestsRequest,
 ) -> Result<AccountDigestsResponse, StoreError> {
-    let Some((at, digests)) = digests(cluster, GroupId(request.group))? else {
+    let Some((positions, digests)) = digests(cluster, GroupId(request.group))? else {
         return Ok(AccountDigestsResponse::default());
     };
     let position = |(origin, sequence): (Origin, u64)| OriginPosition {
@@ -175,7 +178,7 @@ pub fn handle(
         digest: Bytes::copy_from_slice(&digest),
     };
     Ok(AccountDigestsResponse {
-        positions: at.iter().map(position).collect(),
+        positions: positions.iter().map(position).collect(),
         accounts: digests.into_iter().map(digest).collect(),
     })
 }
@@ -184,32 +187,32 @@ pub fn handle(
 async fn compare(
     cluster: &Cluster,
     group: GroupId,
-    with: NodeId,
+    peer: NodeId,
 ) -> Result<BTreeSet<u64>, CompareError> {
     let request = AccountDigestsRequest { group: group.0 };
     let theirs = cluster
         .peers
-        .call(with, REQUEST_TIMEOUT, |mut c| async move { c.account_digests(request).await });
+        .call(peer, REQUEST_TIMEOUT, |mut c| async move { c.account_digests(request).await });
     let theirs = theirs.await?;
-    let at: Clock = theirs
+    let their_positions: Clock = theirs
         .positions
         .iter()
         .filter_map(|p| Some((Origin::from_bytes(&p.origin)?, p.sequence)))
         .collect();
-    let (here, ours) = digests(cluster, group)?.ok_or(CompareError::PositionMismatch)?;
-    if here != at || at.is_empty() {
+    let (our_positions, ours) = digests(cluster, group)?.ok_or(CompareError::PositionMismatch)?;
+    if our_positions != their_positions || their_positions.is_empty() {
         return Err(CompareError::PositionMismatch);
     }
     let theirs: BTreeMap<u64, Bytes> =
         theirs.accounts.into_iter().map(|a| (a.account, a.digest)).collect();
     // A voter is not authoritative for the accounts of other groups.
     let view = cluster.views.load();
-    let lives_there = |number: &&u64| {
+    let belongs_to_group = |number: &&u64| {
         **number == 0
             || AccountId::from_u64(**number)
                 .is_ok_and(|account| view.groups_of(account).contains(&group))
     };
-    let all = ours.keys().chain(theirs.keys().filter(lives_there)).copied();
+    let all = ours.keys().chain(theirs.keys().filter(belongs_to_group)).copied();
     let differs =
         |account: &u64| ours.get(account).map(|d| &d[..]) != theirs.get(account).map(|d| &d[..]);
     Ok(all.filter(differs).collect())
@@ -219,12 +222,12 @@ async fn compare(
 pub(crate) struct ConsistencyCheck {
     fences: Arc<Fences>,
     counters: Arc<StoreCounters>,
-    watched: BTreeMap<GroupId, Watched>,
+    investigations: BTreeMap<GroupId, Investigation>,
 }
 
 impl ConsistencyCheck {
     pub(crate) fn new(fences: Arc<Fences>, counters: Arc<StoreCounters>) -> Self {
-        Self { fences, counters, watched: BTreeMap::new() }
+        Self { fences, counters, investigations: BTreeMap::new() }
     }
 }
 
@@ -232,60 +235,64 @@ impl Controller for ConsistencyCheck {
     const NAME: &'static str = "consistency_check";
 
     async fn triggered(&mut self, cluster: &Cluster) {
-        if self.watched.is_empty() {
+        if self.investigations.is_empty() {
             cluster.gossip.suspicions.wait().await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        for (group, with) in cluster.gossip.suspicions.take() {
-            self.watched.entry(group).or_insert(Watched::new(with)).with = with;
+        for (group, peer) in cluster.gossip.suspicions.take() {
+            self.investigations.entry(group).or_insert(Investigation::new(peer)).peer = peer;
         }
         let mut finished = Vec::new();
-        for (group, of) in &mut self.watched {
-            of.passes += 1;
-            match check_group(cluster, &self.fences, &self.counters, *group, of).await {
+        for (group, investigation) in &mut self.investigations {
+            investigation.passes += 1;
+            match check_group(cluster, &self.fences, &self.counters, *group, investigation).await {
                 Ok(true) => finished.push(*group),
                 Ok(false) => {}
                 Err(error) => {
-                    tracing::info!(%group, with = %of.with, %error, "states could not be compared");
+                    tracing::info!(%group, peer = %investigation.peer, %error, "states could not be compared");
                 }
             }
-            let is_fenced = self.fences.of.lock().contains_key(group);
-            if of.passes >= PASSES_MAX && !is_fenced && of.fetched.is_none() {
+            let is_fenced = self.fences.by_group.lock().contains_key(group);
+            if investigation.passes >= PASSES_MAX
+                && !is_fenced
+                && investigation.resync_started.is_none()
+            {
                 finished.push(*group);
             }
         }
-        self.watched.retain(|group, _| !finished.contains(group));
+        self.investigations.retain(|group, _| !finished.contains(group));
         Ok(Requeue::NOW)
     }
 }
 
 /// A group under investigation.
-struct Watched {
-    with: NodeId,
+struct Investigation {
+    peer: NodeId,
     passes: u32,
     /// The pass in which a resync started.
-    fetched: Option<u32>,
+    resync_started: Option<u32>,
     /// This node's position at the last pass that could not compare.
     position: u64,
     /// Passes since the last comparison in which the replica was corrupt and its position advanced.
     busy_passes: u32,
 }
 
-impl Watched {
-    const fn new(with: NodeId) -> Self {
-        Self { with, passes: 0, fetched: None, position: 0, busy_passes: 0 }
+impl Investigation {
+    const fn new(peer: NodeId) -> Self {
+        Self { peer, passes: 0, resync_started: None, position: 0, busy_passes: 0 }
     }
 
     /// Starts a resync on a read replica, unless one is running. A recovered group cannot resync.
-    async fn fetch(&mut self, cluster: &Cluster, group: GroupId) {
-        let fetching = self.fetched.is_some_and(|at| self.passes < at + FETCH_PASSES);
+    async fn start_resync(&mut self, cluster: &Cluster, group: GroupId) {
+        let is_resyncing =
+            self.resync_started.is_some_and(|started| self.passes < started + RESYNC_PASSES);
         let one_generation = cluster.recoveries.ended(&cluster.views.load(), group).is_empty();
-        if cluster.group(group).is_none() && !fetching && one_generation {
-            (self.fetched, self.busy_passes) = (Some(self.passes), 0);
-            cluster.gossip.tell(Input::FetchAnew(group)).await;
+        if cluster.group(group).is_none() && !is_resyncing && one_generation {
+            (self.resync_started, self.busy_passes) = (Some(self.passes), 0);
+            cluster.gossip.send(GossipInput::FetchAnew(group)).await;
         }
     }
 }
@@ -295,28 +302,32 @@ impl Watched {
 async fn differing(
     cluster: &Cluster,
     group: GroupId,
-    of: &mut Watched,
+    investigation: &mut Investigation,
 ) -> Result<BTreeSet<u64>, CompareError> {
-    let error = match compare(cluster, group, of.with).await {
+    let error = match compare(cluster, group, investigation.peer).await {
         Ok(differing) => {
-            of.busy_passes = 0;
+            investigation.busy_passes = 0;
             return Ok(differing);
         }
         Err(error) => error,
     };
-    match cluster.gossip.suspicions.examined(group) {
-        Some(Examined { signer, verdict: Verdict::Intact })
-            if signer == of.with && cluster.views.load().directory.votes(signer.0, group) =>
+    match cluster.gossip.suspicions.self_check(group) {
+        Some(SelfCheck { signer, verdict: SelfCheckVerdict::Intact })
+            if signer == investigation.peer
+                && cluster.views.load().directory.is_trusted_voter(signer.0, group) =>
         {
             return Ok(BTreeSet::new());
         }
         // A node without a directory trusts its configured peers, so only a comparison may drop it.
-        Some(Examined { verdict: Verdict::Damaged, .. }) if group != GroupId::DIRECTORY => {
+        Some(SelfCheck { verdict: SelfCheckVerdict::Damaged, .. })
+            if group != GroupId::DIRECTORY =>
+        {
             // A partitioned node does not advance, and keeps its data.
             let position = cluster.store.position(cluster.origin(group))?;
-            of.busy_passes += u32::from(core::mem::replace(&mut of.position, position) != position);
-            if of.busy_passes >= BUSY_PASSES_MAX {
-                of.fetch(cluster, group).await;
+            investigation.busy_passes +=
+                u32::from(core::mem::replace(&mut investigation.position, position) != position);
+            if investigation.busy_passes >= BUSY_PASSES_MAX {
+                investigation.start_resync(cluster, group).await;
             }
         }
         _ => {}
@@ -330,47 +341,47 @@ async fn check_group(
     fences: &Fences,
     counters: &StoreCounters,
     group: GroupId,
-    of: &mut Watched,
+    investigation: &mut Investigation,
 ) -> Result<bool, CompareError> {
     // The voters may be the ones that lost writes, in which case this copy must be kept.
     rollback_detection::exchange_histories(cluster, counters).await;
     if forks::check(cluster, group).is_err() {
         return Ok(true);
     }
-    let votes = cluster.group(group).is_some();
+    let is_voter = cluster.group(group).is_some();
     // Among voters the leader is the reference. The read finds out which node that is.
     let _position = cluster.read_index(group, REQUEST_TIMEOUT).await.ok();
     let leader = cluster.leaders.read().get(&group).copied();
     match leader {
         Some(leader) if leader == cluster.me => return Ok(true),
-        Some(leader) => of.with = leader,
+        Some(leader) => investigation.peer = leader,
         None => {}
     }
-    let differing = differing(cluster, group, of).await?;
+    let differing = differing(cluster, group, investigation).await?;
     let before: BTreeSet<u64> = {
-        let fences = fences.of.lock();
+        let fences = fences.by_group.lock();
         fences.get(&group).into_iter().flatten().map(|f| f.account).collect()
     };
     if before != differing {
-        write(&cluster.store, group, &differing).await?;
-        let mended = before.difference(&differing).count() as u64;
-        *fences.mended.lock() += mended;
-        fence(cluster, fences, group, of.with, &differing, !votes);
+        write_fences(&cluster.store, group, &differing).await?;
+        let repaired = before.difference(&differing).count() as u64;
+        *fences.repaired.lock() += repaired;
+        fence(cluster, fences, group, investigation.peer, &differing, !is_voter);
         for account in differing.difference(&before) {
             cluster.metrics.alarms.inc();
-            tracing::error!(%group, account = format!("{account:012}"), with = %of.with, votes, "this node's state of the account differs from a voter's: it decides nothing about the account");
+            tracing::error!(%group, account = format!("{account:012}"), with = %investigation.peer, is_voter, "this node's state of the account differs from a voter's: it decides nothing about the account");
         }
-        if mended > 0 {
-            tracing::warn!(%group, mended, "accounts that differed are as the voters have them");
+        if repaired > 0 {
+            tracing::warn!(%group, repaired, "accounts that differed are as the voters have them");
         }
     }
     if !differing.is_empty() {
-        of.fetch(cluster, group).await;
+        investigation.start_resync(cluster, group).await;
         return Ok(false);
     }
-    if before.is_empty() && of.fetched.is_some() {
+    if before.is_empty() && investigation.resync_started.is_some() {
         // The number of accounts that differed is unknown, but at least one did.
-        *fences.mended.lock() += 1;
+        *fences.repaired.lock() += 1;
         tracing::warn!(%group, "the group was fetched anew, and is as the voters have it");
     }
     Ok(true)
@@ -381,34 +392,34 @@ fn fence(
     cluster: &Cluster,
     fences: &Fences,
     group: GroupId,
-    with: NodeId,
+    peer: NodeId,
     accounts: &BTreeSet<u64>,
-    fetching: bool,
+    is_resyncing: bool,
 ) {
-    let fenced = |account: &u64| Fenced { account: *account, group, with, fetching };
+    let fenced = |account: &u64| FencedAccount { account: *account, group, peer, is_resyncing };
     let all: BTreeSet<(GroupId, u64)> = {
-        let mut of = fences.of.lock();
+        let mut by_group = fences.by_group.lock();
         if accounts.is_empty() {
-            of.remove(&group);
+            by_group.remove(&group);
         } else {
-            of.insert(group, accounts.iter().map(fenced).collect());
+            by_group.insert(group, accounts.iter().map(fenced).collect());
         }
-        of.values().flatten().map(|f| (f.group, f.account)).collect()
+        by_group.values().flatten().map(|f| (f.group, f.account)).collect()
     };
     cluster.views.publish(|view| view.fenced = all.into_iter().collect());
 }
 
 /// Restores the fences from before the restart.
 pub fn restore_fences(cluster: &Cluster, fences: &Fences) -> Result<(), StoreError> {
-    let fenced = read(&cluster.store)?;
+    let fenced = read_fences(&cluster.store)?;
     for (group, accounts) in &fenced {
         let view = cluster.views.load();
         let voters = view.directory.placement(*group).map(|p| p.voters.clone());
-        let with = voters.and_then(|v| v.into_iter().find(|n| *n != cluster.me.0));
-        if let Some(with) = with {
-            cluster.gossip.suspicions.add(*group, NodeId(with));
+        let peer = voters.and_then(|v| v.into_iter().find(|n| *n != cluster.me.0));
+        if let Some(peer) = peer {
+            cluster.gossip.suspicions.add(*group, NodeId(peer));
         }
-        fence(cluster, fences, *group, NodeId(with.unwrap_or_default()), accounts, true);
+        fence(cluster, fences, *group, NodeId(peer.unwrap_or_default()), accounts, true);
     }
     Ok(())
 }

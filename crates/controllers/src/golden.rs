@@ -2,26 +2,26 @@
 
 use std::path::Path;
 
-use tidegate_golden::{Form, check, unlisted};
+use tidegate_golden::{Format, check, unlisted_messages};
 
 use crate::{
-    admissions::{Admission, Waiting},
+    admissions::{Admission, PendingAdmission},
     backup,
-    rollback_detection::Remembered,
+    rollback_detection::StoredCounters,
 };
 
 #[test]
-fn golden_rows_and_backups_are_read_and_written_unchanged() {
+fn golden_rows_and_backups_round_trip() {
     let forms = [
-        Form::message::<Admission>(),
-        Form::message::<Waiting>(),
-        Form::message::<Remembered>(),
-        Form::message::<backup::Frame>(),
-        Form::message::<backup::Head>(),
-        Form::message::<backup::Chunk>(),
-        Form::message::<backup::End>(),
+        Format::message::<Admission>(),
+        Format::message::<PendingAdmission>(),
+        Format::message::<StoredCounters>(),
+        Format::message::<backup::Frame>(),
+        Format::message::<backup::BackupHeader>(),
+        Format::message::<backup::Chunk>(),
+        Format::message::<backup::End>(),
     ];
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(unlisted(&folder.join("src"), &forms), [""; 0]);
+    assert_eq!(unlisted_messages(&folder.join("src"), &forms), [""; 0]);
     assert_eq!(check(&folder.join("testdata/golden/controllers.txt"), &forms), [""; 0]);
 }

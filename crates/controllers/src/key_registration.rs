@@ -8,7 +8,7 @@ use tidegate_model::{Command, Envelope, membership::AddSigningKey};
 use tidegate_replica::GroupId;
 
 use crate::{
-    bootstrap::system,
+    bootstrap::system_caller,
     error::ControllerError,
     runner::{Controller, Requeue},
 };
@@ -26,19 +26,19 @@ impl Controller for KeyRegistration {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
-        if cluster.attestation.is_known(&view) {
-            cluster.attestation.key().is_known_now();
+        if cluster.attestation.is_registered(&view) {
+            cluster.attestation.key().mark_registered();
             tracing::info!("the signing key of this node is known");
             return Ok(Requeue::Done);
         }
         if view.directory.nodes().all(|node| node.id != cluster.me.0) {
             let (at_most, debounce) = (PROPOSE_INTERVAL, Duration::ZERO);
-            return Ok(Requeue::OnViewChange { at_most, debounce });
+            return Ok(Requeue::OnViewChange { max_wait: at_most, debounce });
         }
         // The proposal may take effect before its response arrives.
         tokio::select! {
             biased;
-            () = cluster.attestation.registered() => {}
+            () = cluster.attestation.wait_until_registered() => {}
             () = propose_and_wait(cluster) => {}
         }
         Ok(Requeue::NOW)
@@ -48,7 +48,7 @@ impl Controller for KeyRegistration {
 async fn propose_and_wait(cluster: &Cluster) {
     let public = Bytes::copy_from_slice(&cluster.attestation.key().public());
     let envelope = Envelope {
-        caller: Some(system()),
+        caller: Some(system_caller()),
         command: Some(Command::AddSigningKey(AddSigningKey { node: cluster.me.0, public })),
         ..Envelope::default()
     };

@@ -10,12 +10,12 @@ use std::{
     time::Duration,
 };
 
-use tidegate_authn::{SEALING_KEYS_MAX, sealed_under};
+use tidegate_authn::{SEALING_KEYS_MAX, sealing_key_id};
 use tidegate_cluster::{Cluster, sealing::voters};
 use tidegate_model::{
     AccountState, CallerRef, Command, Envelope, GroupState,
     command::caller_kind,
-    secrets::{Reseal, Resealed, SealedSecret},
+    secrets::{Reseal, ResealedSecret, SealedSecret},
 };
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError, View};
@@ -28,54 +28,54 @@ use crate::{
 /// The delay between passes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay after a full scan that found nothing to do, and after any other.
-const REST: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(10));
+const RESCAN_DELAY: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(10));
 /// How long scans stay frequent after the key changes. A secret that was sealed before the change
 /// may be committed only after a scan has found nothing.
 const SETTLING_PERIOD: Duration = Duration::from_secs(60);
 /// The timeout of one proposal.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Accounts scanned per pass.
-const ACCOUNTS_AT_ONCE: usize = 10_000;
+const ACCOUNTS_PER_PASS: usize = 10_000;
 /// Secrets re-encrypted per proposal, and per pass.
-const SECRETS_AT_ONCE: (usize, usize) = (64, 512);
+const SECRET_BATCH_LIMITS: (usize, usize) = (64, 512);
 
 const _: () = assert!(SEALING_KEYS_MAX <= tidegate_model::secrets::SEALING_KEYS_MAX);
 
 /// Returns a group's complete accounts, without those that are partly migrated.
-fn served(state: &GroupState) -> impl Iterator<Item = &Arc<AccountState>> {
+fn complete_accounts(state: &GroupState) -> impl Iterator<Item = &Arc<AccountState>> {
     state.accounts().filter(|account| state.account(account.id()).is_some())
 }
 
 /// Counts the secrets by sealing key. `None` counts those that name no key: they were sealed while
 /// the voters had none in common.
-pub fn uses(view: &View) -> BTreeMap<Option<u32>, u64> {
-    let mut uses = BTreeMap::new();
-    for account in view.groups.values().flat_map(served) {
+pub fn count_secrets_by_key(view: &View) -> BTreeMap<Option<u32>, u64> {
+    let mut count_secrets_by_key = BTreeMap::new();
+    for account in view.groups.values().flat_map(complete_accounts) {
         for secret in account.sealed_secrets() {
-            *uses.entry(sealed_under(secret.sealed)).or_default() += 1;
+            *count_secrets_by_key.entry(sealing_key_id(secret.sealed)).or_default() += 1;
         }
     }
-    uses
+    count_secrets_by_key
 }
 
 /// The progress of a scan of one group's secrets.
 #[derive(Debug, Default)]
-struct Pass {
+struct ScanProgress {
     key: u32,
     /// When this node began to scan for `key`, on the monotonic clock.
     key_since: Duration,
     /// The last account that was scanned.
     after: u64,
-    sealed: u64,
-    lost: u64,
-    put_off: u64,
-    rest_until: Duration,
+    resealed: u64,
+    undecryptable: u64,
+    deferred: u64,
+    next_scan: Duration,
 }
 
 /// Re-encrypts secrets under the current sealing key, and warns about missing keys.
 #[derive(Default)]
 pub(crate) struct KeyRotation {
-    passes: BTreeMap<GroupId, Pass>,
+    scans: BTreeMap<GroupId, ScanProgress>,
     /// The missing keys that were already reported.
     missing: BTreeSet<u32>,
 }
@@ -86,21 +86,25 @@ impl Controller for KeyRotation {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
-        warn_of_missing(cluster, &view, &mut self.missing);
+        warn_about_missing_keys(cluster, &view, &mut self.missing);
         let Some(key) = cluster.key_in_use(&view) else {
             return Ok(Requeue::After(POLL_INTERVAL));
         };
         for (number, state) in &view.groups {
             let group = GroupId(*number);
             if !cluster.group(group).is_some_and(|handle| handle.is_leading()) {
-                self.passes.remove(&group);
+                self.scans.remove(&group);
                 continue;
             }
-            let pass = self.passes.entry(group).or_default();
-            if pass.key != key {
-                *pass = Pass { key, key_since: cluster.platform.monotonic(), ..Pass::default() };
+            let progress = self.scans.entry(group).or_default();
+            if progress.key != key {
+                *progress = ScanProgress {
+                    key,
+                    key_since: cluster.platform.monotonic(),
+                    ..ScanProgress::default()
+                };
             }
-            if let Err(error) = scan(cluster, group, state, pass).await {
+            if let Err(error) = scan(cluster, group, state, progress).await {
                 tracing::debug!(%error, %group, "secrets are sealed anew later");
             }
         }
@@ -109,7 +113,7 @@ impl Controller for KeyRotation {
 }
 
 /// On a voter, warns once about each sealing key that another voter prefers and this one lacks.
-fn warn_of_missing(cluster: &Cluster, view: &View, missed: &mut BTreeSet<u32>) {
+fn warn_about_missing_keys(cluster: &Cluster, view: &View, reported: &mut BTreeSet<u32>) {
     let voters = voters(view);
     if !voters.contains(&cluster.me.0) {
         return;
@@ -117,8 +121,8 @@ fn warn_of_missing(cluster: &Cluster, view: &View, missed: &mut BTreeSet<u32>) {
     let nodes = voters.iter().filter_map(|n| view.directory.node(*n));
     for node in nodes {
         let Some(key) = node.sealing_keys.first().copied() else { continue };
-        let here = cluster.cluster_key.sealing_keys().any(|mine| mine == key);
-        if !here && missed.insert(key) {
+        let has_key = cluster.cluster_key.sealing_keys().any(|local_key| local_key == key);
+        if !has_key && reported.insert(key) {
             let key = format!("{key:08x}");
             tracing::warn!(%key, at = node.id, "this node votes and does not hold the sealing key of another voter: it counts once every voter holds it");
         }
@@ -130,34 +134,38 @@ async fn scan(
     cluster: &Cluster,
     group: GroupId,
     state: &GroupState,
-    pass: &mut Pass,
+    progress: &mut ScanProgress,
 ) -> Result<(), ServiceError> {
     let now = cluster.platform.monotonic();
-    if now < pass.rest_until {
+    if now < progress.next_scan {
         return Ok(());
     }
-    let after = pass.after;
-    let rest = served(state).skip_while(|account| account.id().as_u64() <= after);
-    let (mut seen, mut sealed) = (0, 0);
+    let after = progress.after;
+    let rest = complete_accounts(state).skip_while(|account| account.id().as_u64() <= after);
+    let (mut scanned, mut sealed) = (0, 0);
     for account in rest {
-        if seen >= ACCOUNTS_AT_ONCE || sealed >= SECRETS_AT_ONCE.1 {
+        if scanned >= ACCOUNTS_PER_PASS || sealed >= SECRET_BATCH_LIMITS.1 {
             return Ok(());
         }
-        seen += 1;
-        sealed += reseal(cluster, group, account, pass).await?;
-        pass.after = account.id().as_u64();
+        scanned += 1;
+        sealed += reseal(cluster, group, account, progress).await?;
+        progress.after = account.id().as_u64();
     }
-    let key = format!("{:08x}", pass.key);
-    if pass.lost > 0 {
-        tracing::error!(%group, %key, lost = pass.lost, "secrets of the group are sealed under a key that this node does not hold: give it back to every voter");
+    let key = format!("{:08x}", progress.key);
+    if progress.undecryptable > 0 {
+        tracing::error!(%group, %key, lost = progress.undecryptable, "secrets of the group are sealed under a key that this node does not hold: give it back to every voter");
     }
-    if pass.sealed > 0 {
-        tracing::info!(%group, %key, secrets = pass.sealed, "secrets are sealed under the newest key that every voter holds");
+    if progress.resealed > 0 {
+        tracing::info!(%group, %key, secrets = progress.resealed, "secrets are sealed under the newest key that every voter holds");
     }
-    let Pass { key, key_since, .. } = *pass;
+    let ScanProgress { key, key_since, .. } = *progress;
     let is_settling = now < key_since + SETTLING_PERIOD;
-    let rest = if is_settling || pass.sealed + pass.put_off > 0 { REST.1 } else { REST.0 };
-    *pass = Pass { key, key_since, rest_until: now + rest, ..Pass::default() };
+    let rest = if is_settling || progress.resealed + progress.deferred > 0 {
+        RESCAN_DELAY.1
+    } else {
+        RESCAN_DELAY.0
+    };
+    *progress = ScanProgress { key, key_since, next_scan: now + rest, ..ScanProgress::default() };
     Ok(())
 }
 
@@ -166,28 +174,30 @@ async fn reseal(
     cluster: &Cluster,
     group: GroupId,
     account: &AccountState,
-    pass: &mut Pass,
+    progress: &mut ScanProgress,
 ) -> Result<usize, ServiceError> {
-    let stale: Vec<SealedSecret<'_>> =
-        account.sealed_secrets().filter(|s| sealed_under(s.sealed) != Some(pass.key)).collect();
-    for some in stale.chunks(SECRETS_AT_ONCE.0) {
+    let stale: Vec<SealedSecret<'_>> = account
+        .sealed_secrets()
+        .filter(|s| sealing_key_id(s.sealed) != Some(progress.key))
+        .collect();
+    for batch in stale.chunks(SECRET_BATCH_LIMITS.0) {
         let mut secrets = Vec::new();
-        for secret in some {
+        for secret in batch {
             let Ok(plain) = cluster.cluster_key.open_secret(&secret.owner, secret.sealed) else {
-                pass.lost += 1;
+                progress.undecryptable += 1;
                 continue;
             };
-            secrets.push(Resealed {
+            secrets.push(ResealedSecret {
                 kind: secret.kind,
                 id: secret.id.to_owned(),
                 from: secret.sealed.to_vec(),
-                sealed: cluster.seal_under(&secret.owner, &plain, Some(pass.key))?,
+                sealed: cluster.seal_under(&secret.owner, &plain, Some(progress.key))?,
             });
         }
         if secrets.is_empty() {
             continue;
         }
-        let done = u64::try_from(secrets.len()).unwrap_or(u64::MAX);
+        let count = u64::try_from(secrets.len()).unwrap_or(u64::MAX);
         let envelope = Envelope {
             account: account.id().as_u64(),
             caller: Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }),
@@ -195,7 +205,7 @@ async fn reseal(
             ..Envelope::default()
         };
         match cluster.propose(group, &envelope, STEP_TIMEOUT).await {
-            Ok(_) => pass.sealed += done,
+            Ok(_) => progress.resealed += count,
             // The whole group is unavailable.
             Err(e) if matches!(e.reason, Reason::NoQuorum | Reason::UnknownOutcome) => {
                 return Err(e);
@@ -203,7 +213,7 @@ async fn reseal(
             // The account is being migrated or erased, which must not block the others.
             Err(error) => {
                 tracing::debug!(%error, account = %account.id(), "its secrets are sealed anew later");
-                pass.put_off += 1;
+                progress.deferred += 1;
             }
         }
     }

@@ -1,12 +1,12 @@
 //! Background reconcilers that keep a node and its Raft groups in line with the directory.
 //!
 //! Each one implements [`Controller`]: a single pass that compares the desired state with the
-//! actual state, acts, and says when it wants to run again. [`runner::run`] does the waiting,
-//! backs off after errors and exports metrics. [`Controllers::tasks`] lists all of them.
+//! actual state, acts, and returns when to run again. [`runner::run`] schedules the passes, backs
+//! off after errors and exports metrics. [`Controllers::tasks`] lists all controllers.
 //!
 //! Invariants:
 //! - A pass is idempotent. A node may stop in the middle of one, and another leader may resume it.
-//! - A controller owns its state. The little that request handlers also need is in [`Controllers`].
+//! - A controller owns its state. State shared with request handlers is in [`Controllers`].
 //! - Controllers change replicated state only by proposing commands.
 //!
 //! [`backup`] and [`recovery`] are started by an operator rather than by the runner.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tidegate_cluster::Cluster;
 use tidegate_model::{
     CallerRef, Command, Envelope,
-    command::{ImportRegion, caller_kind},
+    command::{ImportLocalRecords, caller_kind},
 };
 use tidegate_policy::AccountId;
-use tidegate_service::judge;
+use tidegate_service::claim_validator;
 
 use crate::{
     error::ControllerError,
@@ -45,7 +45,7 @@ impl Controller for QuarantineImport {
             if full_scan {
                 self.next_full_scan = now + FULL_SCAN_INTERVAL;
             }
-            return Ok(Requeue::OnViewChange { at_most: POLL_INTERVAL, debounce: DEBOUNCE });
+            return Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: DEBOUNCE });
         }
         futures::future::join_all(imports.iter().map(|envelope| propose(cluster, envelope))).await;
         Ok(Requeue::After(DEBOUNCE))
@@ -59,10 +59,11 @@ fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Envelope> {
     let now = cluster.platform.wall().0;
     let import = |number: u64| {
         let account = AccountId::from_u64(number).ok()?;
-        let leads = cluster.group(view.group_of(account).ok()?).is_some_and(|g| g.is_leading());
-        let state = leads.then(|| view.account(account).ok()).flatten()?;
-        let missing = state.to_import(&view.region, now, BATCH_SIZE, &judge(&view, state))?;
-        if missing == ImportRegion::default() {
+        let is_leader = cluster.group(view.group_of(account).ok()?).is_some_and(|g| g.is_leading());
+        let state = is_leader.then(|| view.account(account).ok()).flatten()?;
+        let missing =
+            state.pending_import(&view.region, now, BATCH_SIZE, &claim_validator(&view, state))?;
+        if missing == ImportLocalRecords::default() {
             return None;
         }
         let command = Command::ImportRegion(missing);
@@ -75,8 +76,8 @@ fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Envelope> {
         })
     };
     let mut accounts = view.region.accounts();
-    if full_scan && view.directory.has_distrusted() {
-        accounts.extend(view.directory.accounts().map(|place| place.account));
+    if full_scan && view.directory.has_revoked_nodes() {
+        accounts.extend(view.directory.accounts().map(|placement| placement.account));
     }
     accounts.into_iter().filter_map(import).collect()
 }
@@ -87,9 +88,9 @@ async fn propose(cluster: &Cluster, envelope: &Envelope) {
         let account = AccountId::from_u64(envelope.account).ok()?;
         let group = cluster.views.load().group_of(account).ok()?;
         let (index, _) =
-            cluster.propose_here(group, envelope.to_bytes(), STEP_TIMEOUT).await.ok()?;
+            cluster.propose_locally(group, envelope.to_bytes(), STEP_TIMEOUT).await.ok()?;
         let positions = [(cluster.origin(group), index)].into_iter().collect();
-        cluster.views.covering(&positions, STEP_TIMEOUT).await
+        cluster.views.wait_for(&positions, STEP_TIMEOUT).await
     };
     if imported.await.is_none() {
         tracing::debug!(account = envelope.account, "an import has to be tried again");

@@ -1,11 +1,12 @@
 //! Recovery of Raft groups that have permanently lost their quorum.
 //!
-//! [`conduct`] runs on the node that the operator asked and drives [`steps`] on every reachable
-//! node. `tidegate_cluster::recovery` describes the steps and stores their progress.
+//! [`coordinator`] runs on the node that received the operator's request and drives [`steps`] on
+//! every reachable node. `tidegate_cluster::recovery` describes the steps and stores their
+//! progress.
 
-pub mod conduct;
-pub mod order;
+pub mod coordinator;
 mod plan;
+pub mod signed_plan;
 pub mod steps;
 
 /// Serializes the recovery steps that change this node's state.

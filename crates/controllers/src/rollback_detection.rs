@@ -1,13 +1,13 @@
 //! Detects a store that was restored from an old copy, and two nodes that share an ID.
 //!
-//! A restored voter has forgotten what it acknowledged, and cannot tell by itself. So each node
-//! increments a durable counter while its store changes, and announces it in a signed mark. A
-//! starting node queries its peers. If they remember a higher count, it does not vote until it is
-//! readmitted ([`crate::membership::voter_admission`]). If the marks keep advancing in the
-//! meantime, another node is running with its ID.
+//! A restored voter has lost what it acknowledged, and cannot detect that alone. So each node
+//! increments a durable counter while its store changes, and announces the signed value. A starting
+//! node queries its peers. If they remember a higher count, it does not vote until it is readmitted
+//! ([`crate::membership::voter_admission`]). If the count keeps advancing in the meantime, another
+//! node is running with its ID.
 //!
 //! Only the node's own signature or a directory voter's assertion counts, so a read replica cannot
-//! make a node distrust its store.
+//! make a node discard its store.
 
 use std::{
     collections::BTreeMap,
@@ -34,8 +34,8 @@ use crate::{
 };
 
 /// The key of the row in the store.
-const NAME: &str = "marks";
-/// How often a node announces its mark.
+const STORE_KEY: &str = "marks";
+/// How often a node announces its counter.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a node checks whether its store has changed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -43,35 +43,35 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a stopping node waits for its final announcement.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(300);
-/// A mark younger than this, in milliseconds, may be from a node that is still running.
-const RECENT_MAX: u64 = 5_000;
-/// A running node announces a new mark within this time.
+/// An announcement younger than this may be from a node that is still running.
+const RECENT_MS: u64 = 5_000;
+/// A running node announces its counter at least once in this window.
 const LIVENESS_WINDOW: Duration = Duration::from_millis(1_500);
-/// A readmitted store skips this far ahead, to also pass marks that only an offline node knows.
+/// A readmitted store skips this far ahead, to also pass counts that only an offline node knows.
 const ADMISSION_STEP: u64 = 1 << 32;
 /// The limit on remembered nodes, which keeps the row at about 64 KiB.
 const NODES_MAX: usize = 448;
 
 /// The persisted counters.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Remembered {
+pub(crate) struct StoredCounters {
     /// This store's counter.
     #[prost(uint64, tag = "1")]
     count: u64,
-    /// The newest mark of each other node.
+    /// The latest counter of each other node.
     #[prost(message, repeated, tag = "2")]
     others: Vec<StoreMark>,
 }
 
-/// Orders marks from oldest to newest.
-fn order(mark: &StoreMark) -> (u64, u64) {
-    (mark.count, mark.time)
+/// Orders counters from oldest to newest.
+fn sort_key(counter: &StoreMark) -> (u64, u64) {
+    (counter.count, counter.time)
 }
 
-/// Returns true if the store of `mark` never wrote `known`. The count alone is not enough: a copy
-/// that runs long enough overtakes the original.
-fn has_forgotten(mark: &StoreMark, known: &StoreMark) -> bool {
-    known.run != mark.run && known.count > mark.began
+/// Returns true if the store of `counter` never wrote `known`. The count alone is not enough: a
+/// copy that runs long enough overtakes the original.
+fn has_forgotten(counter: &StoreMark, known: &StoreMark) -> bool {
+    known.run != counter.run && known.count > counter.began
 }
 
 /// The store counters of this node and its peers.
@@ -84,10 +84,10 @@ pub struct StoreCounters {
     /// The start of this run, in milliseconds since the Unix epoch.
     started: u64,
     count: AtomicU64,
-    /// The count that this run began with.
-    began: AtomicU64,
-    /// The monotonic time at which each node last announced a mark.
-    heard: Mutex<BTreeMap<u64, Duration>>,
+    /// The count at the start of this run.
+    initial_count: AtomicU64,
+    /// The monotonic time at which each node last announced its counter.
+    last_announced: Mutex<BTreeMap<u64, Duration>>,
     others: Mutex<BTreeMap<u64, StoreMark>>,
 }
 
@@ -95,9 +95,9 @@ impl StoreCounters {
     /// Loads the counters from the store.
     pub(crate) fn open(cluster: &Cluster, admissions: Arc<Admissions>) -> Result<Self, StoreError> {
         let (store, platform) = (&cluster.store, &cluster.platform);
-        let known = store.fact(NAME)?.map(Remembered::decode).transpose();
-        let known = known.map_err(|e| StoreError::Corrupt(format!("the marks: {e}")))?;
-        let Remembered { count, others } = known.unwrap_or_default();
+        let stored = store.metadata(STORE_KEY)?.map(StoredCounters::decode).transpose();
+        let stored = stored.map_err(|e| StoreError::Corrupt(format!("the marks: {e}")))?;
+        let StoredCounters { count, others } = stored.unwrap_or_default();
         let mut run = [0; 8];
         platform.entropy(&mut run);
         Ok(Self {
@@ -106,9 +106,9 @@ impl StoreCounters {
             run: u64::from_le_bytes(run),
             started: platform.real_wall().0,
             count: AtomicU64::new(count),
-            began: AtomicU64::new(count),
-            heard: Mutex::default(),
-            others: Mutex::new(others.into_iter().map(|mark| (mark.node, mark)).collect()),
+            initial_count: AtomicU64::new(count),
+            last_announced: Mutex::default(),
+            others: Mutex::new(others.into_iter().map(|counter| (counter.node, counter)).collect()),
         })
     }
 
@@ -116,63 +116,67 @@ impl StoreCounters {
         self.count.load(Ordering::Acquire)
     }
 
-    /// Persists a count, along with the marks of the nodes that are still `known`.
+    /// Persists a count, along with the counters of the nodes that are still members.
     async fn write(
         &self,
         mut batch: Batch,
         count: u64,
-        known: impl Fn(u64) -> bool,
+        is_member: impl Fn(u64) -> bool,
     ) -> Result<(), StoreError> {
         let others: Vec<StoreMark> = {
             let mut others = self.others.lock();
-            others.retain(|node, _| known(*node));
+            others.retain(|node, _| is_member(*node));
             others.values().cloned().collect()
         };
-        batch.put(Tree::Store, NAME, Remembered { count, others }.encode_to_vec());
+        batch.put(Tree::Store, STORE_KEY, StoredCounters { count, others }.encode_to_vec());
         self.store.committer().commit(&batch).await?;
         self.count.fetch_max(count, Ordering::AcqRel);
         Ok(())
     }
 }
 
-/// Records a peer's mark and histories, and returns its previous mark.
+/// Records a peer's counter and histories, and returns its previous counter.
 pub fn handle(
     cluster: &Cluster,
     counters: &StoreCounters,
     request: RememberRequest,
 ) -> RememberResponse {
-    let said = request.mark.filter(|m| m.node == request.node && cluster.attestation.has_signed(m));
+    let announced =
+        request.mark.filter(|m| m.node == request.node && cluster.attestation.verify_counter(m));
     let now = cluster.platform.monotonic();
-    let (mut others, mut heard) = (counters.others.lock(), counters.heard.lock());
+    let (mut others, mut last_announced) = (counters.others.lock(), counters.last_announced.lock());
     let known = others.get(&request.node).cloned();
-    // The connected node keeps its number, so that a drill does not stop production.
-    let runs = heard.get(&request.node).is_some_and(|at| now.saturating_sub(*at) < LIVENESS_WINDOW);
-    let is_twin =
-        |mark: &StoreMark| runs && known.as_ref().is_some_and(|k| k.run != mark.run && !k.ends);
-    let said = said.filter(|mark| !is_twin(mark));
-    let follows = |mark: &&StoreMark| match &known {
-        Some(known) => order(known) < order(mark) && !has_forgotten(mark, known),
+    // The connected node keeps its ID, so that a restore drill does not stop production.
+    let is_running = last_announced
+        .get(&request.node)
+        .is_some_and(|at| now.saturating_sub(*at) < LIVENESS_WINDOW);
+    let is_duplicate = |counter: &StoreMark| {
+        is_running && known.as_ref().is_some_and(|k| k.run != counter.run && !k.ends)
+    };
+    let announced = announced.filter(|counter| !is_duplicate(counter));
+    let is_newer = |counter: &&StoreMark| match &known {
+        Some(known) => sort_key(known) < sort_key(counter) && !has_forgotten(counter, known),
         None => others.len() < NODES_MAX,
     };
-    let next = said.as_ref().filter(follows);
-    if let Some(mark) = next {
-        others.insert(mark.node, mark.clone());
-        heard.insert(mark.node, now);
-        heard.retain(|node, _| others.contains_key(node));
+    let next = announced.as_ref().filter(is_newer);
+    if let Some(counter) = next {
+        others.insert(counter.node, counter.clone());
+        last_announced.insert(counter.node, now);
+        last_announced.retain(|node, _| others.contains_key(node));
     }
-    drop((others, heard));
+    drop((others, last_announced));
     if next.is_none() {
-        forks::testify(cluster);
+        forks::sign_local_histories(cluster);
     }
-    if said.is_some() {
-        forks::hear(cluster, &request.histories);
+    if announced.is_some() {
+        forks::record_histories(cluster, &request.histories);
     }
-    RememberResponse { newest: known, histories: forks::evidence(cluster, next.is_none()) }
+    RememberResponse { newest: known, histories: forks::known_histories(cluster, next.is_none()) }
 }
 
 /// The combined responses of all peers.
 struct Responses {
-    /// The newest mark of an earlier run of this node, or of another node under its number.
+    /// The latest counter of an earlier run of this node, or of another node with its ID.
     newest: Option<StoreMark>,
     /// True if at least half of the responding peers remember this run.
     is_connected: bool,
@@ -180,62 +184,63 @@ struct Responses {
 }
 
 impl Responses {
-    fn hear(&self, cluster: &Cluster) {
+    fn record_histories(&self, cluster: &Cluster) {
         for histories in &self.histories {
-            forks::hear(cluster, histories);
+            forks::record_histories(cluster, histories);
         }
     }
 }
 
-/// Queries all peers. With a `mark`, also sends it and this node's histories.
+/// Queries all peers. With a `counter`, also sends it and this node's histories.
 async fn exchange(
     cluster: &Cluster,
     counters: &StoreCounters,
-    mark: Option<StoreMark>,
-    within: Duration,
+    counter: Option<StoreMark>,
+    timeout: Duration,
 ) -> Responses {
     let mut histories = Vec::new();
-    if mark.is_some() {
-        histories = forks::testify(cluster);
-        histories.extend(forks::evidence(cluster, false));
+    if counter.is_some() {
+        histories = forks::sign_local_histories(cluster);
+        histories.extend(forks::known_histories(cluster, false));
     }
-    let request = RememberRequest { node: cluster.me.0, mark, histories };
+    let request = RememberRequest { node: cluster.me.0, mark: counter, histories };
     let peers = cluster.peers.known();
-    let asked = peers.iter().map(|peer| {
+    let requests = peers.iter().map(|peer| {
         let request = request.clone();
-        cluster.peers.call(*peer, within, |mut c| async move { c.remember(request).await })
+        cluster.peers.call(*peer, timeout, |mut c| async move { c.remember(request).await })
     });
-    let answers =
-        peers.iter().zip(join_all(asked).await).filter_map(|(peer, a)| Some((*peer, a.ok()?)));
-    let (marks, histories): (Vec<_>, Vec<_>) = answers
+    let responses =
+        peers.iter().zip(join_all(requests).await).filter_map(|(peer, a)| Some((*peer, a.ok()?)));
+    let (reported, histories): (Vec<_>, Vec<_>) = responses
         .map(|(peer, a)| {
             (a.newest.filter(|m| m.run == counters.run || is_own(cluster, peer, m)), a.histories)
         })
         .unzip();
-    let (present, earlier): (Vec<_>, Vec<_>) =
-        marks.into_iter().flatten().partition(|m| m.run == counters.run);
+    let (current, earlier): (Vec<_>, Vec<_>) =
+        reported.into_iter().flatten().partition(|m| m.run == counters.run);
     Responses {
-        is_connected: 2 * present.len() >= histories.len(),
-        newest: earlier.into_iter().max_by_key(order),
+        is_connected: 2 * current.len() >= histories.len(),
+        newest: earlier.into_iter().max_by_key(sort_key),
         histories,
     }
 }
 
-/// Returns true if a store with this node's ID made the mark that `peer` reports. An old copy does
-/// not know the keys of later stores; directory voters do, and attest all keys anyway.
-fn is_own(cluster: &Cluster, peer: NodeId, mark: &StoreMark) -> bool {
+/// Returns true if a store with this node's ID produced the counter that `peer` reports. An old
+/// copy does not know the keys of later stores; directory voters do, and attest all keys anyway.
+fn is_own(cluster: &Cluster, peer: NodeId, counter: &StoreMark) -> bool {
     let view = cluster.views.load();
-    let vouches =
+    let is_directory_voter =
         view.directory.placement(GroupId::DIRECTORY).is_some_and(|p| p.voters.contains(&peer.0));
-    mark.node == cluster.me.0 && (vouches || cluster.attestation.has_signed(mark))
+    counter.node == cluster.me.0
+        && (is_directory_voter || cluster.attestation.verify_counter(counter))
 }
 
-/// Compares the histories that this node knows with those of all others, now.
+/// Fetches all peers' histories and checks them for forks.
 pub(crate) async fn exchange_histories(cluster: &Cluster, counters: &StoreCounters) {
-    exchange(cluster, counters, None, RESPONSE_TIMEOUT).await.hear(cluster);
+    exchange(cluster, counters, None, RESPONSE_TIMEOUT).await.record_histories(cluster);
 }
 
-/// The result of checking this node's store against its peers' marks.
+/// The result of checking this node's store against the counters that its peers remember.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StoreCheck {
     /// No peer remembers a higher count.
@@ -246,8 +251,8 @@ pub(crate) enum StoreCheck {
     DuplicateNode,
 }
 
-/// Waits for a later mark of the same run.
-async fn next_mark(
+/// Waits for a later announcement from the same run.
+async fn next_counter(
     cluster: &Cluster,
     counters: &StoreCounters,
     last: &StoreMark,
@@ -257,72 +262,74 @@ async fn next_mark(
     (newest.run == last.run && newest.time > last.time).then_some(newest)
 }
 
-/// Checks this node's store against the marks and histories that its peers remember.
+/// Checks this node's store against the counters and histories that its peers remember.
 pub(crate) async fn check_store(cluster: &Cluster, counters: &StoreCounters) -> StoreCheck {
-    let answers = exchange(cluster, counters, None, RESPONSE_TIMEOUT).await;
-    if let Some(first) = answers.newest.as_ref().filter(|first| !first.ends)
-        && cluster.platform.real_wall().0.abs_diff(first.time) < RECENT_MAX
-        && let Some(second) = next_mark(cluster, counters, first).await
-        // A mark from this store's previous run may have been in flight when it crashed.
-        && next_mark(cluster, counters, &second).await.is_some()
+    let responses = exchange(cluster, counters, None, RESPONSE_TIMEOUT).await;
+    if let Some(first) = responses.newest.as_ref().filter(|first| !first.ends)
+        && cluster.platform.real_wall().0.abs_diff(first.time) < RECENT_MS
+        && let Some(second) = next_counter(cluster, counters, first).await
+        // An announcement from this store's previous run may have been in flight when it crashed.
+        && next_counter(cluster, counters, &second).await.is_some()
     {
         return StoreCheck::DuplicateNode;
     }
-    forks::testify(cluster);
-    answers.hear(cluster);
-    let is_older = answers.newest.is_some_and(|newest| newest.count > counters.count());
-    if is_older && !forks::holds_a_branch(cluster) {
+    forks::sign_local_histories(cluster);
+    responses.record_histories(cluster);
+    let is_older = responses.newest.is_some_and(|newest| newest.count > counters.count());
+    if is_older && !forks::has_fork_branch(cluster) {
         StoreCheck::RolledBack
     } else {
         StoreCheck::Current
     }
 }
 
-/// Advances the counter past every mark that peers remember, which supersedes those marks.
+/// Advances the counter past every count that peers remember.
 pub(crate) async fn skip_ahead(
     cluster: &Cluster,
     counters: &StoreCounters,
 ) -> Result<(), StoreError> {
     let newest = exchange(cluster, counters, None, RESPONSE_TIMEOUT).await.newest;
-    let count = counters.count().max(newest.map_or(0, |mark| mark.count));
+    let count = counters.count().max(newest.map_or(0, |counter| counter.count));
     let count = count.saturating_add(ADMISSION_STEP);
     counters.write(Batch::default(), count, |_| true).await?;
-    counters.began.fetch_max(count, Ordering::AcqRel);
+    counters.initial_count.fetch_max(count, Ordering::AcqRel);
     Ok(())
 }
 
-fn own_mark(cluster: &Cluster, counters: &StoreCounters, ends: bool) -> Option<StoreMark> {
-    cluster.attestation.sign_mark(&StoreMark {
+fn own_counter(cluster: &Cluster, counters: &StoreCounters, is_final: bool) -> Option<StoreMark> {
+    cluster.attestation.sign_counter(&StoreMark {
         node: cluster.me.0,
         count: counters.count(),
         run: counters.run,
         time: cluster.platform.real_wall().0,
-        began: counters.began.load(Ordering::Acquire),
-        ends,
+        began: counters.initial_count.load(Ordering::Acquire),
+        ends: is_final,
         ..StoreMark::default()
     })
 }
 
-/// Announces the mark to all peers, and reacts if one of them knows a later one.
+/// Announces the counter to all peers, and reacts if one of them knows a later one.
 async fn announce(cluster: &Cluster, counters: &StoreCounters) {
-    let Some(mark) = own_mark(cluster, counters, false) else { return };
-    let answers = exchange(cluster, counters, Some(mark.clone()), RESPONSE_TIMEOUT).await;
-    answers.hear(cluster);
-    forks::test_leaders(cluster).await;
-    let began = counters.began.load(Ordering::Acquire);
-    let mark = StoreMark { began, ..mark };
-    let Some(known) = answers.newest.filter(|known| has_forgotten(&mark, known)) else { return };
-    if known.time > counters.started.saturating_add(RECENT_MAX) {
-        // Two nodes have run with this ID at once. The one that the peers do not know restarts, and
-        // fails to start if the other is still running.
-        if !answers.is_connected {
+    let Some(counter) = own_counter(cluster, counters, false) else { return };
+    let responses = exchange(cluster, counters, Some(counter.clone()), RESPONSE_TIMEOUT).await;
+    responses.record_histories(cluster);
+    forks::probe_leaders(cluster).await;
+    let initial_count = counters.initial_count.load(Ordering::Acquire);
+    let counter = StoreMark { began: initial_count, ..counter };
+    let Some(known) = responses.newest.filter(|known| has_forgotten(&counter, known)) else {
+        return;
+    };
+    if known.time > counters.started.saturating_add(RECENT_MS) {
+        // Two nodes have run with this ID concurrently. The one that the peers do not know
+        // restarts, and fails to start if the other is still running.
+        if !responses.is_connected {
             cluster.status.send_replace(NodeStatus::Void);
         }
         return;
     }
-    if forks::holds_a_branch(cluster) {
+    if forks::has_fork_branch(cluster) {
         // The operator may choose this store's history.
-        let _tried_again_with_the_next_mark = skip_ahead(cluster, counters).await;
+        let _retried_on_next_announcement = skip_ahead(cluster, counters).await;
         return;
     }
     tracing::error!("this node's store is an older copy, and nobody could say so when it started");
@@ -368,7 +375,7 @@ impl Controller for RollbackDetection {
                 std::panic::resume_unwind(panic);
             }
         }
-        if !self.counters.admissions.is_settled() {
+        if !self.counters.admissions.is_admitted() {
             return Ok(Requeue::After(POLL_INTERVAL));
         }
         let now = cluster.platform.monotonic();
@@ -376,19 +383,19 @@ impl Controller for RollbackDetection {
             last.is_none_or(|at| now.saturating_sub(at) >= ANNOUNCE_INTERVAL)
         };
         let commits = cluster.store.committer().commits();
-        let has_changed = commits != self.commits || cluster.forks.is_unsaved();
-        let increments = has_changed && is_due(self.last_increment);
-        if increments {
+        let has_changed = commits != self.commits || cluster.forks.has_unsaved();
+        let should_increment = has_changed && is_due(self.last_increment);
+        if should_increment {
             let view = cluster.views.load();
-            let known = |node: u64| view.directory.node(node).is_some();
+            let is_member = |node: u64| view.directory.node(node).is_some();
             let mut batch = Batch::default();
             cluster.forks.save(&mut batch);
-            self.counters.write(batch, self.counters.count().saturating_add(1), known).await?;
+            self.counters.write(batch, self.counters.count().saturating_add(1), is_member).await?;
             // Concurrent commits are counted by the next pass.
             self.commits = commits + 1;
             self.last_increment = Some(now);
         }
-        if increments || is_due(self.last_announcement) {
+        if should_increment || is_due(self.last_announcement) {
             self.last_announcement = Some(now);
             let (cluster, counters) = (Arc::clone(&self.cluster), Arc::clone(&self.counters));
             self.announcements.spawn(async move { announce(&cluster, &counters).await });
@@ -404,7 +411,7 @@ impl Controller for RollbackDetection {
 
 /// Announces the end of this run, so that the next start need not wait to rule out a duplicate.
 pub async fn announce_shutdown(cluster: &Cluster, counters: &StoreCounters) {
-    if let Some(mark) = own_mark(cluster, counters, true) {
-        exchange(cluster, counters, Some(mark), SHUTDOWN_TIMEOUT).await;
+    if let Some(counter) = own_counter(cluster, counters, true) {
+        exchange(cluster, counters, Some(counter), SHUTDOWN_TIMEOUT).await;
     }
 }

@@ -24,7 +24,7 @@ pub enum Requeue {
     /// When a new view is published, including one published during the pass.
     OnViewChange {
         /// The longest wait for a new view.
-        at_most: Duration,
+        max_wait: Duration,
         /// An additional delay, so that a rapidly changing view is not scanned every time.
         debounce: Duration,
     },
@@ -97,7 +97,7 @@ pub async fn run<E: Environment, T: Controller<E>>(mut controller: T, environmen
     let errors = metrics.controller_errors.get_or_create(&label).clone();
     let mut changes = environment.view_changes();
     let mut doublings = 0;
-    pause(T::INITIAL_DELAY).await;
+    sleep_unless_zero(T::INITIAL_DELAY).await;
     loop {
         controller.triggered(environment).await;
         let requeue = match controller.reconcile(environment).await {
@@ -115,10 +115,10 @@ pub async fn run<E: Environment, T: Controller<E>>(mut controller: T, environmen
             }
         };
         match requeue {
-            Requeue::After(delay) => pause(delay).await,
-            Requeue::OnViewChange { at_most, debounce } => {
-                let _changed = timeout(at_most, changes.changed()).await.is_ok();
-                pause(debounce).await;
+            Requeue::After(delay) => sleep_unless_zero(delay).await,
+            Requeue::OnViewChange { max_wait, debounce } => {
+                let _changed = timeout(max_wait, changes.changed()).await.is_ok();
+                sleep_unless_zero(debounce).await;
             }
             Requeue::Done => return,
         }
@@ -126,7 +126,7 @@ pub async fn run<E: Environment, T: Controller<E>>(mut controller: T, environmen
 }
 
 /// Sleeps, unless the delay is zero: tokio would round that up to its next timer tick.
-async fn pause(delay: Duration) {
+async fn sleep_unless_zero(delay: Duration) {
     if !delay.is_zero() {
         sleep(delay).await;
     }

@@ -9,14 +9,14 @@ use std::{
 use tidegate_cluster::{
     Cluster,
     forks::Forks,
-    gossip::Input,
-    peers::{CallError, Peers, Place},
+    gossip::GossipInput,
+    peers::{PeerAddress, PeerCallError, Peers},
     recovery::phase,
     state_machine::{GroupMachine, generations, joining},
 };
 use tidegate_consensus::{
     Group, GroupConfig, RaftMessage, Timings, Transport, TransportError, applied_index,
-    forget_group, is_half_forgotten, is_remembered, remembered,
+    delete_group_state, has_stored_state, is_partially_deleted, stored_groups,
 };
 use tidegate_net::{fault_injection::Link, platform::BoxFuture};
 use tidegate_replica::{GroupId, Member, NodeId, Origin, RegionName};
@@ -28,7 +28,7 @@ use crate::{
     admissions::Admissions,
     error::ControllerError,
     membership::rejoin::has_discarded_entries,
-    recovery::steps::around,
+    recovery::steps::machine_context,
     runner::{Controller, Requeue},
 };
 
@@ -48,11 +48,11 @@ impl Transport for PeerTransport {
         &self,
         to: NodeId,
         message: RaftMessage,
-        deadline: Duration,
+        timeout: Duration,
     ) -> BoxFuture<Result<bytes::Bytes, TransportError>> {
         if self
             .forks
-            .of(Origin::Group { group: message.group, generation: self.generation })
+            .fork_index(Origin::Group { group: message.group, generation: self.generation })
             .is_some()
         {
             let error = TransportError::Unreachable("the group has two histories".to_owned());
@@ -61,10 +61,10 @@ impl Transport for PeerTransport {
         let peers = Arc::clone(&self.peers);
         let message = RaftMessage { generation: self.generation, ..message };
         Box::pin(async move {
-            match peers.raft(to, deadline, message).await {
+            match peers.raft(to, timeout, message).await {
                 Ok(body) => Ok(body),
-                Err(CallError::Deadline) => Err(TransportError::Deadline),
-                Err(CallError::Refused(why)) => Err(TransportError::Refused(why)),
+                Err(PeerCallError::Deadline) => Err(TransportError::Deadline),
+                Err(PeerCallError::Refused(reason)) => Err(TransportError::Refused(reason)),
                 Err(e) => Err(TransportError::Unreachable(e.to_string())),
             }
         })
@@ -72,7 +72,7 @@ impl Transport for PeerTransport {
 }
 
 /// The members, peer addresses and ended generations that were last applied.
-type Known = (Vec<Member>, BTreeMap<NodeId, Place>, BTreeMap<GroupId, Vec<u64>>);
+type AppliedTopology = (Vec<Member>, BTreeMap<NodeId, PeerAddress>, BTreeMap<GroupId, Vec<u64>>);
 
 /// Starts and stops peer connections and Raft groups to match the directory.
 #[derive(Debug)]
@@ -83,29 +83,34 @@ pub struct TopologyController {
     changes: watch::Receiver<u64>,
     /// True if the last pass failed, so that the retry does not wait for a trigger.
     is_retrying: bool,
-    known: Option<Known>,
+    last_applied: Option<AppliedTopology>,
     /// The configured fault injection rules that are not applied yet.
     links: Vec<(RegionName, RegionName, Link)>,
 }
 
 /// Returns the peers listed in the directory, plus the configured ones until it is known.
-pub fn peer_addresses(cluster: &Cluster, view: &View) -> BTreeMap<NodeId, Place> {
-    let mut places = BTreeMap::new();
+pub fn peer_addresses(cluster: &Cluster, view: &View) -> BTreeMap<NodeId, PeerAddress> {
+    let mut addresses = BTreeMap::new();
     // Configured peers are only initial contacts: the directory defines the membership.
-    let first = cluster.config.peers.iter();
-    let learns = view.directory.cluster().is_none() || cluster.attestation.learns();
-    for peer in first.filter(|_| learns) {
+    let configured = cluster.config.peers.iter();
+    let is_learning =
+        view.directory.cluster().is_none() || cluster.attestation.is_learning_directory();
+    for peer in configured.filter(|_| is_learning) {
         if let Ok(region) = RegionName::new(&peer.region) {
-            places.insert(NodeId(peer.node), Place { region, address: peer.address.clone() });
+            addresses
+                .insert(NodeId(peer.node), PeerAddress { region, address: peer.address.clone() });
         }
     }
     for node in view.directory.nodes() {
         if let Ok(region) = RegionName::new(&node.region) {
-            places.insert(NodeId(node.id), Place { region, address: node.peer_address.clone() });
+            addresses.insert(
+                NodeId(node.id),
+                PeerAddress { region, address: node.peer_address.clone() },
+            );
         }
     }
-    places.retain(|node, _| *node != cluster.me && !view.directory.is_distrusted(node.0));
-    places
+    addresses.retain(|node, _| *node != cluster.me && !view.directory.is_revoked(node.0));
+    addresses
 }
 
 impl Controller for TopologyController {
@@ -120,7 +125,7 @@ impl Controller for TopologyController {
             biased;
             Ok(()) = self.changes.changed() => {}
             () = cluster.reconcile_now.notified() => {}
-            () = tokio::time::sleep(POLL_INTERVAL), if cluster.attestation.learns() => {}
+            () = tokio::time::sleep(POLL_INTERVAL), if cluster.attestation.is_learning_directory() => {}
         }
     }
 
@@ -148,43 +153,44 @@ impl TopologyController {
     ) -> Result<Self, ControllerError> {
         let changes = cluster.views.changes();
         let mut controller =
-            Self { cluster, admissions, changes, is_retrying: false, known: None, links };
+            Self { cluster, admissions, changes, is_retrying: false, last_applied: None, links };
         controller.apply().await?;
         Ok(controller)
     }
 
-    /// The members with the groups that each votes in.
+    /// Returns the members and the Raft groups in which each votes.
     fn members(
         &self,
         view: &View,
-        places: &BTreeMap<NodeId, Place>,
-        unconfirmed: &BTreeSet<GroupId>,
+        addresses: &BTreeMap<NodeId, PeerAddress>,
+        unconfirmed_groups: &BTreeSet<GroupId>,
     ) -> Vec<Member> {
-        let founding = self.cluster.config.founding.as_ref();
+        let bootstrap = self.cluster.config.founding.as_ref();
         let votes = |node: NodeId| -> Vec<GroupId> {
             if view.directory.cluster().is_none() {
                 // Initial voters vote in all groups from the start, and must not take any from
                 // gossip.
-                let groups = founding.filter(|f| f.voters.contains(&node.0)).map(|f| 0..=f.groups);
+                let groups = bootstrap.filter(|f| f.voters.contains(&node.0)).map(|f| 0..=f.groups);
                 return groups.into_iter().flatten().map(GroupId).collect();
             }
-            let of = view.directory.placements().filter(|p| p.speakers().any(|n| n == node.0));
-            of.map(|p| GroupId(p.group)).collect()
+            let placements =
+                view.directory.placements().filter(|p| p.members().any(|n| n == node.0));
+            placements.map(|p| GroupId(p.group)).collect()
         };
-        let counts = |group: &GroupId| self.admissions.may_vote(&self.cluster, view, *group);
-        let votes_in = votes(self.cluster.me).into_iter().filter(counts).collect();
-        let mut mine = self.own(view, votes_in);
-        mine.extend(unconfirmed);
-        mine.sort_unstable();
-        mine.dedup();
+        let may_vote = |group: &GroupId| self.admissions.may_vote(&self.cluster, view, *group);
+        let votes_in = votes(self.cluster.me).into_iter().filter(may_vote).collect();
+        let mut local = self.local_groups(view, votes_in);
+        local.extend(unconfirmed_groups);
+        local.sort_unstable();
+        local.dedup();
         let mut members = vec![Member {
             node: self.cluster.me,
             region: self.cluster.region.clone(),
-            voter_of: mine,
+            voter_of: local,
         }];
-        members.extend(places.iter().map(|(node, place)| Member {
+        members.extend(addresses.iter().map(|(node, address)| Member {
             node: *node,
-            region: place.region.clone(),
+            region: address.region.clone(),
             voter_of: votes(*node),
         }));
         members
@@ -193,34 +199,38 @@ impl TopologyController {
     /// Returns the groups with a local log while the directory is older than before the restart,
     /// and so may not list this node as their voter yet. Gossip must not overwrite them, and their
     /// logs are kept.
-    fn unconfirmed(&self, view: &View) -> Result<BTreeSet<GroupId>, ControllerError> {
-        let known = view.positions.get(self.cluster.origin(GroupId::DIRECTORY));
-        let less = joining::read(&self.cluster.store, GroupId::DIRECTORY)? > known;
-        let nothing = view.directory.cluster().is_none();
-        Ok(if less || nothing { remembered(&self.cluster.store)? } else { BTreeSet::new() })
+    fn unconfirmed_groups(&self, view: &View) -> Result<BTreeSet<GroupId>, ControllerError> {
+        let position = view.positions.get(self.cluster.origin(GroupId::DIRECTORY));
+        let is_behind = joining::read(&self.cluster.store, GroupId::DIRECTORY)? > position;
+        let is_empty = view.directory.cluster().is_none();
+        Ok(if is_behind || is_empty {
+            stored_groups(&self.cluster.store)?
+        } else {
+            BTreeSet::new()
+        })
     }
 
     /// Returns the groups that this node votes in, adjusted for recoveries in progress.
-    fn own(&self, view: &View, votes: Vec<GroupId>) -> Vec<GroupId> {
+    fn local_groups(&self, view: &View, votes: Vec<GroupId>) -> Vec<GroupId> {
         let recoveries = &self.cluster.recoveries;
-        let mut own: BTreeSet<GroupId> = votes.into_iter().collect();
+        let mut local: BTreeSet<GroupId> = votes.into_iter().collect();
         for placement in view.directory.placements() {
             let group = GroupId(placement.group);
-            let Some(row) = recoveries.under_way(view, group) else { continue };
-            let begins = row.phase >= phase::OPEN && row.seed == self.cluster.me.0;
-            // A harvested group keeps the state that its log produced.
-            if begins || row.phase == phase::HARVESTED {
-                own.insert(group);
+            let Some(row) = recoveries.in_progress(view, group) else { continue };
+            let is_seed = row.phase >= phase::OPEN && row.seed == self.cluster.me.0;
+            // A group whose log was committed by a recovery keeps the resulting state.
+            if is_seed || row.phase == phase::HARVESTED {
+                local.insert(group);
             } else {
-                own.remove(&group);
+                local.remove(&group);
             }
         }
-        own.into_iter().collect()
+        local.into_iter().collect()
     }
 
     /// Returns true unless a recovery has halted the group on this node.
-    fn runs(&self, view: &View, group: GroupId) -> bool {
-        let row = self.cluster.recoveries.under_way(view, group);
+    fn may_run(&self, view: &View, group: GroupId) -> bool {
+        let row = self.cluster.recoveries.in_progress(view, group);
         row.is_none_or(|row| row.phase >= phase::OPEN && row.seed == self.cluster.me.0)
     }
 
@@ -247,42 +257,42 @@ impl TopologyController {
         let view = self.cluster.views.load();
         self.cluster.clock.follow(view.directory.cluster());
         self.set_links(&view);
-        let places = peer_addresses(&self.cluster, &view);
-        let unconfirmed = self.unconfirmed(&view)?;
-        let members = self.members(&view, &places, &unconfirmed);
+        let addresses = peer_addresses(&self.cluster, &view);
+        let unconfirmed_groups = self.unconfirmed_groups(&view)?;
+        let members = self.members(&view, &addresses, &unconfirmed_groups);
         let ended = self.cluster.recoveries.all_ended(&view);
-        let now = Some((members.clone(), places.clone(), ended.clone()));
-        if self.known == now {
+        let current = Some((members.clone(), addresses.clone(), ended.clone()));
+        if self.last_applied == current {
             return Ok(());
         }
-        self.cluster.peers.set(&places);
-        let own = members.first().map(|m| m.voter_of.clone()).unwrap_or_default();
-        let before = self.known.as_ref().map(|(_, _, ended)| ended.clone());
+        self.cluster.peers.set(&addresses);
+        let local = members.first().map(|m| m.voter_of.clone()).unwrap_or_default();
+        let before = self.last_applied.as_ref().map(|(_, _, ended)| ended.clone());
         let has_ended = before.unwrap_or_default() != ended;
         if has_ended {
-            self.cluster.gossip.tell(Input::Ended(ended)).await;
+            self.cluster.gossip.send(GossipInput::Ended(ended)).await;
         }
         // Before the handover: a later push must see the gap, or it would be stored across it.
-        for (origin, stands) in self.leave(&view, &own).await? {
-            tracing::warn!(%origin, stands, "a group was left before its log had brought what gossip had; it is fetched anew");
-            self.cluster.gossip.tell(Input::LeftEarly { origin, stands }).await;
+        for (origin, position) in self.stop_left_groups(&view, &local).await? {
+            tracing::warn!(%origin, position, "a group was left before its log had brought what gossip had; it is fetched anew");
+            self.cluster.gossip.send(GossipInput::LeftEarly { origin, position }).await;
         }
-        self.cluster.gossip.hand_over(own.clone()).await;
+        self.cluster.gossip.set_own_groups(local.clone()).await;
         // After the handover: the driver has stored everything it accepted before the end was
         // known.
         if has_ended && has_discarded_entries(&self.cluster, &self.cluster.store)? {
-            self.cluster.peers.suspect();
+            self.cluster.peers.report_eviction();
         }
-        self.cluster.gossip.tell(Input::Members(members.clone())).await;
-        for group in own {
-            let there = self.cluster.groups.read().contains_key(&group);
-            let waits = unconfirmed.contains(&group)
+        self.cluster.gossip.send(GossipInput::Members(members.clone())).await;
+        for group in local {
+            let is_running = self.cluster.groups.read().contains_key(&group);
+            let is_waiting = unconfirmed_groups.contains(&group)
                 && group != GroupId::DIRECTORY
                 && !view
                     .directory
                     .placement(group)
-                    .is_some_and(|p| p.speakers().any(|n| n == self.cluster.me.0));
-            if !there && !waits && self.runs(&view, group) {
+                    .is_some_and(|p| p.members().any(|n| n == self.cluster.me.0));
+            if !is_running && !is_waiting && self.may_run(&view, group) {
                 let initial_voters: Vec<NodeId> = members
                     .iter()
                     .filter(|m| m.voter_of.contains(&group))
@@ -292,47 +302,50 @@ impl TopologyController {
                 // leader.
                 let changed = view.directory.placement(group).is_some_and(|p| p.changes > 0)
                     || self.cluster.recoveries.row(group).is_some()
-                    || self.admissions.is_older(group)
-                    || unconfirmed.contains(&group);
+                    || self.admissions.predates_store(group)
+                    || unconfirmed_groups.contains(&group);
                 let initial_voters = if changed { &[][..] } else { &initial_voters };
                 let handle = self.start_group(group, initial_voters).await?;
                 self.fail_node_if_stopped(&handle);
                 self.cluster.groups.write().insert(group, handle);
             }
         }
-        self.known = now;
+        self.last_applied = current;
         Ok(())
     }
 
     /// Stops the groups that this node no longer votes in; gossip replicates them from now on.
     /// Returns those whose stored position is behind the view, with that position.
-    async fn leave(
+    async fn stop_left_groups(
         &self,
         view: &View,
-        own: &[GroupId],
+        local: &[GroupId],
     ) -> Result<Vec<(Origin, u64)>, ControllerError> {
         let mut left_early = Vec::new();
         let placements = view.directory.placements().map(|p| GroupId(p.group));
         // A group in recovery keeps its log until every node has its contents.
-        let keeps = |group: &GroupId| self.cluster.recoveries.under_way(view, *group).is_some();
-        for group in placements.filter(|g| !own.contains(g) && !keeps(g)) {
+        let is_recovering =
+            |group: &GroupId| self.cluster.recoveries.in_progress(view, *group).is_some();
+        for group in placements.filter(|g| !local.contains(g) && !is_recovering(g)) {
             let handle = self.cluster.groups.write().remove(&group);
             if let Some(handle) = handle {
                 tracing::info!(%group, "this node votes in a group no more");
                 handle.shutdown().await;
-                self.cluster.attestation.forget(group);
-                let known = joining::read(&self.cluster.store, group)?;
-                let (past, present) =
+                self.cluster.attestation.clear_state_hashes(group);
+                let view_position = joining::read(&self.cluster.store, group)?;
+                let (past, current) =
                     generations(group, &self.cluster.recoveries.ended(view, group));
-                let origins = past.into_iter().chain([(present, known)]);
-                for (origin, known) in origins.filter(|_| known > 0) {
-                    let stands = self.cluster.store.position(origin)?;
-                    left_early.extend((stands < known).then_some((origin, stands)));
+                let origins = past.into_iter().chain([(current, view_position)]);
+                for (origin, view_position) in origins.filter(|_| view_position > 0) {
+                    let position = self.cluster.store.position(origin)?;
+                    left_early.extend((position < view_position).then_some((origin, position)));
                 }
             }
             // An old copy of a log is kept until the group no longer needs it.
-            if !self.admissions.keeps(group) && is_remembered(group, &self.cluster.store)? {
-                forget_group(group, &self.cluster.store).await?;
+            if !self.admissions.must_keep_log(group)
+                && has_stored_state(group, &self.cluster.store)?
+            {
+                delete_group_state(group, &self.cluster.store).await?;
             }
         }
         Ok(left_early)
@@ -342,8 +355,9 @@ impl TopologyController {
     fn fail_node_if_stopped(&self, group: &Group) {
         let (group, committer) = (group.clone(), self.cluster.store.committer().clone());
         tokio::spawn(async move {
-            if let Some(why) = group.stopped().await {
-                committer.fail(&StoreError::Io(format!("group {} has stopped: {why}", group.id())));
+            if let Some(reason) = group.stopped().await {
+                committer
+                    .fail(&StoreError::Io(format!("group {} has stopped: {reason}", group.id())));
             }
         });
     }
@@ -354,14 +368,14 @@ impl TopologyController {
         initial_voters: &[NodeId],
     ) -> Result<Group, ControllerError> {
         let cluster = &self.cluster;
-        if is_half_forgotten(group, &self.cluster.store)? {
-            forget_group(group, &self.cluster.store).await?;
+        if is_partially_deleted(group, &self.cluster.store)? {
+            delete_group_state(group, &self.cluster.store).await?;
         }
         let applied = applied_index(group, &self.cluster.store)?;
         let ended = cluster.recoveries.ended(&cluster.views.load(), group);
         let generation = u32::try_from(ended.len()).unwrap_or(u32::MAX);
-        let around = around(cluster, &self.cluster.store, ended);
-        let machine = GroupMachine::open(group, applied, around)?;
+        let context = machine_context(cluster, &self.cluster.store, ended);
+        let machine = GroupMachine::open(group, applied, context)?;
         let raft = &cluster.config.raft;
         let timings = Timings {
             heartbeat: Duration::from_millis(raft.heartbeat_ms),

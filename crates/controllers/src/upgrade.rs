@@ -34,7 +34,7 @@ pub fn version_of(view: &View, group: GroupId) -> u32 {
 }
 
 /// Returns a group whose apply version is above `max`, if any.
-pub fn beyond(view: &View, max: u32) -> Option<(GroupId, u32)> {
+pub fn find_unsupported_group(view: &View, max: u32) -> Option<(GroupId, u32)> {
     let groups = core::iter::once(0).chain(view.groups.keys().copied()).map(GroupId);
     groups.map(|group| (group, version_of(view, group))).find(|(_, version)| *version > max)
 }
@@ -48,7 +48,7 @@ pub fn supported_version(configured: u32, development: bool) -> u32 {
 /// Returns true if every current and outgoing voter of a group has announced `version`.
 fn voters_support(directory: &DirectoryState, placement: &Placement, version: u32) -> bool {
     let supports = |n| directory.node(n).is_some_and(|node| node.apply_version_max >= version);
-    placement.speakers().all(supports)
+    placement.members().all(supports)
 }
 
 /// Announces this node's apply version, and raises that of the Raft groups it leads.
@@ -85,12 +85,13 @@ async fn propose(
 }
 
 async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
-    let max = supported_version(cluster.config.raft.apply_version_max, Cluster::development(view));
+    let max =
+        supported_version(cluster.config.raft.apply_version_max, Cluster::is_development(view));
     let keys = || cluster.cluster_key.sealing_keys();
-    let is_news = |node: &Node| {
+    let is_outdated = |node: &Node| {
         node.apply_version_max != max || !node.sealing_keys.iter().copied().eq(keys())
     };
-    if view.directory.node(cluster.me.0).is_some_and(is_news) {
+    if view.directory.node(cluster.me.0).is_some_and(is_outdated) {
         let announce = AnnounceNode {
             node: cluster.me.0,
             apply_version_max: max,
@@ -121,7 +122,7 @@ mod tests {
     use tidegate_replica::{Dot, Origin, Record, Stamp};
 
     use super::*;
-    use tidegate_cluster::config::Raft;
+    use tidegate_cluster::config::RaftConfig;
 
     fn put(directory: &mut DirectoryState, key: &Key, value: &impl Message) {
         let origin = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
@@ -131,12 +132,12 @@ mod tests {
             stamp: Stamp { epoch: 0, revision: 1 },
             dot: Dot { origin, sequence: 1 },
         };
-        directory.absorb(&record).unwrap();
+        directory.apply_record(&record).unwrap();
     }
 
     #[test]
-    fn the_test_version_needs_a_setting_and_development_mode() {
-        let default = Raft::default().apply_version_max;
+    fn test_version_requires_setting_and_development_mode() {
+        let default = RaftConfig::default().apply_version_max;
         assert_eq!(supported_version(default, false), APPLY_VERSION);
         assert_eq!(supported_version(default, true), APPLY_VERSION);
         assert_eq!(supported_version(TEST_VERSION, false), APPLY_VERSION);
@@ -144,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn any_voter_holds_back_a_raise_but_no_read_replica_does() {
+    fn only_voters_block_version_raise() {
         let mut directory = DirectoryState::default();
         for (id, apply_version_max) in [(1, 2), (2, 2), (3, 1), (4, 0)] {
             put(&mut directory, &Key::Node(id), &Node { id, apply_version_max, ..Node::default() });
@@ -160,11 +161,14 @@ mod tests {
     }
 
     #[test]
-    fn a_group_at_a_newer_version_is_detected() {
+    fn detects_group_at_newer_version() {
         let mut view = View::default();
-        assert_eq!(beyond(&view, APPLY_VERSION), None);
+        assert_eq!(find_unsupported_group(&view, APPLY_VERSION), None);
         put(&mut view.directory, &Key::ApplyVersion(0), &ApplyVersion { version: TEST_VERSION });
-        assert_eq!(beyond(&view, APPLY_VERSION), Some((GroupId::DIRECTORY, TEST_VERSION)));
-        assert_eq!(beyond(&view, TEST_VERSION), None);
+        assert_eq!(
+            find_unsupported_group(&view, APPLY_VERSION),
+            Some((GroupId::DIRECTORY, TEST_VERSION))
+        );
+        assert_eq!(find_unsupported_group(&view, TEST_VERSION), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Groups that have two histories, and which node holds which state.
+//! Reports Raft groups whose log has forked, and the state of each node.
 
 use std::collections::BTreeMap;
 
@@ -7,26 +7,31 @@ use super::{Findings, Level, Sample};
 const ADVICE: &str = "older copies of stores went on without writes that others have. Choose one \
     state, stop the nodes that hold another, and run `tidegate cluster recover`: docs/guides/recovery.md";
 
-/// Adds one finding for each group that has forked.
-pub(super) fn forks(samples: &[Sample], found: &mut Findings) {
-    let forks = samples.iter().flat_map(|sample| &sample.own.node.forks);
-    let forks: BTreeMap<u32, _> = forks.map(|fork| (fork.group, fork)).collect();
-    for (group, fork) in forks {
+/// Adds one finding for each forked Raft group.
+pub(super) fn check_forks(samples: &[Sample], findings: &mut Findings) {
+    let by_group = samples.iter().flat_map(|sample| &sample.info.node.forks);
+    let by_group: BTreeMap<u32, _> = by_group.map(|fork| (fork.group, fork)).collect();
+    for (group, fork) in by_group {
         let signed =
             fork.branches.iter().map(|b| format!("{} signed one up to {}", b.node, b.position));
-        let mut holders: BTreeMap<(u64, &[u8]), Vec<&str>> = BTreeMap::new();
+        let mut nodes_by_state: BTreeMap<(u64, &[u8]), Vec<&str>> = BTreeMap::new();
         for sample in samples {
             if let Some(state) = sample.status.groups.iter().find(|g| g.group == group) {
-                holders.entry((state.published, &state.digest)).or_default().push(&sample.name);
+                nodes_by_state
+                    .entry((state.published, &state.digest))
+                    .or_default()
+                    .push(&sample.name);
             }
         }
-        let states = holders.iter().map(|((at, _), names)| format!("{} at {at}", names.join(" ")));
-        let means = format!(
+        let states = nodes_by_state
+            .iter()
+            .map(|((position, _), names)| format!("{} at {position}", names.join(" ")));
+        let message = format!(
             "it has two histories from position {} on, and takes no writes: {}. States: {}",
             fork.position,
             signed.collect::<Vec<_>>().join(", "),
             states.collect::<Vec<_>>().join("; ")
         );
-        found.add(Level::Bad, "history", &format!("g{group}"), means, ADVICE);
+        findings.add(Level::Bad, "history", &format!("g{group}"), message, ADVICE);
     }
 }

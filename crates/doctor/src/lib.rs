@@ -1,4 +1,9 @@
-//! What the answers of all nodes say of a cluster's health: a pure function, so that each finding has its test.
+//! Cluster health checks, used by `tidegate doctor` and the console.
+//!
+//! The caller collects a [`Sample`] from each node, and [`diagnose`] turns the samples into
+//! [`Finding`]s. This crate does no I/O, so every check can be unit tested.
+//!
+//! Every finding that is not [`Level::Ok`] includes advice on how to fix it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,33 +15,33 @@ use tidegate_proto::{
     propagation::v1::{GetReplicationStatusResponse, GroupStatus},
 };
 
-/// Certificates that end sooner deserve a look.
+/// Warn about certificates that expire within this time.
 const CERTIFICATE_WARN_MS: i64 = 30 * 24 * 3_600 * 1_000;
-/// Certificates that end sooner are bad.
-const CERTIFICATE_BAD_MS: i64 = 7 * 24 * 3_600 * 1_000;
-/// Clocks that differ by more deserve a look.
+/// Fail certificates that expire within this time.
+const CERTIFICATE_FAIL_MS: i64 = 7 * 24 * 3_600 * 1_000;
+/// Warn about clock skew above this.
 const CLOCK_WARN_MS: i64 = 1_000;
-/// Signatures are refused past five minutes: clocks that differ by more than one are on their way there.
-const CLOCK_BAD_MS: i64 = 60_000;
-/// Positions that a node may be behind the most advanced one without a word.
+/// Fail clock skew above one minute, well before signatures are rejected at five.
+const CLOCK_FAIL_MS: i64 = 60_000;
+/// Number of log positions that a node may lag without a warning.
 const LAG_WARN: u64 = 100;
-/// A view that can be older deserves a look.
+/// Warn about staleness above this.
 const STALENESS_WARN: Duration = Duration::from_secs(5);
 
-/// How bad it is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// As it should be.
+    /// The check passed.
     Ok,
-    /// It works, and deserves a look.
+    /// The cluster works but needs attention.
     Warn,
-    /// It does not work, or soon will not.
+    /// Something is broken or soon will be.
     Bad,
 }
 
 impl Level {
-    /// In a word.
-    pub fn word(self) -> &'static str {
+    /// Returns the name used in reports.
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",
             Self::Warn => "warn",
@@ -45,50 +50,49 @@ impl Level {
     }
 }
 
-/// One thing that was looked at.
+/// The result of one check on one subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// How bad it is.
+    /// Severity.
     pub level: Level,
-    /// What was looked at.
+    /// Name of the check.
     pub check: &'static str,
-    /// Whose.
-    pub about: String,
-    /// What it means.
-    pub means: String,
-    /// What to do; empty where all is well.
+    /// The node, Raft group or other object that was checked.
+    pub subject: String,
+    /// Description of the result.
+    pub message: String,
+    /// How to fix the problem. Empty if the check passed.
     pub advice: &'static str,
 }
 
-/// What a node says of itself. Times in Unix milliseconds.
+/// A node's self-reported state. Timestamps are in Unix milliseconds.
 #[derive(Clone, Debug, Default)]
-pub struct Own {
-    /// Its own words.
+pub struct NodeInfo {
+    /// The node's `DescribeNode` response.
     pub node: DescribeNodeResponse,
-    /// How far its clock is ahead of this machine's, and how wrong that may be.
+    /// How far the node's clock is ahead of the local clock.
     pub offset_ms: Option<i64>,
-    /// Half the round trip of the question.
+    /// Uncertainty of `offset_ms`: half the request's round-trip time.
     pub offset_error: Duration,
-    /// When its certificate ends.
-    pub certificate_ms: Option<i64>,
-    /// When the first of its authorities ends.
-    pub authority_ms: Option<i64>,
-    /// Links that it shapes.
+    /// Expiry of the node's certificate.
+    pub certificate_expires_ms: Option<i64>,
+    /// Earliest expiry among the node's CA certificates.
+    pub ca_expires_ms: Option<i64>,
+    /// Descriptions of the links with injected faults.
     pub links: Vec<String>,
 }
 
-/// A node that answered.
+/// The data collected from one reachable node.
 #[derive(Clone, Debug, Default)]
 pub struct Sample {
-    /// Its name in the profile.
+    /// The node's name in the CLI profile.
     pub name: String,
-    /// What it says of itself.
-    pub own: Own,
-    /// How it sees the cluster.
+    /// The node's own state.
+    pub info: NodeInfo,
+    /// The node's view of replication.
     pub status: GetReplicationStatusResponse,
 }
 
-/// Gathers findings.
 #[derive(Default)]
 struct Findings(Vec<Finding>);
 
@@ -97,12 +101,12 @@ impl Findings {
         &mut self,
         level: Level,
         check: &'static str,
-        about: &str,
-        means: String,
+        subject: &str,
+        message: String,
         advice: &'static str,
     ) {
         let advice = if level == Level::Ok { "" } else { advice };
-        self.0.push(Finding { level, check, about: about.to_owned(), means, advice });
+        self.0.push(Finding { level, check, subject: subject.to_owned(), message, advice });
     }
 }
 
@@ -110,93 +114,105 @@ fn duration(d: Option<&prost_types::Duration>) -> Option<Duration> {
     d.map(|d| Duration::new(d.seconds.unsigned_abs(), d.nanos.unsigned_abs()))
 }
 
-fn level(bad: bool, warn: bool) -> Level {
-    match (bad, warn) {
+fn level(fail: bool, warn: bool) -> Level {
+    match (fail, warn) {
         (true, _) => Level::Bad,
         (false, true) => Level::Warn,
         _ => Level::Ok,
     }
 }
 
-/// Leaders, digests, positions and staleness of the groups.
-fn groups(
+/// Checks each Raft group's leader, digests and replication lag.
+fn check_groups(
     samples: &[Sample],
-    later: &[(String, GetReplicationStatusResponse)],
-    found: &mut Findings,
+    resamples: &[(String, GetReplicationStatusResponse)],
+    findings: &mut Findings,
 ) {
-    let mut of: BTreeMap<u32, Vec<(&str, &GroupStatus)>> = BTreeMap::new();
+    let mut by_group: BTreeMap<u32, Vec<(&str, &GroupStatus)>> = BTreeMap::new();
     for sample in samples {
         for group in &sample.status.groups {
-            of.entry(group.group).or_default().push((&sample.name, group));
+            by_group.entry(group.group).or_default().push((&sample.name, group));
         }
     }
-    for (id, all) in of {
-        let about = format!("g{id}");
+    for (id, statuses) in by_group {
+        let subject = format!("g{id}");
         let leaders: BTreeSet<&str> =
-            all.iter().map(|(_, g)| g.leader.as_str()).filter(|l| !l.is_empty()).collect();
+            statuses.iter().map(|(_, g)| g.leader.as_str()).filter(|l| !l.is_empty()).collect();
         let names = leaders.iter().copied().collect::<Vec<_>>().join(", ");
         match leaders.len() {
-            1 => found.add(Level::Ok, "leader", &about, format!("{names} leads"), ""),
-            0 => found.add(
+            1 => findings.add(Level::Ok, "leader", &subject, format!("{names} leads"), ""),
+            0 => findings.add(
                 Level::Bad,
                 "leader",
-                &about,
+                &subject,
                 "nobody leads: no writes, no strong reads".to_owned(),
                 "more than half of its voters must be up and hear each other",
             ),
-            _ => found.add(
+            _ => findings.add(
                 Level::Warn,
                 "leader",
-                &about,
+                &subject,
                 format!("an election is under way: {names}"),
                 "look again in some seconds",
             ),
         }
-        digests(&about, &all, found);
-        let most = all.iter().map(|(_, g)| g.published).max().unwrap_or(0);
-        for (name, group) in all {
-            let behind = most - group.published;
-            let moved = later
+        check_digests(&subject, &statuses, findings);
+        let max = statuses.iter().map(|(_, g)| g.published).max().unwrap_or(0);
+        for (name, group) in statuses {
+            let behind = max - group.published;
+            let resampled = resamples
                 .iter()
                 .find(|(n, _)| n == name)
                 .and_then(|(_, s)| s.groups.iter().find(|g| g.group == id));
-            let still = moved.is_some_and(|g| g.published == group.published);
-            let level = level(behind > 0 && still, behind > LAG_WARN);
-            let what = if still { "and stands still" } else { "and catches up" };
-            let means = if behind == 0 {
+            let is_stuck = resampled.is_some_and(|g| g.published == group.published);
+            let level = level(behind > 0 && is_stuck, behind > LAG_WARN);
+            let trend = if is_stuck { "and stands still" } else { "and catches up" };
+            let message = if behind == 0 {
                 "it has everything".to_owned()
             } else {
-                format!("it is {behind} positions behind the most advanced node {what}")
+                format!("it is {behind} positions behind the most advanced node {trend}")
             };
-            found.add(level, "position", &format!("{about} at {name}"), means, "see whether it is cut off, frozen, or out of disk: its log and the checks below say");
+            findings.add(level, "position", &format!("{subject} at {name}"), message, "see whether it is cut off, frozen, or out of disk: its log and the checks below say");
         }
     }
 }
 
-fn digests(about: &str, all: &[(&str, &GroupStatus)], found: &mut Findings) {
-    let mut at: BTreeMap<u64, BTreeMap<&[u8], Vec<&str>>> = BTreeMap::new();
-    for (name, group) in all {
-        at.entry(group.published).or_default().entry(&group.digest).or_default().push(name);
+fn check_digests(subject: &str, statuses: &[(&str, &GroupStatus)], findings: &mut Findings) {
+    let mut by_position: BTreeMap<u64, BTreeMap<&[u8], Vec<&str>>> = BTreeMap::new();
+    for (name, group) in statuses {
+        by_position
+            .entry(group.published)
+            .or_default()
+            .entry(&group.digest)
+            .or_default()
+            .push(name);
     }
-    match at.iter().find(|(_, digests)| digests.len() > 1) {
-        Some((position, digests)) => {
-            let sides: Vec<String> = digests.values().map(|names| names.join(" ")).collect();
-            let means = format!(
+    match by_position.iter().find(|(_, by_digest)| by_digest.len() > 1) {
+        Some((position, by_digest)) => {
+            let sides: Vec<String> = by_digest.values().map(|names| names.join(" ")).collect();
+            let message = format!(
                 "at position {position} these hold different states: {}",
                 sides.join(" against ")
             );
-            found.add(Level::Bad, "digest", about, means, "a bug, or a copied data folder: trust the group's voters, keep the logs of both sides and report it");
+            findings.add(Level::Bad, "digest", subject, message, "a bug, or a copied data folder: trust the group's voters, keep the logs of both sides and report it");
         }
         None => {
-            found.add(Level::Ok, "digest", about, "equal positions, equal states".to_owned(), "");
+            findings.add(
+                Level::Ok,
+                "digest",
+                subject,
+                "equal positions, equal states".to_owned(),
+                "",
+            );
         }
     }
 }
 
-/// How fresh each node is and how it hears the others.
-fn hearing(sample: &Sample, found: &mut Findings) {
+/// Checks a node's staleness and whether it can reach its peers.
+fn check_connectivity(sample: &Sample, findings: &mut Findings) {
     let name = &sample.name;
-    let soft = duration(sample.own.node.staleness_soft.as_ref()).unwrap_or(Duration::from_secs(30));
+    let soft =
+        duration(sample.info.node.staleness_soft.as_ref()).unwrap_or(Duration::from_secs(30));
     let bounds = sample.status.groups.iter().map(|g| duration(g.staleness_bound.as_ref()));
     let (mut worst, mut unknown) = (Duration::ZERO, false);
     for bound in bounds {
@@ -205,83 +221,93 @@ fn hearing(sample: &Sample, found: &mut Findings) {
             None => unknown = true,
         }
     }
-    let means = if unknown {
+    let message = if unknown {
         "it has not heard every group's home since it started".to_owned()
     } else {
         format!("its view is no older than {} ms", worst.as_millis())
     };
     let level = level(worst > soft, unknown || worst > STALENESS_WARN);
-    found.add(
+    findings.add(
         level,
         "staleness",
         name,
-        means,
+        message,
         "see whether it can reach the home region and whether the groups there have leaders",
     );
     for other in sample.status.nodes.iter().filter(|n| n.node != sample.status.node) {
-        let about = format!("{name} to {}", other.node);
+        let subject = format!("{name} to {}", other.node);
         let level = if other.alive { Level::Ok } else { Level::Bad };
-        let means = match duration(other.round_trip.as_ref()) {
+        let message = match duration(other.round_trip.as_ref()) {
             _ if !other.alive => "it is not heard".to_owned(),
-            Some(trip) => format!("round trip {} ms", trip.as_millis()),
+            Some(round_trip) => format!("round trip {} ms", round_trip.as_millis()),
             None => "it is heard".to_owned(),
         };
-        found.add(
+        findings.add(
             level,
             "peer",
-            &about,
-            means,
+            &subject,
+            message,
             "see whether the other runs, and whether the peer ports are open both ways",
         );
     }
 }
 
-/// The recovery key: one node that takes orders from nobody, or from somebody else, undoes what the others demand.
-fn recovery(samples: &[Sample], development: bool, found: &mut Findings) {
-    let keys: BTreeSet<&str> = samples.iter().map(|s| s.own.node.recovery_key.as_str()).collect();
+/// Checks that all nodes have the same recovery key. A single node with no key, or a different one,
+/// defeats the protection.
+fn check_recovery_keys(samples: &[Sample], development: bool, findings: &mut Findings) {
+    let keys: BTreeSet<&str> = samples.iter().map(|s| s.info.node.recovery_key.as_str()).collect();
     if !development && keys.iter().all(|key| key.is_empty()) && !samples.is_empty() {
-        let means = "no node has one: one that is taken over can begin a group anew that is without a quorum for two minutes";
+        let message = "no node has one: one that is taken over can begin a group anew that is without a quorum for two minutes";
         let advice = "make one, and name it in `recovery_key` of every node's settings: docs/guides/recovery.md";
-        found.add(Level::Warn, "recovery key", "cluster", means.to_owned(), advice);
+        findings.add(Level::Warn, "recovery key", "cluster", message.to_owned(), advice);
     }
     for sample in samples.iter().filter(|_| keys.len() > 1) {
-        let key = sample.own.node.recovery_key.get(..8);
-        let means = key.map_or_else(
+        let key = sample.info.node.recovery_key.get(..8);
+        let message = key.map_or_else(
             || "it has none, and others have one".to_owned(),
             |key| format!("its key begins with {key}, and not all have that one"),
         );
-        found.add(
+        findings.add(
             Level::Warn,
             "recovery key",
             &sample.name,
-            means,
+            message,
             "name the same public key in `recovery_key` of every node's settings",
         );
     }
 }
 
-/// Names the read replicas that open secrets: whoever takes one can sign as anybody.
-fn exposed(cluster: &DescribeClusterResponse, samples: &[Sample], found: &mut Findings) {
+/// Reports read replicas that can decrypt secrets. An attacker who compromises one can sign as any
+/// principal.
+fn check_exposed_secrets(
+    cluster: &DescribeClusterResponse,
+    samples: &[Sample],
+    findings: &mut Findings,
+) {
     let votes =
         |node: &str| cluster.groups.iter().flat_map(|g| &g.voters).any(|n| format!("n{n}") == node);
     for sample in
-        samples.iter().filter(|sample| !cluster.development && !votes(&sample.own.node.node))
+        samples.iter().filter(|sample| !cluster.development && !votes(&sample.info.node.node))
     {
-        let node = &sample.own.node;
+        let node = &sample.info.node;
         if node
             .sealed_secrets
             .iter()
             .any(|s| s.sealing_key.is_empty() || node.sealing_keys.contains(&s.sealing_key))
         {
-            let means = "this read replica opens the secrets of access keys: whoever takes it can sign as anybody";
+            let message = "this read replica opens the secrets of access keys: whoever takes it can sign as anybody";
             let advice = "give a `sealing_key` to the voters, and to no other node: docs/concepts/threat-model.md";
-            found.add(Level::Warn, "secrets", &sample.name, means.to_owned(), advice);
+            findings.add(Level::Warn, "secrets", &sample.name, message.to_owned(), advice);
         }
     }
 }
 
-/// Sealing keys: whoever votes must be able to open what the others seal, and an old key is needed while something stands under it.
-fn sealing(cluster: Option<&DescribeClusterResponse>, samples: &[Sample], found: &mut Findings) {
+/// Checks that every voter has every sealing key, and reports old keys that are still in use.
+fn check_sealing_keys(
+    cluster: Option<&DescribeClusterResponse>,
+    samples: &[Sample],
+    findings: &mut Findings,
+) {
     const CHECK: &str = "sealing key";
     let voters: BTreeSet<String> = cluster
         .iter()
@@ -289,149 +315,153 @@ fn sealing(cluster: Option<&DescribeClusterResponse>, samples: &[Sample], found:
         .flat_map(|g| g.voters.iter().map(|n| format!("n{n}")))
         .collect();
     let voters: Vec<&Sample> =
-        samples.iter().filter(|s| voters.contains(&s.own.node.node)).collect();
-    let mut held: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        samples.iter().filter(|s| voters.contains(&s.info.node.node)).collect();
+    let mut voters_by_key: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for voter in &voters {
-        for key in &voter.own.node.sealing_keys {
-            held.entry(key).or_default().insert(&voter.name);
+        for key in &voter.info.node.sealing_keys {
+            voters_by_key.entry(key).or_default().insert(&voter.name);
         }
     }
-    let lacks = |key: &str| -> Vec<&str> {
-        let held = held.get(key);
+    let voters_without = |key: &str| -> Vec<&str> {
+        let voters_by_key = voters_by_key.get(key);
         let names = voters.iter().map(|v| v.name.as_str());
-        names.filter(|name| !held.is_some_and(|held| held.contains(name))).collect()
+        names
+            .filter(|name| !voters_by_key.is_some_and(|voters_by_key| voters_by_key.contains(name)))
+            .collect()
     };
-    for key in held.keys() {
-        let without = lacks(key).join(" ");
-        let means = if without.is_empty() {
+    for key in voters_by_key.keys() {
+        let missing = voters_without(key).join(" ");
+        let message = if missing.is_empty() {
             "every voter holds it".to_owned()
         } else {
-            format!("voters that do not hold it: {without}; it counts once each does")
+            format!("voters that do not hold it: {missing}; it counts once each does")
         };
-        let level = level(false, !without.is_empty());
-        found.add(
+        let level = level(false, !missing.is_empty());
+        findings.add(
             level,
             CHECK,
             key,
-            means,
+            message,
             "give its file to every voter and restart them one by one, or take it away everywhere",
         );
     }
-    // Equal views count the same; else the most says what may still be needed.
+    // Voters with the same view report the same counts. Otherwise, the maximum is the safe choice.
     let mut uses: BTreeMap<&str, u64> = BTreeMap::new();
-    for used in voters.iter().flat_map(|v| &v.own.node.sealed_secrets) {
-        let most = uses.entry(&used.sealing_key).or_default();
-        *most = (*most).max(used.secrets);
+    for used in voters.iter().flat_map(|v| &v.info.node.sealed_secrets) {
+        let max = uses.entry(&used.sealing_key).or_default();
+        *max = (*max).max(used.secrets);
     }
-    let newest = voters.iter().flat_map(|v| v.own.node.sealing_keys.iter().map(String::as_str));
-    let newest = newest.into_iter().find(|key| lacks(key).is_empty());
+    let newest = voters.iter().flat_map(|v| v.info.node.sealing_keys.iter().map(String::as_str));
+    let newest = newest.into_iter().find(|key| voters_without(key).is_empty());
     for (key, secrets) in uses {
         let Some(newest) = newest.filter(|newest| *newest != key) else { continue };
-        let without = lacks(key).join(" ");
-        if !key.is_empty() && !without.is_empty() {
-            let means =
-                format!("{secrets} secrets are sealed under it, and {without} can't open them");
-            found.add(
+        let missing = voters_without(key).join(" ");
+        if !key.is_empty() && !missing.is_empty() {
+            let message =
+                format!("{secrets} secrets are sealed under it, and {missing} can't open them");
+            findings.add(
                 Level::Bad,
                 CHECK,
                 key,
-                means,
+                message,
                 "give the key back to every voter: whoever uses these secrets is refused there",
             );
             continue;
         }
         let name = if key.is_empty() { "unnamed" } else { key };
-        let means =
+        let message =
             format!("{secrets} secrets are still sealed under it, and are to be under {newest}");
-        found.add(
+        findings.add(
             Level::Warn,
             CHECK,
             name,
-            means,
+            message,
             "keep the key, and look again: leaders seal them anew by themselves",
         );
     }
 }
 
-/// Certificates, clock, disk, alarms and what is shaped on purpose.
-fn own(sample: &Sample, development: bool, now_ms: i64, found: &mut Findings) {
-    let (name, own) = (&sample.name, &sample.own);
-    for (what, ends) in [("certificate", own.certificate_ms), ("authority", own.authority_ms)] {
-        let Some(ends) = ends else { continue };
-        let left = ends - now_ms;
-        let days = left.div_euclid(24 * 3_600 * 1_000);
-        let means = if left < 0 {
+/// Checks a node's certificates, clock, disk, alarms and injected faults.
+fn check_node(sample: &Sample, development: bool, now_ms: i64, findings: &mut Findings) {
+    let (name, info) = (&sample.name, &sample.info);
+    for (check, expires) in
+        [("certificate", info.certificate_expires_ms), ("authority", info.ca_expires_ms)]
+    {
+        let Some(expires) = expires else { continue };
+        let remaining = expires - now_ms;
+        let days = remaining.div_euclid(24 * 3_600 * 1_000);
+        let message = if remaining < 0 {
             "it has ended: peers refuse the node".to_owned()
         } else {
             format!("it ends in {days} days")
         };
-        found.add(
-            level(left < CERTIFICATE_BAD_MS, left < CERTIFICATE_WARN_MS),
-            what,
+        findings.add(
+            level(remaining < CERTIFICATE_FAIL_MS, remaining < CERTIFICATE_WARN_MS),
+            check,
             name,
-            means,
+            message,
             "issue a new one and restart the node with it",
         );
     }
-    if let Some(offset) = own.offset_ms {
-        let error = i64::try_from(own.offset_error.as_millis()).unwrap_or(i64::MAX);
-        let sure = offset.abs().saturating_sub(error);
-        let means =
+    if let Some(offset) = info.offset_ms {
+        let error = i64::try_from(info.offset_error.as_millis()).unwrap_or(i64::MAX);
+        let min_skew = offset.abs().saturating_sub(error);
+        let message =
             format!("its clock is {offset} ms from this machine's, give or take {error} ms");
-        found.add(
-            level(sure > CLOCK_BAD_MS, sure > CLOCK_WARN_MS),
+        findings.add(
+            level(min_skew > CLOCK_FAIL_MS, min_skew > CLOCK_WARN_MS),
             "clock",
             name,
-            means,
+            message,
             "let both synchronise their clocks: signatures are refused past five minutes",
         );
     }
-    if let Some(available) = own.node.disk_available {
-        let reserve = own.node.disk_reserve;
-        let means = format!("{} MiB free, of which {} are kept", available >> 20, reserve >> 20);
-        found.add(
+    if let Some(available) = info.node.disk_available {
+        let reserve = info.node.disk_reserve;
+        let message = format!("{} MiB free, of which {} are kept", available >> 20, reserve >> 20);
+        findings.add(
             level(available < reserve, available < reserve.saturating_mul(4)),
             "disk",
             name,
-            means,
+            message,
             "free some space: below what is kept writes are refused",
         );
     }
-    let (alarms, differences) = (own.node.alarms, own.node.digest_mismatches);
-    let means = if alarms == 0 {
+    let (alarms, differences) = (info.node.alarms, info.node.digest_mismatches);
+    let message = if alarms == 0 {
         "none since it started".to_owned()
     } else {
         format!("{alarms} since it started, {differences} of them over different states")
     };
-    found.add(
+    findings.add(
         level(differences > 0, alarms > 0),
         "alarms",
         name,
-        means,
+        message,
         "its log says which, docs/guides/operations.md what to do",
     );
-    learning(sample, found);
-    fenced(sample, found);
-    shaped(sample, development, found);
+    check_learners(sample, findings);
+    check_fenced_accounts(sample, findings);
+    check_injected_faults(sample, development, findings);
 }
 
-/// Groups in which it does not vote yet.
-fn learning(sample: &Sample, found: &mut Findings) {
-    let groups: Vec<String> = sample.own.node.learning.iter().map(|g| format!("g{g}")).collect();
-    if !groups.is_empty() {
-        let means = format!("it does not vote yet in {}: it still learns", groups.join(", "));
+/// Reports Raft groups in which the node is still a learner.
+fn check_learners(sample: &Sample, findings: &mut Findings) {
+    let names: Vec<String> = sample.info.node.learning.iter().map(|g| format!("g{g}")).collect();
+    if !names.is_empty() {
+        let message = format!("it does not vote yet in {}: it still learns", names.join(", "));
         let advice = "look again in some seconds, and keep the other voters up until then; its log says what it waits for";
-        found.add(Level::Bad, "vote", &sample.name, means, advice);
+        findings.add(Level::Bad, "vote", &sample.name, message, advice);
     }
 }
 
-/// Accounts whose state is another than the voters'.
-fn fenced(sample: &Sample, found: &mut Findings) {
-    let node = &sample.own.node;
-    for fenced in &node.fenced {
-        let (account, group) = (&fenced.account_id, fenced.group);
-        let other = &fenced.differs_from;
-        let (mending, advice) = if fenced.fetching {
+/// Reports accounts whose state differs from the voters'.
+fn check_fenced_accounts(sample: &Sample, findings: &mut Findings) {
+    let node = &sample.info.node;
+    for entry in &node.fenced {
+        let (account, group) = (&entry.account_id, entry.group);
+        let other = &entry.differs_from;
+        let (repair, advice) = if entry.fetching {
             (
                 "it is being fetched anew",
                 "look again in some seconds; keep the node's log: states should never differ",
@@ -442,112 +472,128 @@ fn fenced(sample: &Sample, found: &mut Findings) {
                 "let another node vote in its place with `tidegate cluster change-voters`, then evict it so that it begins anew",
             )
         };
-        let means = format!(
-            "its state of the account in g{group} is not that of {other}: it decides nothing about the account, and {mending}"
+        let message = format!(
+            "its state of the account in g{group} is not that of {other}: it decides nothing about the account, and {repair}"
         );
-        found.add(Level::Bad, "account", &format!("{account} at {}", sample.name), means, advice);
+        findings.add(
+            Level::Bad,
+            "account",
+            &format!("{account} at {}", sample.name),
+            message,
+            advice,
+        );
     }
     if node.mended > 0 {
-        let means = format!(
+        let message = format!(
             "{} accounts were not as the voters had them and were fetched anew since it started",
             node.mended
         );
-        found.add(
+        findings.add(
             Level::Warn,
             "account",
             &sample.name,
-            means,
+            message,
             "its log says which: see whether its disk or memory is damaged",
         );
     }
 }
 
-/// What is broken on purpose.
-fn shaped(sample: &Sample, development: bool, found: &mut Findings) {
-    let (name, own) = (&sample.name, &sample.own);
-    let means = if own.links.is_empty() {
+/// Reports injected link faults and propagation delays.
+fn check_injected_faults(sample: &Sample, development: bool, findings: &mut Findings) {
+    let (name, info) = (&sample.name, &sample.info);
+    let message = if info.links.is_empty() {
         "none is shaped".to_owned()
     } else {
-        format!("shaped: {}", own.links.join(", "))
+        format!("shaped: {}", info.links.join(", "))
     };
-    found.add(
-        level(!development && !own.links.is_empty(), !own.links.is_empty()),
+    findings.add(
+        level(!development && !info.links.is_empty(), !info.links.is_empty()),
         "links",
         name,
-        means,
+        message,
         "`tidegate cluster clear-links` makes them plain again",
     );
-    let node = &own.node;
-    let mut held = Vec::new();
+    let node = &info.node;
+    let mut faults = Vec::new();
     if !node.propagation_model.is_empty() {
-        held.push(format!("the model {} is in force", node.propagation_model));
+        faults.push(format!("the model {} is in force", node.propagation_model));
     }
     if node.propagation_frozen {
-        held.push("it is frozen".to_owned());
+        faults.push("it is frozen".to_owned());
     }
     if node.held_changes > 0 {
-        held.push(format!("{} changes wait", node.held_changes));
+        faults.push(format!("{} changes wait", node.held_changes));
     }
-    let plain = held.is_empty();
-    let means = if plain { "changes decide as they arrive".to_owned() } else { held.join(", ") };
-    found.add(
-        level(false, !plain),
+    let is_normal = faults.is_empty();
+    let message =
+        if is_normal { "changes decide as they arrive".to_owned() } else { faults.join(", ") };
+    findings.add(
+        level(false, !is_normal),
         "propagation",
         name,
-        means,
+        message,
         "`tidegate cluster thaw` and `tidegate cluster set-propagation instant` end it",
     );
 }
 
-/// Whether all nodes are of one build.
-fn versions(samples: &[Sample], found: &mut Findings) {
-    let mut of: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+/// Checks that all nodes run the same build.
+fn check_versions(samples: &[Sample], findings: &mut Findings) {
+    let mut by_version: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for sample in samples {
-        let node = &sample.own.node;
-        of.entry(format!("{} {}", node.version, node.build)).or_default().push(&sample.name);
+        let node = &sample.info.node;
+        by_version
+            .entry(format!("{} {}", node.version, node.build))
+            .or_default()
+            .push(&sample.name);
     }
-    let said: Vec<String> =
-        of.iter().map(|(version, names)| format!("{version} at {}", names.join(" "))).collect();
-    found.add(
-        level(false, of.len() > 1),
+    let versions: Vec<String> = by_version
+        .iter()
+        .map(|(version, names)| format!("{version} at {}", names.join(" ")))
+        .collect();
+    findings.add(
+        level(false, by_version.len() > 1),
         "version",
         "cluster",
-        said.join("; "),
+        versions.join("; "),
         "finish the upgrade: run one version everywhere",
     );
 }
 
-/// Everything that there is to say, the worst first.
+/// Runs all checks and returns the findings, most severe first.
+///
+/// `resamples` contains a second, later status by node name, which distinguishes stuck nodes from
+/// slow ones. `unreachable` contains the name and error of each node that did not respond. `now_ms`
+/// is in Unix milliseconds.
 pub fn diagnose(
     cluster: Option<&DescribeClusterResponse>,
     samples: &[Sample],
-    later: &[(String, GetReplicationStatusResponse)],
-    silent: &[(String, String)],
+    resamples: &[(String, GetReplicationStatusResponse)],
+    unreachable: &[(String, String)],
     now_ms: i64,
 ) -> Vec<Finding> {
-    let mut found = Findings::default();
+    let mut findings = Findings::default();
     let development = cluster.is_some_and(|c| c.development);
-    forks::forks(samples, &mut found);
-    reach::reach(cluster, samples, silent, &mut found);
-    groups(samples, later, &mut found);
+    forks::check_forks(samples, &mut findings);
+    reachability::check_reachability(cluster, samples, unreachable, &mut findings);
+    check_groups(samples, resamples, &mut findings);
     for sample in samples {
-        hearing(sample, &mut found);
-        own(sample, development, now_ms, &mut found);
+        check_connectivity(sample, &mut findings);
+        check_node(sample, development, now_ms, &mut findings);
     }
-    versions(samples, &mut found);
-    sealing(cluster, samples, &mut found);
+    check_versions(samples, &mut findings);
+    check_sealing_keys(cluster, samples, &mut findings);
     if let Some(cluster) = cluster {
-        exposed(cluster, samples, &mut found);
+        check_exposed_secrets(cluster, samples, &mut findings);
     }
-    recovery(samples, development, &mut found);
-    trusts::trusts(samples, &mut found);
-    found.0.sort_by_key(|f| core::cmp::Reverse(f.level));
-    found.0
+    check_recovery_keys(samples, development, &mut findings);
+    trust_policies::check_trust_policies(samples, &mut findings);
+    findings.0.sort_by_key(|f| core::cmp::Reverse(f.level));
+    findings.0
 }
 
 mod forks;
-mod reach;
-mod trusts;
+mod reachability;
+mod trust_policies;
 
 #[cfg(test)]
 mod tests;

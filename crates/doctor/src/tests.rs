@@ -1,4 +1,5 @@
-//! A cluster that is well gives nothing but `ok`; each thing that can be wrong is found by itself, at its level.
+//! A healthy cluster produces only `ok` findings, and each problem is reported alone at the right
+//! level.
 
 use tidegate_proto::{
     cluster::v1::{FencedAccount, Group, Node, SealedSecrets},
@@ -47,12 +48,12 @@ fn sample(number: u64) -> Sample {
     };
     Sample {
         name: name.clone(),
-        own: Own {
+        info: NodeInfo {
             node,
             offset_ms: Some(3),
             offset_error: Duration::from_millis(5),
-            certificate_ms: Some(NOW + 300 * DAY),
-            authority_ms: Some(NOW + 3_000 * DAY),
+            certificate_expires_ms: Some(NOW + 300 * DAY),
+            ca_expires_ms: Some(NOW + 3_000 * DAY),
             links: Vec::new(),
         },
         status: GetReplicationStatusResponse {
@@ -64,48 +65,50 @@ fn sample(number: u64) -> Sample {
     }
 }
 
-/// What is not well, as level and check, when the second node is changed.
-fn wrong(change: impl FnOnce(&mut Sample)) -> Vec<(Level, &'static str)> {
+/// Applies `change` to the second node and returns the level and name of each check that does not
+/// pass.
+fn problems_after(change: impl FnOnce(&mut Sample)) -> Vec<(Level, &'static str)> {
     let (one, mut two) = (sample(1), sample(2));
     change(&mut two);
     let later: Vec<_> = [&one, &two].map(|s| (s.name.clone(), s.status.clone())).into();
-    let found = diagnose(Some(&cluster()), &[one, two], &later, &[], NOW);
-    assert!(found.iter().all(|f| f.advice.is_empty() == (f.level == Level::Ok)), "{found:?}");
-    found.iter().filter(|f| f.level != Level::Ok).map(|f| (f.level, f.check)).collect()
+    let findings = diagnose(Some(&cluster()), &[one, two], &later, &[], NOW);
+    assert!(findings.iter().all(|f| f.advice.is_empty() == (f.level == Level::Ok)), "{findings:?}");
+    findings.iter().filter(|f| f.level != Level::Ok).map(|f| (f.level, f.check)).collect()
 }
 
 #[test]
-fn a_cluster_that_is_well_is_well() {
-    assert_eq!(wrong(|_| {}), []);
+fn healthy_cluster_has_no_problems() {
+    assert_eq!(problems_after(|_| {}), []);
 }
 
 #[test]
-fn each_thing_that_is_wrong_is_found_at_its_level() {
+#[expect(clippy::too_many_lines, reason = "one test scenario")]
+fn reports_each_problem_at_its_level() {
     let group = |s: &mut Sample| s.status.groups.pop().unwrap();
     let with = |s: &mut Sample, g: GroupStatus| s.status.groups.push(g);
     assert_eq!(
-        wrong(|s| {
+        problems_after(|s| {
             let g = group(s);
             with(s, GroupStatus { digest: vec![2].into(), ..g });
         }),
         [(Level::Bad, "digest")]
     );
     assert_eq!(
-        wrong(|s| {
+        problems_after(|s| {
             let g = group(s);
             with(s, GroupStatus { published: 6, ..g });
         }),
         [(Level::Bad, "position")]
     );
     assert_eq!(
-        wrong(|s| {
+        problems_after(|s| {
             let g = group(s);
             with(s, GroupStatus { leader: "n2".to_owned(), ..g });
         }),
         [(Level::Warn, "leader")]
     );
     assert_eq!(
-        wrong(|s| {
+        problems_after(|s| {
             let g = group(s);
             with(s, GroupStatus { staleness_bound: None, ..g });
         }),
@@ -113,82 +116,101 @@ fn each_thing_that_is_wrong_is_found_at_its_level() {
     );
     let old = Some(prost_types::Duration { seconds: 40, nanos: 0 });
     assert_eq!(
-        wrong(|s| {
+        problems_after(|s| {
             let g = group(s);
             with(s, GroupStatus { staleness_bound: old, ..g });
         }),
         [(Level::Bad, "staleness")]
     );
-    assert_eq!(wrong(|s| s.status.nodes[0].alive = false), [(Level::Bad, "peer")]);
+    assert_eq!(problems_after(|s| s.status.nodes[0].alive = false), [(Level::Bad, "peer")]);
     assert_eq!(
-        wrong(|s| s.own.certificate_ms = Some(NOW + 20 * DAY)),
+        problems_after(|s| s.info.certificate_expires_ms = Some(NOW + 20 * DAY)),
         [(Level::Warn, "certificate")]
     );
-    assert_eq!(wrong(|s| s.own.certificate_ms = Some(NOW - DAY)), [(Level::Bad, "certificate")]);
-    assert_eq!(wrong(|s| s.own.authority_ms = Some(NOW + DAY)), [(Level::Bad, "authority")]);
-    assert_eq!(wrong(|s| s.own.offset_ms = Some(-2_000)), [(Level::Warn, "clock")]);
-    assert_eq!(wrong(|s| s.own.offset_ms = Some(70_000)), [(Level::Bad, "clock")]);
-    assert_eq!(wrong(|s| s.own.node.disk_available = Some(1 << 29)), [(Level::Bad, "disk")]);
-    assert_eq!(wrong(|s| s.own.node.disk_available = Some(1 << 31)), [(Level::Warn, "disk")]);
-    assert_eq!(wrong(|s| s.own.node.alarms = 1), [(Level::Warn, "alarms")]);
     assert_eq!(
-        wrong(|s| s.own.links.push("a to b".to_owned())),
+        problems_after(|s| s.info.certificate_expires_ms = Some(NOW - DAY)),
+        [(Level::Bad, "certificate")]
+    );
+    assert_eq!(
+        problems_after(|s| s.info.ca_expires_ms = Some(NOW + DAY)),
+        [(Level::Bad, "authority")]
+    );
+    assert_eq!(problems_after(|s| s.info.offset_ms = Some(-2_000)), [(Level::Warn, "clock")]);
+    assert_eq!(problems_after(|s| s.info.offset_ms = Some(70_000)), [(Level::Bad, "clock")]);
+    assert_eq!(
+        problems_after(|s| s.info.node.disk_available = Some(1 << 29)),
+        [(Level::Bad, "disk")]
+    );
+    assert_eq!(
+        problems_after(|s| s.info.node.disk_available = Some(1 << 31)),
+        [(Level::Warn, "disk")]
+    );
+    assert_eq!(problems_after(|s| s.info.node.alarms = 1), [(Level::Warn, "alarms")]);
+    assert_eq!(
+        problems_after(|s| s.info.links.push("a to b".to_owned())),
         [(Level::Bad, "links")],
         "no development mode"
     );
-    assert_eq!(wrong(|s| s.own.node.learning = vec![1]), [(Level::Bad, "vote")]);
-    assert_eq!(wrong(|s| s.own.node.propagation_frozen = true), [(Level::Warn, "propagation")]);
-    assert_eq!(wrong(|s| s.own.node.version = "2".to_owned()), [(Level::Warn, "version")]);
+    assert_eq!(problems_after(|s| s.info.node.learning = vec![1]), [(Level::Bad, "vote")]);
+    assert_eq!(
+        problems_after(|s| s.info.node.propagation_frozen = true),
+        [(Level::Warn, "propagation")]
+    );
+    assert_eq!(
+        problems_after(|s| s.info.node.version = "2".to_owned()),
+        [(Level::Warn, "version")]
+    );
 }
 
 #[test]
-fn a_node_that_is_behind_and_moves_is_only_looked_at_when_it_is_far() {
+fn ignores_small_lag_while_catching_up() {
     let (one, mut two) = (sample(1), sample(2));
     two.status.groups[0].published = 6;
     let mut later: Vec<_> = [&one, &two].map(|s| (s.name.clone(), s.status.clone())).into();
     later[1].1.groups[0].published = 7;
-    let found = diagnose(Some(&cluster()), &[one, two], &later, &[], NOW);
-    assert!(found.iter().all(|f| f.level == Level::Ok), "{found:?}");
+    let findings = diagnose(Some(&cluster()), &[one, two], &later, &[], NOW);
+    assert!(findings.iter().all(|f| f.level == Level::Ok), "{findings:?}");
 }
 
 #[test]
-fn a_node_that_is_silent_costs_its_groups_the_quorum() {
-    let silent = [("n2".to_owned(), "gone".to_owned())];
-    let found = diagnose(Some(&cluster()), &[sample(1)], &[], &silent, NOW);
-    let bad: Vec<_> = found.iter().filter(|f| f.level == Level::Bad).map(|f| f.check).collect();
-    assert_eq!(bad, ["answers", "quorum"]);
-    let found = diagnose(None, &[], &[], &silent, NOW);
-    assert!(found.iter().any(|f| f.check == "directory"));
+fn unreachable_voter_loses_quorum() {
+    let unreachable = [("n2".to_owned(), "gone".to_owned())];
+    let findings = diagnose(Some(&cluster()), &[sample(1)], &[], &unreachable, NOW);
+    let failed: Vec<_> =
+        findings.iter().filter(|f| f.level == Level::Bad).map(|f| f.check).collect();
+    assert_eq!(failed, ["answers", "quorum"]);
+    let findings = diagnose(None, &[], &[], &unreachable, NOW);
+    assert!(findings.iter().any(|f| f.check == "directory"));
 }
 
 #[test]
-fn a_group_whose_voters_have_forgotten_is_told_apart_from_one_whose_voters_are_down() {
-    let silent = [("n2".to_owned(), format!("n2 {}", tidegate_service::STORE_LACKS))];
-    let found = diagnose(Some(&cluster()), &[sample(1)], &[], &silent, NOW);
-    let quorum = found.iter().find(|f| f.check == "quorum").unwrap();
-    assert!(quorum.means.contains("1 of its 2 voters have lost their stores (n2)"), "{quorum:?}");
-    assert!(quorum.means.contains("kept its own: n1"), "{quorum:?}");
+fn distinguishes_lost_stores_from_stopped_voters() {
+    let unreachable = [("n2".to_owned(), format!("n2 {}", tidegate_service::STORE_CATCHING_UP))];
+    let findings = diagnose(Some(&cluster()), &[sample(1)], &[], &unreachable, NOW);
+    let quorum = findings.iter().find(|f| f.check == "quorum").unwrap();
+    assert!(quorum.message.contains("1 of its 2 voters have lost their stores (n2)"), "{quorum:?}");
+    assert!(quorum.message.contains("kept its own: n1"), "{quorum:?}");
     assert!(quorum.advice.contains("cluster recover"), "{quorum:?}");
 }
 
 #[test]
-fn a_change_of_voters_that_is_under_way_is_named() {
+fn reports_membership_change() {
     let mut changing = cluster();
     changing.groups[0].changing = true;
-    let found = diagnose(Some(&changing), &[sample(1), sample(2)], &[], &[], NOW);
-    let wrong = found.iter().filter(|f| f.level != Level::Ok).map(|f| (f.level, f.check));
-    assert_eq!(wrong.collect::<Vec<_>>(), [(Level::Warn, "voters")]);
+    let findings = diagnose(Some(&changing), &[sample(1), sample(2)], &[], &[], NOW);
+    let problems = findings.iter().filter(|f| f.level != Level::Ok).map(|f| (f.level, f.check));
+    assert_eq!(problems.collect::<Vec<_>>(), [(Level::Warn, "voters")]);
 }
 
 #[test]
-fn a_node_that_the_profile_does_not_know_is_named() {
-    let found = diagnose(Some(&cluster()), &[sample(1)], &[], &[], NOW);
-    let named = found.iter().find(|f| f.check == "directory").map(|f| f.about.as_str());
-    assert_eq!(named, Some("n2"));
+fn reports_node_missing_from_profile() {
+    let findings = diagnose(Some(&cluster()), &[sample(1)], &[], &[], NOW);
+    let subject = findings.iter().find(|f| f.check == "directory").map(|f| f.subject.as_str());
+    assert_eq!(subject, Some("n2"));
 }
 
 #[test]
-fn an_account_that_differs_is_named_with_what_becomes_of_it() {
+fn reports_diverged_account() {
     let fenced = |fetching| FencedAccount {
         account_id: "123456789012".to_owned(),
         group: 1,
@@ -197,89 +219,96 @@ fn an_account_that_differs_is_named_with_what_becomes_of_it() {
     };
     for (fetching, advice) in [(true, "look again"), (false, "change-voters")] {
         let mut two = sample(2);
-        two.own.node.fenced = vec![fenced(fetching)];
-        let found = diagnose(None, &[sample(1), two], &[], &[], NOW);
-        let account = found.iter().find(|f| f.check == "account").unwrap();
-        assert_eq!((account.level, account.about.as_str()), (Level::Bad, "123456789012 at n2"));
-        assert!(account.means.contains("not that of n1") && account.advice.contains(advice));
+        two.info.node.fenced = vec![fenced(fetching)];
+        let findings = diagnose(None, &[sample(1), two], &[], &[], NOW);
+        let account = findings.iter().find(|f| f.check == "account").unwrap();
+        assert_eq!((account.level, account.subject.as_str()), (Level::Bad, "123456789012 at n2"));
+        assert!(account.message.contains("not that of n1") && account.advice.contains(advice));
     }
-    let mended = wrong(|two| two.own.node.mended = 1);
-    assert_eq!(mended, [(Level::Warn, "account")]);
+    let repaired = problems_after(|two| two.info.node.mended = 1);
+    assert_eq!(repaired, [(Level::Warn, "account")]);
 }
 
-/// What is said of sealing keys that two voters hold, and of the secrets under each key.
-fn sealing_of(held: [&[&str]; 2], uses: &[(&str, u64)]) -> Vec<(Level, String, String)> {
+/// Returns the sealing key findings for two voters with the given keys and secret counts.
+fn sealing_findings(
+    voter_keys: [&[&str]; 2],
+    uses: &[(&str, u64)],
+) -> Vec<(Level, String, String)> {
     let samples = [1, 2].map(|n| {
         let mut sample = sample(n);
-        let keys = held[usize::try_from(n).unwrap() - 1];
-        sample.own.node.sealing_keys = keys.iter().map(|&key| key.to_owned()).collect();
-        let of = |(key, secrets): &(&str, u64)| SealedSecrets {
+        let keys = voter_keys[usize::try_from(n).unwrap() - 1];
+        sample.info.node.sealing_keys = keys.iter().map(|&key| key.to_owned()).collect();
+        let to_sealed = |(key, secrets): &(&str, u64)| SealedSecrets {
             sealing_key: (*key).to_owned(),
             secrets: *secrets,
         };
-        sample.own.node.sealed_secrets = uses.iter().map(of).collect();
+        sample.info.node.sealed_secrets = uses.iter().map(to_sealed).collect();
         sample
     });
-    let found = diagnose(Some(&cluster()), &samples, &[], &[], NOW);
-    let ours = found.into_iter().filter(|f| f.check == "sealing key");
-    ours.map(|f| (f.level, f.about, f.means)).collect()
+    let findings = diagnose(Some(&cluster()), &samples, &[], &[], NOW);
+    let sealing = findings.into_iter().filter(|f| f.check == "sealing key");
+    sealing.map(|f| (f.level, f.subject, f.message)).collect()
 }
 
 #[test]
-fn a_sealing_key_is_followed_from_the_first_voter_that_has_it_to_the_last_secret() {
-    let row = |level, about: &str, means: &str| (level, about.to_owned(), means.to_owned());
-    let held = |key| row(Level::Ok, key, "every voter holds it");
-    assert_eq!(sealing_of([&[], &[]], &[("", 3)]), []);
+fn tracks_sealing_key_rotation() {
+    let row = |level, subject: &str, message: &str| (level, subject.to_owned(), message.to_owned());
+    let present = |key| row(Level::Ok, key, "every voter holds it");
+    assert_eq!(sealing_findings([&[], &[]], &[("", 3)]), []);
     assert_eq!(
-        sealing_of([&["new"], &[]], &[("", 3)]),
+        sealing_findings([&["new"], &[]], &[("", 3)]),
         [row(Level::Warn, "new", "voters that do not hold it: n2; it counts once each does")]
     );
-    let still = "3 secrets are still sealed under it, and are to be under new";
+    let pending = "3 secrets are still sealed under it, and are to be under new";
     assert_eq!(
-        sealing_of([&["new"], &["new"]], &[("", 3), ("new", 1)]),
-        [row(Level::Warn, "unnamed", still), held("new")]
+        sealing_findings([&["new"], &["new"]], &[("", 3), ("new", 1)]),
+        [row(Level::Warn, "unnamed", pending), present("new")]
     );
     assert_eq!(
-        sealing_of([&["new", "old"], &["old"]], &[("old", 3)]),
+        sealing_findings([&["new", "old"], &["old"]], &[("old", 3)]),
         [
             row(Level::Warn, "new", "voters that do not hold it: n2; it counts once each does"),
-            held("old")
+            present("old")
         ]
     );
     assert_eq!(
-        sealing_of([&["new", "old"], &["new", "old"]], &[("old", 3), ("new", 4)]),
-        [row(Level::Warn, "old", still), held("new"), held("old")]
+        sealing_findings([&["new", "old"], &["new", "old"]], &[("old", 3), ("new", 4)]),
+        [row(Level::Warn, "old", pending), present("new"), present("old")]
     );
-    assert_eq!(sealing_of([&["new"], &["new"]], &[("new", 4)]), [held("new")]);
+    assert_eq!(sealing_findings([&["new"], &["new"]], &[("new", 4)]), [present("new")]);
     let lost = "3 secrets are sealed under it, and n1 n2 can't open them";
     assert_eq!(
-        sealing_of([&["new"], &["new"]], &[("old", 3)]),
-        [row(Level::Bad, "old", lost), held("new")]
+        sealing_findings([&["new"], &["new"]], &[("old", 3)]),
+        [row(Level::Bad, "old", lost), present("new")]
     );
 }
 
 #[test]
-fn nodes_that_want_different_recovery_keys_are_named() {
-    let of = |key: &'static str| wrong(move |two| two.own.node.recovery_key = key.to_owned());
-    assert_eq!(of(RECOVERY_KEY), []);
-    assert_eq!(of("0a0b0c0d"), [(Level::Warn, "recovery key"); 2]);
-    assert_eq!(of(""), [(Level::Warn, "recovery key"); 2]);
+fn reports_mismatched_recovery_keys() {
+    let with_key =
+        |key: &'static str| problems_after(move |two| two.info.node.recovery_key = key.to_owned());
+    assert_eq!(with_key(RECOVERY_KEY), []);
+    assert_eq!(with_key("0a0b0c0d"), [(Level::Warn, "recovery key"); 2]);
+    assert_eq!(with_key(""), [(Level::Warn, "recovery key"); 2]);
     let mut none = sample(1);
-    none.own.node.recovery_key.clear();
-    let found = diagnose(None, &[none], &[], &[], NOW);
-    assert!(found.iter().any(|f| f.check == "recovery key" && f.about == "cluster"), "{found:?}");
+    none.info.node.recovery_key.clear();
+    let findings = diagnose(None, &[none], &[], &[], NOW);
+    assert!(
+        findings.iter().any(|f| f.check == "recovery key" && f.subject == "cluster"),
+        "{findings:?}"
+    );
 }
 
 #[test]
-fn a_read_replica_that_opens_secrets_is_named() {
-    for (node, under, is_named) in
+fn reports_read_replica_that_can_decrypt_secrets() {
+    for (node, key, is_reported) in
         [(9, "", true), (9, "held", true), (9, "other", false), (1, "", false)]
     {
         let mut sample = sample(node);
-        sample.own.node.sealing_keys = vec!["held".to_owned()];
-        sample.own.node.sealed_secrets =
-            vec![SealedSecrets { sealing_key: under.to_owned(), secrets: 1 }];
-        let found = diagnose(Some(&cluster()), &[sample], &[], &[], NOW);
-        assert_eq!(found.iter().any(|f| f.check == "secrets"), is_named, "{node} {under}");
+        sample.info.node.sealing_keys = vec!["held".to_owned()];
+        sample.info.node.sealed_secrets =
+            vec![SealedSecrets { sealing_key: key.to_owned(), secrets: 1 }];
+        let findings = diagnose(Some(&cluster()), &[sample], &[], &[], NOW);
+        assert_eq!(findings.iter().any(|f| f.check == "secrets"), is_reported, "{node} {key}");
     }
 }

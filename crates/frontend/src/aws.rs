@@ -22,7 +22,7 @@ use tidegate_api::{
     request::{Payload, Protocol, RequestHead, Source, TOKEN_HEADER},
 };
 use tidegate_net::{
-    connection::{Accepted, PeerIdentity},
+    connection::{AcceptedConnection, PeerIdentity},
     platform::random_id,
     telemetry::trace,
 };
@@ -43,7 +43,7 @@ const PREFLIGHT_HEADERS: &str = "authorization, content-type, x-amz-date, x-amz-
 /// Serves AWS clients until the node stops.
 pub async fn serve(
     frontend: Arc<Frontend>,
-    incoming: impl Stream<Item = io::Result<Accepted>> + Send,
+    incoming: impl Stream<Item = io::Result<AcceptedConnection>> + Send,
     stop: watch::Receiver<bool>,
 ) {
     let permits = Arc::new(Semaphore::new(frontend.api.cluster.config.limits.calls_max));
@@ -61,7 +61,7 @@ async fn receive(
     peer: &PeerIdentity,
 ) -> HttpResponse {
     let (parts, body) = request.into_parts();
-    if let Some(document) = federation::published(api, &parts.method, parts.uri.path()) {
+    if let Some(document) = federation::serve_document(api, &parts.method, parts.uri.path()) {
         return document;
     }
     if parts.method == Method::OPTIONS {
@@ -96,9 +96,12 @@ pub(crate) async fn handle(
     timeout: Option<Duration>,
 ) -> HttpResponse {
     let span = tracing::info_span!("call", path = "aws", node = %api.cluster.me);
-    trace::follow(&span, parts.headers.get("traceparent").and_then(|value| value.to_str().ok()));
+    trace::set_remote_parent(
+        &span,
+        parts.headers.get("traceparent").and_then(|value| value.to_str().ok()),
+    );
     let request_id = new_request_id(api);
-    let head = |operation, parts| RequestHead {
+    let build_head = |operation, parts| RequestHead {
         request_id: request_id.clone(),
         timeout,
         ..RequestHead::new(Protocol::Aws, operation, parts, source)
@@ -106,25 +109,27 @@ pub(crate) async fn handle(
     if json::is_json(&parts) {
         let (operation, codec) = JsonCodec::route(&parts);
         let encode_error = |error: &ApiError, _| json::encode_error(error);
-        return run(api, head(operation, parts), body, codec, encode_error).instrument(span).await;
+        return run(api, build_head(operation, parts), body, codec, encode_error)
+            .instrument(span)
+            .await;
     }
     let (operation, codec) = QueryCodec::route(&parts, &body);
     let format = codec.error_format();
     let encode_error = |error: &ApiError, is_authenticated| {
         query::encode_error(api, error, format(is_authenticated), &request_id)
     };
-    run(api, head(operation, parts), body, codec, encode_error).instrument(span).await
+    run(api, build_head(operation, parts), body, codec, encode_error).instrument(span).await
 }
 
 async fn run(
     api: &Arc<Api>,
-    head: RequestHead,
+    build_head: RequestHead,
     body: Bytes,
     codec: impl Codec<Output = HttpResponse>,
     encode_error: impl FnOnce(&ApiError, bool) -> HttpResponse,
 ) -> HttpResponse {
-    let request_id = head.request_id.clone();
-    let result = pipeline::run(api, head, Payload::Buffered(body), codec).await;
+    let request_id = build_head.request_id.clone();
+    let result = pipeline::run(api, build_head, Payload::Buffered(body), codec).await;
     let mut response = match result.outcome {
         Outcome::Success(response) => with_node_headers(api, response, &request_id),
         Outcome::Error(error) => {

@@ -2,11 +2,11 @@
 //! `tidegate-console` render the page. See `docs/adr/0020-build-the-console-as-an-api-client.md`.
 
 mod agent;
-mod calls;
 mod history;
-mod offers;
-mod pulse;
+mod permissions;
 mod reads;
+mod replication;
+mod requests;
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -18,36 +18,37 @@ use hyper::body::Incoming;
 use tidegate_api::ApiError;
 use tidegate_audit::Attribute;
 use tidegate_aws_protocol::Code;
-use tidegate_cluster::{Cluster, config::console::Console};
+use tidegate_cluster::{Cluster, config::console::ConsoleConfig};
 use tidegate_console::{CONTENT_SECURITY_POLICY, Reply};
 use tidegate_net::{
-    connection::{Accepted, Greeting, PeerIdentity},
+    connection::{AcceptedConnection, Handshake, PeerIdentity},
     fair_limiter::FairLimiter,
     tls::{NodeTls, TlsError},
 };
 use tokio::sync::watch;
 
-use self::{agent::Agent, history::History};
+use self::{agent::ConsoleAgent, history::History};
 use crate::{
     http_server,
-    sign_in::{self, Person, Visit},
+    sign_in::{self, BrowserRequest, ConsoleUser},
     state::Frontend,
 };
 
-/// Bytes of a form. The longest policy fits when each of its bytes is percent-encoded.
+/// Maximum form size. The largest policy fits even if fully percent-encoded.
 const FORM_BYTES_MAX: usize = 256 << 10;
 /// How long a form may take to arrive.
-const FORM_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Concurrent page requests of one account.
-const PAGES_AT_ONCE_MAX: usize = 64;
-/// The same for one user or role, so that none can prevent the others from setting a quarantine.
-const PAGES_OF_PRINCIPAL_MAX: usize = 24;
-/// Identity providers and the AWS CLI post to these paths. Their proof is in the body.
-const FOREIGN_POSTS: [&str; 2] = ["/saml/", "/v1/token"];
+const FORM_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum concurrent page requests per account.
+const PAGES_PER_ACCOUNT_MAX: usize = 64;
+/// Maximum concurrent page requests per user or role, so that one principal cannot prevent others
+/// from setting a quarantine.
+const PAGES_PER_PRINCIPAL_MAX: usize = 24;
+/// Identity providers and the AWS CLI post to these paths, with credentials in the body.
+const CROSS_ORIGIN_POST_PATHS: [&str; 2] = ["/saml/", "/v1/token"];
 /// The script sends this header with requests that the user did not initiate.
-const PASSIVE: &str = "x-tidegate-passive";
+const PASSIVE_HEADER: &str = "x-tidegate-passive";
 /// Every response has these headers. With `no-referrer`, forms would send `Origin: null`.
-const HEADERS: [(&str, &str); 7] = [
+const SECURITY_HEADERS: [(&str, &str); 7] = [
     ("content-security-policy", CONTENT_SECURITY_POLICY),
     ("x-content-type-options", "nosniff"),
     ("x-frame-options", "DENY"),
@@ -71,27 +72,27 @@ struct Server {
 ///
 /// # Errors
 /// The console's certificate or key cannot be used.
-pub fn greeting(settings: &Console, tls: Option<NodeTls>) -> Result<Greeting, TlsError> {
-    let Some(tls) = tls.filter(|_| !settings.is_plain()) else { return Ok(Greeting::Plain) };
+pub fn handshake(settings: &ConsoleConfig, tls: Option<NodeTls>) -> Result<Handshake, TlsError> {
+    let Some(tls) = tls.filter(|_| !settings.is_plain_http()) else { return Ok(Handshake::Plain) };
     match (&settings.certificate, &settings.key) {
         (Some(certificate), Some(key)) => {
-            tls.presenting(certificate, key, &settings.host()).map(Greeting::Aws)
+            tls.with_console_certificate(certificate, key, &settings.host()).map(Handshake::Aws)
         }
-        _ => Ok(Greeting::Aws(tls)),
+        _ => Ok(Handshake::Aws(tls)),
     }
 }
 
 /// Serves browsers until the node stops.
 pub async fn serve(
     frontend: Arc<Frontend>,
-    incoming: impl Stream<Item = io::Result<Accepted>> + Send,
+    incoming: impl Stream<Item = io::Result<AcceptedConnection>> + Send,
     stop: watch::Receiver<bool>,
 ) {
     let server = Arc::new(Server {
         frontend,
         history: Arc::default(),
-        account_pages: FairLimiter::new(PAGES_AT_ONCE_MAX),
-        principal_pages: FairLimiter::new(PAGES_OF_PRINCIPAL_MAX),
+        account_pages: FairLimiter::new(PAGES_PER_ACCOUNT_MAX),
+        principal_pages: FairLimiter::new(PAGES_PER_PRINCIPAL_MAX),
     });
     tokio::select! {
         biased;
@@ -114,29 +115,34 @@ impl Server {
     async fn handle(&self, request: Request<Incoming>, peer: &PeerIdentity) -> HttpResponse {
         let api = &self.frontend.api;
         let (parts, body) = request.into_parts();
-        if let Some(rejection) = misdirected(&api.cluster, &parts, peer) {
+        if let Some(rejection) = check_origin(&api.cluster, &parts, peer) {
             return rejection;
         }
         if let Some(asset) = tidegate_console::asset(parts.uri.path()) {
-            let mut response = typed(StatusCode::OK, asset.content_type, asset.text);
+            let mut response = typed_response(StatusCode::OK, asset.content_type, asset.text);
             let lifetime = HeaderValue::from_static("public, max-age=31536000, immutable");
             response.headers_mut().insert(header::CACHE_CONTROL, lifetime);
             return response;
         }
-        let body = api.limits.read_body(body, peer.address, FORM_BYTES_MAX, FORM_WAIT_MAX);
-        let visit = match body.await {
-            Ok(body) => Visit { parts, body, peer: peer.clone() },
+        let body = api.limits.read_body(body, peer.address, FORM_BYTES_MAX, FORM_TIMEOUT);
+        let browser_request = match body.await {
+            Ok(body) => BrowserRequest { parts, body, peer: peer.clone() },
             Err(error) => {
-                return plain(body_status(&error), "The form is too large, or did not arrive.");
+                return text_response(
+                    body_status(&error),
+                    "The form is too large, or did not arrive.",
+                );
             }
         };
-        if let Some(response) = Box::pin(sign_in::serve(&self.frontend, &visit)).await {
+        if let Some(response) = Box::pin(sign_in::serve(&self.frontend, &browser_request)).await {
             return response;
         }
-        let is_active = !visit.parts.headers.contains_key(PASSIVE);
-        match Box::pin(sign_in::person(&self.frontend, &visit, is_active)).await {
-            Ok((person, cookie)) => {
-                let mut response = self.page(&visit, &person).await;
+        let is_active = !browser_request.parts.headers.contains_key(PASSIVE_HEADER);
+        match Box::pin(sign_in::authenticate_user(&self.frontend, &browser_request, is_active))
+            .await
+        {
+            Ok((user, cookie)) => {
+                let mut response = self.page(&browser_request, &user).await;
                 response.headers_mut().extend(cookie.map(|cookie| (header::SET_COOKIE, cookie)));
                 response
             }
@@ -144,34 +150,37 @@ impl Server {
         }
     }
 
-    async fn page(&self, visit: &Visit, person: &Person) -> HttpResponse {
-        let Visit { parts, body, peer } = visit;
+    async fn page(&self, browser_request: &BrowserRequest, user: &ConsoleUser) -> HttpResponse {
+        let BrowserRequest { parts, body, peer } = browser_request;
         let form = match parts.method {
             Method::GET | Method::HEAD => None,
             Method::POST => Some(&body[..]),
-            _ => return plain(StatusCode::METHOD_NOT_ALLOWED, "Pages take GET and POST."),
+            _ => return text_response(StatusCode::METHOD_NOT_ALLOWED, "Pages take GET and POST."),
         };
-        let account = person.caller.account.as_u64();
-        if let Some(place) = &peer.place {
-            place.belongs_to(account);
+        let account = user.caller.account.as_u64();
+        if let Some(slot) = &peer.slot {
+            slot.assign_to_account(account);
         }
         let principal =
-            Attribute::Principal.term(account, &person.caller.reference.id).cast_unsigned();
+            Attribute::Principal.term(account, &user.caller.reference.id).cast_unsigned();
         let Some(_permits) = self
             .principal_pages
-            .take(principal)
-            .and_then(|own| Some((own, self.account_pages.take(account)?)))
+            .try_acquire(principal)
+            .and_then(|permit| Some((permit, self.account_pages.try_acquire(account)?)))
         else {
-            return plain(StatusCode::TOO_MANY_REQUESTS, "Too many pages at once. Try again.");
+            return text_response(
+                StatusCode::TOO_MANY_REQUESTS,
+                "Too many pages at once. Try again.",
+            );
         };
         let query = parts.uri.query().unwrap_or_default();
         let request = tidegate_console::Request::new(parts.uri.path(), query, form);
-        let agent = Agent::new(&self.frontend.api, &self.history, visit, person);
+        let agent = ConsoleAgent::new(&self.frontend.api, &self.history, browser_request, user);
         match tidegate_console::answer(&agent, &request).await {
             Reply::Page { status, html } => {
                 let status =
                     StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-                typed(status, "text/html; charset=utf-8", html)
+                typed_response(status, "text/html; charset=utf-8", html)
             }
             Reply::SeeOther(path) => see_other(path),
         }
@@ -180,32 +189,36 @@ impl Server {
 
 /// Returns the host that the browser requested.
 fn host(parts: &Parts) -> &str {
-    let of_header = || parts.headers.get(header::HOST)?.to_str().ok();
-    parts.uri.authority().map(http::uri::Authority::as_str).or_else(of_header).unwrap_or_default()
+    let from_header = || parts.headers.get(header::HOST)?.to_str().ok();
+    parts.uri.authority().map(http::uri::Authority::as_str).or_else(from_header).unwrap_or_default()
 }
 
 /// Redirects or rejects a request that uses another host name, or that another site sent.
-fn misdirected(cluster: &Cluster, parts: &Parts, peer: &PeerIdentity) -> Option<HttpResponse> {
+fn check_origin(cluster: &Cluster, parts: &Parts, peer: &PeerIdentity) -> Option<HttpResponse> {
     let settings = &cluster.config.console;
-    if settings.is_plain()
+    if settings.is_plain_http()
         && !peer.address.is_loopback()
-        && !Cluster::development(&cluster.views.load())
+        && !Cluster::is_development(&cluster.views.load())
     {
-        return Some(plain(StatusCode::FORBIDDEN, "Other machines need a console.url with https."));
+        return Some(text_response(
+            StatusCode::FORBIDDEN,
+            "Other machines need a console.url with https.",
+        ));
     }
-    let scheme = if settings.is_plain() { "http" } else { "https" };
-    let called = format!("{scheme}://{}", host(parts));
-    let is_own = settings.is_own_origin(&called);
+    let scheme = if settings.is_plain_http() { "http" } else { "https" };
+    let requested_origin = format!("{scheme}://{}", host(parts));
+    let is_own = settings.is_own_origin(&requested_origin);
     if matches!(parts.method, Method::GET | Method::HEAD) {
         let path = parts.uri.path_and_query().map_or("", http::uri::PathAndQuery::as_str);
         return (!is_own)
             .then(|| see_other(format!("{}/{}", settings.url, path.trim_start_matches('/'))));
     }
-    let is_from_here = parts.headers.get(header::ORIGIN).is_some_and(|origin| *origin == called);
-    let is_accepted = (is_own && is_from_here)
-        || FOREIGN_POSTS.iter().any(|path| parts.uri.path().starts_with(path));
+    let is_same_origin =
+        parts.headers.get(header::ORIGIN).is_some_and(|origin| *origin == requested_origin);
+    let is_accepted = (is_own && is_same_origin)
+        || CROSS_ORIGIN_POST_PATHS.iter().any(|path| parts.uri.path().starts_with(path));
     (!is_accepted)
-        .then(|| plain(StatusCode::FORBIDDEN, "This form does not come from the console."))
+        .then(|| text_response(StatusCode::FORBIDDEN, "This form does not come from the console."))
 }
 
 /// Returns the status for a form whose body could not be read.
@@ -218,27 +231,33 @@ fn body_status(error: &ApiError) -> StatusCode {
 }
 
 /// Adds the security headers that a response has not set itself.
-fn with_security_headers(mut response: HttpResponse, settings: &Console) -> HttpResponse {
-    let only_tls = ("strict-transport-security", "max-age=31536000; includeSubDomains");
-    for (name, value) in HEADERS.into_iter().chain((!settings.is_plain()).then_some(only_tls)) {
+fn with_security_headers(mut response: HttpResponse, settings: &ConsoleConfig) -> HttpResponse {
+    let hsts = ("strict-transport-security", "max-age=31536000; includeSubDomains");
+    for (name, value) in
+        SECURITY_HEADERS.into_iter().chain((!settings.is_plain_http()).then_some(hsts))
+    {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
     response
 }
 
-fn typed(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> HttpResponse {
+fn typed_response(
+    status: StatusCode,
+    content_type: &'static str,
+    body: impl Into<Bytes>,
+) -> HttpResponse {
     let mut response = Response::new(Full::new(body.into()));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
-fn plain(status: StatusCode, text: &'static str) -> HttpResponse {
-    typed(status, "text/plain; charset=utf-8", text)
+fn text_response(status: StatusCode, text: &'static str) -> HttpResponse {
+    typed_response(status, "text/plain; charset=utf-8", text)
 }
 
 fn see_other(location: String) -> HttpResponse {
-    let mut response = plain(StatusCode::SEE_OTHER, "");
+    let mut response = text_response(StatusCode::SEE_OTHER, "");
     let location = HeaderValue::try_from(location).unwrap_or(HeaderValue::from_static("/"));
     response.headers_mut().insert(header::LOCATION, location);
     response

@@ -44,7 +44,7 @@ async fn run(
     let (parts, body) = request.into_parts();
     let header = |name| parts.headers.get(name).map(HeaderValue::to_str).and_then(Result::ok);
     let span = tracing::info_span!("call", path = parts.uri.path(), node = %api.cluster.me);
-    trace::follow(&span, header("traceparent"));
+    trace::set_remote_parent(&span, header("traceparent"));
     let timeout = header("grpc-timeout").and_then(timeout::from_header);
     let operation =
         method.map_or(Operation::unsupported(Service::Tidegate, None), |method| method.operation);

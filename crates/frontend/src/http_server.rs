@@ -11,7 +11,7 @@ use hyper_util::{
     server::conn::auto::Builder,
 };
 use tidegate_net::{
-    connection::{Accepted, PeerIdentity},
+    connection::{AcceptedConnection, PeerIdentity},
     platform::BoxFuture,
 };
 use tokio::{sync::watch, task::JoinSet};
@@ -22,7 +22,7 @@ const HEADERS_BYTES_MAX: u32 = 64 << 10;
 /// Bytes that HTTP/1.1 buffers of one connection.
 const BUFFER_BYTES_MAX: usize = 128 << 10;
 /// How long a request's headers may take to arrive, which also limits idle connections.
-const HEADERS_WAIT_MAX: Duration = Duration::from_secs(60);
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Concurrent requests on one HTTP/2 connection.
 const STREAMS_MAX: u32 = 128;
 
@@ -33,7 +33,7 @@ fn builder() -> Builder<TokioExecutor> {
     builder
         .http1()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEADERS_WAIT_MAX)
+        .header_read_timeout(HEADER_READ_TIMEOUT)
         .max_buf_size(BUFFER_BYTES_MAX);
     builder
         .http2()
@@ -52,7 +52,7 @@ pub(crate) type Handler =
 /// Serves connections until the node stops.
 pub(crate) async fn serve(
     handler: Handler,
-    incoming: impl Stream<Item = io::Result<Accepted>> + Send,
+    incoming: impl Stream<Item = io::Result<AcceptedConnection>> + Send,
     mut stop: watch::Receiver<bool>,
 ) {
     let builder = Arc::new(builder());
@@ -78,15 +78,15 @@ pub(crate) async fn serve(
             let stopping = async {
                 let _sender_gone = stopped.wait_for(|stop| *stop).await.is_err();
             };
-            let served = tokio::select! {
-                served = connection.as_mut() => served,
+            let result = tokio::select! {
+                result = connection.as_mut() => result,
                 () = stopping => {
-                    // Finishes the requests in progress and accepts no more.
+                    // Finishes in-flight requests and rejects new ones.
                     connection.as_mut().graceful_shutdown();
                     connection.await
                 }
             };
-            if let Err(error) = served {
+            if let Err(error) = result {
                 tracing::debug!(%error, "a connection of an HTTP client ended");
             }
         });

@@ -13,10 +13,11 @@ use tidegate_api::Api;
 use tidegate_audit_log::pull;
 use tidegate_cluster::{
     Cluster,
-    peer_authz::{self, Row as _},
+    peer_authz::{self, PeerRule as _},
     peers::{
-        PEER_MESSAGE_MAX, development,
-        dial::{check_key, cluster_of},
+        PEER_MESSAGE_MAX,
+        dial::{check_key, claimed_cluster},
+        mode_code,
     },
     router::ProposeFailure,
 };
@@ -26,7 +27,7 @@ use tidegate_controllers::{
     recovery, rollback_detection,
 };
 use tidegate_net::{
-    connection::{Accepted, PeerIdentity},
+    connection::{AcceptedConnection, PeerIdentity},
     log_throttle::LogThrottle,
 };
 use tidegate_proto::peer::v1::{
@@ -53,17 +54,17 @@ use self::forwarded::ForwardedRequests;
 use crate::state::Frontend;
 
 /// How long a forwarded command may wait here.
-const FORWARD_MAX: Duration = Duration::from_secs(10);
+const PROPOSAL_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
 /// Raft messages of one peer that are processed concurrently. Beyond that its stream waits.
-const RAFT_AT_ONCE: usize = 1_024;
+const RAFT_CONCURRENCY_MAX: usize = 1_024;
 
 type Responses<T> = BoxStream<'static, Result<T, Status>>;
 
 /// Serves peers until the node stops.
 pub async fn serve(
     frontend: Arc<Frontend>,
-    incoming: impl Stream<Item = io::Result<Accepted>> + Send,
+    incoming: impl Stream<Item = io::Result<AcceptedConnection>> + Send,
     mut stop: watch::Receiver<bool>,
 ) {
     let (api, cluster) = (Arc::clone(&frontend.api), Arc::clone(&frontend.api.cluster));
@@ -75,7 +76,7 @@ pub async fn serve(
     let stopped = async move {
         let _ = stop.wait_for(|stop| *stop).await;
     };
-    let served = Server::builder()
+    let result = Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(1)))
         .http2_keepalive_timeout(Some(Duration::from_secs(2)))
         .initial_stream_window_size(1 << 20)
@@ -83,7 +84,7 @@ pub async fn serve(
         .add_service(InterceptedService::new(service, same_cluster))
         .serve_with_incoming_shutdown(incoming, stopped)
         .await;
-    if let Err(error) = served {
+    if let Err(error) = result {
         tracing::error!(%error, "the peer listener failed");
     }
 }
@@ -95,7 +96,7 @@ fn same_cluster(
 ) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + Send + Sync {
     let throttle = Arc::new(LogThrottle::default());
     move |request| {
-        let checked = cluster_of(request.metadata())
+        let checked = claimed_cluster(request.metadata())
             .check(&cluster.peers)
             .and_then(|()| check_key(&cluster.peers, request.metadata()));
         let Err(error) = checked else { return Ok(request) };
@@ -113,11 +114,11 @@ fn same_cluster(
 }
 
 async fn handle_raft(cluster: Arc<Cluster>, from: NodeId, request: RaftRequest) -> RaftResponse {
-    let number = GroupId(request.group);
-    let result = match cluster.group(number) {
+    let group_id = GroupId(request.group);
+    let result = match cluster.group(group_id) {
         Some(group) => match request.check(&cluster, from) {
             Ok(()) => group.handle(request.kind, request.body).await,
-            Err(refusal) => Err(refusal.message().to_owned()),
+            Err(rejection) => Err(rejection.message().to_owned()),
         },
         None => Err("this node does not vote in that group yet".to_owned()),
     };
@@ -192,7 +193,7 @@ impl PeerHandler {
         from: NodeId,
         request: Request<Streaming<GossipRequest>>,
     ) -> Result<Response<Responses<GossipResponse>>, Status> {
-        let claimed = cluster_of(request.metadata());
+        let claimed = claimed_cluster(request.metadata());
         let cluster = Arc::clone(&self.cluster);
         let mut frames = request.into_inner();
         let Some(GossipRequest { frame: Some(Frame::Hello(hello)) }) = frames.message().await?
@@ -211,26 +212,26 @@ impl PeerHandler {
                 hello.node
             )));
         }
-        let ours = development(&cluster.views.load());
-        if ours != 0 && hello.development != 0 && ours != hello.development {
+        let local_mode = mode_code(&cluster.views.load());
+        if local_mode != 0 && hello.development != 0 && local_mode != hello.development {
             return Err(Status::failed_precondition(
                 "one of us is in development mode and the other is not",
             ));
         }
-        let urgent = hello.lane() == Lane::Urgent;
+        let is_urgent = hello.lane() == Lane::Urgent;
         let responses = async_stream::try_stream! {
             while let Some(frame) = frames.message().await? {
                 let Some(Frame::Message(message)) = frame.frame else { continue };
                 claimed.check(&cluster.peers)?;
-                // Records of nodes overtake those of groups.
+                // Node-local records take priority over Raft group records.
                 match peer_authz::gossip::admit(&cluster, from, message)? {
-                    Some(input) if urgent && input.is_urgent() => cluster.gossip.tell_urgent(input).await,
-                    Some(input) if urgent => cluster.gossip.offer(input),
-                    Some(input) => cluster.gossip.tell(input).await,
+                    Some(input) if is_urgent && input.is_urgent() => cluster.gossip.send_urgent(input).await,
+                    Some(input) if is_urgent => cluster.gossip.try_send(input),
+                    Some(input) => cluster.gossip.send(input).await,
                     None => {}
                 }
             }
-            // The type of a stream that gives nothing.
+            // Sets the item type of a stream that never yields.
             if false { yield GossipResponse {}; }
         };
         Ok(Response::new(Box::pin(responses)))
@@ -242,23 +243,23 @@ impl PeerHandler {
         request: Request<Streaming<RaftRequest>>,
     ) -> Result<Response<Responses<RaftResponse>>, Status> {
         let cluster = Arc::clone(&self.cluster);
-        let claimed = cluster_of(request.metadata());
+        let claimed = claimed_cluster(request.metadata());
         let mut requests = request.into_inner();
         let responses = async_stream::try_stream! {
             // Concurrently, so that one group's fsync does not delay another group.
-            let mut working = FuturesUnordered::new();
+            let mut in_flight = FuturesUnordered::new();
             loop {
                 let next = tokio::select! {
                     biased;
-                    Some(done) = working.next(), if !working.is_empty() => Ok(done),
-                    request = requests.message(), if working.len() < RAFT_AT_ONCE => Err(request),
+                    Some(response) = in_flight.next(), if !in_flight.is_empty() => Ok(response),
+                    request = requests.message(), if in_flight.len() < RAFT_CONCURRENCY_MAX => Err(request),
                 };
                 match next {
-                    Ok(done) => yield done,
+                    Ok(response) => yield response,
                     Err(request) => match request? {
                         Some(request) => {
                             claimed.check(&cluster.peers)?;
-                            working.push(handle_raft(Arc::clone(&cluster), from, request));
+                            in_flight.push(handle_raft(Arc::clone(&cluster), from, request));
                         }
                         None => break,
                     },
@@ -274,10 +275,10 @@ impl PeerHandler {
         request: Request<ForwardRequest>,
     ) -> Result<Response<ForwardResponse>, Status> {
         let request = request.into_inner();
-        let timeout = Duration::from_millis(request.patience_ms).min(FORWARD_MAX);
+        let timeout = Duration::from_millis(request.patience_ms).min(PROPOSAL_TIMEOUT_MAX);
         let result = match self
             .cluster
-            .propose_here(GroupId(request.group), request.envelope, timeout)
+            .propose_locally(GroupId(request.group), request.envelope, timeout)
             .await
         {
             Ok((index, outcome)) => Forwarded::Applied(Applied { index, outcome }),
@@ -295,7 +296,7 @@ impl PeerHandler {
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
         let groups = request.into_inner().groups.into_iter().map(GroupId).collect();
-        let positions = self.cluster.read_index_here(groups).await;
+        let positions = self.cluster.local_read_index(groups).await;
         let positions = positions
             .into_iter()
             .filter_map(|(origin, index)| match origin {
@@ -314,11 +315,11 @@ impl PeerHandler {
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
         let TransferLeaderRequest { group, to } = request.into_inner();
-        let handed =
+        let result =
             decommission::transfer_leader_here(&self.cluster, GroupId(group), NodeId(to)).await;
-        let refusal = handed.as_ref().err().cloned().unwrap_or_default();
-        let leader = handed.ok().flatten().map_or(0, |leader| leader.0);
-        Ok(Response::new(TransferLeaderResponse { leader, refusal }))
+        let rejection = result.as_ref().err().cloned().unwrap_or_default();
+        let leader = result.ok().flatten().map_or(0, |leader| leader.0);
+        Ok(Response::new(TransferLeaderResponse { leader, refusal: rejection }))
     }
 
     async fn account_digests(

@@ -29,7 +29,7 @@ use tidegate_service::{Caller, ServiceError};
 
 pub use self::passkeys::check_console_name;
 use self::{
-    reply::{Reply, Stop},
+    reply::{HandlerError, Reply},
     request::Request,
 };
 use crate::state::Frontend;
@@ -38,14 +38,14 @@ use crate::state::Frontend;
 const PATH_ROOTS: [&str; 5] = ["signin", "signout", "me", "saml", "v1"];
 
 /// A browser's request with its buffered body.
-pub(crate) struct Visit {
+pub(crate) struct BrowserRequest {
     pub(crate) parts: Parts,
     pub(crate) body: Bytes,
     pub(crate) peer: PeerIdentity,
 }
 
 /// A signed-in user, with temporary credentials that the browser never receives.
-pub(crate) struct Person {
+pub(crate) struct ConsoleUser {
     pub(crate) caller: Caller,
     pub(crate) access_key_id: String,
     pub(crate) secret: Secret,
@@ -53,12 +53,23 @@ pub(crate) struct Person {
 }
 
 /// Serves a request for a sign-in path. Returns `None` for any other path.
-pub(crate) async fn serve(frontend: &Arc<Frontend>, visit: &Visit) -> Option<Reply> {
-    if !PATH_ROOTS.contains(&visit.parts.uri.path().split('/').nth(1)?) {
+pub(crate) async fn serve(
+    frontend: &Arc<Frontend>,
+    browser_request: &BrowserRequest,
+) -> Option<Reply> {
+    if !PATH_ROOTS.contains(&browser_request.parts.uri.path().split('/').nth(1)?) {
         return None;
     }
-    let source = Source::direct(Some(&visit.peer));
-    Some(routes::handle(frontend, visit.parts.clone(), visit.body.clone(), source).await)
+    let source = Source::direct(Some(&browser_request.peer));
+    Some(
+        routes::handle(
+            frontend,
+            browser_request.parts.clone(),
+            browser_request.body.clone(),
+            source,
+        )
+        .await,
+    )
 }
 
 /// Serves a request that another node has forwarded.
@@ -82,24 +93,25 @@ pub(crate) async fn handle_forwarded(
 ///
 /// # Errors
 /// A redirect to the sign-in page, or an error page.
-pub(crate) async fn person(
+pub(crate) async fn authenticate_user(
     frontend: &Frontend,
-    visit: &Visit,
+    browser_request: &BrowserRequest,
     is_active: bool,
-) -> Result<(Person, Option<HeaderValue>), Reply> {
+) -> Result<(ConsoleUser, Option<HeaderValue>), Reply> {
     let region = frontend.api.cluster.region.as_str();
-    let r = Request::new(frontend, &visit.parts, &[], visit.peer.address, region);
-    let signed_in = session::authenticate(&r).await.map_err(|stop| match stop {
+    let req =
+        Request::new(frontend, &browser_request.parts, &[], browser_request.peer.address, region);
+    let signed_in = session::authenticate(&req).await.map_err(|failure| match failure {
         // Signing in must not lead to a page that a script requested.
-        Stop::SignIn(_) if !is_active => reply::redirect("/signin"),
-        stop => stop.into_reply(&r),
+        HandlerError::SignIn(_) if !is_active => reply::redirect("/signin"),
+        failure => failure.into_reply(&req),
     })?;
-    let person = Person {
+    let user = ConsoleUser {
         caller: signed_in.caller,
         access_key_id: signed_in.credentials.access_key_id,
         secret: signed_in.credentials.secret,
         token: signed_in.token,
     };
-    let cookie = r.take_cookies().remove(SET_COOKIE);
-    Ok((person, cookie.filter(|_| is_active)))
+    let cookie = req.take_cookies().remove(SET_COOKIE);
+    Ok((user, cookie.filter(|_| is_active)))
 }

@@ -28,7 +28,7 @@ const QUEUED_MAX: usize = 64;
 /// Sources whose attempts are counted.
 const SOURCES_MAX: usize = 65_536;
 /// How long an attempt waits for a permit.
-const WAIT: Duration = Duration::from_secs(2);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A check's duration is rounded up to a multiple of this, because real hashing varies more than
 /// the sleep that imitates it.
 const STEP: Duration = Duration::from_millis(100);
@@ -42,7 +42,7 @@ const HALF_LIFE: Duration = Duration::from_mins(5);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Source {
     Network(IpAddr),
-    /// The known devices of the user with this account and id.
+    /// The known devices of the user with this account and ID.
     Devices(u64, String),
     /// Counts the sign-ins of an account that were forgiven.
     Forgiven(u64),
@@ -50,7 +50,7 @@ pub(crate) enum Source {
 
 impl Source {
     /// Returns the network of an address. One IPv6 subscriber has a whole /56.
-    pub(crate) fn of(address: IpAddr) -> Self {
+    pub(crate) fn from_address(address: IpAddr) -> Self {
         Self::Network(match address {
             IpAddr::V6(address) => (address & Ipv6Addr::from_bits(!0 << 72)).into(),
             IpAddr::V4(_) => address,
@@ -79,9 +79,9 @@ struct State {
     waiting: BTreeMap<(u32, u64), oneshot::Sender<QueuePermit>>,
     arrivals: u64,
     attempts: BTreeMap<Source, u32>,
-    halved: Duration,
+    last_decay_at: Duration,
     /// The duration of the last real check.
-    last: Duration,
+    last_check_duration: Duration,
 }
 
 /// The right to check one password. Dropping it passes it to the next waiter.
@@ -104,7 +104,7 @@ impl Drop for QueuePermit {
 impl SignInQueue {
     /// Returns a permit for a code exchange. One network gets only half of an account's limit.
     pub(crate) fn code_exchange(&self, address: IpAddr) -> Option<Permit> {
-        self.code_exchanges.take(match address {
+        self.code_exchanges.try_acquire(match address {
             IpAddr::V4(address) => address.to_bits().into(),
             IpAddr::V6(address) => (address.to_bits() >> 72) as u64,
         })
@@ -115,8 +115,8 @@ impl SignInQueue {
         let (sender, receiver) = oneshot::channel();
         {
             let state = &mut *self.state.lock();
-            if now >= state.halved + HALF_LIFE || state.attempts.len() >= SOURCES_MAX {
-                state.halved = now;
+            if now >= state.last_decay_at + HALF_LIFE || state.attempts.len() >= SOURCES_MAX {
+                state.last_decay_at = now;
                 state.attempts.values_mut().for_each(|count| *count /= 2);
                 state.attempts.retain(|_, count| *count > 0);
             }
@@ -133,7 +133,7 @@ impl SignInQueue {
                 state.waiting.pop_last();
             }
         }
-        let permit = tokio::time::timeout(WAIT, receiver).await.ok().and_then(Result::ok);
+        let permit = tokio::time::timeout(QUEUE_TIMEOUT, receiver).await.ok().and_then(Result::ok);
         // Otherwise a rejected user would fall further behind with every retry.
         if permit.is_none() {
             self.forgive(source);
@@ -178,11 +178,11 @@ impl QueuePermit {
         tokio::spawn(async move {
             let is_correct = if let Some(work) = work {
                 let is_correct = blocking::run(platform.as_ref(), work).await.ok();
-                self.0.lock().last = start.elapsed();
+                self.0.lock().last_check_duration = start.elapsed();
                 is_correct
             } else {
-                let last = self.0.lock().last;
-                tokio::time::sleep(last).await;
+                let last_check_duration = self.0.lock().last_check_duration;
+                tokio::time::sleep(last_check_duration).await;
                 Some(false)
             };
             let steps = u32::try_from(start.elapsed().as_millis() / STEP.as_millis()).unwrap_or(0);
@@ -204,15 +204,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_attempt_without_a_permit_does_not_count() {
         let (queue, now) = (SignInQueue::default(), Duration::ZERO);
-        let [bad, good] = [2, 3].map(|last| Source::of([127, 0, 0, last].into()));
-        let _held = join_all((0..CHECKS_MAX).map(|_| queue.acquire(&bad, now))).await;
+        let [bad, good] = [2, 3].map(|last_check_duration| {
+            Source::from_address([127, 0, 0, last_check_duration].into())
+        });
+        let _permits = join_all((0..CHECKS_MAX).map(|_| queue.acquire(&bad, now))).await;
         assert!(queue.acquire(&good, now).await.is_none());
         assert_eq!(queue.state.lock().attempts[&good], 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_loop_with_a_correct_password_falls_behind() {
-        let (queue, source) = (SignInQueue::default(), Source::of([127, 0, 0, 2].into()));
+        let (queue, source) = (SignInQueue::default(), Source::from_address([127, 0, 0, 2].into()));
         for _ in 0..FORGIVEN_MAX + 5 {
             drop(queue.acquire(&source, Duration::ZERO).await);
             queue.note_success(&source, 1);
@@ -223,8 +225,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_new_source_passes_a_flood_and_no_permit_is_lost() {
         let (queue, now) = (SignInQueue::default(), Duration::ZERO);
-        let [bad, good] = [2, 3].map(|last| Source::of([127, 0, 0, last].into()));
-        let mut held = join_all((0..CHECKS_MAX).map(|_| queue.acquire(&bad, now))).await;
+        let [bad, good] = [2, 3].map(|last_check_duration| {
+            Source::from_address([127, 0, 0, last_check_duration].into())
+        });
+        let mut permits = join_all((0..CHECKS_MAX).map(|_| queue.acquire(&bad, now))).await;
         let mut flood: Vec<_> =
             (0..2 * QUEUED_MAX).map(|_| Box::pin(queue.acquire(&bad, now))).collect();
         for waiter in &mut flood {
@@ -233,9 +237,9 @@ mod tests {
         let mut honest = Box::pin(queue.acquire(&good, now));
         assert!(poll!(&mut honest).is_pending());
         assert_eq!(queue.state.lock().waiting.len(), QUEUED_MAX);
-        held.pop();
+        permits.pop();
         assert!(honest.await.is_some());
-        drop((flood, held));
+        drop((flood, permits));
         assert_eq!(queue.state.lock().running, 0);
     }
 }

@@ -1,8 +1,8 @@
 //! Golden files for everything that is stored or sent, so that no format changes by accident.
 //!
-//! Samples are generated: [`Form::message`] discovers the fields of a message by probing
-//! ([`schema`]) and fills every field and variant. A golden file has one line per sample, with the
-//! name of the form and its bytes in hexadecimal.
+//! Samples are generated: [`Format::message`] discovers a message's fields by probing, and fills in
+//! every field and variant. [`check`] compares them with a golden file, which has one line per
+//! sample: the format's name and the bytes in hexadecimal.
 //!
 //! Until the first tagged release, formats change in place and the files are regenerated in the
 //! same commit: `TIDEGATE_GOLDEN=update cargo test --workspace --lib golden`.
@@ -14,53 +14,57 @@ use std::{collections::BTreeSet, fs, path::Path};
 use prost::Message;
 use schema::Schema;
 
-/// Reads bytes and writes them back; `None`: they can't be read.
-pub(crate) type Rewrite = fn(&[u8]) -> Option<Vec<u8>>;
+/// Decodes and re-encodes bytes. Returns `None` if decoding fails.
+pub(crate) type RoundTrip = fn(&[u8]) -> Option<Vec<u8>>;
 
-/// A kind of bytes that is stored or sent.
+/// A storage or wire format, with samples.
 #[derive(Debug)]
-pub struct Form {
+pub struct Format {
     name: String,
-    rewrite: Rewrite,
+    round_trip: RoundTrip,
     samples: Vec<Vec<u8>>,
 }
 
-impl Form {
-    /// A prost message, under the name of its type. Its samples have every field and every variant that it knows.
+impl Format {
+    /// Describes a prost message, named after its type. The samples cover every field and variant.
     pub fn message<M: Message + Default>() -> Self {
         let path = core::any::type_name::<M>();
-        let rewrite: Rewrite = |bytes| M::decode(bytes).ok().map(|m| m.encode_to_vec());
-        let samples = Schema::of(rewrite).samples(rewrite);
+        let round_trip: RoundTrip = |bytes| M::decode(bytes).ok().map(|m| m.encode_to_vec());
+        let samples = Schema::discover(round_trip).samples(round_trip);
         let name = path.rsplit("::").next().unwrap_or(path).to_owned();
-        Self { name, rewrite, samples }
+        Self { name, round_trip, samples }
     }
 
-    /// Bytes of another kind, with a sample of each sort that there is.
-    pub fn bytes(name: &str, samples: impl IntoIterator<Item = Vec<u8>>, rewrite: Rewrite) -> Self {
+    /// Describes any other format. `samples` should include every variant.
+    pub fn bytes(
+        name: &str,
+        samples: impl IntoIterator<Item = Vec<u8>>,
+        round_trip: RoundTrip,
+    ) -> Self {
         let samples = samples.into_iter().collect();
-        Self { name: name.to_owned(), rewrite, samples }
+        Self { name: name.to_owned(), round_trip, samples }
     }
 
-    /// Its name, as it stands in the file.
+    /// Returns the name used in the golden file.
     pub fn name(&self) -> &str {
         &self.name
     }
 }
 
-/// Compares the samples of `forms` with a golden file, and returns one message per problem.
+/// Compares the samples of `formats` with a golden file, and returns one message per problem.
 ///
 /// With `TIDEGATE_GOLDEN=update`, rewrites the file first.
-pub fn check(file: &Path, forms: &[Form]) -> Vec<String> {
+pub fn check(file: &Path, formats: &[Format]) -> Vec<String> {
     let update = std::env::var_os("TIDEGATE_GOLDEN").is_some_and(|value| value == "update");
-    check_file(file, forms, update)
+    check_file(file, formats, update)
 }
 
-fn check_file(file: &Path, forms: &[Form], update: bool) -> Vec<String> {
+fn check_file(file: &Path, formats: &[Format], update: bool) -> Vec<String> {
     let (mut problems, mut expected) = (Vec::new(), Vec::new());
-    for form in forms {
-        for sample in &form.samples {
-            let line = format!("{} {}\n", form.name, hex::encode(sample));
-            if (form.rewrite)(sample).as_ref() != Some(sample) {
+    for format in formats {
+        for sample in &format.samples {
+            let line = format!("{} {}\n", format.name, hex::encode(sample));
+            if (format.round_trip)(sample).as_ref() != Some(sample) {
                 problems.push(format!("does not round-trip: {}", line.trim_end()));
             }
             if !expected.contains(&line) {
@@ -89,8 +93,9 @@ fn check_file(file: &Path, forms: &[Form], update: bool) -> Vec<String> {
     problems
 }
 
-/// Messages that the sources of a folder define and that are none of `forms`. Those of tests don't count.
-pub fn unlisted(sources: &Path, forms: &[Form]) -> Vec<String> {
+/// Returns the prost messages defined under `sources` that are not in `formats`, ignoring test
+/// code.
+pub fn unlisted_messages(sources: &Path, formats: &[Format]) -> Vec<String> {
     let mut missing = Vec::new();
     let mut folders = vec![sources.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -101,14 +106,14 @@ pub fn unlisted(sources: &Path, forms: &[Form]) -> Vec<String> {
             }
             let text = fs::read_to_string(&path).unwrap_or_default();
             let text = text.split("#[cfg(test)]").next().unwrap_or_default();
-            missing.extend(messages(text).filter(|name| forms.iter().all(|f| f.name != *name)));
+            missing.extend(messages(text).filter(|name| formats.iter().all(|f| f.name != *name)));
         }
     }
     missing.sort();
     missing
 }
 
-/// Names of the messages that a source defines.
+/// Returns the names of the prost messages defined in a source file.
 fn messages(text: &str) -> impl Iterator<Item = String> {
     text.split("#[derive(").skip(1).filter_map(|part| {
         let (derived, rest) = part.split_once(")]")?;

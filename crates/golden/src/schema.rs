@@ -1,4 +1,4 @@
-//! The fields of a message, found by trying them out: a field that a message knows is still there once it was read and written.
+//! Discovers a message's fields by probing: a known field survives decoding and re-encoding.
 
 use std::collections::BTreeSet;
 
@@ -6,14 +6,15 @@ use prost::encoding::{
     DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
 };
 
-use crate::Rewrite;
+use crate::RoundTrip;
 
-/// The greatest number of a field that is tried. Ours stay below it.
-const NUMBER_MAX: u32 = 400;
-/// Messages that lie in each other, at most.
+/// Upper bound on the field numbers that are probed. All of Tidegate's are below it.
+const FIELD_NUMBER_MAX: u32 = 400;
+/// Maximum nesting depth.
 const DEPTH_MAX: usize = 8;
-/// A message with more fields than this that lies in one with the same fields is taken for the same one, and is left empty.
-const SELF_FIELDS_MIN: usize = 8;
+/// A message with more fields than this, nested in one with the same fields, is assumed to be
+/// recursive and left empty.
+const RECURSIVE_FIELDS_MIN: usize = 8;
 
 /// The fields of a message.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,14 +23,13 @@ pub(crate) struct Schema(Vec<Field>);
 #[derive(Clone, Debug, PartialEq)]
 struct Field {
     number: u32,
-    kind: Kind,
+    kind: FieldKind,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Kind {
-    /// A number or a text: the whole field as the message writes it.
+enum FieldKind {
+    /// A number or string, stored as the complete encoded field.
     Plain(Vec<u8>),
-    /// A message.
     Message(Schema),
 }
 
@@ -39,7 +39,7 @@ fn key(number: u32, wire: WireType) -> Vec<u8> {
     bytes
 }
 
-/// A field with these bytes.
+/// Encodes a length-delimited field.
 fn delimited(number: u32, body: &[u8]) -> Vec<u8> {
     let mut bytes = key(number, WireType::LengthDelimited);
     encode_varint(body.len() as u64, &mut bytes);
@@ -47,7 +47,7 @@ fn delimited(number: u32, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The fields at the top of a message: their numbers, and the bodies of those that have a length.
+/// Returns a message's top-level fields: each number, with the body if it is length-delimited.
 fn fields(mut rest: &[u8]) -> Vec<(u32, &[u8])> {
     let mut all = Vec::new();
     while let Ok((number, wire)) = decode_key(&mut rest) {
@@ -69,11 +69,11 @@ fn fields(mut rest: &[u8]) -> Vec<(u32, &[u8])> {
     all
 }
 
-/// Reads and writes a message that lies in others at `path`.
-fn rewrite_at(rewrite: Rewrite, path: &[u32], bytes: &[u8]) -> Option<Vec<u8>> {
-    let whole = path.iter().rev().fold(bytes.to_vec(), |body, number| delimited(*number, &body));
-    let whole = rewrite(&whole)?;
-    let mut inner = whole.as_slice();
+/// Round-trips a message that is nested at `path`.
+fn round_trip_at(round_trip: RoundTrip, path: &[u32], bytes: &[u8]) -> Option<Vec<u8>> {
+    let message = path.iter().rev().fold(bytes.to_vec(), |body, number| delimited(*number, &body));
+    let message = round_trip(&message)?;
+    let mut inner = message.as_slice();
     for number in path {
         inner = fields(inner).into_iter().find(|(n, _)| n == number)?.1;
     }
@@ -81,64 +81,67 @@ fn rewrite_at(rewrite: Rewrite, path: &[u32], bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Schema {
-    /// The fields of the message that `rewrite` reads and writes.
-    pub(crate) fn of(rewrite: Rewrite) -> Self {
-        Self::at(rewrite, &mut Vec::new(), &mut Vec::new())
+    /// Discovers the fields of the message that `round_trip` decodes and encodes.
+    pub(crate) fn discover(round_trip: RoundTrip) -> Self {
+        Self::discover_at(round_trip, &mut Vec::new(), &mut Vec::new())
     }
 
-    fn at(rewrite: Rewrite, path: &mut Vec<u32>, around: &mut Vec<Self>) -> Self {
-        let found = (1..NUMBER_MAX)
-            .filter_map(|number| Some(Field { number, kind: kind(rewrite, path, number)? }));
+    fn discover_at(round_trip: RoundTrip, path: &mut Vec<u32>, ancestors: &mut Vec<Self>) -> Self {
+        let found = (1..FIELD_NUMBER_MAX)
+            .filter_map(|number| Some(Field { number, kind: kind(round_trip, path, number)? }));
         let mut schema = Self(found.collect());
-        let same = schema.0.len() > SELF_FIELDS_MIN && around.contains(&schema);
-        if same || path.len() >= DEPTH_MAX {
+        let is_recursive = schema.0.len() > RECURSIVE_FIELDS_MIN && ancestors.contains(&schema);
+        if is_recursive || path.len() >= DEPTH_MAX {
             return Self::default();
         }
-        around.push(schema.clone());
+        ancestors.push(schema.clone());
         for field in &mut schema.0 {
-            if let Kind::Message(inner) = &mut field.kind {
+            if let FieldKind::Message(inner) = &mut field.kind {
                 path.push(field.number);
-                *inner = Self::at(rewrite, path, around);
+                *inner = Self::discover_at(round_trip, path, ancestors);
                 path.pop();
             }
         }
-        around.pop();
+        ancestors.pop();
         schema
     }
 
-    /// Messages that together have every field: the first one as many as one can have, the others the variants that it left out.
-    pub(crate) fn samples(&self, rewrite: Rewrite) -> Vec<Vec<u8>> {
+    /// Returns samples that together cover every field. The first has as many as possible, and the
+    /// others have the remaining variants.
+    pub(crate) fn samples(&self, round_trip: RoundTrip) -> Vec<Vec<u8>> {
         // A variant's sample lacks the `required` fields next to it, which encoding adds.
-        let samples = self.samples_at(rewrite, &mut Vec::new());
-        samples.into_iter().map(|sample| rewrite(&sample).unwrap_or(sample)).collect()
+        let samples = self.samples_at(round_trip, &mut Vec::new());
+        samples.into_iter().map(|sample| round_trip(&sample).unwrap_or(sample)).collect()
     }
 
-    fn samples_at(&self, rewrite: Rewrite, path: &mut Vec<u32>) -> Vec<Vec<u8>> {
+    fn samples_at(&self, round_trip: RoundTrip, path: &mut Vec<u32>) -> Vec<Vec<u8>> {
         let mut parts = Vec::new();
         for field in &self.0 {
             parts.push(match &field.kind {
-                Kind::Plain(bytes) => vec![bytes.clone()],
-                Kind::Message(inner) => {
+                FieldKind::Plain(bytes) => vec![bytes.clone()],
+                FieldKind::Message(inner) => {
                     path.push(field.number);
-                    let inner = inner.samples_at(rewrite, path);
+                    let inner = inner.samples_at(round_trip, path);
                     path.pop();
                     inner.iter().map(|body| delimited(field.number, body)).collect()
                 }
             });
         }
-        let whole: Vec<u8> = parts.iter().filter_map(|p| p.first()).flatten().copied().collect();
-        let whole = rewrite_at(rewrite, path, &whole).unwrap_or_default();
-        let there: BTreeSet<u32> = fields(&whole).into_iter().map(|(number, _)| number).collect();
-        let mut all = vec![whole];
+        let message: Vec<u8> = parts.iter().filter_map(|p| p.first()).flatten().copied().collect();
+        let message = round_trip_at(round_trip, path, &message).unwrap_or_default();
+        let present: BTreeSet<u32> =
+            fields(&message).into_iter().map(|(number, _)| number).collect();
+        let mut all = vec![message];
         for (field, samples) in self.0.iter().zip(parts) {
-            all.extend(samples.into_iter().skip(usize::from(there.contains(&field.number))));
+            all.extend(samples.into_iter().skip(usize::from(present.contains(&field.number))));
         }
         all
     }
 }
 
-/// The kind of a field of the message at `path`; `None`: it has no such field. Two values are tried, which a repeated field keeps.
-fn kind(rewrite: Rewrite, path: &[u32], number: u32) -> Option<Kind> {
+/// Probes one field of the message at `path`. Returns `None` if there is no such field. Two values
+/// are sent, so that a repeated field retains both.
+fn kind(round_trip: RoundTrip, path: &[u32], number: u32) -> Option<FieldKind> {
     let values = [number, number + 1];
     let field = |wire, value: &[u8]| [&key(number, wire), value].concat();
     let varints = values.map(|value| {
@@ -146,18 +149,18 @@ fn kind(rewrite: Rewrite, path: &[u32], number: u32) -> Option<Kind> {
         encode_varint(value.into(), &mut bytes);
         field(WireType::Varint, &bytes)
     });
-    match rewrite_at(rewrite, path, &varints.concat()) {
-        // A message passes over a field that it does not know.
+    match round_trip_at(round_trip, path, &varints.concat()) {
+        // Decoding skips unknown fields.
         Some(bytes) if bytes.is_empty() => return None,
-        Some(bytes) => return Some(Kind::Plain(bytes)),
-        // A field of another type is an error.
+        Some(bytes) => return Some(FieldKind::Plain(bytes)),
+        // A wire type mismatch is an error.
         None => {}
     }
     let short = values.map(|v| field(WireType::ThirtyTwoBit, &v.to_le_bytes()));
     let long = values.map(|v| field(WireType::SixtyFourBit, &u64::from(v).to_le_bytes()));
-    // No message begins with the letters `g` and `o`: their lowest bits are no type of a field.
+    // No message can start with `g` or `o`, because their low bits are not a valid wire type.
     let texts = ["gold", "ore"].map(|t| delimited(number, format!("{t}{number}").as_bytes()));
-    let plain = [short, long, texts];
-    let plain = plain.iter().find_map(|tried| rewrite_at(rewrite, path, &tried.concat()));
-    Some(plain.map_or(Kind::Message(Schema::default()), Kind::Plain))
+    let scalar = [short, long, texts];
+    let scalar = scalar.iter().find_map(|probe| round_trip_at(round_trip, path, &probe.concat()));
+    Some(scalar.map_or(FieldKind::Message(Schema::default()), FieldKind::Plain))
 }

@@ -1,4 +1,4 @@
-//! A field that is gone, moved or new is seen.
+//! Tests that added, removed and changed fields are detected.
 
 use prost::{Message, Oneof};
 
@@ -32,7 +32,7 @@ struct Outer {
     choice: Option<Choice>,
 }
 
-/// The same with one field more, in a message that lies in it.
+/// The same messages, with an extra field in the nested one.
 mod later {
     use super::{Choice, Message};
 
@@ -60,10 +60,10 @@ mod later {
 }
 
 #[test]
-fn samples_have_every_field_and_every_variant() {
-    let form = Form::message::<Outer>();
+fn samples_cover_every_field_and_variant() {
+    let format = Format::message::<Outer>();
     let samples: Vec<Outer> =
-        form.samples.iter().map(|bytes| Outer::decode(&**bytes).unwrap()).collect();
+        format.samples.iter().map(|bytes| Outer::decode(&**bytes).unwrap()).collect();
     let inner = || Inner { name: "ore1".to_owned(), numbers: vec![3, 4] };
     let texts = vec![b"gold2".to_vec(), b"ore2".to_vec()];
     let all =
@@ -73,35 +73,38 @@ fn samples_have_every_field_and_every_variant() {
 }
 
 #[test]
-fn a_changed_format_fails_until_the_file_is_updated() {
+fn changed_format_fails_until_updated() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("golden/forms.txt");
-    // The file is missing; then a field is added, a field is removed, and a form is replaced.
-    for form in [
-        Form::message::<Outer>(),
-        Form::message::<later::Outer>(),
-        Form::message::<Outer>(),
-        Form::bytes("Number", [vec![1]], |bytes| Some(bytes.to_vec())),
+    // The file is missing; then a field is added, a field is removed, and a format is replaced.
+    for format in [
+        Format::message::<Outer>(),
+        Format::message::<later::Outer>(),
+        Format::message::<Outer>(),
+        Format::bytes("Number", [vec![1]], |bytes| Some(bytes.to_vec())),
     ] {
-        let forms = [form];
-        let problems = check_file(&file, &forms, false);
-        assert!(matches!(&problems[..], [line] if line.contains(forms[0].name())), "{problems:?}");
-        assert_eq!(check_file(&file, &forms, true), [""; 0]);
-        assert_eq!(check_file(&file, &forms, false), [""; 0]);
+        let formats = [format];
+        let problems = check_file(&file, &formats, false);
+        assert!(
+            matches!(&problems[..], [line] if line.contains(formats[0].name())),
+            "{problems:?}"
+        );
+        assert_eq!(check_file(&file, &formats, true), [""; 0]);
+        assert_eq!(check_file(&file, &formats, false), [""; 0]);
     }
     assert_eq!(fs::read_to_string(&file).unwrap(), "Number 01\n", "stale lines are dropped");
 }
 
 #[test]
-fn a_sample_that_does_not_round_trip_fails_even_in_an_update() {
+fn broken_round_trip_fails_even_in_update() {
     let directory = tempfile::tempdir().unwrap();
-    let forms = [Form::bytes("Number", [vec![1]], |_| Some(vec![2]))];
-    let problems = check_file(&directory.path().join("forms.txt"), &forms, true);
+    let formats = [Format::bytes("Number", [vec![1]], |_| Some(vec![2]))];
+    let problems = check_file(&directory.path().join("forms.txt"), &formats, true);
     assert_eq!(problems, ["does not round-trip: Number 01"]);
 }
 
 #[test]
-fn messages_are_found_in_sources() {
+fn finds_messages_in_sources() {
     let text = "#[derive(Clone, prost::Message)]\npub(crate) struct A {}\n\
                 #[derive(Clone, Debug)]\nstruct B;\n#[derive(Message, Clone)]\nstruct C {}";
     assert_eq!(messages(text).collect::<Vec<_>>(), ["A", "C"]);

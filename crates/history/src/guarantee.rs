@@ -1,36 +1,36 @@
-//! The promises by name, as docs/concepts/consistency.md has them.
+//! The consistency guarantees, named as in docs/concepts/consistency.md.
 
-/// What Tidegate promises to its callers.
+/// A consistency guarantee that Tidegate makes to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Guarantee {
-    /// What was acknowledged is there at the end, at every node.
+    /// Every acknowledged write is eventually present on every node.
     AcknowledgedWritesSurvive,
-    /// The writes of an account have one order, which contradicts nobody's clock.
+    /// An account's writes have a total order that respects real time.
     AccountOrder,
-    /// A strong read sees what was acknowledged before it began.
+    /// A strong read sees every write acknowledged before it began.
     StrongReads,
-    /// An answer at a token uses no older state than the token.
+    /// A read with a token never uses state older than the token.
     TokenFloor,
-    /// A session that carries its tokens sees its own writes.
+    /// A session that sends its tokens sees its own writes.
     ReadYourWrites,
-    /// No node goes back: neither its answers, nor its positions, nor the tokens that it gave.
+    /// A node's responses, positions and tokens never regress.
     NodesNeverGoBack,
-    /// An explicit deny stays until a later write takes it away.
+    /// An explicit deny persists until a later write removes it.
     DenyStays,
-    /// What was deleted does not come back.
+    /// A deleted entity never reappears.
     DeletedStaysDeleted,
-    /// A staleness bound is never below the truth, and a bounded answer within its bound.
+    /// Staleness bounds are never understated, and bounded reads respect their bound.
     StalenessBound,
-    /// Where a change was said to have arrived it is seen.
+    /// A change that is reported as propagated is visible.
     ArrivedIsVisible,
-    /// Nobody sees what nobody wrote.
+    /// Reads return only values that were written.
     NothingInvented,
-    /// Equal positions mean equal states, and all nodes become equal once the faults are over.
+    /// Equal positions imply equal states, and all nodes converge once faults stop.
     Convergence,
 }
 
 impl Guarantee {
-    /// All of them.
+    /// All guarantees.
     pub const ALL: [Self; 12] = [
         Self::AcknowledgedWritesSurvive,
         Self::AccountOrder,
@@ -46,7 +46,7 @@ impl Guarantee {
         Self::Convergence,
     ];
 
-    /// Its name, for reports and documents.
+    /// Returns the name used in reports and documentation.
     pub const fn name(self) -> &'static str {
         match self {
             Self::AcknowledgedWritesSurvive => "acknowledged-writes-survive",
@@ -64,8 +64,8 @@ impl Guarantee {
         }
     }
 
-    /// What is promised, in one sentence.
-    pub const fn promise(self) -> &'static str {
+    /// Returns a one-sentence description.
+    pub const fn description(self) -> &'static str {
         match self {
             Self::AcknowledgedWritesSurvive => {
                 "What was acknowledged is there at the end, at every node."
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_unique_and_all_are_listed() {
+    fn names_are_unique() {
         let names: BTreeSet<_> = Guarantee::ALL.iter().map(|g| g.name()).collect();
         assert_eq!(names.len(), Guarantee::ALL.len());
     }

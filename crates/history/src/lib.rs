@@ -1,16 +1,18 @@
-//! What clients saw of a cluster, and what in it contradicts what Tidegate promises.
+//! Checks recorded client histories against Tidegate's consistency guarantees.
 //!
-//! The one idea: a client may see any state that a promise does not forbid, and the server says with each write where it stands in its
-//! account's order. So a check is linear, and a breach is shown by two or three operations.
+//! The server returns each write's position in its account's log, so the checker does not have to
+//! search for a valid order. Checking takes linear time, and two or three operations are enough to
+//! demonstrate a violation.
 //!
-//! - [`registers`]: reads and writes of values, and the rules for them. What the simulator records.
-//! - [`quarantines`]: who took them, who lifted them, and who was refused.
-//! - [`log`]: what `tidegate check` records of a live cluster.
-//! - [`guarantee`]: the promises by name, as docs/concepts/consistency.md has them.
-//! - [`judge`]: which of them a log holds, breaks or does not exercise, with the smallest evidence.
+//! - [`registers`]: rules for reads and writes, as recorded by the simulator.
+//! - [`quarantines`]: rules for issuing, enforcing and lifting quarantines.
+//! - [`log`]: the events that `tidegate check` records from a live cluster.
+//! - [`guarantee`]: the guarantees, named as in docs/concepts/consistency.md.
+//! - [`checker`]: finds the guarantees that a log exercises or violates, with minimal
+//!   counterexamples.
 
+pub mod checker;
 pub mod guarantee;
-pub mod judge;
 pub mod log;
 pub mod quarantines;
 pub mod registers;

@@ -1,17 +1,18 @@
-//! What `tidegate check` records of a live cluster: events in the order in which they ended, in the time of the one clock of the checker.
+//! The events that `tidegate check` records from a live cluster, ordered by completion time on the
+//! checker's clock.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 pub use crate::registers::WriteId;
 
-/// A value of a register.
+/// The value of a register.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
-    /// Nothing is there: not yet, or not any more.
+    /// The value was never written or has been deleted.
     Absent,
-    /// What a write put there, which says its own name.
+    /// A value that identifies the write that produced it.
     Of(WriteId),
-    /// A value that several writes may have put there.
+    /// A value that several writes may have produced.
     Word(&'static str),
 }
 
@@ -20,135 +21,136 @@ impl fmt::Display for State {
         match self {
             Self::Absent => f.write_str("nothing"),
             Self::Of(id) => write!(f, "write {id}"),
-            Self::Word(word) => f.write_str(word),
+            Self::Word(value) => f.write_str(value),
         }
     }
 }
 
-/// How fresh an answer was asked to be.
+/// The consistency level of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Asked {
-    /// As the node has it.
+pub enum ReadConsistency {
+    /// The node's current state.
     Eventual,
-    /// Covering what the tokens of these writes cover, or of reads that saw them.
+    /// At least as fresh as the tokens of these writes, or of reads that observed them.
     AtLeast(Vec<WriteId>),
-    /// No older than this.
+    /// No staler than this.
     Bounded(Duration),
     /// Linearizable.
     Strong,
 }
 
-/// What somebody did.
+/// An operation performed by a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Did {
-    /// Wrote a register.
+pub enum EventKind {
+    /// A write to a register.
     Wrote {
-        /// Which.
+        /// Register number.
         register: u32,
-        /// The write.
+        /// Unique ID of the write.
         id: WriteId,
-        /// What is there afterwards.
+        /// The resulting value.
         state: State,
-        /// Whether it is an explicit deny.
+        /// True if the value is an explicit deny.
         denies: bool,
-        /// Its place in the order; `None`: no answer came, and it may yet take effect.
+        /// The write's revision. `None` if it was not acknowledged and may still take effect.
         revision: Option<u64>,
     },
-    /// Read a register.
+    /// A read of a register.
     Read {
-        /// Which.
+        /// Register number.
         register: u32,
-        /// What was there.
+        /// The value read.
         state: State,
-        /// How fresh it had to be.
-        asked: Asked,
-        /// How old the view was at most, as the answer said.
+        /// The requested consistency.
+        consistency: ReadConsistency,
+        /// The staleness bound in the response.
         staleness: Option<Duration>,
     },
-    /// Was told that a write decides at every node.
+    /// A report that a write has propagated to all nodes.
     Arrived {
-        /// The write.
+        /// ID of the write.
         id: WriteId,
     },
-    /// Was refused at a token that the same node had given with an answer.
+    /// A node rejected a token that it had issued.
     TokenRefused {
-        /// Place of that answer in the log.
-        given: usize,
+        /// Log index of the response that contained the token.
+        issued_at: usize,
     },
-    /// Looked how far a node is, and at its digests: group to position and digest.
+    /// A query of a node's replication status.
     Looked {
-        /// What was there.
+        /// Position and digest by Raft group.
         groups: BTreeMap<u32, (u64, String)>,
     },
-    /// Read a register when everything was over.
+    /// A read after all faults and writes have stopped.
     Last {
-        /// Which.
+        /// Register number.
         register: u32,
-        /// What was there.
+        /// The value read.
         state: State,
     },
 }
 
-/// What was done, by whom, where and when.
+/// An operation with its session, node and timing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// The session.
+    /// The client session.
     pub session: u32,
-    /// Number of the node that answered; 0 where it was tried at several.
+    /// ID of the responding node, or 0 if several were tried.
     pub node: u64,
-    /// When it was asked.
+    /// Time when the request was sent.
     pub start: Duration,
-    /// When the answer was there.
+    /// Time when the response arrived.
     pub end: Duration,
-    /// What it was.
-    pub did: Did,
+    /// The operation.
+    pub kind: EventKind,
 }
 
-/// Everything that was seen.
+/// The record of one run.
 #[derive(Clone, Debug, Default)]
 pub struct Log {
-    /// In the order in which it ended.
+    /// Events, ordered by completion time.
     pub events: Vec<Event>,
-    /// What each register is, in words, by number.
+    /// Description of each register, by number.
     pub registers: Vec<String>,
-    /// How long the nodes took to become equal when the faults were over; `None`: they did not in time.
+    /// Time that the nodes took to converge after the faults stopped. `None` if they did not
+    /// converge in time.
     pub converged: Option<Duration>,
 }
 
 impl Log {
-    /// An event as a person reads it.
-    pub fn sentence(&self, event: &Event) -> String {
+    /// Formats an event for a report.
+    pub fn describe(&self, event: &Event) -> String {
         let name = |register: &u32| {
-            let place = usize::try_from(*register).unwrap_or(usize::MAX);
-            self.registers.get(place).map_or("?", String::as_str)
+            let position = usize::try_from(*register).unwrap_or(usize::MAX);
+            self.registers.get(position).map_or("?", String::as_str)
         };
-        let what = match &event.did {
-            Did::Wrote { register, id, state, revision, .. } => {
-                let place = revision.map_or_else(
+        let description = match &event.kind {
+            EventKind::Wrote { register, id, state, revision, .. } => {
+                let position = revision.map_or_else(
                     || "without an answer".to_owned(),
                     |r| format!("acknowledged at revision {r}"),
                 );
-                format!("write {id} of {}: {state}, {place}", name(register))
+                format!("write {id} of {}: {state}, {position}", name(register))
             }
-            Did::Read { register, state, asked, staleness } => {
-                let asked = match asked {
-                    Asked::Eventual => "an eventual read".to_owned(),
-                    Asked::AtLeast(ids) if ids.is_empty() => {
+            EventKind::Read { register, state, consistency, staleness } => {
+                let consistency = match consistency {
+                    ReadConsistency::Eventual => "an eventual read".to_owned(),
+                    ReadConsistency::AtLeast(ids) if ids.is_empty() => {
                         "a read at a token that the node gave itself".to_owned()
                     }
-                    Asked::AtLeast(ids) => {
+                    ReadConsistency::AtLeast(ids) => {
                         let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
                         format!("a read at tokens of writes {}", ids.join(", "))
                     }
-                    Asked::Bounded(bound) => format!("a read bounded by {bound:?}"),
-                    Asked::Strong => "a strong read".to_owned(),
+                    ReadConsistency::Bounded(bound) => format!("a read bounded by {bound:?}"),
+                    ReadConsistency::Strong => "a strong read".to_owned(),
                 };
                 let bound = staleness.map_or(String::new(), |s| format!(", no older than {s:?}"));
-                format!("{asked} of {} saw {state}{bound}", name(register))
+                format!("{consistency} of {} saw {state}{bound}", name(register))
             }
-            Did::Arrived { id } => format!("write {id} was said to decide at every node"),
-            Did::TokenRefused { .. } => "refused a token that it had given itself".to_owned(),
-            Did::Looked { groups } => {
+            EventKind::Arrived { id } => format!("write {id} was said to decide at every node"),
+            EventKind::TokenRefused { .. } => "refused a token that it had given itself".to_owned(),
+            EventKind::Looked { groups } => {
                 let groups: Vec<String> = groups
                     .iter()
                     .map(|(group, (position, digest))| {
@@ -160,13 +162,13 @@ impl Log {
                     .collect();
                 format!("stood at {}", groups.join(", "))
             }
-            Did::Last { register, state } => {
+            EventKind::Last { register, state } => {
                 format!("at the end {} was {state}", name(register))
             }
         };
         let node = if event.node == 0 { "any node".to_owned() } else { format!("n{}", event.node) };
         format!(
-            "{:.3}-{:.3} s, session {}, {node}: {what}",
+            "{:.3}-{:.3} s, session {}, {node}: {description}",
             event.start.as_secs_f64(),
             event.end.as_secs_f64(),
             event.session,

@@ -1,7 +1,8 @@
-//! Quarantines, as clients saw them: who took which, what was said of their way, who lifted them, and who was refused on their account.
+//! Checks client histories of issuing, propagating, enforcing and lifting quarantines.
 //!
-//! A quarantine is in no order with others: it is there at the node that took it from when that was said on, and everywhere from when it
-//! was said to be everywhere. So each read is compared with those two alone.
+//! Quarantines are not ordered relative to each other. One must be enforced on the issuing node
+//! once it is acknowledged, and on all nodes once it is reported as propagated. Each decision is
+//! checked against only those two points in time.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,90 +10,90 @@ use std::{
     time::Duration,
 };
 
-/// A quarantine's id, as the server gives it.
+/// A server-assigned quarantine ID.
 pub type Id = String;
 
-/// What a client did.
+/// An operation performed by a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
-    /// A node said that a quarantine is durable there and decides.
+pub enum OpKind {
+    /// A node acknowledged that a quarantine is durable and active.
     Taken {
-        /// Which.
+        /// Quarantine ID.
         id: Id,
-        /// Of whom.
+        /// The quarantined principal.
         target: u32,
-        /// Where.
+        /// The issuing node.
         node: u64,
     },
-    /// It was said to decide at every node.
+    /// The quarantine was reported as propagated to all nodes.
     Arrived {
-        /// Which.
+        /// Quarantine ID.
         id: Id,
     },
-    /// Somebody asked to lift it; `done`: that was acknowledged.
+    /// A client requested that the quarantine be lifted.
     Lifted {
-        /// Which.
+        /// Quarantine ID.
         id: Id,
-        /// Whether it was said to be done.
-        done: bool,
+        /// True if the request was acknowledged.
+        acknowledged: bool,
     },
-    /// Somebody asked whether a target may do something that its policies allow.
+    /// An authorization request that the target's policies allow.
     Asked {
-        /// Whom.
+        /// The principal.
         target: u32,
-        /// Where.
+        /// The node that evaluated it.
         node: u64,
-        /// The quarantine that the refusal named; `None`: it was allowed.
-        by: Option<Id>,
+        /// The quarantine that denied the request, or `None` if it was allowed.
+        denied_by: Option<Id>,
     },
 }
 
-/// What a client did and when, in the time of the simulation.
+/// An operation and its timing, in simulated time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Op {
-    /// When it asked.
+    /// Time when the request was sent.
     pub start: Duration,
-    /// When it had the answer.
+    /// Time when the response arrived.
     pub end: Duration,
-    /// What it was.
-    pub what: What,
+    /// The operation.
+    pub kind: OpKind,
 }
 
-/// All that was seen in a run.
+/// The record of one run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// What clients did, in the order in which it ended.
+    /// Operations, ordered by completion time.
     pub ops: Vec<Op>,
-    /// Those that stand at each node at the end, when all faults were over for long.
+    /// The active quarantines on each node, long after all faults have stopped.
     pub finals: BTreeMap<u64, BTreeSet<Id>>,
-    /// Nodes that are no more: with their disks went what they had not told anybody.
-    pub gone: BTreeSet<u64>,
+    /// Nodes whose disks were destroyed, along with any records that they had not replicated.
+    pub destroyed: BTreeSet<u64>,
 }
 
-/// The rules.
+/// Names of the rules.
 pub mod rule {
-    /// Who took a quarantine refuses from then on, over crashes as well.
-    pub const KEPT: &str = "a quarantine is kept";
-    /// What was said to be everywhere is refused everywhere.
-    pub const EVERYWHERE: &str = "a quarantine is everywhere";
-    /// A refusal names a quarantine that somebody took.
-    pub const NAMED: &str = "a refusal names its quarantine";
-    /// At the end all nodes have the same ones: every one that was taken and not lifted, none that was lifted.
-    pub const END: &str = "quarantines at the end";
-    /// All of them.
-    pub const ALL: [&str; 4] = [KEPT, EVERYWHERE, NAMED, END];
+    /// The issuing node enforces a quarantine from then on, even across crashes.
+    pub const DURABLE: &str = "a quarantine is kept";
+    /// A quarantine that is reported as propagated is enforced on every node.
+    pub const PROPAGATED: &str = "a quarantine is everywhere";
+    /// A denial cites a quarantine of the denied principal.
+    pub const ATTRIBUTED: &str = "a refusal names its quarantine";
+    /// In the end, all nodes have exactly the quarantines that were issued and not lifted.
+    pub const FINAL_STATE: &str = "quarantines at the end";
+    /// All rules.
+    pub const ALL: [&str; 4] = [DURABLE, PROPAGATED, ATTRIBUTED, FINAL_STATE];
 }
 
-/// A promise that was broken.
+/// A violation of a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// By which rule.
+    /// The violated rule.
     pub rule: &'static str,
-    /// When.
+    /// Time of the violation.
     pub at: Duration,
-    /// Where.
+    /// The node on which it occurred.
     pub node: u64,
-    /// Which quarantine.
+    /// The quarantine involved.
     pub id: Id,
 }
 
@@ -102,122 +103,123 @@ impl fmt::Display for Violation {
     }
 }
 
-/// What came of a check.
+/// The result of checking a history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Examined {
-    /// What contradicts the promises.
+pub struct Report {
+    /// The violations found.
     pub violations: Vec<Violation>,
-    /// How often each rule demanded something.
+    /// How often each rule was exercised.
     pub exercised: BTreeMap<&'static str, u64>,
 }
 
-/// What is known of one quarantine.
+/// The key times in the life of one quarantine.
 #[derive(Debug, Default)]
-struct Known {
+struct Timeline {
     target: u32,
-    /// Since when at each node that took it.
-    taken: BTreeMap<u64, Duration>,
-    arrived: Option<Duration>,
-    /// When somebody began to lift it, and whether that was acknowledged.
+    /// Time of the acknowledgment on each issuing node.
+    issued: BTreeMap<u64, Duration>,
+    propagated: Option<Duration>,
+    /// Start of the first lift request, and whether any was acknowledged.
     lifted: Option<(Duration, bool)>,
 }
 
-fn known(history: &History) -> BTreeMap<&str, Known> {
-    let mut all: BTreeMap<&str, Known> = BTreeMap::new();
+fn timelines(history: &History) -> BTreeMap<&str, Timeline> {
+    let mut all: BTreeMap<&str, Timeline> = BTreeMap::new();
     for op in &history.ops {
-        match &op.what {
-            What::Taken { id, target, node } => {
-                let known = all.entry(id).or_default();
-                known.target = *target;
-                let since = known.taken.entry(*node).or_insert(op.end);
+        match &op.kind {
+            OpKind::Taken { id, target, node } => {
+                let timeline = all.entry(id).or_default();
+                timeline.target = *target;
+                let since = timeline.issued.entry(*node).or_insert(op.end);
                 *since = op.end.min(*since);
             }
-            What::Arrived { id } => {
-                let known = all.entry(id).or_default();
-                known.arrived = Some(known.arrived.map_or(op.end, |at| at.min(op.end)));
+            OpKind::Arrived { id } => {
+                let timeline = all.entry(id).or_default();
+                timeline.propagated = Some(timeline.propagated.map_or(op.end, |at| at.min(op.end)));
             }
-            What::Lifted { id, done } => {
-                let known = all.entry(id).or_default();
-                let (at, before) = known.lifted.unwrap_or((op.start, false));
-                known.lifted = Some((at.min(op.start), before || *done));
+            OpKind::Lifted { id, acknowledged } => {
+                let timeline = all.entry(id).or_default();
+                let (at, before) = timeline.lifted.unwrap_or((op.start, false));
+                timeline.lifted = Some((at.min(op.start), before || *acknowledged));
             }
-            What::Asked { .. } => {}
+            OpKind::Asked { .. } => {}
         }
     }
     all
 }
 
-/// What contradicts the promises, and what was put to the test at all.
-pub fn examine(history: &History) -> Examined {
-    let known = known(history);
-    let mut examined = Examined::default();
+/// Checks a history against all rules.
+pub fn check(history: &History) -> Report {
+    let all = timelines(history);
+    let mut report = Report::default();
     for op in &history.ops {
-        if let What::Asked { target, node, by } = &op.what {
-            examine_answer(&known, op, (*target, *node), by.as_deref(), &mut examined);
+        if let OpKind::Asked { target, node, denied_by } = &op.kind {
+            check_decision(&all, op, (*target, *node), denied_by.as_deref(), &mut report);
         }
     }
-    examine_end(history, &known, &mut examined);
-    examined
+    check_final_state(history, &all, &mut report);
+    report
 }
 
-fn examine_answer(
-    all: &BTreeMap<&str, Known>,
+fn check_decision(
+    all: &BTreeMap<&str, Timeline>,
     op: &Op,
     (target, node): (u32, u64),
-    by: Option<&str>,
-    examined: &mut Examined,
+    denied_by: Option<&str>,
+    report: &mut Report,
 ) {
-    let mut demand = |rule: &'static str, holds: bool, id: &str| {
-        *examined.exercised.entry(rule).or_default() += 1;
-        if !holds {
-            examined.violations.push(Violation { rule, at: op.start, node, id: id.to_owned() });
+    let mut require = |rule: &'static str, ok: bool, id: &str| {
+        *report.exercised.entry(rule).or_default() += 1;
+        if !ok {
+            report.violations.push(Violation { rule, at: op.start, node, id: id.to_owned() });
         }
     };
-    if let Some(id) = by {
-        // Whoever was not told that it was taken has begun to take it, which leaves no trace here.
-        let other = all.get(id).filter(|k| !k.taken.is_empty()).is_some_and(|k| k.target != target);
-        demand(rule::NAMED, !other, id);
+    if let Some(id) = denied_by {
+        // An unknown ID is fine: unacknowledged quarantines are not recorded in the history.
+        let other =
+            all.get(id).filter(|k| !k.issued.is_empty()).is_some_and(|k| k.target != target);
+        require(rule::ATTRIBUTED, !other, id);
     }
-    for (id, known) in all.iter().filter(|(_, k)| k.target == target && !k.taken.is_empty()) {
-        if known.lifted.is_some_and(|(begun, _)| begun < op.end) {
+    for (id, timeline) in all.iter().filter(|(_, k)| k.target == target && !k.issued.is_empty()) {
+        if timeline.lifted.is_some_and(|(started, _)| started < op.end) {
             continue;
         }
-        if known.taken.get(&node).is_some_and(|since| *since < op.start) {
-            demand(rule::KEPT, by.is_some(), id);
+        if timeline.issued.get(&node).is_some_and(|since| *since < op.start) {
+            require(rule::DURABLE, denied_by.is_some(), id);
         }
-        if known.arrived.is_some_and(|since| since < op.start) {
-            demand(rule::EVERYWHERE, by.is_some(), id);
+        if timeline.propagated.is_some_and(|since| since < op.start) {
+            require(rule::PROPAGATED, denied_by.is_some(), id);
         }
     }
 }
 
-fn examine_end(history: &History, all: &BTreeMap<&str, Known>, examined: &mut Examined) {
+fn check_final_state(history: &History, all: &BTreeMap<&str, Timeline>, report: &mut Report) {
     let Some(first) = history.finals.values().next() else { return };
-    let mut broken = |node: u64, id: &str| {
+    let mut report_violation = |node: u64, id: &str| {
         let id = id.to_owned();
-        examined.violations.push(Violation { rule: rule::END, at: Duration::MAX, node, id });
+        report.violations.push(Violation { rule: rule::FINAL_STATE, at: Duration::MAX, node, id });
     };
-    let mut looked = 0;
-    for (node, stand) in &history.finals {
-        if let Some(odd) = first.symmetric_difference(stand).next() {
-            broken(*node, odd);
+    let mut checked = 0;
+    for (node, active) in &history.finals {
+        if let Some(differing) = first.symmetric_difference(active).next() {
+            report_violation(*node, differing);
         }
-        for (id, known) in all {
-            let stays = known.arrived.is_some()
-                || known.taken.keys().any(|node| !history.gone.contains(node));
-            let here = stand.contains(*id);
-            let wrong = match known.lifted {
-                Some((_, true)) => here,
+        for (id, timeline) in all {
+            let must_persist = timeline.propagated.is_some()
+                || timeline.issued.keys().any(|node| !history.destroyed.contains(node));
+            let is_active = active.contains(*id);
+            let is_violation = match timeline.lifted {
+                Some((_, true)) => is_active,
                 Some((_, false)) => false,
-                None => stays && !here,
+                None => must_persist && !is_active,
             };
-            looked += 1;
-            if wrong {
-                broken(*node, id);
+            checked += 1;
+            if is_violation {
+                report_violation(*node, id);
             }
         }
     }
-    *examined.exercised.entry(rule::END).or_default() += looked;
+    *report.exercised.entry(rule::FINAL_STATE).or_default() += checked;
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
-//! What clients saw of registers, and the check of it against what Tidegate promises.
+//! Checks a history of register reads and writes against Tidegate's consistency guarantees.
 //!
-//! In the simulator registers are users; a write to one puts an inline policy whose statement's name says which write it was, a read decides for the
-//! user and sees the name. All writes are in one account and so in one order, and the server says where in it each stands: its
-//! revision. A check is therefore linear.
+//! In the simulator, each register is an IAM user. A write puts an inline policy whose `Sid`
+//! identifies the write, and a read authorizes a request for that user and sees the `Sid`. All
+//! writes go to one account, so they are totally ordered by the revision that the server returns.
+//! This makes the check linear.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,174 +11,175 @@ use std::{
     time::Duration,
 };
 
-/// A write, named by its statement.
+/// Identifies a write by the `Sid` of its statement.
 pub type WriteId = u64;
 
-/// What a client did.
+/// An operation performed by a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
-    /// It wrote a register. The revision is there when the write was acknowledged.
+pub enum OpKind {
+    /// A write to a register.
     Write {
-        /// Which.
+        /// Register number.
         register: u32,
-        /// The write.
+        /// Unique ID of the write.
         id: WriteId,
-        /// Its place in the order.
+        /// The write's revision, if it was acknowledged.
         revision: Option<u64>,
     },
-    /// It read a register.
+    /// A read of a register.
     Read {
-        /// Which.
+        /// Register number.
         register: u32,
-        /// Where.
+        /// The node that served the read.
         node: u64,
-        /// The write that was seen; `None`: none yet.
+        /// The write observed, or `None` for the initial state.
         seen: Option<WriteId>,
-        /// It asked for what is linearizable.
+        /// True for a linearizable read.
         strong: bool,
-        /// Writes whose tokens, or the tokens of whose readers, it asked the answer to cover.
+        /// Writes that the read's tokens cover, either directly or through earlier reads.
         floor: Vec<WriteId>,
-        /// How old the view was at most, as the answer said.
+        /// The staleness bound in the response.
         staleness: Option<Duration>,
     },
-    /// It was told that a write decides at every node.
+    /// A report that a write has propagated to all nodes.
     Arrived {
-        /// The write.
+        /// ID of the write.
         id: WriteId,
     },
 }
 
-/// What a client did and when, in the time of the simulation.
+/// An operation and its timing, in simulated time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Op {
-    /// When it asked.
+    /// Time when the request was sent.
     pub start: Duration,
-    /// When it had the answer.
+    /// Time when the response arrived.
     pub end: Duration,
-    /// What it was.
-    pub what: What,
+    /// The operation.
+    pub kind: OpKind,
 }
 
-/// What a node had at the end, when all faults were over for long.
+/// A node's state long after all faults have stopped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Final {
-    /// Its users.
+pub struct FinalState {
+    /// Names of the users that exist.
     pub users: BTreeSet<String>,
     /// The last write to each register.
     pub registers: BTreeMap<u32, Option<WriteId>>,
-    /// Position and digest of each group.
+    /// Position and digest of each Raft group.
     pub digests: Vec<(u32, u64, Vec<u8>)>,
 }
 
-/// All that was seen in a run.
+/// The record of one run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// What clients did, in the order in which it ended.
+    /// Operations, ordered by completion time.
     pub ops: Vec<Op>,
     /// Users whose creation was acknowledged.
     pub created: BTreeSet<String>,
-    /// What the nodes had at the end.
-    pub finals: BTreeMap<u64, Final>,
-    /// Places in `ops` of reads whose `seen` is the newest write that it can have been: what they saw says no more than what they had to see.
-    pub unsure: BTreeSet<usize>,
+    /// The final state of each node.
+    pub finals: BTreeMap<u64, FinalState>,
+    /// Indexes in `ops` of reads whose `seen` is only the newest of several candidates. Such a read
+    /// constrains later reads only as far as the rules required of it.
+    pub ambiguous_reads: BTreeSet<usize>,
 }
 
-/// What came of a check.
+/// The result of checking a history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Examined {
-    /// What contradicts the promises.
+pub struct Report {
+    /// The violations found.
     pub violations: Vec<Violation>,
-    /// How often each rule demanded something of a read.
+    /// How often each rule constrained a read.
     pub exercised: BTreeMap<&'static str, u64>,
 }
 
-/// The rules that a read can break.
+/// Names of the rules that a read can violate.
 pub mod rule {
-    /// A strong read sees what was acknowledged before it began.
+    /// A strong read sees every write acknowledged before it began.
     pub const STRONG: &str = "strong";
-    /// A read with tokens sees what they cover.
+    /// A read with tokens sees every write that they cover.
     pub const TOKEN: &str = "at least as fresh";
-    /// What was acknowledged longer ago than the bound is seen.
+    /// A read sees every write that was acknowledged longer ago than its staleness bound.
     pub const STALENESS: &str = "staleness bound";
-    /// A node never answers from an older state than before.
-    pub const NODE: &str = "a node never goes back";
-    /// What was said to be everywhere is seen everywhere.
-    pub const ARRIVED: &str = "arrived everywhere";
-    /// At the end everything is there.
-    pub const END: &str = "the end";
-    /// All of them.
-    pub const ALL: [&str; 6] = [STRONG, TOKEN, STALENESS, NODE, ARRIVED, END];
+    /// A node never serves older state than it served before.
+    pub const MONOTONIC: &str = "a node never goes back";
+    /// A write that is reported as propagated is visible on every node.
+    pub const PROPAGATED: &str = "arrived everywhere";
+    /// The final state contains every acknowledged write.
+    pub const FINAL_STATE: &str = "the end";
+    /// All rules.
+    pub const ALL: [&str; 6] = [STRONG, TOKEN, STALENESS, MONOTONIC, PROPAGATED, FINAL_STATE];
 }
 
-/// The greatest of some values up to a point: pairs in the order of their first halves, each second half at least the one before it.
+/// A running maximum: pairs sorted by key, each with the largest value up to that key.
 #[derive(Debug, Default)]
-struct Rising<K>(Vec<(K, u64)>);
+struct PrefixMax<K>(Vec<(K, u64)>);
 
-impl<K: Ord + Copy> Rising<K> {
-    fn of(mut pairs: Vec<(K, u64)>) -> Self {
+impl<K: Ord + Copy> PrefixMax<K> {
+    fn new(mut pairs: Vec<(K, u64)>) -> Self {
         pairs.sort_unstable();
-        let mut rising = Self(Vec::with_capacity(pairs.len()));
+        let mut result = Self(Vec::with_capacity(pairs.len()));
         for (at, value) in pairs {
-            rising.push(at, value);
+            result.push(at, value);
         }
-        rising
+        result
     }
 
-    /// Adds a pair whose first half is no smaller than those before.
+    /// Appends a pair. Keys must not decrease.
     fn push(&mut self, at: K, value: u64) {
         let before = self.0.last().map_or(0, |(_, v)| *v);
         self.0.push((at, value.max(before)));
     }
 
-    /// The greatest value before `end`; 0 where there is none.
+    /// Returns the largest value whose key is less than `end`, or 0 if there is none.
     fn before(&self, end: K) -> u64 {
-        let place = self.0.partition_point(|(at, _)| *at < end);
-        place.checked_sub(1).and_then(|p| self.0.get(p)).map_or(0, |(_, v)| *v)
+        let index = self.0.partition_point(|(at, _)| *at < end);
+        index.checked_sub(1).and_then(|p| self.0.get(p)).map_or(0, |(_, v)| *v)
     }
 }
 
-/// A promise that was broken.
+/// A violation of a guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Violation {
-    /// Two writes have one revision, or a later write has a smaller one.
+    /// Two writes have the same revision, or a later write has a lower one.
     Order {
         /// The write that was acknowledged before the other began.
         earlier: WriteId,
-        /// The other.
+        /// The write that began later.
         later: WriteId,
     },
-    /// A write was seen that nobody made.
+    /// A read observed a write that was never made.
     Fabricated {
-        /// What was seen.
+        /// The observed write ID.
         seen: WriteId,
     },
-    /// A read missed a write that it had to see.
+    /// A read missed a write that it was required to see.
     Missed {
-        /// Which rule demanded it.
+        /// The violated rule.
         rule: &'static str,
-        /// When the read began.
+        /// Start time of the read.
         at: Duration,
-        /// Where it was read.
+        /// The node that served the read.
         node: u64,
-        /// The register.
+        /// Register number.
         register: u32,
-        /// Revision that was seen; 0: none.
+        /// The observed revision, or 0 for the initial state.
         seen: u64,
-        /// Revision that had to be seen.
-        wanted: u64,
+        /// The minimum revision required.
+        required: u64,
     },
-    /// A user whose creation was acknowledged is missing at the end.
+    /// A user whose creation was acknowledged is missing from the final state.
     Lost {
-        /// Where.
+        /// The node that lacks the user.
         node: u64,
-        /// Who.
+        /// User name.
         user: String,
     },
-    /// Nodes differ at the end.
+    /// Two nodes have different final states.
     Diverged {
-        /// A node.
+        /// The first node.
         node: u64,
-        /// One that it differs from.
+        /// The second node.
         other: u64,
     },
 }
@@ -192,9 +194,9 @@ impl fmt::Display for Violation {
                 )
             }
             Self::Fabricated { seen } => write!(f, "write {seen} was seen and never made"),
-            Self::Missed { rule, at, node, register, seen, wanted } => write!(
+            Self::Missed { rule, at, node, register, seen, required } => write!(
                 f,
-                "{rule}: at {at:?} node {node} answered for register {register} from revision {seen}, {wanted} had to be seen"
+                "{rule}: at {at:?} node {node} answered for register {register} from revision {seen}, {required} had to be seen"
             ),
             Self::Lost { node, user } => {
                 write!(f, "user {user} was acknowledged and is missing at node {node}")
@@ -206,26 +208,26 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The writes of a history by revision.
+/// Indexes over the writes of a history.
 struct Writes<'a> {
     history: &'a History,
     revisions: BTreeMap<WriteId, u64>,
-    /// Per register: when acknowledged, and the revision.
-    acknowledged: BTreeMap<u32, Rising<Duration>>,
-    /// Per register: the revisions.
-    ordered: BTreeMap<u32, Rising<u64>>,
-    /// When somebody was told that everything up to a revision is everywhere.
-    arrived: Rising<Duration>,
+    /// Highest revision by acknowledgment time, per register.
+    acknowledged: BTreeMap<u32, PrefixMax<Duration>>,
+    /// Sorted revisions, per register.
+    ordered: BTreeMap<u32, PrefixMax<u64>>,
+    /// Highest revision reported as fully propagated, by report time.
+    propagated: PrefixMax<Duration>,
     issued: BTreeSet<WriteId>,
     exercised: BTreeMap<&'static str, u64>,
 }
 
 impl<'a> Writes<'a> {
-    fn of(history: &'a History) -> Self {
+    fn new(history: &'a History) -> Self {
         let (mut revisions, mut issued) = (BTreeMap::new(), BTreeSet::new());
         let mut acknowledged: BTreeMap<u32, Vec<(Duration, u64)>> = BTreeMap::new();
         for op in &history.ops {
-            if let What::Write { register, id, revision } = op.what {
+            if let OpKind::Write { register, id, revision } = op.kind {
                 issued.insert(id);
                 if let Some(revision) = revision {
                     revisions.insert(id, revision);
@@ -233,19 +235,23 @@ impl<'a> Writes<'a> {
                 }
             }
         }
-        let arrived = history.ops.iter().filter_map(|op| match op.what {
-            What::Arrived { id } => Some((op.end, revisions.get(&id).copied().unwrap_or(0))),
+        let propagated = history.ops.iter().filter_map(|op| match op.kind {
+            OpKind::Arrived { id } => Some((op.end, revisions.get(&id).copied().unwrap_or(0))),
             _ => None,
         });
-        let arrived = Rising::of(arrived.collect());
-        let by_revision =
-            |all: &Vec<(Duration, u64)>| Rising::of(all.iter().map(|(_, r)| (*r, *r)).collect());
+        let propagated = PrefixMax::new(propagated.collect());
+        let by_revision = |all: &Vec<(Duration, u64)>| {
+            PrefixMax::new(all.iter().map(|(_, r)| (*r, *r)).collect())
+        };
         Self {
             history,
             ordered: acknowledged.iter().map(|(r, all)| (*r, by_revision(all))).collect(),
-            acknowledged: acknowledged.into_iter().map(|(r, all)| (r, Rising::of(all))).collect(),
+            acknowledged: acknowledged
+                .into_iter()
+                .map(|(r, all)| (r, PrefixMax::new(all)))
+                .collect(),
             revisions,
-            arrived,
+            propagated,
             issued,
             exercised: BTreeMap::new(),
         }
@@ -255,31 +261,31 @@ impl<'a> Writes<'a> {
         self.revisions.get(&id).copied().unwrap_or(0)
     }
 
-    /// The newest write to a register that was acknowledged before `time`.
+    /// Returns the highest revision of `register` that was acknowledged before `time`.
     fn acknowledged_before(&self, register: u32, time: Duration) -> u64 {
         self.acknowledged.get(&register).map_or(0, |all| all.before(time))
     }
 
-    /// The newest write to a register at or below a revision.
+    /// Returns the highest revision of `register` that is at most `revision`.
     fn up_to(&self, register: u32, revision: u64) -> u64 {
         self.ordered.get(&register).map_or(0, |all| all.before(revision.saturating_add(1)))
     }
 
-    /// Acknowledged writes are in the order in which they did not overlap.
+    /// Checks that revisions are unique and respect the real-time order of non-overlapping writes.
     fn check_order(&self, violations: &mut Vec<Violation>) {
         let mut all: Vec<(u64, &Op, WriteId)> = Vec::new();
         for op in &self.history.ops {
-            if let What::Write { id, revision: Some(revision), .. } = op.what {
+            if let OpKind::Write { id, revision: Some(revision), .. } = op.kind {
                 all.push((revision, op, id));
             }
         }
         all.sort_by_key(|(revision, ..)| *revision);
-        // Of all writes up to here the one that began last: nothing after it may have ended before it began.
-        let mut last_begun: Option<(Duration, WriteId)> = None;
+        // The latest start among lower revisions. No higher revision may have ended before it.
+        let mut latest_start: Option<(Duration, WriteId)> = None;
         let mut before = None;
         for (revision, op, id) in all {
-            if let Some((began, later)) = last_begun
-                && op.end < began
+            if let Some((started, later)) = latest_start
+                && op.end < started
             {
                 violations.push(Violation::Order { earlier: id, later });
             }
@@ -289,45 +295,46 @@ impl<'a> Writes<'a> {
                 violations.push(Violation::Order { earlier: other, later: id });
             }
             before = Some((revision, id));
-            if last_begun.is_none_or(|(began, _)| op.start > began) {
-                last_begun = Some((op.start, id));
+            if latest_start.is_none_or(|(started, _)| op.start > started) {
+                latest_start = Some((op.start, id));
             }
         }
     }
 
-    /// What a read had to see, by each rule that demands something.
-    fn demands(&self, op: &Op, at_node: &Rising<Duration>) -> Vec<(&'static str, u64)> {
-        let What::Read { register, strong, floor, staleness, .. } = &op.what else {
+    /// Returns the minimum revision that each applicable rule requires of a read.
+    fn requirements(&self, op: &Op, at_node: &PrefixMax<Duration>) -> Vec<(&'static str, u64)> {
+        let OpKind::Read { register, strong, floor, staleness, .. } = &op.kind else {
             return Vec::new();
         };
-        let mut demands = Vec::new();
+        let mut requirements = Vec::new();
         if *strong {
-            demands.push((rule::STRONG, self.acknowledged_before(*register, op.start)));
+            requirements.push((rule::STRONG, self.acknowledged_before(*register, op.start)));
         }
         let covered = floor.iter().map(|id| self.revision(*id)).max().unwrap_or(0);
-        demands.push((rule::TOKEN, self.up_to(*register, covered)));
+        requirements.push((rule::TOKEN, self.up_to(*register, covered)));
         if let Some(staleness) = staleness {
             let since = op.start.saturating_sub(*staleness);
-            demands.push((rule::STALENESS, self.acknowledged_before(*register, since)));
+            requirements.push((rule::STALENESS, self.acknowledged_before(*register, since)));
         }
-        demands.push((rule::NODE, at_node.before(op.start)));
-        demands.push((rule::ARRIVED, self.up_to(*register, self.arrived.before(op.start))));
-        demands.retain(|(_, wanted)| *wanted > 0);
-        demands
+        requirements.push((rule::MONOTONIC, at_node.before(op.start)));
+        requirements
+            .push((rule::PROPAGATED, self.up_to(*register, self.propagated.before(op.start))));
+        requirements.retain(|(_, required)| *required > 0);
+        requirements
     }
 
     fn check_reads(&mut self, violations: &mut Vec<Violation>) {
-        // Per node and register: reads by the time they ended, to find those that ended before another began.
-        let mut at_node: BTreeMap<(u64, u32), Rising<Duration>> = BTreeMap::new();
-        for (place, op) in self.history.ops.iter().enumerate() {
-            let What::Read { register, node, seen, .. } = &op.what else { continue };
+        // Observed revisions by read completion time, per node and register.
+        let mut at_node: BTreeMap<(u64, u32), PrefixMax<Duration>> = BTreeMap::new();
+        for (index, op) in self.history.ops.iter().enumerate() {
+            let OpKind::Read { register, node, seen, .. } = &op.kind else { continue };
             if let Some(seen) = seen
                 && !self.issued.contains(seen)
             {
                 violations.push(Violation::Fabricated { seen: *seen });
                 continue;
             }
-            // A write without a revision was never acknowledged: nobody can say what it is newer than.
+            // An unacknowledged write has no revision, so its position is unknown.
             let revision = match seen {
                 Some(seen) => match self.revisions.get(seen) {
                     Some(revision) => *revision,
@@ -336,31 +343,31 @@ impl<'a> Writes<'a> {
                 None => 0,
             };
             let seen_here = at_node.entry((*node, *register)).or_default();
-            let demands = self.demands(op, seen_here);
-            let mut least = 0;
-            for (rule, wanted) in demands {
+            let requirements = self.requirements(op, seen_here);
+            let mut min_required = 0;
+            for (rule, required) in requirements {
                 *self.exercised.entry(rule).or_default() += 1;
-                least = wanted.max(least);
-                if revision < wanted {
+                min_required = required.max(min_required);
+                if revision < required {
                     violations.push(Violation::Missed {
                         rule,
                         at: op.start,
                         node: *node,
                         register: *register,
                         seen: revision,
-                        wanted,
+                        required,
                     });
                 }
             }
-            let sure = !self.history.unsure.contains(&place);
-            seen_here.push(op.end, if sure { revision } else { revision.min(least) });
+            let is_unique = !self.history.ambiguous_reads.contains(&index);
+            seen_here.push(op.end, if is_unique { revision } else { revision.min(min_required) });
         }
     }
 
-    fn check_end(&mut self, violations: &mut Vec<Violation>) {
-        let Some((first, model)) = self.history.finals.first_key_value() else { return };
+    fn check_final_state(&mut self, violations: &mut Vec<Violation>) {
+        let Some((first, reference)) = self.history.finals.first_key_value() else { return };
         for (node, last) in &self.history.finals {
-            if last != model {
+            if last != reference {
                 violations.push(Violation::Diverged { node: *node, other: *first });
             }
             for user in self.history.created.difference(&last.users) {
@@ -368,16 +375,16 @@ impl<'a> Writes<'a> {
             }
             for (register, seen) in &last.registers {
                 let revision = seen.map_or(0, |id| self.revision(id));
-                let wanted = self.acknowledged_before(*register, Duration::MAX);
-                *self.exercised.entry(rule::END).or_default() += 1;
-                if revision < wanted {
+                let required = self.acknowledged_before(*register, Duration::MAX);
+                *self.exercised.entry(rule::FINAL_STATE).or_default() += 1;
+                if revision < required {
                     violations.push(Violation::Missed {
-                        rule: rule::END,
+                        rule: rule::FINAL_STATE,
                         at: Duration::MAX,
                         node: *node,
                         register: *register,
                         seen: revision,
-                        wanted,
+                        required,
                     });
                 }
             }
@@ -385,19 +392,19 @@ impl<'a> Writes<'a> {
     }
 }
 
-/// What contradicts the promises, and what was put to the test at all.
-pub fn examine(history: &History) -> Examined {
-    let mut writes = Writes::of(history);
+/// Checks a history and also counts how often each rule was exercised.
+pub fn analyze(history: &History) -> Report {
+    let mut writes = Writes::new(history);
     let mut violations = Vec::new();
     writes.check_order(&mut violations);
     writes.check_reads(&mut violations);
-    writes.check_end(&mut violations);
-    Examined { violations, exercised: writes.exercised }
+    writes.check_final_state(&mut violations);
+    Report { violations, exercised: writes.exercised }
 }
 
-/// What contradicts the promises. Nothing, in a run that is right.
+/// Returns the violations in a history. Empty for a correct run.
 pub fn check(history: &History) -> Vec<Violation> {
-    examine(history).violations
+    analyze(history).violations
 }
 
 #[cfg(test)]

@@ -1,23 +1,24 @@
-//! Applying commands: authorize again, check, turn into records, absorb them.
+//! Applies commands: reauthorizes and validates them, converts them to records, and absorbs the
+//! records.
 
+mod authentication;
 mod batch;
 mod credentials;
 mod entities;
 mod erase;
 mod federation;
 mod fingerprint;
-mod held;
 mod mfa;
-mod people;
+mod migration;
+mod node_local;
 mod policies;
-mod region;
-mod relocation;
 mod resources;
 mod service_linked;
 mod session;
 mod sign_in;
 mod tags;
 mod trusted;
+mod user_credentials;
 
 pub(crate) use batch::{check_batch, merge};
 use std::sync::Arc;
@@ -28,19 +29,19 @@ use tidegate_policy::{AccountId, Context};
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 use crate::{
-    AccountState, CallerRef, Command, ENTITY_BYTES_MAX, Envelope, GroupState, Key, Need, Outcome,
-    Place, REQUEST_ID_BYTES_MAX, Reply, Resolved,
-    command::{ReplyBox, caller_kind},
-    needs::{needs, reauthorize},
+    AccountState, CallerRef, Command, ENTITY_BYTES_MAX, Envelope, GroupState, Key, LocalPlacement,
+    Outcome, REQUEST_ID_BYTES_MAX, Reply, RequiredPermission, ResolvedCaller,
+    command::{VersionedReply, caller_kind},
+    node_local::QuarantineSubject,
+    permissions::{reauthorize, required_permissions},
     record,
-    region::Subject,
     rejection::{Rejection, RejectionKind},
-    state::{AccountState as Account, Applied},
+    state::{AccountState as Account, ApplyOutput},
     validate::check_reserved_tags,
     version::{TEST_VERSION, TEST_VERSION_PREFIX},
 };
 
-/// What a command becomes: writes and deletions of keys, and the answer.
+/// The key writes and deletions that a command produces.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     pub(crate) writes: Vec<(Key, Option<Bytes>)>,
@@ -56,38 +57,40 @@ impl Changes {
     }
 }
 
-/// What a command sees: the account at its own log index, and the entry's time.
-pub(crate) struct Step<'a> {
+/// The context for applying one command: the account at the command's log index, and the entry's
+/// time.
+pub(crate) struct ApplyContext<'a> {
     pub(crate) account: &'a Account,
-    pub(crate) number: u64,
+    pub(crate) account_id: u64,
     pub(crate) time: u64,
-    /// Who is written down as the maker of what is made.
+    /// The principal recorded as the creator of new entities.
     pub(crate) author: String,
-    /// By whom what is made comes to be: principals and access keys.
-    pub(crate) makers: Vec<String>,
-    /// Whether the cluster itself brought the command. Its trust policies may name somebody who is made later.
-    pub(crate) is_planting: bool,
+    /// The provenance of new entities: principals and access keys.
+    pub(crate) creators: Vec<String>,
+    /// True if the cluster itself proposed the command. Its trust policies can name principals that
+    /// are created later.
+    pub(crate) is_seeding: bool,
     pub(crate) changes: Changes,
 }
 
-pub(crate) type Answer = Result<Reply, Rejection>;
+pub(crate) type ApplyResult = Result<Reply, Rejection>;
 
-/// The records of an entry. `place`: of the account that they belong to.
+/// Converts an entry's writes to records. `placement` is that of the account they belong to.
 pub(crate) fn records(
     origin: Origin,
     index: u64,
-    place: &Place,
+    placement: &LocalPlacement,
     writes: Vec<(Key, Option<Bytes>)>,
 ) -> Vec<Record> {
-    let stamp = Stamp { epoch: place.epoch, revision: place.base() + index };
+    let stamp = Stamp { epoch: placement.epoch, revision: placement.base() + index };
     let dot = Dot { origin, sequence: index };
     let record =
-        |(key, value): (Key, _)| Record { key: key.encode_at(place.epoch), value, stamp, dot };
+        |(key, value): (Key, _)| Record { key: key.encode_at(placement.epoch), value, stamp, dot };
     writes.into_iter().map(record).collect()
 }
 
-/// Refuses what no row of a store could hold. Checked before anything is absorbed: a committed entry that can't be stored would stop its
-/// group at every voter, for good.
+/// Rejects records that are too large for the store. This runs before anything is absorbed, because
+/// a committed entry that cannot be stored would permanently halt the Raft group on every voter.
 pub(crate) fn check_sizes(records: &[Record], outcome: &Outcome) -> Result<(), Rejection> {
     let largest = records.iter().filter_map(|r| r.value.as_ref()).map(Bytes::len).max();
     if largest.unwrap_or(0).max(outcome.encoded_len()) > ENTITY_BYTES_MAX {
@@ -96,7 +99,7 @@ pub(crate) fn check_sizes(records: &[Record], outcome: &Outcome) -> Result<(), R
     Ok(())
 }
 
-/// Refuses a request id that is too long to be remembered.
+/// Rejects a request id that is too long for an idempotency record.
 pub(crate) fn check_request_id(envelope: &Envelope) -> Result<(), Rejection> {
     if envelope.request_id.len() > REQUEST_ID_BYTES_MAX {
         return Err(Rejection::invalid(format!(
@@ -110,15 +113,15 @@ pub(crate) fn origin(group: GroupId) -> Origin {
     Origin::Group { group, generation: 0 }
 }
 
-/// What raising a group's version writes; nothing where the command comes again.
-pub(crate) fn raised(
+/// Returns the writes that raise a Raft group's apply version; none if it is already raised.
+pub(crate) fn raise_version(
     envelope: &Envelope,
     to: u32,
     from: u32,
     group: GroupId,
 ) -> Result<Vec<(Key, Option<Bytes>)>, Rejection> {
-    let system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
-    if !system {
+    let is_system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
+    if !is_system {
         let message = "Only the cluster itself may do this.";
         return Err(Rejection::new(RejectionKind::AccessDenied, message));
     }
@@ -133,7 +136,7 @@ pub(crate) fn raised(
     Ok(changes.writes)
 }
 
-/// Refuses when the caller read another revision than there is. An empty etag asks for nothing.
+/// Rejects a request whose etag does not match the current revision. An empty etag always matches.
 pub(crate) fn check_etag(etag: &str, revision: u64) -> Result<(), Rejection> {
     if etag.is_empty() || etag == revision.to_string() {
         return Ok(());
@@ -143,34 +146,35 @@ pub(crate) fn check_etag(etag: &str, revision: u64) -> Result<(), Rejection> {
     Err(Rejection::new(RejectionKind::ConcurrentModification, message))
 }
 
-fn account_missing(number: u64) -> Rejection {
+fn account_not_found(account_number: u64) -> Rejection {
     Rejection::new(
         RejectionKind::AccountNotFound,
-        format!("The account {number:012} is not in this group."),
+        format!("The account {account_number:012} is not in this group."),
     )
 }
 
-/// Refuses what a caller may not do whatever its policies say: commands that its kind of session may
-/// not bring, credentials of the root user, and codes and passwords of somebody else.
+/// Enforces the restrictions that no policy can override: commands that the caller's kind of
+/// session cannot use, the root user's credentials, and other users' MFA codes and passwords.
 ///
-/// The serving node asks this before it looks at a secret, and `apply` at the command's log index.
+/// The serving node calls this before it checks a secret, and `apply` calls it again at the
+/// command's log index.
 pub fn check_command(
     account: &AccountState,
     caller: &CallerRef,
-    resolved: &Resolved,
+    resolved: &ResolvedCaller,
     command: &Command,
 ) -> Result<(), Rejection> {
     session::check_command(caller, command)?;
-    session::check_root_alone(command, resolved)?;
+    session::check_root_credentials_access(command, resolved)?;
     match command {
-        Command::UseMfaCode(c) => mfa::check_own(account, c, caller, resolved),
+        Command::UseMfaCode(c) => mfa::check_device_owner(account, c, caller, resolved),
         Command::ChangePassword(c) => mfa::check_own_password(c, resolved),
-        Command::ChangeSignIn(c) => people::check_root_itself(c, caller),
+        Command::ChangeSignIn(c) => sign_in::check_caller_is_root(c, caller),
         _ => Ok(()),
     }
 }
 
-/// Refuses unless the caller may do this, at this log index.
+/// Authorizes the command against the state at this log index.
 fn check_caller(
     account: &AccountState,
     envelope: &Envelope,
@@ -180,11 +184,13 @@ fn check_caller(
     let Some(caller) = &envelope.caller else {
         return Err(Rejection::new(RejectionKind::AccessDenied, "The request names no caller."));
     };
-    let is_door = caller.kind == caller_kind::SIGN_IN_DOOR && matches!(command, Command::SignIn(_));
-    if caller.kind == caller_kind::SYSTEM || is_door {
+    let is_sign_in_endpoint =
+        caller.kind == caller_kind::SIGN_IN_ENDPOINT && matches!(command, Command::SignIn(_));
+    if caller.kind == caller_kind::SYSTEM || is_sign_in_endpoint {
         return Ok(());
     }
-    // Another account's operator: no group knows both, so the leader that proposed this has authorized it.
+    // For an operator in another account, no Raft group has both accounts, so the proposing leader
+    // has already authorized the command.
     if caller.account != envelope.account
         && !matches!(command, Command::LiftQuarantine(c) if c.by_operator)
         && !matches!(command, Command::SetQuota(_))
@@ -199,72 +205,75 @@ fn check_caller(
         return Ok(());
     }
     let resolved = account.resolve(caller, time)?;
-    region::check_standing(account, caller, &resolved, time)?;
+    node_local::check_not_quarantined_or_revoked(account, caller, &resolved, time)?;
     if let Command::LiftQuarantine(lift) = command {
-        region::check_lift(lift, caller, &resolved)?;
+        node_local::check_lift(lift, caller, &resolved)?;
     }
     check_command(account, caller, &resolved, command)?;
-    people::check_fresh(account, caller, command, time)?;
-    if matches!(command, Command::UseMfaCode(_)) || people::ends_own_sessions(command) {
+    sign_in::check_recent_sign_in(account, caller, command, time)?;
+    if matches!(command, Command::UseMfaCode(_)) || sign_in::ends_own_sessions(command) {
         return Ok(());
     }
-    // Each need adds its own keys to them: shared, they are not copied for it.
-    let circumstances = if resolved.asks_for_circumstances() {
-        Context::default().over(Arc::new(envelope.context()?))
+    // Each required permission layers its own keys on top, so share the context instead of copying
+    // it.
+    let request_context = if resolved.uses_request_context() {
+        Context::default().with_fallback(Arc::new(envelope.context()?))
     } else {
         Context::default()
     };
-    check_needs(&needs(command, account), &resolved, &circumstances)?;
+    check_permissions(&required_permissions(command, account), &resolved, &request_context)?;
     check_reserved_tags(command)
 }
 
-fn check_needs(
-    needs: &[Need],
-    resolved: &Resolved,
-    circumstances: &Context,
+fn check_permissions(
+    required: &[RequiredPermission],
+    resolved: &ResolvedCaller,
+    request_context: &Context,
 ) -> Result<(), Rejection> {
-    if needs.is_empty() {
+    if required.is_empty() {
         let message = "Only the cluster itself may do this.";
         return Err(Rejection::new(RejectionKind::AccessDenied, message));
     }
-    reauthorize(needs, resolved, circumstances)
+    reauthorize(required, resolved, request_context)
 }
 
 impl GroupState {
-    /// Applies a command at a log index with the entry's time. Refused commands change nothing but what is remembered of them.
-    pub fn apply(&mut self, index: u64, time: u64, envelope: &Envelope) -> Applied {
+    /// Applies a command at a log index, using the entry's time. A rejected command changes
+    /// nothing.
+    pub fn apply(&mut self, index: u64, time: u64, envelope: &Envelope) -> ApplyOutput {
         if let Some(Command::Relocate(relocate)) = &envelope.command {
-            return self.relocate(index, envelope, relocate);
+            return self.apply_migration(index, envelope, relocate);
         }
-        // Before what is remembered is recalled: the account's group of now remembers it, too.
-        if let Some(rejection) = self.elsewhere(envelope.account) {
+        // Check this before the idempotency records, because the account's current Raft group has
+        // them too.
+        if let Some(rejection) = self.migration_rejection(envelope.account) {
             let outcome = Outcome::new(Err(rejection));
-            return Applied { records: Vec::new(), local: Vec::new(), outcome };
+            return ApplyOutput { records: Vec::new(), local: Vec::new(), outcome };
         }
-        if let Some(outcome) = self.requests.recall(envelope) {
-            return Applied { records: Vec::new(), local: Vec::new(), outcome };
+        if let Some(outcome) = self.requests.lookup(envelope) {
+            return ApplyOutput { records: Vec::new(), local: Vec::new(), outcome };
         }
         let before = self.clone();
-        let done = self.execute(index, time, envelope).and_then(|(records, reply)| {
+        let result = self.execute(index, time, envelope).and_then(|(records, reply)| {
             let revision = records.first().map_or(index, |r| r.stamp.revision);
-            let outcome = Outcome::new(Ok(ReplyBox { reply: Some(reply), revision }));
+            let outcome = Outcome::new(Ok(VersionedReply { reply: Some(reply), revision }));
             check_sizes(&records, &outcome)?;
             for record in &records {
-                self.absorb(record).map_err(|bad| Rejection::invalid(bad.to_string()))?;
+                self.apply_record(record).map_err(|error| Rejection::invalid(error.to_string()))?;
             }
             Ok((records, outcome))
         });
-        let (records, outcome) = done.unwrap_or_else(|rejection| {
+        let (records, outcome) = result.unwrap_or_else(|rejection| {
             *self = before;
             (Vec::new(), Outcome::new(Err(rejection)))
         });
-        // A refusal is not remembered: what was missing may be there when the caller tries again.
+        // Rejections are not recorded for idempotency, because a retry may succeed.
         let local = if records.is_empty() {
             Vec::new()
         } else {
-            self.requests.remember(envelope, time, &outcome)
+            self.requests.record(envelope, time, &outcome)
         };
-        Applied { records, local, outcome }
+        ApplyOutput { records, local, outcome }
     }
 
     fn execute(
@@ -279,50 +288,52 @@ impl GroupState {
             .as_ref()
             .ok_or_else(|| Rejection::invalid("The request holds no command."))?;
         if let Command::RaiseVersion(raise) = command {
-            let writes = raised(envelope, raise.version, self.version(), self.group)?;
-            let place = Place::default();
-            return Ok((records(origin(self.group), index, &place, writes), Reply::Done(true)));
+            let writes = raise_version(envelope, raise.version, self.version(), self.group)?;
+            let placement = LocalPlacement::default();
+            return Ok((records(origin(self.group), index, &placement, writes), Reply::Done(true)));
         }
         if let Command::Batch(batch) = command {
             return self.run_batch(index, time, envelope, batch);
         }
-        let number = envelope.account;
-        let id = AccountId::from_u64(number).map_err(|e| Rejection::invalid(e.to_string()))?;
+        let account_number = envelope.account;
+        let id =
+            AccountId::from_u64(account_number).map_err(|e| Rejection::invalid(e.to_string()))?;
         if let Command::InitAccount(c) = command {
-            let system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
-            if !system {
+            let is_system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
+            if !is_system {
                 return Err(Rejection::new(
                     RejectionKind::AccessDenied,
                     "Only the cluster itself may do this.",
                 ));
             }
-            return Ok(self.init_account(index, time, number, c));
+            return Ok(self.init_account(index, time, account_number, c));
         }
-        // What is erased is no account any more, and not yet gone.
-        let erased = matches!(command, Command::EraseAccount(_));
-        let found = if erased { self.accounts.get(&number) } else { self.account(id) };
-        let account = found.ok_or_else(|| account_missing(number))?;
+        // An account that is being erased no longer counts as existing but still has records.
+        let is_erase = matches!(command, Command::EraseAccount(_));
+        let found = if is_erase { self.accounts.get(&account_number) } else { self.account(id) };
+        let account = found.ok_or_else(|| account_not_found(account_number))?;
         let caller = envelope.caller.as_ref();
-        if caller.is_some_and(|c| c.account == number && account.is_predecessors(c)) {
+        if caller.is_some_and(|c| c.account == account_number && account.is_from_deleted_account(c))
+        {
             let message = "The session is older than the account.";
             return Err(Rejection::new(RejectionKind::InvalidClientTokenId, message));
         }
         check_caller(account, envelope, command, time)?;
-        let mut step = Step {
+        let mut context = ApplyContext {
             account,
-            number,
+            account_id: account_number,
             time,
             author: self.author(envelope),
-            makers: Self::makers(account, envelope, time),
-            is_planting: envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM),
+            creators: Self::creators(account, envelope, time),
+            is_seeding: envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM),
             changes: Changes::default(),
         };
         let access_key = envelope.caller.as_ref().map_or("", |c| &c.access_key);
-        step.prepare_sign_in(command);
-        let reply = step.run(command, access_key)?;
-        step.follow_in_sign_in(command, access_key);
-        let place = step.account.place();
-        Ok((records(origin(self.group), index, place, step.changes.writes), reply))
+        context.prepare_sign_in(command);
+        let reply = context.run(command, access_key)?;
+        context.apply_sign_in_effects(command, access_key);
+        let placement = context.account.placement();
+        Ok((records(origin(self.group), index, placement, context.changes.writes), reply))
     }
 
     /// Returns the creator to record for a new user.
@@ -341,35 +352,37 @@ impl GroupState {
     }
 
     /// Returns the principals and access keys to record as the provenance of new credentials.
-    fn makers(account: &AccountState, envelope: &Envelope, time: u64) -> Vec<String> {
+    fn creators(account: &AccountState, envelope: &Envelope, time: u64) -> Vec<String> {
         let caller = envelope.caller.as_ref();
         let resolved = caller.and_then(|c| Some((c, account.resolve(c, time).ok()?)));
-        resolved.map_or_else(Vec::new, |(c, resolved)| Subject::caller(c, &resolved).descends())
+        resolved.map_or_else(Vec::new, |(c, resolved)| {
+            QuarantineSubject::from_caller(c, &resolved).child_lineage()
+        })
     }
 
     fn init_account(
         &self,
         index: u64,
         time: u64,
-        number: u64,
+        account_number: u64,
         c: &crate::command::InitAccount,
     ) -> (Vec<Record>, Reply) {
-        let known = self.accounts.get(&number).and_then(|a| a.account.clone());
-        if let Some(known) = known {
-            // The saga's second step, come again.
-            return (Vec::new(), Reply::Account(known));
+        let existing = self.accounts.get(&account_number).and_then(|a| a.account.clone());
+        if let Some(existing) = existing {
+            // A retry of the saga's second step.
+            return (Vec::new(), Reply::Account(existing));
         }
         let account = record::Account {
-            id: number,
+            id: account_number,
             name: c.name.clone(),
             email: c.email.clone(),
             created: time,
             partition: c.partition.clone(),
-            aliases_upto: 0,
+            aliases_up_to: 0,
             quotas: Vec::new(),
         };
         let mut changes = Changes::default();
-        changes.put(Key::Account(number), &account);
+        changes.put(Key::Account(account_number), &account);
         if let Some(key) = &c.root_key {
             let key = record::AccessKey {
                 user: String::new(),
@@ -377,15 +390,15 @@ impl GroupState {
                 created: time,
                 ..key.clone()
             };
-            changes.put(Key::AccessKey(number, key.id.clone()), &key);
+            changes.put(Key::AccessKey(account_number, key.id.clone()), &key);
         }
-        let place = Place::default();
-        (records(origin(self.group), index, &place, changes.writes), Reply::Account(account))
+        let placement = LocalPlacement::default();
+        (records(origin(self.group), index, &placement, changes.writes), Reply::Account(account))
     }
 }
 
-impl Step<'_> {
-    fn run(&mut self, command: &Command, access_key: &str) -> Answer {
+impl ApplyContext<'_> {
+    fn run(&mut self, command: &Command, access_key: &str) -> ApplyResult {
         match command {
             Command::CreateUser(c) => self.create_user(c),
             Command::UpdateUser(c) => self.update_user(c),
@@ -413,7 +426,7 @@ impl Step<'_> {
             Command::DeactivateMfaDevice(c) => self.deactivate_mfa_device(c),
             Command::UseMfaCode(c) => self.use_mfa_code(c),
             Command::ChangePassword(c) => self.change_password(c),
-            Command::ImportRegion(c) => Ok(self.import_region(c)),
+            Command::ImportRegion(c) => Ok(self.import_local_records(c)),
             Command::LiftQuarantine(c) => self.lift_quarantine(c, access_key),
             Command::EraseAccount(c) => Ok(self.erase_account(c)),
             Command::Reseal(c) => self.reseal(c),

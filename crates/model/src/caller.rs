@@ -1,4 +1,4 @@
-//! Who asks: from a reference in the log to an identity with its policies.
+//! Resolves a caller reference from the Raft log into a principal and its policies.
 
 mod administrator;
 mod session;
@@ -15,99 +15,109 @@ use crate::{
     AccountState, EntityKind, ResourceKind,
     command::{CallerRef, caller_kind},
     rejection::{Rejection, RejectionKind},
-    resource::Body,
+    resource::ResourceBody,
 };
 
-/// A caller with everything that speaks for or against it.
+/// A caller's identity and all policies that apply to it.
 #[derive(Debug)]
-pub struct Resolved {
-    /// The identity.
+pub struct ResolvedCaller {
     pub principal: Principal,
-    /// Its policies, those of its session among them.
+    /// The applicable policies, including session policies.
     pub policies: PolicySet,
-    index: Arc<Index>,
+    index: Arc<PolicyIndex>,
 }
 
-/// Policies under one index, once it has paid to make one.
+/// A lazily built combined index over a caller's policies.
 #[derive(Debug, Default)]
-struct Index {
+struct PolicyIndex {
     composed: OnceLock<ComposedPolicies>,
-    /// How often it was asked about.
-    asked: AtomicU32,
-    /// One of them looks at the circumstances of a call.
-    looks: OnceLock<bool>,
+    /// Number of decisions made without the index.
+    decision_count: AtomicU32,
+    /// `true` if any of the policies uses the request context.
+    uses_context: OnceLock<bool>,
 }
 
-/// Decisions after which a caller's policies are put under one index. Making it costs about what some dozen decisions do, and whoever
-/// asks once, behind a change of its account, should not pay it.
-const COMPOSED_AFTER: u32 = 32;
+/// Number of decisions after which a caller's policies are combined into one index.
+///
+/// Building the index costs a few dozen decisions, which is wasted on a caller that makes only one
+/// request between account changes.
+const COMPOSE_THRESHOLD: u32 = 32;
 
-impl Resolved {
-    /// A caller and its policies.
+impl ResolvedCaller {
+    /// Creates a caller from a principal and its policies.
     pub fn new(principal: Principal, policies: PolicySet) -> Self {
         Self { principal, policies, index: Arc::default() }
     }
 
-    /// The same policies for another principal: they are put under an index once.
-    fn acting_as(&self, principal: Principal) -> Self {
+    /// Returns a caller with a different principal that shares these policies and their index.
+    fn with_principal(&self, principal: Principal) -> Self {
         let (policies, index) = (self.policies.clone(), Arc::clone(&self.index));
         Self { principal, policies, index }
     }
 
-    /// True where a decision may depend on condition keys.
-    pub fn asks_for_circumstances(&self) -> bool {
-        *self.index.looks.get_or_init(|| self.policies.ask_for_context())
+    /// Returns `true` if a decision can depend on condition keys.
+    pub fn uses_request_context(&self) -> bool {
+        *self.index.uses_context.get_or_init(|| self.policies.uses_context())
     }
 
-    /// Decides `request`. Earlier calls change the time and the steps that it takes, but not a
-    /// completed decision. `apply` must not use it with a work limit: replicas would count
-    /// differently.
+    /// Evaluates `request` against the caller's policies.
+    ///
+    /// Earlier calls affect how many steps evaluation takes, but not the result of a completed
+    /// evaluation. `apply` must not call this with a work limit, because replicas would count
+    /// different numbers of steps.
     pub fn authorize(&self, request: &Request<'_>) -> Decision {
         if let Some(composed) = self.index.composed.get() {
             return composed.authorize(request);
         }
-        if self.index.asked.fetch_add(1, Ordering::Relaxed) < COMPOSED_AFTER {
+        if self.index.decision_count.fetch_add(1, Ordering::Relaxed) < COMPOSE_THRESHOLD {
             return authorize(&self.policies, request);
         }
-        let make = || ComposedPolicies::new(self.policies.clone());
-        self.index.composed.get_or_init(make).authorize(request)
+        let build = || ComposedPolicies::new(self.policies.clone());
+        self.index.composed.get_or_init(build).authorize(request)
     }
 }
 
-fn gone(access_key: &str) -> Rejection {
-    let shown: String = access_key.chars().take(24).collect();
+fn invalid_token(access_key: &str) -> Rejection {
+    let truncated: String = access_key.chars().take(24).collect();
     Rejection::new(
         RejectionKind::InvalidClientTokenId,
-        format!("The security token included in the request is invalid: `{shown}`."),
+        format!("The security token included in the request is invalid: `{truncated}`."),
     )
 }
 
-/// Callers that one state of an account keeps resolved. Past it all are forgotten and resolved again as they come.
+/// Maximum number of resolved callers cached per account state. The cache is cleared when it is
+/// full.
 const MEMO_MAX: usize = 4_096;
 
 impl AccountState {
-    /// When the account was made, in milliseconds since the Unix epoch.
+    /// Returns the account's creation time in milliseconds since the Unix epoch.
     pub fn created(&self) -> u64 {
         self.account.as_ref().map_or(0, |account| account.created)
     }
 
-    /// Whether a session is older than the account. Then it belongs to an earlier account with the same number.
-    pub fn is_predecessors(&self, caller: &CallerRef) -> bool {
+    /// Returns `true` if the caller's session predates this account, which means that it was issued
+    /// by a deleted account with the same ID.
+    pub fn is_from_deleted_account(&self, caller: &CallerRef) -> bool {
         caller.expires != 0 && caller.issued < self.created()
     }
 
-    /// The caller as it stands in this state: its key must be there and active, its user or role must exist.
-    pub fn resolve(&self, caller: &CallerRef, now: u64) -> Result<Arc<Resolved>, Rejection> {
+    /// Resolves `caller` against this state at time `now`.
+    ///
+    /// # Errors
+    ///
+    /// Returns `InvalidClientTokenId` if the access key is missing or inactive, the user or role
+    /// does not exist, or the session has expired or ended.
+    pub fn resolve(&self, caller: &CallerRef, now: u64) -> Result<Arc<ResolvedCaller>, Rejection> {
         match caller.kind {
             caller_kind::ROOT | caller_kind::USER => {
                 let key = self
                     .access_key(&caller.access_key)
                     .filter(|k| k.active)
-                    .ok_or_else(|| gone(&caller.access_key))?;
+                    .ok_or_else(|| invalid_token(&caller.access_key))?;
                 if key.user.is_empty() {
                     return Ok(self.root());
                 }
-                self.user_resolved(&key.user).ok_or_else(|| gone(&caller.access_key))
+                self.resolve_user(&key.user).ok_or_else(|| invalid_token(&caller.access_key))
             }
             caller_kind::SESSION | caller_kind::USER_SESSION | caller_kind::FEDERATED_SESSION => {
                 if now >= caller.expires {
@@ -116,51 +126,55 @@ impl AccountState {
                         "The session has expired.",
                     ));
                 }
-                if self.has_revoked(&caller.lineage, caller.issued, now) {
+                if self.is_sign_in_revoked(&caller.lineage, caller.issued, now) {
                     let message = "The sign-in behind this session has ended, or has not arrived at this node yet.";
                     return Err(Rejection::new(RejectionKind::InvalidClientTokenId, message));
                 }
-                self.session(caller, now).ok_or_else(|| gone(&caller.access_key))
+                self.session(caller, now).ok_or_else(|| invalid_token(&caller.access_key))
             }
-            _ => Err(gone(&caller.access_key)),
+            _ => Err(invalid_token(&caller.access_key)),
         }
     }
 
-    /// The root user.
-    pub fn root(&self) -> Arc<Resolved> {
+    /// Returns the root user as a resolved caller.
+    pub fn root(&self) -> Arc<ResolvedCaller> {
         let principal = Principal::root(self.id()).in_partition(self.partition());
-        Arc::new(Resolved::new(principal, PolicySet::default()))
+        Arc::new(ResolvedCaller::new(principal, PolicySet::default()))
     }
 
-    fn memoised(
+    fn memoized(
         &self,
         name: String,
-        make: impl FnOnce() -> Option<Resolved>,
-    ) -> Option<Arc<Resolved>> {
-        if let Some(known) = self.memo.lock().get(&name) {
-            return Some(Arc::clone(known));
+        build: impl FnOnce() -> Option<ResolvedCaller>,
+    ) -> Option<Arc<ResolvedCaller>> {
+        if let Some(cached) = self.memo.lock().get(&name) {
+            return Some(Arc::clone(cached));
         }
-        // Who is not there is not remembered: anybody can think of names.
-        let made = Arc::new(make()?);
+        // Misses are not cached, because a client could fill the cache with made-up names.
+        let resolved = Arc::new(build()?);
         let mut memo = self.memo.lock();
         if memo.len() >= MEMO_MAX {
             memo.clear();
         }
-        memo.insert(name, Arc::clone(&made));
-        Some(made)
+        memo.insert(name, Arc::clone(&resolved));
+        Some(resolved)
     }
 
-    /// A user with its policies; the name in lower case.
-    pub fn user_resolved(&self, name: &str) -> Option<Arc<Resolved>> {
-        self.memoised(format!("user/{name}"), || self.compose_user(name))
+    /// Resolves a user and its policies. `name` must be lowercase.
+    pub fn resolve_user(&self, name: &str) -> Option<Arc<ResolvedCaller>> {
+        self.memoized(format!("user/{name}"), || self.compose_user(name))
     }
 
-    /// A session of a role, without session policies.
-    pub fn role_resolved(&self, role_id: &str, session: &str) -> Option<Arc<Resolved>> {
-        self.memoised(format!("role/{role_id}/{session}"), || self.compose_role(role_id, session))
+    /// Resolves a role session without session policies.
+    pub fn resolve_role_session(
+        &self,
+        role_id: &str,
+        session: &str,
+    ) -> Option<Arc<ResolvedCaller>> {
+        self.memoized(format!("role/{role_id}/{session}"), || self.compose_role(role_id, session))
     }
 
-    fn compose_user(&self, name: &str) -> Option<Resolved> {
+    fn compose_user(&self, name: &str) -> Option<ResolvedCaller> {
         let user = &self.users.get(name)?.value;
         let mut identity = self.policies_of(EntityKind::User, name);
         for group in self.groups_of(name) {
@@ -173,10 +187,10 @@ impl AccountState {
             user.tags.iter().map(|t| (t.key.as_str().into(), t.value.as_str().into())).collect();
         let boundary = self.boundary(&user.boundary);
         let policies = PolicySet { identity, boundary, ..PolicySet::default() };
-        Some(Resolved::new(principal, policies))
+        Some(ResolvedCaller::new(principal, policies))
     }
 
-    fn compose_role(&self, role_id: &str, session: &str) -> Option<Resolved> {
+    fn compose_role(&self, role_id: &str, session: &str) -> Option<ResolvedCaller> {
         let name = self.role_ids.get(role_id)?;
         let role = &self.roles.get(name)?.value;
         let identity = self.policies_of(EntityKind::Role, name);
@@ -187,28 +201,27 @@ impl AccountState {
             role.tags.iter().map(|t| (t.key.as_str().into(), t.value.as_str().into())).collect();
         let boundary = self.boundary(&role.boundary);
         let policies = PolicySet { identity, boundary, ..PolicySet::default() };
-        Some(Resolved::new(principal, policies))
+        Some(ResolvedCaller::new(principal, policies))
     }
 
-    /// The policies of a group; `None` where there is no such group.
+    /// Returns the policies of an IAM group, or `None` if the group does not exist.
     pub fn group_policies(&self, name: &str) -> Option<Vec<Arc<CompiledPolicy>>> {
         self.group(name)?;
         Some(self.policies_of(EntityKind::Group, &name.to_ascii_lowercase()))
     }
 
     fn policies_of(&self, kind: EntityKind, name: &str) -> Vec<Arc<CompiledPolicy>> {
-        // A policy that this build can't read may hold a deny.
+        // Fail closed: a policy that this build cannot parse might contain a deny.
         let inline = self.inline_states(kind, name).map(|i| i.compiled.clone());
         let managed = self.attached(kind, name).map(|arn| self.managed(arn));
         inline.chain(managed).filter_map(|policy| policy.or_else(deny_everything)).collect()
     }
 
-    /// What `AllowUsersToChangePassword` grants every user.
+    /// Returns the implicit policy that `AllowUsersToChangePassword` grants to every user.
     fn own_password_policy(&self) -> Option<Arc<CompiledPolicy>> {
         let policy = self.resource(ResourceKind::PasswordPolicy, &self.id().to_string())?;
-        let allows =
-            matches!(&policy.value.body, Some(Body::PasswordPolicy(p)) if p.users_may_change);
-        // Users change their own password alone: see the check of the command.
+        let allows = matches!(&policy.value.body, Some(ResourceBody::PasswordPolicy(p)) if p.users_can_change);
+        // `Resource` can be `*` because `check_own_password` limits users to their own password.
         let text = r#"{"Version":"2012-10-17","Statement":{"Sid":"AllowUsersToChangePassword","Effect":"Allow","Action":["iam:ChangePassword","iam:GetAccountPasswordPolicy"],"Resource":"*"}}"#;
         let document = allows.then(|| PolicyDocument::parse(text, PolicyKind::Identity).ok())??;
         let name = "AllowUsersToChangePassword".into();
@@ -216,7 +229,7 @@ impl AccountState {
         Some(Arc::new(CompiledPolicy::compile(source, &document)))
     }
 
-    /// A boundary whose policy is not there denies everything.
+    /// Returns the permissions boundary. If its policy is missing, the boundary denies everything.
     fn boundary(&self, arn: &str) -> Option<Arc<CompiledPolicy>> {
         if arn.is_empty() {
             return None;
@@ -225,7 +238,7 @@ impl AccountState {
     }
 }
 
-/// What stands in the place of a policy that is not there or can't be read.
+/// Returns the substitute for a policy that is missing or cannot be parsed.
 fn deny_everything() -> Option<Arc<CompiledPolicy>> {
     let text =
         r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;

@@ -1,9 +1,11 @@
-//! Commands: everything that changes an account or the directory, as it stands in the log.
-//! prost messages whose fields are only ever added. Values are as the caller typed them: they are checked when the command is applied.
+//! Commands that change an account or the directory, as stored in the Raft log.
+//!
+//! Commands are Protobuf messages, and fields are only ever added. Values are stored as the caller
+//! sent them and validated when the command is applied.
 
-/// Kinds of callers, as [`CallerRef::kind`] numbers them.
+/// Values of [`CallerRef::kind`].
 pub mod caller_kind;
-/// Whether a clock runs, as [`SetClock::run`] numbers it.
+/// Values of [`SetClock::run`].
 pub mod clock_run;
 mod lifecycle;
 mod objects;
@@ -19,7 +21,9 @@ pub use lifecycle::{Batch, CloseAccount, EraseAccount, ForgetAccount, ReserveAcc
 pub use objects::{Attach, ChangeResource, ChangeTags, Delete, ObjectKind, PutBoundary, PutInline};
 pub use reply::{OutcomeResult, Reply};
 
-use crate::{federation, membership, mfa, record, recovery, region, resource, secrets, sign_in};
+use crate::{
+    federation, membership, mfa, node_local, record, recovery, resource, secrets, sign_in,
+};
 
 macro_rules! commands {
     ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? })*) => {
@@ -31,517 +35,432 @@ macro_rules! commands {
 commands! {
     /// Creates a user.
     CreateUser {
-        /// Name.
         name: String = (string, tag = "1");
-        /// Path.
         path: String = (string, tag = "2");
-        /// `AIDA…`.
+        /// Unique ID (`AIDA...`).
         id: String = (string, tag = "3");
-        /// ARN of the boundary, or empty.
+        /// ARN of the permissions boundary, or empty for none.
         boundary: String = (string, tag = "4");
-        /// Tags.
         tags: Vec<record::Tag> = (message, repeated, tag = "5");
     }
-    /// Renames or moves a user.
+    /// Changes a user's name or path.
     UpdateUser {
-        /// Name.
         name: String = (string, tag = "1");
-        /// New name, or empty.
+        /// New name, or empty to keep the current one.
         new_name: String = (string, tag = "2");
-        /// New path, or empty.
+        /// New path, or empty to keep the current one.
         new_path: String = (string, tag = "3");
-        /// The etag that was read, or empty.
+        /// Expected etag, or empty for an unconditional update.
         etag: String = (string, tag = "4");
     }
-    /// Creates a group.
+    /// Creates an IAM group.
     CreateGroup {
-        /// Name.
         name: String = (string, tag = "1");
-        /// Path.
         path: String = (string, tag = "2");
-        /// `AGPA…`.
+        /// Unique ID (`AGPA...`).
         id: String = (string, tag = "3");
     }
-    /// Puts a user into a group, or takes it out.
+    /// Adds a user to an IAM group, or removes the user from it.
     Membership {
-        /// The group.
         group: String = (string, tag = "1");
-        /// The user.
         user: String = (string, tag = "2");
-        /// In, or out.
+        /// `true` to add, `false` to remove.
         member: bool = (bool, tag = "3");
     }
     /// Creates a role.
     CreateRole {
-        /// Name.
         name: String = (string, tag = "1");
-        /// Path.
         path: String = (string, tag = "2");
-        /// `AROA…`.
+        /// Unique ID (`AROA...`).
         id: String = (string, tag = "3");
-        /// Who may assume it.
+        /// Trust policy document, as JSON.
         trust_policy: String = (string, tag = "4");
-        /// What it is for.
         description: String = (string, tag = "5");
-        /// Longest session, in seconds; 0: the default.
+        /// Maximum session duration in seconds, or 0 for the default.
         session_seconds_max: u32 = (uint32, tag = "6");
-        /// ARN of the boundary, or empty.
+        /// ARN of the permissions boundary, or empty for none.
         boundary: String = (string, tag = "7");
-        /// Tags.
         tags: Vec<record::Tag> = (message, repeated, tag = "8");
-        /// Principals of the trust policy that the account's own group does not know, as the serving node found them.
+        /// Principals in the trust policy that belong to other accounts, as resolved by the serving
+        /// node.
         principals: Vec<record::TrustedPrincipal> = (message, repeated, tag = "190");
     }
-    /// Changes a role's trust policy, description or session length; empty and 0 leave things as they are.
+    /// Updates a role's trust policy, description or maximum session duration.
     UpdateRole {
-        /// Name.
         name: String = (string, tag = "1");
-        /// New trust policy, or empty.
+        /// New trust policy, or empty to keep the current one.
         trust_policy: String = (string, tag = "2");
-        /// New description.
+        /// New description, or `None` to keep the current one.
         description: Option<String> = (string, optional, tag = "3");
-        /// New longest session, in seconds, or 0.
+        /// New maximum session duration in seconds, or 0 to keep the current one.
         session_seconds_max: u32 = (uint32, tag = "4");
-        /// The etag that was read, or empty.
+        /// Expected etag, or empty for an unconditional update.
         etag: String = (string, tag = "5");
-        /// The call was `UpdateRoleDescription`, which needs another permission than `UpdateRole`.
-        description_alone: bool = (bool, tag = "6");
-        /// As [`CreateRole::principals`].
+        /// `true` for `UpdateRoleDescription`, which requires a different permission than
+        /// `UpdateRole`.
+        description_only: bool = (bool, tag = "6");
+        /// See [`CreateRole::principals`].
         principals: Vec<record::TrustedPrincipal> = (message, repeated, tag = "190");
     }
     /// Creates a managed policy with its first version.
     CreatePolicy {
-        /// Name.
         name: String = (string, tag = "1");
-        /// Path.
         path: String = (string, tag = "2");
-        /// `ANPA…`.
+        /// Unique ID (`ANPA...`).
         id: String = (string, tag = "3");
-        /// The document.
         document: String = (string, tag = "4");
-        /// What it is for.
         description: String = (string, tag = "5");
-        /// Tags.
         tags: Vec<record::Tag> = (message, repeated, tag = "6");
     }
     /// Adds a version to a managed policy.
     CreatePolicyVersion {
-        /// The policy.
         arn: String = (string, tag = "1");
-        /// The document.
         document: String = (string, tag = "2");
-        /// Whether it applies from now on.
+        /// `true` to make this the default version.
         set_default: bool = (bool, tag = "3");
     }
-    /// Lets another version of a managed policy apply, or deletes a version.
+    /// Sets the default version of a managed policy, or deletes a version.
     PolicyVersion {
-        /// The policy.
+        /// ARN of the policy.
         arn: String = (string, tag = "1");
-        /// 3 for `v3`.
+        /// Version number, such as 3 for `v3`.
         version: u32 = (uint32, tag = "2");
-        /// Delete it; else it becomes the default.
+        /// `true` to delete the version, `false` to make it the default.
         delete: bool = (bool, tag = "3");
     }
     /// Creates an access key.
     CreateAccessKey {
-        /// The user; empty: the root user.
+        /// User name, or empty for the root user.
         user: String = (string, tag = "1");
-        /// `AKIA…`.
+        /// Access key ID (`AKIA...`).
         id: String = (string, tag = "2");
         /// The secret, sealed with a cluster key.
         sealed_secret: Vec<u8> = (bytes = "vec", tag = "3");
     }
-    /// Switches an access key on or off, or deletes it.
+    /// Activates, deactivates or deletes an access key.
     UpdateAccessKey {
-        /// The user; empty: the root user.
+        /// User name, or empty for the root user.
         user: String = (string, tag = "1");
-        /// `AKIA…`.
+        /// Access key ID (`AKIA...`).
         id: String = (string, tag = "2");
-        /// On, or off.
+        /// New status. Ignored if `delete` is set.
         active: bool = (bool, tag = "3");
-        /// Delete it.
+        /// `true` to delete the key.
         delete: bool = (bool, tag = "4");
     }
-    /// Makes an account in its group. Follows [`ReserveAccount`].
+    /// Creates an account in its Raft group. Follows [`ReserveAccount`].
     InitAccount {
-        /// Its name.
         name: String = (string, tag = "1");
-        /// Its root e-mail address.
+        /// Email address of the root user.
         email: String = (string, tag = "2");
         /// The root user's first access key.
         root_key: Option<record::AccessKey> = (message, optional, tag = "3");
-        /// Its partition; empty: `aws`.
+        /// AWS partition, or empty for `aws`.
         partition: String = (string, tag = "120");
     }
-    /// Founds the cluster. Only into an empty directory.
+    /// Bootstraps the cluster. The directory must be empty.
     CreateCluster {
-        /// The cluster.
         cluster: Option<record::Cluster> = (message, optional, tag = "1");
-        /// Its nodes.
         nodes: Vec<record::Node> = (message, repeated, tag = "2");
-        /// Its groups, the directory first.
+        /// The initial Raft groups, starting with the directory.
         placements: Vec<record::Placement> = (message, repeated, tag = "3");
-        /// The operator's account.
+        /// The operator account.
         operator: Option<record::AccountPlacement> = (message, optional, tag = "4");
     }
-    /// Takes a node out.
+    /// Removes a node from the cluster.
     RemoveNode {
-        /// Its number.
+        /// Node ID.
         node: u64 = (uint64, tag = "1");
     }
-    /// Gives groups other voters. Their leaders carry it out and say so by [`VotersChanged`].
+    /// Assigns new voters to Raft groups. Each group's leader makes the change and reports
+    /// completion with [`VotersChanged`].
     ChangeVoters {
-        /// Which groups; none: all.
+        /// Raft groups to change, or empty for all.
         groups: Vec<u32> = (uint32, repeated, tag = "1");
-        /// Their voters from then on.
+        /// Node IDs of the new voters.
         voters: Vec<u64> = (uint64, repeated, tag = "2");
     }
-    /// Says that a group has the voters that it shall have, and no others.
+    /// Reports that a Raft group's voters now match its placement.
     VotersChanged {
-        /// The group.
         group: u32 = (uint32, tag = "1");
-        /// Which change: [`record::Placement::changes`].
+        /// The value of [`record::Placement::changes`] that this report completes.
         change: u64 = (uint64, tag = "2");
     }
-    /// Sets the clock that a cluster in development mode goes by.
+    /// Sets the virtual clock of a cluster in development mode.
     SetClock {
-        /// So many milliseconds later than it would be.
+        /// Milliseconds to advance the clock by.
         advance: u64 = (uint64, tag = "1");
         /// One of [`clock_run`].
         run: u32 = (uint32, tag = "2");
-        /// What the proposer's own clock says, in milliseconds since the Unix epoch.
-        real: u64 = (uint64, tag = "3");
+        /// The proposer's wall-clock time, in milliseconds since the Unix epoch.
+        wall_time: u64 = (uint64, tag = "3");
     }
-    /// Reserves an account's number and e-mail address in the directory.
+    /// Reserves an account ID and email address in the directory.
     ReserveAccount {
-        /// The account, not yet active.
+        /// Placement of the account, which is not yet active.
         placement: Option<record::AccountPlacement> = (message, optional, tag = "1");
     }
-    /// Says that an account's group has it.
+    /// Marks an account as active after its Raft group has created it.
     ActivateAccount {
-        /// The account.
         account: u64 = (uint64, tag = "1");
     }
-    /// Takes what nodes wrote into an account's own order. Only the cluster itself says so.
-    ImportRegion {
-        /// Quarantines of the account.
-        quarantines: Vec<region::Quarantine> = (message, repeated, tag = "1");
-        /// Sessions that are void.
-        voids: Vec<region::VoidSessions> = (message, repeated, tag = "2");
-        /// Ids of imported quarantines whose writers are distrusted.
+    /// Imports node-local records into an account's Raft log. Only the cluster itself can propose
+    /// this.
+    ImportLocalRecords {
+        /// Quarantines to import.
+        quarantines: Vec<node_local::Quarantine> = (message, repeated, tag = "1");
+        /// Session revocations to import.
+        revocations: Vec<node_local::SessionRevocation> = (message, repeated, tag = "2");
+        /// IDs of imported quarantines to remove because the nodes that wrote them were revoked.
         withdrawn: Vec<String> = (string, repeated, tag = "3");
     }
     /// Lifts quarantines.
     LiftQuarantine {
-        /// Those that the caller saw, as he saw them.
-        quarantines: Vec<region::Quarantine> = (message, repeated, tag = "1");
-        /// Whether the caller is a cluster operator, as the leader that proposes this has it from the directory.
+        /// The quarantines to lift, as the caller read them.
+        quarantines: Vec<node_local::Quarantine> = (message, repeated, tag = "1");
+        /// `true` if the caller is a cluster operator. The proposing leader determines this from
+        /// the directory.
         by_operator: bool = (bool, tag = "2");
     }
-    /// Creates the role of a service.
+    /// Creates a service-linked role.
     CreateServiceLinkedRole {
-        /// `autoscaling.amazonaws.com` and the like.
+        /// Service principal, such as `autoscaling.amazonaws.com`.
         service: String = (string, tag = "1");
-        /// What stands behind the role's name, or empty.
+        /// Custom suffix for the role name, or empty.
         suffix: String = (string, tag = "2");
-        /// What it is for.
         description: String = (string, tag = "3");
-        /// `AROA…`.
+        /// Unique ID (`AROA...`).
         id: String = (string, tag = "4");
     }
-    /// Deletes the role of a service.
+    /// Deletes a service-linked role.
     DeleteServiceLinkedRole {
-        /// Name.
         name: String = (string, tag = "1");
-        /// What makes the name of the task unique.
+        /// Unique suffix of the deletion task ID.
         task: String = (string, tag = "2");
     }
     /// Reserves an alias for an account in the directory.
     ReserveAlias {
-        /// The alias.
         alias: String = (string, tag = "1");
-        /// The account.
         account: u64 = (uint64, tag = "2");
     }
-    /// Gives aliases of an account up, unless they were reserved again meanwhile.
+    /// Releases an account's alias reservations, unless they were renewed in the meantime.
     ReleaseAlias {
-        /// The alias; empty: all of them but the one that is kept.
+        /// Alias to release, or empty to release all except `keep`.
         alias: String = (string, tag = "1");
-        /// The account.
         account: u64 = (uint64, tag = "2");
-        /// Log index of the directory up to which a reservation is meant.
-        upto: u64 = (uint64, tag = "3");
-        /// The alias that stays, where all others go; empty: none does.
-        kept: String = (string, tag = "4");
+        /// Only reservations made at or before this directory log index are released.
+        up_to: u64 = (uint64, tag = "3");
+        /// Alias to keep when releasing all, or empty to keep none.
+        keep: String = (string, tag = "4");
     }
-    /// Switches features of the organization on or off; what is absent stays.
+    /// Enables or disables organization features. Fields that are `None` are left unchanged.
     ChangeFeatures {
-        /// Whether the management account may manage the credentials of root users.
+        /// Allows the management account to manage root user credentials.
         root_credentials: Option<bool> = (bool, optional, tag = "1");
-        /// Whether it may act as them for a task.
+        /// Allows the management account to create task-scoped root sessions.
         root_sessions: Option<bool> = (bool, optional, tag = "2");
     }
-    /// Who asks, as it stands in the log.
+    /// A caller's identity, as stored in the Raft log.
     CallerRef {
         /// One of [`caller_kind`].
         kind: u32 = (uint32, tag = "1");
-        /// The account.
+        /// The caller's account ID.
         account: u64 = (uint64, tag = "2");
-        /// Of a session `AROA…` or `AIDA…`, empty for the root user.
+        /// For a session, the unique ID of its role (`AROA...`) or user (`AIDA...`). Empty for the
+        /// root user.
         id: String = (string, tag = "3");
-        /// The access key that signed; for a session a temporary one.
+        /// ID of the access key that signed the request. For a session, this is the temporary key.
         access_key: String = (string, tag = "4");
-        /// A session's name.
+        /// Session name.
         session: String = (string, tag = "5");
-        /// When a session ends, in milliseconds since the Unix epoch.
+        /// Session expiry, in milliseconds since the Unix epoch.
         expires: u64 = (uint64, tag = "6");
-        /// A session's policies, as JSON.
+        /// Session policies, as JSON.
         session_policies: Vec<String> = (string, repeated, tag = "7");
-        /// Whether a session has policies at all.
+        /// `true` if the session is restricted by session policies.
         has_session_policies: bool = (bool, tag = "8");
-        /// Principals and access keys by which a session came to be: unique ids, and `root`.
+        /// The principals and access keys that the session derives from, as unique IDs or `root`.
         lineage: Vec<String> = (string, repeated, tag = "20");
-        /// When a session was issued, in milliseconds since the Unix epoch.
+        /// Session issue time, in milliseconds since the Unix epoch.
         issued: u64 = (uint64, tag = "21");
-        /// What an identity provider said, where it was one that vouched for the session.
+        /// The identity provider's claims, if the session is federated.
         federation: Option<federation::Federation> = (message, optional, tag = "45");
-        /// A session's tags, those that it inherited among them.
+        /// Session tags, including inherited ones.
         session_tags: Vec<record::Tag> = (message, repeated, tag = "40");
-        /// Keys of those tags that sessions made from this one have too.
+        /// Keys of the session tags that are passed on through role chaining.
         transitive_tag_keys: Vec<String> = (string, repeated, tag = "41");
-        /// The name that sticks to a session and to all made from it; empty: none.
+        /// Source identity, which is passed on through role chaining. Empty if not set.
         source_identity: String = (string, tag = "42");
-        /// When a code of an MFA device was given for a session, in milliseconds since the Unix epoch.
+        /// Time of the session's MFA authentication, in milliseconds since the Unix epoch.
         mfa_at: Option<u64> = (uint64, optional, tag = "43");
-        /// By how many milliseconds the time of issue is dated ahead, behind a time before which sessions are void.
+        /// Milliseconds by which `issued` was moved forward to fall after a session revocation
+        /// time.
         issued_ahead: u64 = (uint64, tag = "191");
     }
-    /// A condition key that the serving node captured.
+    /// A condition key and its values, as captured by the serving node.
     ContextEntry {
-        /// The key.
         key: String = (string, tag = "1");
-        /// Its values.
         values: Vec<String> = (string, repeated, tag = "2");
     }
-    /// The condition keys of a call in few bytes.
-    Circumstances {
-        /// `aws:EpochTime`, and `aws:CurrentTime` with it; 0: others say so, or nobody.
-        second: u64 = (uint64, tag = "1");
-        /// `aws:SecureTransport`: 1 false, 2 true.
+    /// Compact encoding of a request's condition keys.
+    CompactContext {
+        /// `aws:EpochTime` and `aws:CurrentTime`, or 0 if they are absent or stored in `others`.
+        epoch_seconds: u64 = (uint64, tag = "1");
+        /// `aws:SecureTransport`: 0 if absent, 1 if false, 2 if true.
         secure: u32 = (uint32, tag = "2");
-        /// `aws:ViaAWSService`: 1 false, 2 true.
+        /// `aws:ViaAWSService`: 0 if absent, 1 if false, 2 if true.
         via_service: u32 = (uint32, tag = "3");
         /// `aws:RequestedRegion`, or empty.
         region: String = (string, tag = "4");
         /// `aws:SourceIp`, or empty.
-        address: String = (string, tag = "5");
+        source_ip: String = (string, tag = "5");
         /// `aws:UserAgent`, or empty.
-        agent: String = (string, tag = "6");
+        user_agent: String = (string, tag = "6");
         /// All other keys.
         others: Vec<ContextEntry> = (message, repeated, tag = "7");
     }
-    /// A command on its way into the log.
+    /// A command with its caller and request metadata. This is the payload of a Raft log entry.
     Envelope {
-        /// The caller's name for this request; empty: it is not remembered.
+        /// Idempotency key, or empty if retries are not deduplicated.
         request_id: String = (string, tag = "1");
-        /// The account that it changes.
+        /// ID of the account to change.
         account: u64 = (uint64, tag = "2");
-        /// Who asks.
         caller: Option<CallerRef> = (message, optional, tag = "3");
         /// W3C `traceparent` of the request.
         trace: String = (string, tag = "5");
-        /// Encoded [`Circumstances`]. They are decoded lazily, since few policies need them.
-        circumstances: Bytes = (bytes = "bytes", tag = "6");
-        /// The call's event for the audit trail. No state depends on it.
+        /// Encoded [`CompactContext`]. It is decoded lazily because few policies need it.
+        request_context: Bytes = (bytes = "bytes", tag = "6");
+        /// Encoded audit event for the request. It does not affect the state.
         audit: Bytes = (bytes = "bytes", tag = "7");
-        /// What to do.
         command: Option<Command> = (oneof = "Command", tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 40, 41, 42, 43, 44, 45, 46, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, 140, 141, 150, 180, 181, 182, 183, 200, 210, 211");
     }
-    /// What became of a command.
+    /// The result of applying a command.
     Outcome {
-        /// One of the two.
         result: Option<OutcomeResult> = (oneof = "OutcomeResult", tags = "1, 2");
-        /// True if this is the stored outcome of an earlier command with the same request id.
+        /// `true` if this is the stored outcome of an earlier command with the same request ID.
         is_replay: bool = (bool, tag = "3");
     }
-    /// What a command gives back.
-    ReplyBox {
-        /// The entity.
+    /// A successful reply and its revision.
+    VersionedReply {
         reply: Option<Reply> = (oneof = "Reply", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 20, 45, 140");
-        /// Log index at which the entity last changed: its etag.
+        /// Log index at which the entity last changed. Used as its etag.
         revision: u64 = (uint64, tag = "16");
     }
 }
 
-/// What is to be done.
+/// An operation on an account or the directory. See each payload type for details.
 #[derive(Clone, PartialEq, Eq, Oneof)]
 pub enum Command {
-    /// See [`CreateUser`].
     #[prost(message, tag = "16")]
     CreateUser(CreateUser),
-    /// See [`UpdateUser`].
     #[prost(message, tag = "17")]
     UpdateUser(UpdateUser),
-    /// See [`Delete`].
     #[prost(message, tag = "18")]
     Delete(Delete),
-    /// See [`CreateGroup`].
     #[prost(message, tag = "19")]
     CreateGroup(CreateGroup),
-    /// See [`Membership`].
     #[prost(message, tag = "20")]
     Membership(Membership),
-    /// See [`CreateRole`].
     #[prost(message, tag = "21")]
     CreateRole(CreateRole),
-    /// See [`UpdateRole`].
     #[prost(message, tag = "22")]
     UpdateRole(UpdateRole),
-    /// See [`PutBoundary`].
     #[prost(message, tag = "23")]
     PutBoundary(PutBoundary),
-    /// See [`CreatePolicy`].
     #[prost(message, tag = "24")]
     CreatePolicy(CreatePolicy),
-    /// See [`CreatePolicyVersion`].
     #[prost(message, tag = "25")]
     CreatePolicyVersion(CreatePolicyVersion),
-    /// See [`PolicyVersion`].
     #[prost(message, tag = "26")]
     PolicyVersion(PolicyVersion),
-    /// See [`Attach`].
     #[prost(message, tag = "27")]
     Attach(Attach),
-    /// See [`PutInline`].
     #[prost(message, tag = "28")]
     PutInline(PutInline),
-    /// See [`CreateAccessKey`].
     #[prost(message, tag = "29")]
     CreateAccessKey(CreateAccessKey),
-    /// See [`UpdateAccessKey`].
     #[prost(message, tag = "30")]
     UpdateAccessKey(UpdateAccessKey),
-    /// See [`InitAccount`].
     #[prost(message, tag = "31")]
     InitAccount(InitAccount),
-    /// See [`CreateCluster`].
     #[prost(message, tag = "40")]
     CreateCluster(CreateCluster),
-    /// See [`RegisterNode`].
     #[prost(message, tag = "41")]
     RegisterNode(RegisterNode),
-    /// See [`RemoveNode`].
     #[prost(message, tag = "42")]
     RemoveNode(RemoveNode),
-    /// See [`ReserveAccount`].
     #[prost(message, tag = "43")]
     ReserveAccount(ReserveAccount),
-    /// See [`ActivateAccount`].
     #[prost(message, tag = "44")]
     ActivateAccount(ActivateAccount),
-    /// See [`ChangeVoters`].
     #[prost(message, tag = "45")]
     ChangeVoters(ChangeVoters),
-    /// See [`VotersChanged`].
     #[prost(message, tag = "46")]
     VotersChanged(VotersChanged),
-    /// See [`ImportRegion`].
     #[prost(message, tag = "60")]
-    ImportRegion(ImportRegion),
-    /// See [`LiftQuarantine`].
+    ImportRegion(ImportLocalRecords),
     #[prost(message, tag = "61")]
     LiftQuarantine(LiftQuarantine),
-    /// See [`ChangeResource`].
     #[prost(message, tag = "70")]
     ChangeResource(ChangeResource),
-    /// See [`ChangeTags`].
     #[prost(message, tag = "71")]
     ChangeTags(ChangeTags),
-    /// See [`resource::UpdateGroup`].
     #[prost(message, tag = "72")]
     UpdateGroup(resource::UpdateGroup),
-    /// See [`CreateServiceLinkedRole`].
     #[prost(message, tag = "100")]
     CreateServiceLinkedRole(CreateServiceLinkedRole),
-    /// See [`DeleteServiceLinkedRole`].
     #[prost(message, tag = "101")]
     DeleteServiceLinkedRole(DeleteServiceLinkedRole),
-    /// See [`ReserveAlias`].
     #[prost(message, tag = "102")]
     ReserveAlias(ReserveAlias),
-    /// See [`ReleaseAlias`].
     #[prost(message, tag = "103")]
     ReleaseAlias(ReleaseAlias),
-    /// See [`ChangeFeatures`].
     #[prost(message, tag = "104")]
     ChangeFeatures(ChangeFeatures),
-    /// See [`federation::ChangeOutbound`].
     #[prost(message, tag = "90")]
     ChangeOutbound(federation::ChangeOutbound),
-    /// See [`ReserveAccessKey`].
     #[prost(message, tag = "120")]
     ReserveAccessKey(ReserveAccessKey),
-    /// See [`CloseAccount`].
     #[prost(message, tag = "121")]
     CloseAccount(CloseAccount),
-    /// See [`EraseAccount`].
     #[prost(message, tag = "122")]
     EraseAccount(EraseAccount),
-    /// See [`crate::SetQuota`].
     #[prost(message, tag = "200")]
     SetQuota(crate::SetQuota),
-    /// See [`ForgetAccount`].
     #[prost(message, tag = "123")]
     ForgetAccount(ForgetAccount),
-    /// See [`Batch`].
     #[prost(message, tag = "124")]
     Batch(Batch),
-    /// See [`mfa::EnableMfaDevice`].
     #[prost(message, tag = "80")]
     EnableMfaDevice(mfa::EnableMfaDevice),
-    /// See [`mfa::ResyncMfaDevice`].
     #[prost(message, tag = "81")]
     ResyncMfaDevice(mfa::ResyncMfaDevice),
-    /// See [`mfa::DeactivateMfaDevice`].
     #[prost(message, tag = "82")]
     DeactivateMfaDevice(mfa::DeactivateMfaDevice),
-    /// See [`mfa::UseMfaCode`].
     #[prost(message, tag = "83")]
     UseMfaCode(mfa::UseMfaCode),
-    /// See [`mfa::ChangePassword`].
     #[prost(message, tag = "84")]
     ChangePassword(mfa::ChangePassword),
-    /// See [`membership::AddSigningKey`].
     #[prost(message, tag = "130")]
     AddSigningKey(membership::AddSigningKey),
-    /// See [`membership::SetIssuing`].
     #[prost(message, tag = "131")]
     SetIssuing(membership::SetIssuing),
-    /// See [`SetClock`].
     #[prost(message, tag = "150")]
     SetClock(SetClock),
-    /// See [`membership::ChangeMembership`].
     #[prost(message, tag = "140")]
     ChangeMembership(membership::ChangeMembership),
-    /// See [`membership::Relocate`].
     #[prost(message, tag = "141")]
-    Relocate(membership::Relocate),
-    /// See [`RaiseVersion`].
+    Relocate(membership::Migrate),
     #[prost(message, tag = "181")]
     RaiseVersion(RaiseVersion),
-    /// See [`AnnounceNode`].
     #[prost(message, tag = "182")]
     AnnounceNode(AnnounceNode),
-    /// See [`secrets::Reseal`].
     #[prost(message, tag = "183")]
     Reseal(secrets::Reseal),
-    /// See [`recovery::RecoverGroups`].
     #[prost(message, tag = "180")]
     RecoverGroups(recovery::RecoverGroups),
-    /// See [`sign_in::SignIn`].
     #[prost(message, tag = "210")]
     SignIn(Box<sign_in::SignIn>),
-    /// See [`sign_in::ChangeSignIn`].
     #[prost(message, tag = "211")]
     ChangeSignIn(sign_in::ChangeSignIn),
 }

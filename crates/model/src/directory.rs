@@ -1,4 +1,5 @@
-//! Group 0: the cluster, its nodes, its groups, and which account lives where.
+//! The directory (Raft group 0), which stores the cluster's nodes, Raft groups and account
+//! placements.
 
 mod closing;
 mod keys;
@@ -15,123 +16,128 @@ use tidegate_policy::AccountId;
 use tidegate_replica::{GroupId, Record};
 
 use crate::{
-    Command, Envelope, Key, Outcome, Place, Reply,
-    apply::{Changes, check_batch, check_request_id, check_sizes, merge, origin, raised, records},
-    command::{ReplyBox, SetClock, caller_kind, clock_run},
+    Command, Envelope, Key, LocalPlacement, Outcome, Reply,
+    apply::{
+        Changes, check_batch, check_request_id, check_sizes, merge, origin, raise_version, records,
+    },
+    command::{SetClock, VersionedReply, caller_kind, clock_run},
+    idempotency::IdempotencyStore,
     record::{
-        AccountPlacement, ApplyVersion, Cluster, Departed, EmailOwner, Features, KeyOwner, Node,
-        Placement, SigningKey, VirtualClock,
+        AccountPlacement, ApplyVersion, Cluster, DepartedNode, EmailOwner, Features, KeyOwner,
+        Node, Placement, SigningKey, VirtualClock,
     },
     rejection::{Rejection, RejectionKind},
-    requests::Requests,
-    state::{Applied, BadRecord, LocalRow},
+    state::{ApplyOutput, BadRecord, LocalRow},
 };
 
-/// How many voters a group may have: an even number is no safer than the odd one before it.
-const VOTERS: [usize; 4] = [1, 3, 5, 7];
+/// Allowed numbers of voters. An even number tolerates no more failures than the odd number below
+/// it.
+const VALID_VOTER_COUNTS: [usize; 4] = [1, 3, 5, 7];
 
-/// Partitions that an account may be of; empty: `aws`.
+/// Valid AWS partitions. Empty means `aws`.
 const PARTITIONS: [&str; 4] = ["", "aws", "aws-cn", "aws-us-gov"];
 
-/// How far the clock of a cluster in development mode may be from the nodes' own, in milliseconds: ten years, longer than anything lasts
-/// that a test lets pass.
-const CLOCK_OFF_MILLIS_MAX: u64 = 3_650 * 24 * 3_600_000;
+/// Maximum offset of the development-mode clock from wall-clock time. Ten years is longer than any
+/// expiry that a test needs to reach.
+const CLOCK_OFFSET_MILLIS_MAX: u64 = 3_650 * 24 * 3_600_000;
 
-/// The directory as a persistent value.
+/// The directory's state machine. Clones are cheap because they share structure.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DirectoryState {
     cluster: Option<Arc<Cluster>>,
     nodes: OrdMap<u64, Arc<Node>>,
-    departed: OrdMap<u64, Arc<Departed>>,
+    departed: OrdMap<u64, Arc<DepartedNode>>,
     placements: OrdMap<u32, Arc<Placement>>,
     accounts: OrdMap<u64, Arc<AccountPlacement>>,
-    /// Accounts that are being moved.
-    moving: OrdSet<u64>,
-    /// Numbers of accounts that are gone.
+    /// Accounts with a migration in progress.
+    migrating: OrdSet<u64>,
+    /// IDs of closed accounts, which are never reused.
     closed: OrdSet<u64>,
     emails: OrdMap<Arc<str>, u64>,
-    /// The account of an alias, and the log index at which it was reserved.
+    /// The account that owns each alias, and the log index of the reservation.
     aliases: OrdMap<Arc<str>, (u64, u64)>,
     features: Features,
-    /// Access key ids that were chosen, with the account of each.
-    keys: OrdMap<Arc<str>, u64>,
-    /// By node and number.
+    /// The account that owns each custom access key ID.
+    reserved_keys: OrdMap<Arc<str>, u64>,
+    /// Keyed by node ID and key number.
     signing_keys: OrdMap<(u64, u32), Arc<SigningKey>>,
-    requests: Requests,
+    requests: IdempotencyStore,
     version: Option<u32>,
 }
 
-fn read<M: Message + Default>(value: &Bytes) -> Result<M, BadRecord> {
+fn decode<M: Message + Default>(value: &Bytes) -> Result<M, BadRecord> {
     M::decode(value.clone()).map_err(|e| BadRecord(e.to_string()))
 }
 
 impl DirectoryState {
-    /// The cluster; `None` before it was founded.
+    /// Returns the cluster record, or `None` before bootstrap.
     pub fn cluster(&self) -> Option<&Cluster> {
         self.cluster.as_deref()
     }
 
-    /// The version that the directory is applied by.
+    /// Returns the directory's apply version.
     pub fn version(&self) -> u32 {
         self.version.unwrap_or(1)
     }
 
-    /// All nodes, ordered by number.
+    /// Returns all nodes, ordered by ID.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes.values().map(|n| &**n)
     }
 
-    /// A node by number.
+    /// Returns the node with the given ID.
     pub fn node(&self, id: u64) -> Option<&Node> {
         self.nodes.get(&id).map(|n| &**n)
     }
 
-    /// A node that was taken out.
-    pub fn departed(&self, id: u64) -> Option<&Departed> {
+    /// Returns the record of a removed or evicted node.
+    pub fn departed(&self, id: u64) -> Option<&DepartedNode> {
         self.departed.get(&id).map(|n| &**n)
     }
 
-    /// All groups, ordered by number; the directory is the first.
+    /// Returns the placements of all Raft groups, ordered by ID. The directory is first.
     pub fn placements(&self) -> impl Iterator<Item = &Placement> {
         self.placements.values().map(|p| &**p)
     }
 
-    /// A group's home.
+    /// Returns the placement of a Raft group.
     pub fn placement(&self, group: GroupId) -> Option<&Placement> {
         self.placements.get(&group.0).map(|p| &**p)
     }
 
-    /// All accounts, ordered by number.
+    /// Returns all accounts, ordered by ID.
     pub fn accounts(&self) -> impl Iterator<Item = &AccountPlacement> {
         self.accounts.values().map(|a| &**a)
     }
 
-    /// Accounts that are being moved to another group, ordered by number.
-    pub fn moving(&self) -> impl Iterator<Item = &AccountPlacement> {
-        self.moving.iter().filter_map(|a| self.accounts.get(a)).map(|a| &**a)
+    /// Returns the accounts that are migrating to another Raft group, ordered by ID.
+    pub fn migrating(&self) -> impl Iterator<Item = &AccountPlacement> {
+        self.migrating.iter().filter_map(|a| self.accounts.get(a)).map(|a| &**a)
     }
 
-    /// Where an account lives.
+    /// Returns the placement of an account.
     pub fn account(&self, id: AccountId) -> Option<&AccountPlacement> {
         self.accounts.get(&id.as_u64()).map(|a| &**a)
     }
 
-    /// True if an account of this number was closed.
+    /// Returns `true` if an account with this ID was closed.
     pub fn was_closed(&self, account: u64) -> bool {
         self.closed.contains(&account)
     }
 
-    /// The keys that a node signs with, or did, the oldest first; also of a node that is a member no more.
+    /// Returns a node's current and former signing keys, oldest first. The keys remain after the
+    /// node leaves the cluster.
     pub fn signing_keys_of(&self, node: u64) -> impl Iterator<Item = &SigningKey> {
         self.signing_keys.range((node, 0)..=(node, u32::MAX)).map(|(_, key)| &**key)
     }
 
-    /// Whether any node has a key.
+    /// Returns `true` if any node has a signing key.
     pub fn has_signing_keys(&self) -> bool {
         !self.signing_keys.is_empty()
     }
 
-    /// The group in which a new account is to live: the account's number decides, among the groups whose home is the directory's.
+    /// Returns the Raft group for a new account, chosen by a hash of its ID from the groups in the
+    /// directory's home region.
     pub fn group_for(&self, account: u64) -> Option<GroupId> {
         let home = &self.placements.get(&0)?.region;
         let groups = self.placements.values().filter(|p| p.group != 0 && p.region == *home);
@@ -140,41 +146,45 @@ impl DirectoryState {
         groups.get(n.checked_rem(groups.len())?).map(|g| GroupId(*g))
     }
 
-    /// The features of the organization that are switched on.
+    /// Returns the enabled organization features.
     pub fn features(&self) -> Features {
         self.features
     }
 
-    /// The account that an alias is reserved for.
+    /// Returns the account that has reserved `alias`.
     pub fn alias(&self, alias: &str) -> Option<u64> {
         self.aliases.get(alias).map(|(account, _)| *account)
     }
 
-    /// The account whose root user has this e-mail address.
+    /// Returns the account whose root user has this email address, ignoring case.
     pub fn email(&self, email: &str) -> Option<u64> {
         self.emails.get(email.to_ascii_lowercase().as_str()).copied()
     }
 
-    /// Takes a record in: the only way in which the directory changes.
-    pub fn absorb(&mut self, record: &Record) -> Result<(), BadRecord> {
+    /// Applies a record to the state. All changes to the directory go through this method.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the record cannot be decoded or does not belong to the directory.
+    pub fn apply_record(&mut self, record: &Record) -> Result<(), BadRecord> {
         let key = Key::decode(&record.key).ok_or_else(|| BadRecord("an unknown key".to_owned()))?;
         let value = record.value.as_ref();
         match key {
-            Key::Cluster => self.cluster = value.map(read).transpose()?.map(Arc::new),
-            Key::Node(n) => match value.map(read).transpose()? {
+            Key::Cluster => self.cluster = value.map(decode).transpose()?.map(Arc::new),
+            Key::Node(n) => match value.map(decode).transpose()? {
                 Some(node) => drop(self.nodes.insert(n, Arc::new(node))),
                 None => drop(self.nodes.remove(&n)),
             },
-            Key::Departed(n) => match value.map(read).transpose()? {
+            Key::Departed(n) => match value.map(decode).transpose()? {
                 Some(node) => drop(self.departed.insert(n, Arc::new(node))),
                 None => drop(self.departed.remove(&n)),
             },
-            Key::Placement(g) => match value.map(read).transpose()? {
+            Key::Placement(g) => match value.map(decode).transpose()? {
                 Some(placement) => drop(self.placements.insert(g, Arc::new(placement))),
                 None => drop(self.placements.remove(&g)),
             },
             Key::AccountPlacement(a) => {
-                let account = value.map(read::<AccountPlacement>).transpose()?;
+                let account = value.map(decode::<AccountPlacement>).transpose()?;
                 if account.as_ref().is_some_and(|account| account.closed != 0) {
                     self.closed.insert(a);
                 } else {
@@ -182,20 +192,20 @@ impl DirectoryState {
                 }
                 let account = account.filter(|account| account.closed == 0);
                 if account.as_ref().is_some_and(|account| account.previous != 0) {
-                    self.moving.insert(a);
+                    self.migrating.insert(a);
                 } else {
-                    self.moving.remove(&a);
+                    self.migrating.remove(&a);
                 }
                 match account {
                     Some(account) => drop(self.accounts.insert(a, Arc::new(account))),
                     None => drop(self.accounts.remove(&a)),
                 }
             }
-            Key::Email(e) => match value.map(read::<EmailOwner>).transpose()? {
+            Key::Email(e) => match value.map(decode::<EmailOwner>).transpose()? {
                 Some(owner) => drop(self.emails.insert(e.into(), owner.account)),
                 None => drop(self.emails.remove(e.as_str())),
             },
-            Key::Alias(a) => match value.map(read::<EmailOwner>).transpose()? {
+            Key::Alias(a) => match value.map(decode::<EmailOwner>).transpose()? {
                 Some(owner) => {
                     self.aliases.insert(a.into(), (owner.account, record.stamp.revision));
                 }
@@ -204,14 +214,14 @@ impl DirectoryState {
                 }
             },
             Key::ApplyVersion(0) => {
-                self.version = value.map(read::<ApplyVersion>).transpose()?.map(|v| v.version);
+                self.version = value.map(decode::<ApplyVersion>).transpose()?.map(|v| v.version);
             }
-            Key::Features => self.features = value.map(read).transpose()?.unwrap_or_default(),
-            Key::ChosenKey(id) => match value.map(read::<KeyOwner>).transpose()? {
-                Some(owner) => drop(self.keys.insert(id.into(), owner.account)),
-                None => drop(self.keys.remove(id.as_str())),
+            Key::Features => self.features = value.map(decode).transpose()?.unwrap_or_default(),
+            Key::ChosenKey(id) => match value.map(decode::<KeyOwner>).transpose()? {
+                Some(owner) => drop(self.reserved_keys.insert(id.into(), owner.account)),
+                None => drop(self.reserved_keys.remove(id.as_str())),
             },
-            Key::SigningKey(node, number) => match value.map(read).transpose()? {
+            Key::SigningKey(node, number) => match value.map(decode).transpose()? {
                 Some(key) => drop(self.signing_keys.insert((node, number), Arc::new(key))),
                 None => drop(self.signing_keys.remove(&(node, number))),
             },
@@ -220,45 +230,50 @@ impl DirectoryState {
         Ok(())
     }
 
-    /// Takes in a row that [`Applied::local`] gave before.
-    pub fn absorb_local(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
-        self.requests.absorb(key, value)
+    /// Restores a row that was previously returned in [`ApplyOutput::local`].
+    pub fn apply_local_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
+        self.requests.apply_row(key, value)
     }
 
-    /// The rows that the directory keeps for itself.
+    /// Returns the directory's local rows, which contain its idempotency records.
     pub fn local_rows(&self) -> impl Iterator<Item = LocalRow> + '_ {
         self.requests.rows()
     }
 
-    /// Applies a command at a log index with the entry's time. The proposer has authorized it by a fresh read of the caller's group.
-    pub fn apply(&mut self, index: u64, time: u64, envelope: &Envelope) -> Applied {
-        if let Some(outcome) = self.requests.recall(envelope) {
-            return Applied { records: Vec::new(), local: Vec::new(), outcome };
+    /// Applies the command in the log entry with the given index and timestamp.
+    ///
+    /// The proposer must already have authorized it with a fresh read of the caller's Raft group.
+    pub fn apply(&mut self, index: u64, time: u64, envelope: &Envelope) -> ApplyOutput {
+        if let Some(outcome) = self.requests.lookup(envelope) {
+            return ApplyOutput { records: Vec::new(), local: Vec::new(), outcome };
         }
         let before = self.clone();
-        let done = check_request_id(envelope)
+        let result = check_request_id(envelope)
             .and_then(|()| self.execute(index, time, envelope))
             .and_then(|(records, reply)| {
-                let outcome = Outcome::new(Ok(ReplyBox { reply: Some(reply), revision: index }));
+                let outcome =
+                    Outcome::new(Ok(VersionedReply { reply: Some(reply), revision: index }));
                 check_sizes(&records, &outcome)?;
                 for record in &records {
-                    self.absorb(record).map_err(|bad| Rejection::invalid(bad.to_string()))?;
+                    self.apply_record(record)
+                        .map_err(|error| Rejection::invalid(error.to_string()))?;
                 }
                 Ok((records, outcome))
             });
-        let (records, outcome) = done.unwrap_or_else(|rejection| {
+        let (records, outcome) = result.unwrap_or_else(|rejection| {
             *self = before;
             (Vec::new(), Outcome::new(Err(rejection)))
         });
         let local = if records.is_empty() {
             Vec::new()
         } else {
-            self.requests.remember(envelope, time, &outcome)
+            self.requests.record(envelope, time, &outcome)
         };
-        Applied { records, local, outcome }
+        ApplyOutput { records, local, outcome }
     }
 
-    /// The records that a command becomes. A batch's commands each see those before them.
+    /// Returns the records that a command writes. Each command in a batch sees the effects of the
+    /// earlier ones.
     fn execute(
         &self,
         index: u64,
@@ -268,21 +283,23 @@ impl DirectoryState {
         let mut changes = Changes::default();
         let Some(Command::Batch(batch)) = &envelope.command else {
             let reply = self.run(time, envelope, &mut changes)?;
-            let place = Place::default();
-            let records = records(origin(GroupId::DIRECTORY), index, &place, changes.writes);
+            let placement = LocalPlacement::default();
+            let records = records(origin(GroupId::DIRECTORY), index, &placement, changes.writes);
             return Ok((records, reply));
         };
         check_batch(envelope, batch)?;
         let mut state = self.clone();
-        let mut all = Vec::new();
+        let mut merged = Vec::new();
         for inner in &batch.commands {
             let (records, _reply) = state.execute(index, time, inner)?;
             for record in &records {
-                state.absorb(record).map_err(|bad| Rejection::invalid(bad.to_string()))?;
+                state
+                    .apply_record(record)
+                    .map_err(|error| Rejection::invalid(error.to_string()))?;
             }
-            merge(&mut all, records);
+            merge(&mut merged, records);
         }
-        Ok((all, Reply::Done(true)))
+        Ok((merged, Reply::Done(true)))
     }
 
     fn run(
@@ -298,16 +315,16 @@ impl DirectoryState {
             Some(Command::ChangeMembership(c)) => self.change_membership(time, c, changes),
             Some(Command::RaiseVersion(c)) => {
                 let group = GroupId::DIRECTORY;
-                changes.writes.extend(raised(envelope, c.version, self.version(), group)?);
+                changes.writes.extend(raise_version(envelope, c.version, self.version(), group)?);
                 Ok(Reply::Done(true))
             }
             Some(Command::AnnounceNode(c)) => self.announce_node(c, changes),
             Some(Command::RecoverGroups(c)) => self.recover_groups(time, c, changes),
             Some(Command::ChangeVoters(c)) => self.change_voters(c, changes),
             Some(Command::AddSigningKey(c)) => {
-                let system =
+                let is_system =
                     envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
-                self.add_signing_key(time, system, c, changes)
+                self.add_signing_key(time, is_system, c, changes)
             }
             Some(Command::SetIssuing(c)) => self.set_issuing(c, changes),
             Some(Command::SetClock(c)) => self.set_clock(c, changes),
@@ -327,11 +344,13 @@ impl DirectoryState {
             }
             Some(Command::ReserveAlias(c)) => self.reserve_alias(c, changes),
             Some(Command::ReleaseAlias(c)) => {
-                let meant = |alias: &str, (account, at): &(u64, u64)| {
-                    let named = if c.alias.is_empty() { alias != c.kept } else { alias == c.alias };
-                    named && *account == c.account && *at <= c.upto
+                let should_release = |alias: &str, (account, reserved_at): &(u64, u64)| {
+                    let is_selected =
+                        if c.alias.is_empty() { alias != c.keep } else { alias == c.alias };
+                    is_selected && *account == c.account && *reserved_at <= c.up_to
                 };
-                for (alias, _) in self.aliases.iter().filter(|(a, owner)| meant(a, owner)) {
+                for (alias, _) in self.aliases.iter().filter(|(a, owner)| should_release(a, owner))
+                {
                     changes.delete(Key::Alias(alias.to_string()));
                 }
                 Ok(Reply::Done(true))
@@ -374,7 +393,7 @@ impl DirectoryState {
         Ok(Reply::Done(true))
     }
 
-    /// An alias is one account's in the whole cluster.
+    /// Reserves an alias. Aliases are unique across the cluster.
     fn reserve_alias(
         &self,
         c: &crate::command::ReserveAlias,
@@ -398,7 +417,7 @@ impl DirectoryState {
         changes: &mut Changes,
     ) -> Result<Reply, Rejection> {
         let voters: BTreeSet<u64> = c.voters.iter().copied().collect();
-        if voters.len() != c.voters.len() || !VOTERS.contains(&voters.len()) {
+        if voters.len() != c.voters.len() || !VALID_VOTER_COUNTS.contains(&voters.len()) {
             let message = "A group has three, five or seven voters, or one, each named once.";
             return Err(Rejection::invalid(message));
         }
@@ -408,9 +427,9 @@ impl DirectoryState {
             let node = node.ok_or_else(|| Rejection::no_such("node", &format!("n{voter}")))?;
             regions.insert(node.region.as_str());
         }
-        let all = || self.placements.keys().copied().collect();
+        let all_groups = || self.placements.keys().copied().collect();
         let groups: BTreeSet<u32> =
-            if c.groups.is_empty() { all() } else { c.groups.iter().copied().collect() };
+            if c.groups.is_empty() { all_groups() } else { c.groups.iter().copied().collect() };
         for group in groups {
             let placement = self
                 .placements
@@ -423,7 +442,7 @@ impl DirectoryState {
                 );
                 return Err(Rejection::invalid(message));
             }
-            let leaving = placement.speakers().filter(|n| !voters.contains(n)).collect();
+            let leaving = placement.members().filter(|n| !voters.contains(n)).collect();
             let changed = Placement {
                 voters: voters.iter().copied().collect(),
                 leaving,
@@ -442,12 +461,16 @@ impl DirectoryState {
         changes: &mut Changes,
     ) -> Reply {
         let placement = self.placements.get(&c.group).filter(|p| p.changes == c.change);
-        // A later change has its own end.
+        // Ignore a report for a superseded change. The later change is reported separately.
         if let Some(placement) = placement {
             let settled = Placement {
                 leaving: Vec::new(),
                 settled: c.change,
-                former: Self::retired(&placement.former, placement.leaving.iter().copied(), time),
+                former_voters: Self::updated_former_voters(
+                    &placement.former_voters,
+                    placement.leaving.iter().copied(),
+                    time,
+                ),
                 ..(**placement).clone()
             };
             changes.put(Key::Placement(c.group), &settled);
@@ -455,32 +478,32 @@ impl DirectoryState {
         Reply::Done(true)
     }
 
-    /// Sets the clock that the cluster goes by. It never goes back.
+    /// Sets the cluster's virtual clock, which never moves backward.
     fn set_clock(&self, c: &SetClock, changes: &mut Changes) -> Result<Reply, Rejection> {
         let cluster = self.cluster().filter(|c| c.development).ok_or_else(|| {
             Rejection::invalid("The clock of a cluster is set in development mode alone.")
         })?;
         let before = cluster.clock.unwrap_or_default();
-        let shows = before.shows(c.real).saturating_add(c.advance);
-        let freezes = match c.run {
-            clock_run::AS_BEFORE => before.frozen > 0,
+        let new_time = before.time_at(c.wall_time).saturating_add(c.advance);
+        let is_frozen = match c.run {
+            clock_run::UNCHANGED => before.frozen > 0,
             clock_run::FROZEN => true,
-            clock_run::RUNS => false,
+            clock_run::RUNNING => false,
             other => {
                 let message = format!("A clock runs or stands still, and can't do {other}.");
                 return Err(Rejection::invalid(message));
             }
         };
-        if shows.abs_diff(c.real) > CLOCK_OFF_MILLIS_MAX || shows == 0 {
+        if new_time.abs_diff(c.wall_time) > CLOCK_OFFSET_MILLIS_MAX || new_time == 0 {
             let message = "A clock is set at most ten years from the nodes' own.";
             return Err(Rejection::invalid(message));
         }
-        let clock = if freezes {
-            VirtualClock { ahead: 0, frozen: shows }
+        let clock = if is_frozen {
+            VirtualClock { ahead: 0, frozen: new_time }
         } else {
-            // Both are below ten years more than any date.
-            let off = i64::try_from(shows.abs_diff(c.real)).unwrap_or(i64::MAX);
-            VirtualClock { ahead: if shows < c.real { -off } else { off }, frozen: 0 }
+            // Cannot overflow: the offset was just checked to be at most ten years.
+            let offset = i64::try_from(new_time.abs_diff(c.wall_time)).unwrap_or(i64::MAX);
+            VirtualClock { ahead: if new_time < c.wall_time { -offset } else { offset }, frozen: 0 }
         };
         changes.put(Key::Cluster, &Cluster { clock: Some(clock), ..cluster.clone() });
         Ok(Reply::Done(true))
@@ -492,49 +515,49 @@ impl DirectoryState {
         c: &crate::command::ReserveAccount,
         changes: &mut Changes,
     ) -> Result<Reply, Rejection> {
-        let wanted = c
+        let requested = c
             .placement
             .as_ref()
             .ok_or_else(|| Rejection::invalid("The account is not described."))?;
-        let well_formed = wanted.email.len() <= 254
-            && wanted.email.split_once('@').is_some_and(|(a, b)| !a.is_empty() && !b.is_empty());
-        if !well_formed || wanted.email.contains('\0') {
+        let well_formed = requested.email.len() <= 254
+            && requested.email.split_once('@').is_some_and(|(a, b)| !a.is_empty() && !b.is_empty());
+        if !well_formed || requested.email.contains('\0') {
             return Err(Rejection::invalid("The root user needs an e-mail address."));
         }
-        let named = !wanted.name.is_empty() && wanted.name.chars().count() <= 50;
-        if !named {
+        let is_name_valid = !requested.name.is_empty() && requested.name.chars().count() <= 50;
+        if !is_name_valid {
             return Err(Rejection::invalid("The account needs a name of 1 to 50 characters."));
         }
-        let id =
-            AccountId::from_u64(wanted.account).map_err(|e| Rejection::invalid(e.to_string()))?;
-        if self.accounts.contains_key(&wanted.account) {
+        let id = AccountId::from_u64(requested.account)
+            .map_err(|e| Rejection::invalid(e.to_string()))?;
+        if self.accounts.contains_key(&requested.account) {
             return Err(Rejection::exists("Account", &id.to_string()));
         }
-        if self.closed.contains(&wanted.account) {
+        if self.closed.contains(&requested.account) {
             let message = format!(
                 "The account id {id} was that of an account that is closed: it is never given again."
             );
             return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
         }
-        if self.is_said_by_a_key(wanted.account) {
+        if self.is_encoded_in_reserved_key(requested.account) {
             let message =
                 format!("The account id {id} is what an access key id of another account says.");
             return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
         }
-        if !PARTITIONS.contains(&wanted.partition.as_str()) {
+        if !PARTITIONS.contains(&requested.partition.as_str()) {
             let message =
-                format!("`{}` is no partition: aws, aws-cn or aws-us-gov.", wanted.partition);
+                format!("`{}` is no partition: aws, aws-cn or aws-us-gov.", requested.partition);
             return Err(Rejection::invalid(message));
         }
-        if self.emails.contains_key(wanted.email.to_ascii_lowercase().as_str()) {
+        if self.emails.contains_key(requested.email.to_ascii_lowercase().as_str()) {
             let message =
-                format!("The e-mail address {} belongs to another account.", wanted.email);
+                format!("The e-mail address {} belongs to another account.", requested.email);
             return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
         }
         let group = self
-            .group_for(wanted.account)
+            .group_for(requested.account)
             .ok_or_else(|| Rejection::invalid("The cluster has no group of accounts."))?;
-        let placement = AccountPlacement { group: group.0, active: false, ..wanted.clone() };
+        let placement = AccountPlacement { group: group.0, active: false, ..requested.clone() };
         reserve(time, &placement, changes);
         Ok(Reply::AccountPlacement(AccountPlacement { created: time, ..placement }))
     }

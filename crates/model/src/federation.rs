@@ -1,4 +1,5 @@
-//! Identity across borders: what a session knows of the provider that vouched for it, and how an account vouches for its own principals.
+//! Identity federation: the claims of a session's identity provider, and an account's settings for
+//! issuing its own tokens.
 
 use prost::Message;
 use tidegate_policy::{SessionContext, Value};
@@ -13,78 +14,83 @@ macro_rules! messages {
 }
 
 messages! {
-    /// What the identity provider of a session said, as it stands with its caller in the log.
+    /// The claims of a session's identity provider, as stored with the caller in the Raft log.
     Federation {
         /// ARN of the provider.
         provider: String = (string, tag = "1");
-        /// Condition keys: `saml:sub`, `accounts.google.com:aud` and the like.
+        /// Condition keys, such as `saml:sub` or `accounts.google.com:aud`.
         keys: Vec<ContextEntry> = (message, repeated, tag = "2");
     }
-    /// Lets an account's principals ask for tokens that others can verify, or no longer.
+    /// Enables or disables outbound federation, which lets an account's principals request tokens
+    /// for external services.
     ChangeOutbound {
-        /// On, or off.
         enabled: bool = (bool, tag = "1");
-        /// The issuer that tokens are to name, where the account has none yet: a URL.
+        /// Issuer URL. Used only if the account does not have one yet.
         issuer: String = (string, tag = "2");
-        /// Keys to sign with from now on.
+        /// New signing keys.
         keys: Vec<OutboundKey> = (message, repeated, tag = "3");
     }
-    /// How an account vouches for its principals.
+    /// An account's outbound federation settings.
     Outbound {
-        /// Whether tokens are given out.
+        /// `true` if the account issues tokens.
         enabled: bool = (bool, tag = "1");
-        /// The issuer that its tokens name. It never changes.
+        /// Issuer URL of the account's tokens. It never changes.
         issuer: String = (string, tag = "2");
-        /// Its keys, the newest first. Older ones stay published, so that what they signed can be verified.
+        /// Signing keys, newest first. Older keys stay published so that their tokens can still be
+        /// verified.
         keys: Vec<OutboundKey> = (message, repeated, tag = "3");
     }
-    /// A key that signs tokens.
+    /// A token signing key.
     OutboundKey {
-        /// The name by which tokens call it.
+        /// Key ID, as it appears in tokens.
         id: String = (string, tag = "1");
         /// `ES384` or `RS256`.
         algorithm: String = (string, tag = "2");
-        /// The private key in PKCS #8, sealed with the cluster key for the key's id.
+        /// The PKCS #8 private key, sealed with the cluster key and bound to the key ID.
         sealed: Vec<u8> = (bytes = "vec", tag = "3");
-        /// What is published of it: a member of a JWK set.
+        /// The public key, as published in the JWK set.
         jwk: String = (string, tag = "4");
-        /// When it was made, in milliseconds since the Unix epoch.
+        /// Creation time, in milliseconds since the Unix epoch.
         created: u64 = (uint64, tag = "5");
     }
 }
 
 impl Federation {
-    /// What a session knows, with what the provider said.
-    pub(crate) fn vouch(&self, session: SessionContext) -> SessionContext {
+    /// Adds the provider and its claims to a session's context.
+    pub(crate) fn add_claims(&self, session: SessionContext) -> SessionContext {
         let session = session.with_federated_provider(&self.provider);
-        self.keys.iter().fold(session, |s, entry| s.with_claim(&entry.key, values(&entry.values)))
+        self.keys
+            .iter()
+            .fold(session, |s, entry| s.with_claim(&entry.key, to_condition_value(&entry.values)))
     }
 }
 
-/// One value for itself, so that a policy variable can stand for it; more as a list.
-pub fn values(all: &[String]) -> Value {
-    match all {
+/// Converts strings to a condition value. A single string becomes a scalar, so that it can be used
+/// as a policy variable.
+pub fn to_condition_value(values: &[String]) -> Value {
+    match values {
         [one] => Value::One(one.clone()),
         many => Value::Many(many.to_vec()),
     }
 }
 
 impl Outbound {
-    /// The key that signs in this algorithm.
-    pub fn signing(&self, algorithm: &str) -> Option<&OutboundKey> {
+    /// Returns the newest key for `algorithm`.
+    pub fn signing_key(&self, algorithm: &str) -> Option<&OutboundKey> {
         self.keys.iter().find(|k| k.algorithm == algorithm)
     }
 }
 
 impl AccountState {
-    /// How the account vouches for its principals; `None`: it never did.
+    /// Returns the account's outbound federation settings, or `None` if federation was never
+    /// enabled.
     pub fn outbound(&self) -> Option<&Outbound> {
         self.outbound.as_deref()
     }
 }
 
-/// The action that a change needs.
-pub(crate) fn action(change: &ChangeOutbound) -> &'static str {
+/// Returns the name of the IAM action that `change` requires.
+pub(crate) fn required_action(change: &ChangeOutbound) -> &'static str {
     if change.enabled {
         "EnableOutboundWebIdentityFederation"
     } else {

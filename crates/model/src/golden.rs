@@ -1,63 +1,65 @@
-//! Golden bytes of commands, outcomes, records and their keys.
+//! Golden tests for the encoding of commands, outcomes, records and keys.
 
 use std::path::Path;
 
 use bytes::Bytes;
-use tidegate_golden::{Form, check};
+use tidegate_golden::{Format, check};
 use tidegate_replica::{NodeId, Origin};
 
 use crate::{
-    EntityKind, Envelope, Key, Outcome, ResourceKind, federation::Outbound, record, region,
-    region::RegionKey, requests::Remembered, resource::Resource,
+    EntityKind, Envelope, Key, Outcome, ResourceKind, federation::Outbound,
+    idempotency::IdempotencyRecord, node_local, node_local::NodeLocalKey, record,
+    resource::Resource,
 };
 
-fn wrong(family: &str, forms: &[Form]) -> Vec<String> {
+fn mismatches(family: &str, forms: &[Format]) -> Vec<String> {
     let file = format!("testdata/golden/{family}.txt");
     check(&Path::new(env!("CARGO_MANIFEST_DIR")).join(file), forms)
 }
 
 #[test]
-fn golden_commands_are_read_and_written_unchanged() {
-    assert_eq!(wrong("commands", &[Form::message::<Envelope>()]), [""; 0]);
-    assert_eq!(wrong("outcomes", &[Form::message::<Outcome>()]), [""; 0]);
-    assert_eq!(wrong("local-rows", &[Form::message::<Remembered>()]), [""; 0]);
+fn golden_commands_round_trip() {
+    assert_eq!(mismatches("commands", &[Format::message::<Envelope>()]), [""; 0]);
+    assert_eq!(mismatches("outcomes", &[Format::message::<Outcome>()]), [""; 0]);
+    assert_eq!(mismatches("local-rows", &[Format::message::<IdempotencyRecord>()]), [""; 0]);
 }
 
-/// What stands under a key. A new kind of key must name its value here, and stand among [`keys`].
-fn value(key: &Key) -> Form {
+/// Returns the format of the value stored under `key`. A new kind of key must be added here and
+/// appear in [`sample_keys`].
+fn value_form(key: &Key) -> Format {
     match key {
-        Key::Account(_) => Form::message::<record::Account>(),
-        Key::User(..) => Form::message::<record::User>(),
-        Key::Group(..) => Form::message::<record::Group>(),
-        Key::Role(..) => Form::message::<record::Role>(),
-        Key::Policy(..) => Form::message::<record::Policy>(),
-        Key::PolicyVersion(..) => Form::message::<record::PolicyVersion>(),
-        Key::Inline(..) => Form::message::<record::InlinePolicy>(),
-        Key::Attachment(..) | Key::Member(..) => Form::message::<record::Edge>(),
-        Key::AccessKey(..) => Form::message::<record::AccessKey>(),
-        Key::Resource(..) => Form::message::<Resource>(),
-        Key::Imported(..) => Form::message::<region::Quarantine>(),
-        Key::Lift(..) => Form::message::<region::Lift>(),
-        Key::Void(..) => Form::message::<region::VoidSessions>(),
-        Key::Outbound(_) => Form::message::<Outbound>(),
-        Key::Cluster => Form::message::<record::Cluster>(),
-        Key::Node(_) => Form::message::<record::Node>(),
-        Key::Placement(_) => Form::message::<record::Placement>(),
-        Key::AccountPlacement(_) => Form::message::<record::AccountPlacement>(),
-        Key::Email(_) | Key::Alias(_) => Form::message::<record::EmailOwner>(),
-        Key::Features => Form::message::<record::Features>(),
-        Key::ChosenKey(_) => Form::message::<record::KeyOwner>(),
-        Key::Departed(_) => Form::message::<record::Departed>(),
-        Key::ApplyVersion(_) => Form::message::<record::ApplyVersion>(),
-        Key::Home(..) => Form::message::<record::Home>(),
-        Key::Fence(..) => Form::message::<record::Fence>(),
-        Key::SigningKey(..) => Form::message::<record::SigningKey>(),
+        Key::Account(_) => Format::message::<record::Account>(),
+        Key::User(..) => Format::message::<record::User>(),
+        Key::Group(..) => Format::message::<record::Group>(),
+        Key::Role(..) => Format::message::<record::Role>(),
+        Key::Policy(..) => Format::message::<record::Policy>(),
+        Key::PolicyVersion(..) => Format::message::<record::PolicyVersion>(),
+        Key::Inline(..) => Format::message::<record::InlinePolicy>(),
+        Key::Attachment(..) | Key::Member(..) => Format::message::<record::Edge>(),
+        Key::AccessKey(..) => Format::message::<record::AccessKey>(),
+        Key::Resource(..) => Format::message::<Resource>(),
+        Key::Imported(..) => Format::message::<node_local::Quarantine>(),
+        Key::Lift(..) => Format::message::<node_local::Lift>(),
+        Key::Void(..) => Format::message::<node_local::SessionRevocation>(),
+        Key::Outbound(_) => Format::message::<Outbound>(),
+        Key::Cluster => Format::message::<record::Cluster>(),
+        Key::Node(_) => Format::message::<record::Node>(),
+        Key::Placement(_) => Format::message::<record::Placement>(),
+        Key::AccountPlacement(_) => Format::message::<record::AccountPlacement>(),
+        Key::Email(_) | Key::Alias(_) => Format::message::<record::EmailOwner>(),
+        Key::Features => Format::message::<record::Features>(),
+        Key::ChosenKey(_) => Format::message::<record::KeyOwner>(),
+        Key::Departed(_) => Format::message::<record::DepartedNode>(),
+        Key::ApplyVersion(_) => Format::message::<record::ApplyVersion>(),
+        Key::Home(..) => Format::message::<record::MigrationSource>(),
+        Key::Fence(..) => Format::message::<record::Fence>(),
+        Key::SigningKey(..) => Format::message::<record::SigningKey>(),
     }
 }
 
-/// A key of each kind: as many as [`Key::decode`] knows.
-fn keys() -> Vec<Key> {
-    let named = |tail: &[u8]| {
+/// Returns a sample of every kind of key that [`Key::decode`] accepts.
+fn sample_keys() -> Vec<Key> {
+    let with_suffix = |tail: &[u8]| {
         let key = (0..=u8::MAX).filter_map(|kind| {
             [7_u64, 0].iter().find_map(|number| {
                 Key::decode(&[&[kind][..], &number.to_be_bytes(), tail].concat())
@@ -67,51 +69,59 @@ fn keys() -> Vec<Key> {
     };
     let entity = [&[3][..], b"web\0read"].concat();
     let numbers = [&[0, 0, 0, 2][..], b"name"].concat();
-    let mut keys = [named(&[]), named(b"name"), named(&entity), named(&numbers)].concat();
-    keys.extend([named(b"admins\0ada"), named(&2_u32.to_be_bytes()), named(&[0; 8])].concat());
-    // The first sample of a kind is the one that is kept.
+    let mut sample_keys =
+        [with_suffix(&[]), with_suffix(b"name"), with_suffix(&entity), with_suffix(&numbers)]
+            .concat();
+    sample_keys.extend(
+        [with_suffix(b"admins\0ada"), with_suffix(&2_u32.to_be_bytes()), with_suffix(&[0; 8])]
+            .concat(),
+    );
+    // Keep the first sample of each kind.
     let mut kinds = std::collections::BTreeSet::new();
-    keys.retain(|key| kinds.insert(key.encode().first().copied()));
+    sample_keys.retain(|key| kinds.insert(key.encode().first().copied()));
     let resources = (0..=u8::MAX).filter_map(|k| ResourceKind::from_number(k.into()));
-    keys.extend(resources.map(|kind| Key::Resource(7, kind, "name".to_owned())));
+    sample_keys.extend(resources.map(|kind| Key::Resource(7, kind, "name".to_owned())));
     let kinds = [EntityKind::User, EntityKind::Group, EntityKind::Role];
-    keys.extend(kinds.map(|k| Key::Inline(7, k, "web".to_owned(), "read".to_owned())));
-    keys
+    sample_keys.extend(kinds.map(|k| Key::Inline(7, k, "web".to_owned(), "read".to_owned())));
+    sample_keys
 }
 
 #[test]
-fn golden_records_are_read_and_written_unchanged() {
-    let mut forms: Vec<Form> = Vec::new();
-    for key in keys() {
-        let form = value(&key);
+fn golden_records_round_trip() {
+    let mut forms: Vec<Format> = Vec::new();
+    for key in sample_keys() {
+        let form = value_form(&key);
         if forms.iter().all(|f| f.name() != form.name()) {
             forms.push(form);
         }
     }
-    forms.push(Form::message::<region::LastUsed>());
-    assert_eq!(wrong("records", &forms), [""; 0]);
+    forms.push(Format::message::<node_local::LastUsed>());
+    assert_eq!(mismatches("records", &forms), [""; 0]);
 }
 
 #[test]
-fn golden_keys_are_read_and_written_unchanged() {
+fn golden_keys_round_trip() {
     let rewrite = |bytes: &[u8]| {
         let (epoch, key) = Key::decode_at(bytes)?;
         Some(key.encode_at(epoch).into())
     };
-    let both = keys().into_iter().flat_map(|key| [key.encode(), key.encode_at(3)]);
-    let records = Form::bytes("Key", both.map(Vec::from), rewrite);
+    let both = sample_keys().into_iter().flat_map(|key| [key.encode(), key.encode_at(3)]);
+    let records = Format::bytes("Key", both.map(Vec::from), rewrite);
 
     let node = Origin::Node { node: NodeId(3), incarnation: 9 };
     let name = || "AROAEXAMPLE".to_owned();
-    let keys = [
-        RegionKey::Quarantine(7, name()),
-        RegionKey::Void(7, name()),
-        RegionKey::LastUsed(7, name()),
+    let sample_keys = [
+        NodeLocalKey::Quarantine(7, name()),
+        NodeLocalKey::Void(7, name()),
+        NodeLocalKey::LastUsed(7, name()),
     ];
-    let keys = keys.iter().filter_map(|key| key.encode(node)).map(Vec::from);
+    let sample_keys = sample_keys.iter().filter_map(|key| key.encode(node)).map(Vec::from);
     let rewrite = |bytes: &[u8]| {
-        let (key, writer) = RegionKey::decode(bytes)?;
+        let (key, writer) = NodeLocalKey::decode(bytes)?;
         key.encode(writer).map(|b: Bytes| b.into())
     };
-    assert_eq!(wrong("keys", &[records, Form::bytes("RegionKey", keys, rewrite)]), [""; 0]);
+    assert_eq!(
+        mismatches("keys", &[records, Format::bytes("RegionKey", sample_keys, rewrite)]),
+        [""; 0]
+    );
 }

@@ -1,10 +1,10 @@
-//! Unique ids and access key ids in AWS's form.
+//! Unique IDs and access key IDs in AWS format.
 
 use tidegate_policy::AccountId;
 
 const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
-/// What an id names: its first four letters.
+/// The type of entity that a unique ID identifies, which determines its prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdKind {
     /// `AIDA`.
@@ -26,7 +26,7 @@ pub enum IdKind {
 }
 
 impl IdKind {
-    /// The four letters.
+    /// Returns the four-letter prefix.
     pub fn prefix(self) -> &'static str {
         match self {
             Self::User => "AIDA",
@@ -41,39 +41,41 @@ impl IdKind {
     }
 }
 
-fn letters(entropy: &[u8], count: usize) -> String {
+fn base32(entropy: &[u8], count: usize) -> String {
     let bits =
         entropy.iter().flat_map(|b| (0..8).rev().map(move |n| (b >> n) & 1)).collect::<Vec<_>>();
-    let letter = |five: &[u8]| {
-        let value = five.iter().fold(0usize, |v, bit| v * 2 + usize::from(*bit));
+    let letter = |chunk: &[u8]| {
+        let value = chunk.iter().fold(0usize, |v, bit| v * 2 + usize::from(*bit));
         char::from(ALPHABET.get(value).copied().unwrap_or(b'A'))
     };
     bits.chunks(5).map(letter).take(count).collect()
 }
 
-/// A unique id from 11 or more random bytes: the prefix and 17 letters.
+/// Builds a unique ID from random bytes: the prefix followed by 17 base32 characters.
 pub fn unique_id(kind: IdKind, entropy: &[u8; 16]) -> String {
-    format!("{}{}", kind.prefix(), letters(entropy, 17))
+    format!("{}{}", kind.prefix(), base32(entropy, 17))
 }
 
 fn key_id(prefix: &str, account: u64, entropy: &[u8; 16]) -> String {
-    // 40 bits of account, then 40 random bits: 16 letters.
-    let (low, high) = (account.to_be_bytes(), entropy);
-    let bytes: Vec<u8> = low.iter().skip(3).chain(high.iter().take(5)).copied().collect();
-    format!("{prefix}{}", letters(&bytes, 16))
+    // 40 bits of account ID and 40 random bits make 16 base32 characters.
+    let (account_bytes, random) = (account.to_be_bytes(), entropy);
+    let bytes: Vec<u8> =
+        account_bytes.iter().skip(3).chain(random.iter().take(5)).copied().collect();
+    format!("{prefix}{}", base32(&bytes, 16))
 }
 
-/// The id of a long-term access key of an account: it says which account, so that any node finds it.
+/// Builds a long-term access key ID. It encodes the account, so that any node can look up the key.
 pub fn access_key_id(account: u64, entropy: &[u8; 16]) -> String {
     key_id("AKIA", account, entropy)
 }
 
-/// The id of a temporary access key of an account.
+/// Builds a temporary access key ID that encodes the account.
 pub fn session_key_id(account: u64, entropy: &[u8; 16]) -> String {
     key_id("ASIA", account, entropy)
 }
 
-/// The account that an access key id names.
+/// Returns the account encoded in an access key ID, or `None` if the ID is not in the generated
+/// format.
 pub fn account_of_key(id: &str) -> Option<AccountId> {
     let encoded = id.get(4..)?;
     if encoded.len() != 16 || !(id.starts_with("AKIA") || id.starts_with("ASIA")) {
@@ -92,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_have_awss_form_and_keys_name_their_account() {
+    fn ids_match_aws_format_and_encode_account() {
         let id = unique_id(IdKind::User, &[0xab; 16]);
         assert_eq!((id.len(), &id[..4]), (21, "AIDA"));
         for account in [1, 123_456_789_012, 999_999_999_999] {

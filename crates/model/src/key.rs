@@ -1,25 +1,22 @@
-//! The catalogue of record keys.
+//! Record keys and their encoding.
 
-mod placed;
+mod epoch;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::ResourceKind;
 
-/// What policies and inline policies hang on.
+/// The kind of entity that policies can be attached to or embedded in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum EntityKind {
-    /// A user.
     User = 1,
-    /// A group.
     Group = 2,
-    /// A role.
     Role = 3,
 }
 
 impl EntityKind {
-    /// The kind as ARNs write it.
-    pub fn word(self) -> &'static str {
+    /// Returns the kind as it appears in ARNs.
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::User => "user",
             Self::Group => "group",
@@ -27,7 +24,7 @@ impl EntityKind {
         }
     }
 
-    /// The kind with this number.
+    /// Returns the kind encoded as `number`, or `None` if it is unknown.
     pub fn from_number(number: u32) -> Option<Self> {
         match number {
             1 => Some(Self::User),
@@ -38,68 +35,67 @@ impl EntityKind {
     }
 }
 
-/// The key of a record. Names are in lower case, which makes them unique without regard to case.
+/// The key of a record.
+///
+/// For records of an account, the first field is the account ID. Names are stored in lowercase,
+/// which makes them case-insensitively unique.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
-    /// An account, by number.
+    /// The account record.
     Account(u64),
-    /// A user of an account.
     User(u64, String),
-    /// A group of an account.
     Group(u64, String),
-    /// A role of an account.
     Role(u64, String),
-    /// A managed policy of an account.
+    /// A managed policy, by name.
     Policy(u64, String),
     /// A version of a managed policy.
     PolicyVersion(u64, String, u32),
-    /// An inline policy.
+    /// An inline policy, by entity kind, entity name and policy name.
     Inline(u64, EntityKind, String, String),
-    /// "This policy ARN is attached to that entity."
+    /// A policy attachment, by entity kind, entity name and policy ARN.
     Attachment(u64, EntityKind, String, String),
-    /// "That user is in this group": group, then user.
+    /// An IAM group membership, by group name and user name.
     Member(u64, String, String),
-    /// An access key, by id.
+    /// An access key, by ID.
     AccessKey(u64, String),
-    /// An instance profile, identity provider or the like.
+    /// An instance profile, identity provider or other resource.
     Resource(u64, ResourceKind, String),
-    /// A quarantine that a node wrote and the account's group has imported, by id.
+    /// A quarantine imported from a node-local log, by ID.
     Imported(u64, String),
-    /// A quarantine that was lifted, by id.
+    /// A lifted quarantine, by ID.
     Lift(u64, String),
-    /// Sessions of a role that are void, imported likewise, by the role's unique id.
+    /// A session revocation imported from a node-local log, by the role's unique ID.
     Void(u64, String),
-    /// How an account vouches for its principals.
+    /// An account's outbound federation settings.
     Outbound(u64),
-    /// The cluster itself.
     Cluster,
-    /// A node.
     Node(u64),
-    /// A group of accounts.
+    /// The placement of a Raft group.
     Placement(u32),
-    /// Which group an account lives in.
+    /// The Raft group that stores an account.
     AccountPlacement(u64),
-    /// Which account a root e-mail address belongs to.
+    /// The account that owns a root email address.
     Email(String),
-    /// Which account an alias belongs to.
+    /// The account that owns an alias.
     Alias(String),
-    /// The features of the organization that are switched on.
+    /// The enabled organization features.
     Features,
-    /// Which account an access key id belongs to that was chosen.
+    /// The account that owns a custom access key ID.
     ChosenKey(String),
-    /// A node that was taken out.
+    /// A removed or evicted node.
     Departed(u64),
-    /// By which version a group is applied.
+    /// The apply version of a Raft group.
     ApplyVersion(u32),
-    /// Where an account came from: account and placement epoch.
+    /// The origin of a migrated account, by account ID and placement epoch.
     Home(u64, u64),
-    /// That an account was moved away: account and the placement epoch that ends.
+    /// The fence of an account that migrated away, by account ID and the placement epoch that
+    /// ended.
     Fence(u64, u64),
-    /// A key that a node signs with: the node, and its how-manieth key.
+    /// A node's signing key, by node ID and key number.
     SigningKey(u64, u32),
 }
 
-fn texts(buffer: &mut BytesMut, parts: &[&str]) {
+fn put_strings(buffer: &mut BytesMut, parts: &[&str]) {
     for (n, part) in parts.iter().enumerate() {
         if n > 0 {
             buffer.put_u8(0);
@@ -109,8 +105,8 @@ fn texts(buffer: &mut BytesMut, parts: &[&str]) {
 }
 
 impl Key {
-    /// The key as bytes. Keys of one account and kind stand together.
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind")]
+    /// Encodes the key. Keys of the same kind and account sort next to each other.
+    #[expect(clippy::too_many_lines, reason = "one arm per kind")]
     pub fn encode(&self) -> Bytes {
         let mut b = BytesMut::new();
         let mut head = |kind: u8, account: u64| {
@@ -121,59 +117,59 @@ impl Key {
             Self::Account(a) => head(1, *a),
             Self::User(a, n) => {
                 head(2, *a);
-                texts(&mut b, &[n]);
+                put_strings(&mut b, &[n]);
             }
             Self::Group(a, n) => {
                 head(3, *a);
-                texts(&mut b, &[n]);
+                put_strings(&mut b, &[n]);
             }
             Self::Role(a, n) => {
                 head(4, *a);
-                texts(&mut b, &[n]);
+                put_strings(&mut b, &[n]);
             }
             Self::Policy(a, n) => {
                 head(5, *a);
-                texts(&mut b, &[n]);
+                put_strings(&mut b, &[n]);
             }
             Self::PolicyVersion(a, n, v) => {
                 head(6, *a);
                 b.put_u32(*v);
-                texts(&mut b, &[n]);
+                put_strings(&mut b, &[n]);
             }
             Self::Inline(a, kind, entity, n) => {
                 head(7, *a);
                 b.put_u8(*kind as u8);
-                texts(&mut b, &[entity, n]);
+                put_strings(&mut b, &[entity, n]);
             }
             Self::Attachment(a, kind, entity, n) => {
                 head(8, *a);
                 b.put_u8(*kind as u8);
-                texts(&mut b, &[entity, n]);
+                put_strings(&mut b, &[entity, n]);
             }
             Self::Member(a, g, u) => {
                 head(9, *a);
-                texts(&mut b, &[g, u]);
+                put_strings(&mut b, &[g, u]);
             }
             Self::AccessKey(a, id) => {
                 head(10, *a);
-                texts(&mut b, &[id]);
+                put_strings(&mut b, &[id]);
             }
             Self::Resource(a, kind, n) => {
                 head(20, *a);
                 b.put_u8(*kind as u8);
-                texts(&mut b, &[n]);
+                put_strings(&mut b, &[n]);
             }
             Self::Imported(a, id) => {
                 head(32, *a);
-                texts(&mut b, &[id]);
+                put_strings(&mut b, &[id]);
             }
             Self::Lift(a, id) => {
                 head(33, *a);
-                texts(&mut b, &[id]);
+                put_strings(&mut b, &[id]);
             }
             Self::Void(a, role) => {
                 head(34, *a);
-                texts(&mut b, &[role]);
+                put_strings(&mut b, &[role]);
             }
             Self::Outbound(a) => head(45, *a),
             Self::Cluster => head(64, 0),
@@ -182,16 +178,16 @@ impl Key {
             Self::AccountPlacement(a) => head(67, *a),
             Self::Email(e) => {
                 head(68, 0);
-                texts(&mut b, &[e]);
+                put_strings(&mut b, &[e]);
             }
             Self::Alias(alias) => {
                 head(50, 0);
-                texts(&mut b, &[alias]);
+                put_strings(&mut b, &[alias]);
             }
             Self::Features => head(51, 0),
             Self::ChosenKey(id) => {
                 head(69, 0);
-                texts(&mut b, &[id]);
+                put_strings(&mut b, &[id]);
             }
             Self::Departed(n) => head(75, *n),
             Self::ApplyVersion(g) => head(89, u64::from(*g)),
@@ -211,7 +207,7 @@ impl Key {
         b.freeze()
     }
 
-    /// The key that these bytes are; `None` when they are none.
+    /// Decodes a key, or returns `None` if `bytes` is not a valid key.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (kind, rest) = bytes.split_first()?;
         let (number, rest) = rest.split_at_checked(8)?;
@@ -226,9 +222,9 @@ impl Key {
             let (entity, name) = pair(rest)?;
             Some((EntityKind::from_number(u32::from(*kind))?, entity, name))
         };
-        let alone = |key: Self| rest.is_empty().then_some(key);
+        let without_suffix = |key: Self| rest.is_empty().then_some(key);
         match kind {
-            1 => alone(Self::Account(number)),
+            1 => without_suffix(Self::Account(number)),
             2 => Some(Self::User(number, text(rest)?)),
             3 => Some(Self::Group(number, text(rest)?)),
             4 => Some(Self::Role(number, text(rest)?)),
@@ -254,16 +250,16 @@ impl Key {
             33 => Some(Self::Lift(number, text(rest)?)),
             34 => Some(Self::Void(number, text(rest)?)),
             50 if number == 0 => Some(Self::Alias(text(rest)?)),
-            51 if number == 0 => alone(Self::Features),
-            45 => alone(Self::Outbound(number)),
-            64 if number == 0 => alone(Self::Cluster),
-            65 => alone(Self::Node(number)),
-            66 => alone(Self::Placement(number.try_into().ok()?)),
-            67 => alone(Self::AccountPlacement(number)),
+            51 if number == 0 => without_suffix(Self::Features),
+            45 => without_suffix(Self::Outbound(number)),
+            64 if number == 0 => without_suffix(Self::Cluster),
+            65 => without_suffix(Self::Node(number)),
+            66 => without_suffix(Self::Placement(number.try_into().ok()?)),
+            67 => without_suffix(Self::AccountPlacement(number)),
             68 if number == 0 => Some(Self::Email(text(rest)?)),
             69 if number == 0 => Some(Self::ChosenKey(text(rest)?)),
-            75 => alone(Self::Departed(number)),
-            89 => alone(Self::ApplyVersion(number.try_into().ok()?)),
+            75 => without_suffix(Self::Departed(number)),
+            89 => without_suffix(Self::ApplyVersion(number.try_into().ok()?)),
             77 => Some(Self::Home(number, u64::from_be_bytes(rest.try_into().ok()?))),
             78 => Some(Self::Fence(number, u64::from_be_bytes(rest.try_into().ok()?))),
             70 => Some(Self::SigningKey(number, u32::from_be_bytes(rest.try_into().ok()?))),
@@ -279,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_survive_their_bytes() {
+    fn keys_round_trip() {
         let t = |s: &str| s.to_owned();
         for key in [
             Key::Account(7),
@@ -315,18 +311,18 @@ mod tests {
         }
     }
 
-    /// A second spelling of a key would be a second record of the same thing.
+    /// Two encodings of one key would create two records for the same object.
     #[test]
-    fn a_key_has_one_spelling() {
+    fn key_encoding_is_canonical() {
         assert_eq!(Key::decode(&[64, 0, 0, 0, 0, 0, 0, 0, 0]), Some(Key::Cluster));
         assert_eq!(Key::decode(&[64, 0, 0, 0, 0, 0, 0, 0, 1]), None);
         assert_eq!(Key::decode(&[68, 0, 0, 0, 0, 0, 0, 0, 1, b'a']), None);
     }
 
     proptest! {
-        // Kinds are few, and most bytes are none of them: half of the cases start with one.
+        // Few byte values are valid kinds, so bias the first byte toward them.
         #[test]
-        fn hostile_bytes_never_panic(
+        fn arbitrary_bytes_never_panic(
             kind in prop_oneof![any::<u8>(), 1_u8..=10, 32_u8..=34, 45_u8..=51, 64_u8..=70, 75_u8..=78],
             number in prop_oneof![any::<u64>(), 0_u64..3],
             rest in prop::collection::vec(prop_oneof![any::<u8>(), 0_u8..4, 97_u8..100], 0..40),

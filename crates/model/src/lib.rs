@@ -1,34 +1,43 @@
-//! The directory of accounts as values: entities, commands, and what a command does.
+//! The replicated data model: IAM entities, commands, and the state machine that applies them.
 //!
-//! The one idea: a group's state is a persistent value that changes in one way only, by absorbing records. A command that is applied
-//! becomes records, and absorbing them is its whole effect; a restart absorbs what the store has; a read replica absorbs what gossip brings.
-//! So the decision view of a group *is* a clone of its state, and it is the same everywhere.
+//! A Raft group's state is a persistent (structurally shared) value that changes in only one way:
+//! by absorbing records. Applying a [`Command`] produces records, and absorbing them is its entire
+//! effect. A restarting node absorbs the records in its store, and a read replica absorbs those it
+//! receives by gossip. The view used for decisions is therefore just a clone of the state, and is
+//! identical on every node.
 //!
-//! Invariants:
-//! - the state after applying equals the fold of its records;
-//! - a rejected command changes nothing and emits no record;
-//! - applying reads no clock, no randomness and no map whose order is not fixed: time, ids and secrets come in the command;
-//! - every command is authorized again at its own log index.
+//! - [`GroupState`] is the state of one Raft group, with an [`AccountState`] per account.
+//! - [`DirectoryState`] is the cluster-wide directory of nodes, Raft groups and accounts.
+//! - [`Envelope`] is a command with its caller, as stored in the Raft log.
+//! - [`Rejection`] is the reason that a command failed.
+//!
+//! # Invariants
+//!
+//! - The state after applying a command equals the fold of its records.
+//! - A rejected command changes nothing and emits no records.
+//! - Applying is deterministic: it uses no clock, randomness or unordered map. Times, ids and
+//!   secrets are part of the command.
+//! - Every command is authorized again at its own log index.
 
 mod apply;
 mod caller;
-mod captured;
 pub mod command;
 mod directory;
 pub mod federation;
 #[cfg(test)]
 mod golden;
+mod idempotency;
 pub mod ids;
 mod key;
 pub mod membership;
 pub mod mfa;
-pub mod needs;
+pub mod node_local;
+pub mod permissions;
 mod quota;
 pub mod record;
 pub mod recovery;
-pub mod region;
 mod rejection;
-mod requests;
+mod request_context;
 pub mod resource;
 pub mod secrets;
 pub mod service_linked;
@@ -39,16 +48,18 @@ mod validate;
 pub mod version;
 
 pub use apply::check_command;
-pub use caller::Resolved;
-pub use captured::encode_context;
+pub use caller::ResolvedCaller;
 pub use command::{CallerRef, Command, Envelope, ObjectKind, Outcome, Reply};
 pub use directory::DirectoryState;
 pub use key::{EntityKind, Key};
-pub use needs::{Collection, Need, Subject};
+pub use permissions::{Collection, RequiredPermission, TargetResource};
 pub use quota::*;
 pub use rejection::{Rejection, RejectionKind};
+pub use request_context::encode_context;
 pub use resource::ResourceKind;
 pub use state::{
-    AccountState, Applied, BadRecord, Entity, GroupState, LocalRow, Place, PolicyState,
+    AccountState, ApplyOutput, BadRecord, Entity, GroupState, LocalPlacement, LocalRow, PolicyState,
 };
-pub use validate::{DUPLICATE_TAG_KEYS, check_documents, check_reserved_tags, check_texts};
+pub use validate::{
+    DUPLICATE_TAG_KEYS, check_control_characters, check_documents, check_reserved_tags,
+};

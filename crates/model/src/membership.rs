@@ -1,268 +1,249 @@
-//! Commands on who belongs to the cluster and on which group has which account.
+//! Commands for cluster membership and account migration.
 //!
-//! A move has five steps, each safe to repeat, and each carried out by whoever leads the old group:
+//! A migration has five idempotent steps, driven by the leader of the source Raft group:
 //!
-//! 1. [`MoveAccount`]: the directory names the new group under a new placement epoch, and the old one as the previous.
-//! 2. [`FenceAccount`]: the old group takes nothing more for the account.
-//! 3. [`AdoptAccount`], in parts: the new group takes over every row and every remembered request. With the last part it lives there.
-//! 4. [`AccountMoved`]: the directory knows that the new group has all of it.
-//! 5. [`ReleaseAccount`], in parts, once every member decides on the new group's state: the old one forgets it; then [`AccountReleased`].
+//! 1. [`MoveAccount`]: the directory records the destination under a new placement epoch and keeps
+//!    the source as the previous group.
+//! 2. [`FenceAccount`]: the source stops accepting writes for the account.
+//! 3. [`AdoptAccount`]: the destination receives all rows and idempotency records in chunks. The
+//!    account becomes active there with the last chunk.
+//! 4. [`AccountMoved`]: the directory records that the destination has the whole account.
+//! 5. [`ReleaseAccount`]: once every node serves the account from the destination's state, the
+//!    source deletes its rows in chunks. [`AccountReleased`] then completes the migration.
 
 use prost::Message;
 
-/// Makes a key known that a node signs with. Only the node itself says so.
+/// Registers a node's signing key. Only the node itself can propose this.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct AddSigningKey {
-    /// The node.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// The public key: Ed25519, 32 bytes.
+    /// Ed25519 public key (32 bytes).
     #[prost(bytes = "bytes", tag = "2")]
     pub public: bytes::Bytes,
 }
 
-/// Says whether sessions count that a node has issued and issues.
+/// Controls whether a node's past and future sessions are accepted.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct SetIssuing {
-    /// The node.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Whether they count.
+    /// `true` if the node's sessions are accepted.
     #[prost(bool, tag = "2")]
     pub allowed: bool,
-    /// They count at every node, though this one does not vote.
+    /// `true` to accept the node's sessions on every node, even though it is not a voter.
     #[prost(bool, tag = "3")]
     pub everywhere: bool,
-    /// The node was taken. This is never undone.
+    /// `true` to permanently revoke the node as compromised.
     #[prost(bool, tag = "4")]
-    pub distrust: bool,
+    pub revoke: bool,
 }
 
-/// Lets a node lead nothing and send clients elsewhere, or ends that.
+/// Starts or stops draining a node. A draining node gives up leadership and redirects clients.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct DrainNode {
-    /// Its number.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// It takes part again.
+    /// `true` to stop draining.
     #[prost(bool, tag = "2")]
-    pub end: bool,
+    pub undrain: bool,
 }
 
-/// Adds a node, or changes where it is.
+/// Adds a node or updates its addresses.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct RegisterNode {
-    /// The node.
     #[prost(message, optional, tag = "1")]
     pub node: Option<crate::record::Node>,
-    /// Only as a new one: one that is known already is not changed.
+    /// `true` to fail if the node is already registered.
     #[prost(bool, tag = "2")]
-    pub new: bool,
+    pub must_be_new: bool,
 }
 
-/// Lets a node leave: another votes in its place, and once it has handed over what it wrote it is taken out.
+/// Decommissions a node. A replacement takes over as voter, and the node is removed once its local
+/// records have been replicated.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct RetireNode {
-    /// Its number.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Who votes in its place; 0: it votes in nothing.
+    /// ID of the replacement voter, or 0 if the node is not a voter.
     #[prost(uint64, tag = "2")]
     pub replacement: u64,
 }
 
-/// Takes out a node that was away too long. When it comes back it hands over what it alone has, and begins anew.
+/// Evicts a node that has been offline for too long. When it rejoins, it uploads the records that
+/// only it has and then resyncs.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct EvictNode {
-    /// Its number.
     #[prost(uint64, tag = "1")]
     pub node: u64,
 }
 
-/// Takes a node in again that was evicted and begins anew.
+/// Readmits an evicted node so that it can resync.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ReadmitNode {
-    /// Its number.
     #[prost(uint64, tag = "1")]
     pub node: u64,
 }
 
-/// Adds a group of accounts in a home region.
+/// Adds a Raft group for accounts.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct AddGroup {
-    /// Its voters: nodes of one region, which is its home.
+    /// IDs of the voters. They must all be in one region, which becomes the home region.
     #[prost(uint64, repeated, tag = "1")]
     pub voters: Vec<u64>,
 }
 
-/// Moves an account to another group.
+/// Starts migrating an account to another Raft group.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct MoveAccount {
-    /// The account.
     #[prost(uint64, tag = "1")]
     pub account: u64,
-    /// The group.
+    /// The destination Raft group.
     #[prost(uint32, tag = "2")]
     pub group: u32,
 }
 
-/// Ends an account in the group that it is moved away from.
+/// Stops all writes to an account in the source Raft group.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct FenceAccount {
-    /// The placement epoch that begins.
+    /// The new placement epoch.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    /// The group that it is moved to.
+    /// The destination Raft group.
     #[prost(uint32, tag = "2")]
     pub to: u32,
 }
 
-/// A row of an account on its way to another group.
+/// One row of a migrating account.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct Row {
-    /// Its plain key.
+pub struct MigratedRow {
+    /// The key, encoded without an epoch.
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
-    /// Its value as it is stored: what this build does not know of it goes along.
+    /// The stored bytes, including any fields that this build does not know.
     #[prost(bytes = "vec", tag = "2")]
     pub value: Vec<u8>,
-    /// Its revision.
     #[prost(uint64, tag = "3")]
     pub revision: u64,
 }
 
-/// A part of an account that was moved here.
+/// Writes one chunk of a migrating account to the destination Raft group.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct AdoptAccount {
-    /// The placement epoch that begins.
+    /// The new placement epoch.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    /// The group that it comes from.
+    /// The source Raft group.
     #[prost(uint32, tag = "2")]
     pub from: u32,
-    /// Log index of its fence there.
+    /// Log index of the fence in the source.
     #[prost(uint64, tag = "3")]
     pub fence: u64,
-    /// No revision of it is greater.
+    /// Upper bound on the account's existing revisions.
     #[prost(uint64, tag = "4")]
     pub base: u64,
-    /// The last row of the part before; empty: this is the first.
+    /// Last key of the previous chunk, or empty for the first chunk.
     #[prost(bytes = "vec", tag = "5")]
     pub after: Vec<u8>,
-    /// The last row of this part.
+    /// Last key of this chunk.
     #[prost(bytes = "vec", tag = "6")]
-    pub upto: Vec<u8>,
-    /// Whether this is the last part.
+    pub up_to: Vec<u8>,
+    /// `true` for the final chunk.
     #[prost(bool, tag = "7")]
-    pub last: bool,
+    pub is_last: bool,
     /// Rows, ordered by key.
     #[prost(message, repeated, tag = "8")]
-    pub rows: Vec<Row>,
-    /// Remembered requests as the old group keeps them, behind all rows.
+    pub rows: Vec<MigratedRow>,
+    /// Idempotency records in the source's encoding. They are sent after all rows.
     #[prost(bytes = "vec", repeated, tag = "9")]
     pub requests: Vec<Vec<u8>>,
 }
 
-/// Says that an account's new group has all of it.
+/// Reports that the destination Raft group has the whole account.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct AccountMoved {
-    /// The account.
     #[prost(uint64, tag = "1")]
     pub account: u64,
-    /// The placement epoch that began.
+    /// The new placement epoch.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
 }
 
-/// Forgets rows of an account that was moved away.
+/// Deletes rows of a migrated account from the source Raft group.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ReleaseAccount {
-    /// The placement epoch that has ended.
+    /// The placement epoch that ended.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    /// Plain keys of the rows.
+    /// Keys of the rows, encoded without an epoch.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub keys: Vec<Vec<u8>>,
 }
 
-/// Says that an account's previous group has forgotten it.
+/// Reports that the source Raft group has deleted its copy of the account.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct AccountReleased {
-    /// The account.
     #[prost(uint64, tag = "1")]
     pub account: u64,
-    /// The placement epoch that began.
+    /// The new placement epoch.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
 }
 
-/// What is done with an account that is moved, by the groups that have it.
+/// A migration command for the source or destination Raft group.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct Relocate {
-    /// Which step.
-    #[prost(oneof = "Relocation", tags = "1, 2, 3")]
-    pub step: Option<Relocation>,
+pub struct Migrate {
+    #[prost(oneof = "MigrationStep", tags = "1, 2, 3")]
+    pub step: Option<MigrationStep>,
 }
 
-/// A step of a move in one of the two groups.
+/// One step of an account migration.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
-pub enum Relocation {
-    /// See [`FenceAccount`].
+pub enum MigrationStep {
     #[prost(message, tag = "1")]
     Fence(FenceAccount),
-    /// See [`AdoptAccount`].
     #[prost(message, tag = "2")]
     Adopt(AdoptAccount),
-    /// See [`ReleaseAccount`].
     #[prost(message, tag = "3")]
     Release(ReleaseAccount),
 }
 
-/// A change of who belongs to the cluster, or of which group has which account, in the directory.
+/// A directory command that changes cluster membership or account placement.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ChangeMembership {
-    /// Which change.
-    #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
-    pub change: Option<Change>,
+    #[prost(oneof = "MembershipChange", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    pub change: Option<MembershipChange>,
 }
 
-/// A change of the directory.
+/// A change to cluster membership or account placement.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
-pub enum Change {
-    /// See [`DrainNode`].
+pub enum MembershipChange {
     #[prost(message, tag = "1")]
     Drain(DrainNode),
-    /// See [`RetireNode`].
     #[prost(message, tag = "2")]
     Retire(RetireNode),
-    /// See [`EvictNode`].
     #[prost(message, tag = "3")]
     Evict(EvictNode),
-    /// See [`ReadmitNode`].
     #[prost(message, tag = "4")]
     Readmit(ReadmitNode),
-    /// See [`AddGroup`].
     #[prost(message, tag = "5")]
     AddGroup(AddGroup),
-    /// See [`MoveAccount`].
     #[prost(message, tag = "6")]
     Move(MoveAccount),
-    /// See [`AccountMoved`].
     #[prost(message, tag = "7")]
     Moved(AccountMoved),
-    /// See [`AccountReleased`].
     #[prost(message, tag = "8")]
     Released(AccountReleased),
 }
 
-impl From<Change> for crate::Command {
-    fn from(change: Change) -> Self {
+impl From<MembershipChange> for crate::Command {
+    fn from(change: MembershipChange) -> Self {
         Self::ChangeMembership(ChangeMembership { change: Some(change) })
     }
 }
 
-impl From<Relocation> for crate::Command {
-    fn from(step: Relocation) -> Self {
-        Self::Relocate(Relocate { step: Some(step) })
+impl From<MigrationStep> for crate::Command {
+    fn from(step: MigrationStep) -> Self {
+        Self::Relocate(Migrate { step: Some(step) })
     }
 }

@@ -1,46 +1,53 @@
-//! AWS's quotas. The operator can raise those of [`Quota`] for an account; all others are fixed.
+//! AWS quotas and internal limits. An operator can raise those in [`Quota`] per account. All others
+//! are fixed.
 
 mod adjustable;
 
 pub use adjustable::{Quota, SetQuota};
 
-/// Users in an account.
+/// Default maximum number of users per account.
 pub const USERS_MAX: usize = 5_000;
-/// Groups that one user is in.
+/// Maximum number of IAM groups that a user can belong to.
 pub const GROUPS_PER_USER_MAX: usize = 10;
-/// Access keys of one user, or of the root user.
+/// Maximum number of access keys per user, including the root user.
 pub const ACCESS_KEYS_MAX: usize = 2;
-/// Versions of one managed policy.
+/// Maximum number of versions per managed policy.
 pub const VERSIONS_MAX: usize = 5;
-/// Characters of a managed policy, white space not counted.
+/// Maximum size of a managed policy in characters, excluding whitespace.
 pub const MANAGED_POLICY_MAX: usize = 6_144;
-/// Characters of all inline policies of a user.
+/// Maximum total size of a user's inline policies, in characters.
 pub const USER_INLINE_MAX: usize = 2_048;
-/// Characters of all inline policies of a group.
+/// Maximum total size of an IAM group's inline policies, in characters.
 pub const GROUP_INLINE_MAX: usize = 5_120;
-/// Characters of all inline policies of a role.
+/// Maximum total size of a role's inline policies, in characters.
 pub const ROLE_INLINE_MAX: usize = 10_240;
-/// Bytes of a document as it is sent, white space included. AWS takes 131,072; an entry of the log holds less.
+/// Maximum size of a policy document in bytes, including whitespace. AWS accepts 131,072, which
+/// does not fit in a Raft log entry.
 pub const DOCUMENT_BYTES_MAX: usize = 40_960;
-/// Signing certificates of one user, or of the root user.
+/// Maximum number of signing certificates per user, including the root user.
 pub const SIGNING_CERTIFICATES_MAX: usize = 2;
-/// SSH public keys of one user.
+/// Maximum number of SSH public keys per user.
 pub const SSH_KEYS_MAX: usize = 5;
-/// Credentials of one user for one service.
+/// Maximum number of service-specific credentials per user and service.
 pub const SERVICE_CREDENTIALS_MAX: usize = 2;
-/// Reports that were asked for, and deletions of service-linked roles, that an account remembers of each. Past it the oldest are forgotten.
+/// Number of access reports, and of service-linked role deletion tasks, that an account retains.
+/// The oldest are deleted first.
 pub const TASKS_MAX: usize = 100;
-/// Tags on one entity.
+/// Maximum number of tags per entity.
 pub const TAGS_MAX: usize = 50;
-/// Bytes of a stored entity or of a remembered answer. A row of the store holds 60 KiB, with key, stamp and checksum: what is committed
-/// must fit, or no voter could ever apply it.
+/// Maximum size of a stored entity or idempotency record, in bytes.
+///
+/// A store row is limited to 60 KiB including its key, stamp and checksum. No voter could apply a
+/// committed record that exceeds it.
 pub const ENTITY_BYTES_MAX: usize = 52 << 10;
-/// Bytes of a request's id.
+/// Maximum length of a request ID, in bytes.
 pub const REQUEST_ID_BYTES_MAX: usize = 128;
-/// Retried requests that are remembered for one account.
+/// Maximum number of idempotency records per account.
 pub const REQUESTS_MAX: usize = 10_000;
-/// Retried requests that are remembered for all accounts of one group. Past it the account that has the most forgets its oldest: nobody
-/// can make another forget while he has more himself.
-pub const REQUESTS_OF_GROUP_MAX: usize = 200_000;
-/// How long a request is remembered, in milliseconds of entry time.
-pub const REQUEST_MEMORY_MILLIS: u64 = 24 * 3_600_000;
+/// Maximum number of idempotency records per Raft group.
+///
+/// At the limit, the account with the most records loses its oldest one, so a busy account cannot
+/// evict the records of a quieter one.
+pub const REQUESTS_PER_GROUP_MAX: usize = 200_000;
+/// Retention of an idempotency record in milliseconds, measured by log entry timestamps.
+pub const REQUEST_RETENTION_MILLIS: u64 = 24 * 3_600_000;

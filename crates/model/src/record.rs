@@ -1,17 +1,15 @@
-//! The stored values of entities.
+//! Stored record values.
 //!
-//! These are prost messages. A build preserves the fields that it does not know: see
+//! Records are Protobuf messages. Fields that a build does not know are preserved. See
 //! [`crate::version`].
 
 use prost::Message;
 
-/// A key and a value that somebody put on an entity.
+/// A key-value tag on an entity.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Tag {
-    /// Its key.
     #[prost(string, tag = "1")]
     pub key: String,
-    /// Its value.
     #[prost(string, tag = "2")]
     pub value: String,
 }
@@ -19,90 +17,87 @@ pub struct Tag {
 /// An account.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Account {
-    /// Its number.
+    /// Account ID.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Its name.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// Its root user's e-mail address.
+    /// Email address of the root user.
     #[prost(string, tag = "3")]
     pub email: String,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "4")]
     pub created: u64,
-    /// Its partition; empty: `aws`.
+    /// AWS partition, or empty for `aws`.
     #[prost(string, tag = "120")]
     pub partition: String,
-    /// Log index of the directory up to which reservations of aliases are behind the account: one that it has, had, or never took.
+    /// Directory log index of the latest alias reservation that was applied. Earlier reservations
+    /// are superseded.
     #[prost(uint64, tag = "160")]
-    pub aliases_upto: u64,
-    /// Quotas that the operator has raised.
+    pub aliases_up_to: u64,
+    /// Quotas that an operator has raised.
     #[prost(message, repeated, tag = "200")]
     pub quotas: Vec<RaisedQuota>,
 }
 
-/// A quota of an account that is above its default.
+/// An account quota that is above its default.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct RaisedQuota {
     /// A [`crate::Quota::name`].
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Its value.
     #[prost(uint32, tag = "2")]
     pub value: u32,
 }
 
-/// A user.
+/// An IAM user.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct User {
-    /// Its name as typed.
+    /// Name, in its original case.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Its path.
     #[prost(string, tag = "2")]
     pub path: String,
-    /// `AIDA…`.
+    /// Unique ID (`AIDA...`).
     #[prost(string, tag = "3")]
     pub id: String,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "4")]
     pub created: u64,
-    /// ARN of its permissions boundary; empty: none.
+    /// ARN of the permissions boundary, or empty for none.
     #[prost(string, tag = "5")]
     pub boundary: String,
-    /// Its tags.
     #[prost(message, repeated, tag = "6")]
     pub tags: Vec<Tag>,
-    /// Who made it: a unique id, of a session with its name behind a colon, or the account's number for its root user.
+    /// The creator's unique ID. For a session this is `ID:name`, and for the root user it is the
+    /// account ID.
     #[prost(string, tag = "180")]
     pub created_by: String,
 }
 
-/// A group.
+/// An IAM group.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Group {
-    /// Its name as typed.
+    /// Name, in its original case.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Its path.
     #[prost(string, tag = "2")]
     pub path: String,
-    /// `AGPA…`.
+    /// Unique ID (`AGPA...`).
     #[prost(string, tag = "3")]
     pub id: String,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "4")]
     pub created: u64,
 }
 
-/// Whom a trust policy means by a name.
+/// A principal named in a trust policy, bound to its unique ID.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct TrustedPrincipal {
-    /// The name as written: an ARN or a unique id.
+    /// The principal as written in the policy: an ARN or a unique ID.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// `AIDA…` or `AROA…`; of a session `AROA…:NAME`.
+    /// Unique ID: `AIDA...`, `AROA...`, or `AROA...:name` for a session.
     #[prost(string, tag = "2")]
     pub id: String,
 }
@@ -110,67 +105,63 @@ pub struct TrustedPrincipal {
 /// A role.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Role {
-    /// Its name as typed.
+    /// Name, in its original case.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Its path.
     #[prost(string, tag = "2")]
     pub path: String,
-    /// `AROA…`.
+    /// Unique ID (`AROA...`).
     #[prost(string, tag = "3")]
     pub id: String,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "4")]
     pub created: u64,
-    /// Who may assume it, as written.
+    /// Trust policy document, as submitted.
     #[prost(string, tag = "5")]
     pub trust_policy: String,
-    /// What it is for.
     #[prost(string, tag = "6")]
     pub description: String,
-    /// Longest session, in seconds.
+    /// Maximum session duration, in seconds.
     #[prost(uint32, tag = "7")]
     pub session_seconds_max: u32,
-    /// ARN of its permissions boundary; empty: none.
+    /// ARN of the permissions boundary, or empty for none.
     #[prost(string, tag = "8")]
     pub boundary: String,
-    /// Its tags.
     #[prost(message, repeated, tag = "9")]
     pub tags: Vec<Tag>,
-    /// Whom the trust policy means by the names of users, roles and sessions in it. A name that is not here stands for whoever has it: a
-    /// seed file named a principal that did not exist yet.
+    /// Unique IDs of the users, roles and sessions named in the trust policy.
+    ///
+    /// A principal that is missing here is matched by name. That happens when a seed file names a
+    /// principal that does not exist yet.
     #[prost(message, repeated, tag = "190")]
     pub trusted: Vec<TrustedPrincipal>,
 }
 
-/// A managed policy without its documents.
+/// A managed policy's metadata. Its documents are stored as [`PolicyVersion`] records.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Policy {
-    /// Its name as typed.
+    /// Name, in its original case.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Its path.
     #[prost(string, tag = "2")]
     pub path: String,
-    /// `ANPA…`.
+    /// Unique ID (`ANPA...`).
     #[prost(string, tag = "3")]
     pub id: String,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "4")]
     pub created: u64,
-    /// What it is for.
     #[prost(string, tag = "5")]
     pub description: String,
-    /// The version that applies: 3 for `v3`.
+    /// Number of the default version, such as 3 for `v3`.
     #[prost(uint32, tag = "6")]
     pub default_version: u32,
-    /// The highest version number ever given: never reused.
+    /// Highest version number assigned so far. Numbers are never reused.
     #[prost(uint32, tag = "7")]
     pub last_version: u32,
-    /// When it last changed, in milliseconds since the Unix epoch.
+    /// Time of the last update, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "8")]
     pub updated: u64,
-    /// Its tags.
     #[prost(message, repeated, tag = "9")]
     pub tags: Vec<Tag>,
 }
@@ -178,13 +169,13 @@ pub struct Policy {
 /// One version of a managed policy.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct PolicyVersion {
-    /// 3 for `v3`.
+    /// Version number, such as 3 for `v3`.
     #[prost(uint32, tag = "1")]
     pub number: u32,
-    /// The document as written.
+    /// Policy document, as submitted.
     #[prost(string, tag = "2")]
     pub document: String,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "3")]
     pub created: u64,
 }
@@ -192,18 +183,18 @@ pub struct PolicyVersion {
 /// An inline policy.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct InlinePolicy {
-    /// Its name as typed.
+    /// Name, in its original case.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// The document as written.
+    /// Policy document, as submitted.
     #[prost(string, tag = "2")]
     pub document: String,
 }
 
-/// An edge between two entities: nothing but that it is there.
+/// A policy attachment or group membership. The record's key identifies both ends.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Edge {
-    /// When it was made, in milliseconds since the Unix epoch.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "1")]
     pub created: u64,
 }
@@ -211,103 +202,102 @@ pub struct Edge {
 /// An access key.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct AccessKey {
-    /// `AKIA…`.
+    /// Access key ID (`AKIA...`).
     #[prost(string, tag = "1")]
     pub id: String,
-    /// The user's name in lower case; empty: the root user's.
+    /// Lowercase user name, or empty for the root user.
     #[prost(string, tag = "2")]
     pub user: String,
-    /// Whether it may be used.
     #[prost(bool, tag = "3")]
     pub active: bool,
     /// The secret, sealed with a cluster key.
     #[prost(bytes = "vec", tag = "4")]
     pub sealed_secret: Vec<u8>,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "5")]
     pub created: u64,
-    /// By whom it came to be, as sessions name their lineage: principals and access keys.
+    /// The principals and access keys that created this key, in the same form as a session's
+    /// lineage.
     #[prost(string, repeated, tag = "190")]
-    pub makers: Vec<String>,
+    pub creators: Vec<String>,
 }
 
-/// The cluster.
+/// Cluster-wide settings.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Cluster {
-    /// Its unique id.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// Its name.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// Whether it was created in development mode. Can't be changed.
+    /// `true` if the cluster was created in development mode. This cannot be changed.
     #[prost(bool, tag = "3")]
     pub development: bool,
-    /// The operator's account.
+    /// ID of the operator account.
     #[prost(uint64, tag = "4")]
     pub operator: u64,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// Creation time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "5")]
     pub created: u64,
-    /// The clock that it goes by, where it was set; in development mode alone.
+    /// The virtual clock, if one was set. Development mode only.
     #[prost(message, optional, tag = "150")]
     pub clock: Option<VirtualClock>,
-    /// The id of the cluster that the organization was made with: policies name it. Empty: this one's own.
+    /// ID of the cluster in which the organization was created, which policies refer to. Empty if
+    /// that is this cluster.
     #[prost(string, tag = "191")]
     pub organization: String,
-    /// The id of the cluster whose backup this one was restored from. Empty: it was founded.
+    /// ID of the cluster whose backup this one was restored from, or empty if it was bootstrapped.
     #[prost(string, tag = "192")]
     pub restored_from: String,
-    /// The time of that backup, in milliseconds since the Unix epoch.
+    /// Time of that backup, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "193")]
     pub backup_taken: u64,
 }
 
-/// A clock that was set: where it stands, or how far it is from the nodes' own clocks.
+/// A development-mode clock that is either frozen or offset from wall-clock time.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct VirtualClock {
-    /// Milliseconds that it is ahead of the nodes' own clocks while it runs; below zero: behind them.
+    /// Offset from wall-clock time while running, in milliseconds. Can be negative.
     #[prost(sint64, tag = "1")]
     pub ahead: i64,
-    /// What it shows while it stands still, in milliseconds since the Unix epoch; 0: it runs.
+    /// The frozen time in milliseconds since the Unix epoch, or 0 if the clock is running.
     #[prost(uint64, tag = "2")]
     pub frozen: u64,
 }
 
 impl VirtualClock {
-    /// What it shows when a node's own clock shows `real`; both in milliseconds since the Unix epoch.
-    pub fn shows(&self, real: u64) -> u64 {
-        if self.frozen > 0 { self.frozen } else { real.saturating_add_signed(self.ahead) }
+    /// Returns the virtual time at `wall_time`. Both are in milliseconds since the Unix epoch.
+    pub fn time_at(&self, wall_time: u64) -> u64 {
+        if self.frozen > 0 { self.frozen } else { wall_time.saturating_add_signed(self.ahead) }
     }
 }
 
-/// A node.
+/// A cluster member.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Node {
-    /// Its number.
+    /// Node ID.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Its region.
     #[prost(string, tag = "2")]
     pub region: String,
-    /// Where peers dial it.
+    /// Address that peers connect to.
     #[prost(string, tag = "3")]
     pub peer_address: String,
-    /// Where clients dial it.
+    /// Address that clients connect to.
     #[prost(string, tag = "4")]
     pub client_address: String,
-    /// What is to become of it: see [`node_state`].
+    /// One of [`node_state`].
     #[prost(uint32, tag = "10")]
     pub state: u32,
-    /// The greatest apply version that it knows, as it has announced itself; 0: it has not.
+    /// Highest apply version that the node has announced support for, or 0 if it has not announced
+    /// one.
     #[prost(uint32, tag = "180")]
     pub apply_version_max: u32,
-    /// Ids of the sealing keys that it holds, as it has announced itself, the newest first.
+    /// IDs of the sealing keys that the node has announced, newest first.
     #[prost(fixed32, repeated, tag = "183")]
     pub sealing_keys: Vec<u32>,
 }
 
-/// The version that a group is applied by; without one it is 1.
+/// The apply version of a Raft group. Defaults to 1 if the record is absent.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct ApplyVersion {
     /// See [`crate::version`].
@@ -315,213 +305,213 @@ pub struct ApplyVersion {
     pub version: u32,
 }
 
-/// What is to become of a node, as [`Node::state`] numbers it.
+/// Values of [`Node::state`].
 pub mod node_state {
-    /// It takes part.
+    /// The node is in normal service.
     pub const ACTIVE: u32 = 0;
-    /// It leads nothing, and sends clients elsewhere.
+    /// The node gives up leadership and redirects clients.
     pub const DRAINING: u32 = 1;
-    /// The same; and once it votes in nothing and has handed over what it wrote it is taken out.
+    /// The node is draining, and is removed once it is no longer a voter and its local records have
+    /// been replicated.
     pub const LEAVING: u32 = 2;
 }
 
-/// A node that was taken out. Its number is never given to another.
+/// A removed or evicted node. Its ID is never assigned to another node.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct Departed {
-    /// As it was.
+pub struct DepartedNode {
+    /// The node's last record.
     #[prost(message, optional, tag = "1")]
     pub node: Option<Node>,
-    /// When, in milliseconds since the Unix epoch.
+    /// Removal time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "2")]
-    pub at: u64,
-    /// Whether it may come back: it was away too long, and hands over what it alone has.
+    pub removed_at: u64,
+    /// `true` if the node was evicted, not permanently removed. It can rejoin and upload the
+    /// records that only it has.
     #[prost(bool, tag = "3")]
-    pub may_return: bool,
+    pub can_rejoin: bool,
 }
 
-/// A key that a node signs with. It outlives the node's membership, so that what it signed can still be verified.
+/// A node's signing key. It is kept after the node leaves, so that old signatures can still be
+/// verified.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct SigningKey {
-    /// The node.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Its how-manieth key.
+    /// Sequence number among the node's keys, starting at 0.
     #[prost(uint32, tag = "2")]
     pub number: u32,
-    /// The public key: Ed25519, 32 bytes.
+    /// Ed25519 public key (32 bytes).
     #[prost(bytes = "bytes", tag = "3")]
     pub public: bytes::Bytes,
-    /// When it was registered, in milliseconds since the Unix epoch.
+    /// Registration time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "4")]
     pub registered: u64,
-    /// Whether sessions that it signed are void.
+    /// `true` if sessions signed with this key are rejected.
     #[prost(bool, tag = "5")]
     pub barred: bool,
-    /// Its sessions count at every node, though its node does not vote.
+    /// `true` if its sessions are accepted on every node, even though the node is not a voter.
     #[prost(bool, tag = "6")]
     pub everywhere: bool,
-    /// Its node was taken: nobody hears it, and nothing that it wrote counts.
+    /// `true` if the node was revoked as compromised. Peers reject its requests and ignore its
+    /// records.
     #[prost(bool, tag = "7")]
-    pub distrusted: bool,
+    pub revoked: bool,
 }
 
-/// A node that voted until a time.
+/// A node that is no longer a voter.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct FormerVoter {
-    /// Its number.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Milliseconds since the Unix epoch.
+    /// Time it stopped being a voter, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "2")]
     pub until: u64,
 }
 
-/// Where a group of accounts lives.
+/// The home region and voters of a Raft group.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Placement {
-    /// The group's number.
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// Its home region.
     #[prost(string, tag = "2")]
     pub region: String,
-    /// Its voters, or during a change those that it shall have.
+    /// The voters. During a membership change, these are the target voters.
     #[prost(uint64, repeated, tag = "3")]
     pub voters: Vec<u64>,
-    /// During a change: voters that it had and shall lose.
+    /// Outgoing voters during a membership change.
     #[prost(uint64, repeated, tag = "4")]
     pub leaving: Vec<u64>,
-    /// How often its voters were changed.
+    /// Number of membership changes requested so far.
     #[prost(uint64, tag = "5")]
     pub changes: u64,
-    /// Which of these changes is done: that one and all before it.
+    /// Number of the latest completed membership change. All earlier ones are complete too.
     #[prost(uint64, tag = "6")]
     pub settled: u64,
-    /// Where its past generations ended: the log index of the last entry of each. The present generation is their number.
+    /// Index of the last log entry of each past generation. The length is the current generation.
     #[prost(uint64, repeated, tag = "180")]
-    pub ended: Vec<u64>,
-    /// Its former voters, while their sessions may last.
+    pub generation_ends: Vec<u64>,
+    /// Former voters whose sessions may still be valid.
     #[prost(message, repeated, tag = "200")]
-    pub former: Vec<FormerVoter>,
+    pub former_voters: Vec<FormerVoter>,
 }
 
 impl Placement {
-    /// The present generation: how often the group was recovered.
+    /// Returns the current generation, which is the number of times the Raft group has been
+    /// recovered.
     pub fn generation(&self) -> u32 {
-        u32::try_from(self.ended.len()).unwrap_or(u32::MAX)
+        u32::try_from(self.generation_ends.len()).unwrap_or(u32::MAX)
     }
 
-    /// Who may speak in the group: its voters, and those that are leaving.
-    pub fn speakers(&self) -> impl Iterator<Item = u64> + '_ {
+    /// Returns the current and outgoing voters.
+    pub fn members(&self) -> impl Iterator<Item = u64> + '_ {
         self.voters.iter().chain(&self.leaving).copied()
     }
 }
 
-/// Where an account lives, and how far its creation has come.
+/// An account's directory entry: its Raft group and lifecycle state.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct AccountPlacement {
-    /// The account.
     #[prost(uint64, tag = "1")]
     pub account: u64,
-    /// Its group.
+    /// The Raft group that stores the account.
     #[prost(uint32, tag = "2")]
     pub group: u32,
-    /// Its root e-mail address as typed.
+    /// Email address of the root user, in its original case.
     #[prost(string, tag = "3")]
     pub email: String,
-    /// Its name.
     #[prost(string, tag = "4")]
     pub name: String,
-    /// Whether the account's group has it too. Until then whoever leads the directory completes the creation.
+    /// `true` once the account exists in its Raft group. Until then, the directory leader drives
+    /// the creation.
     #[prost(bool, tag = "5")]
     pub active: bool,
     /// The root user's first access key, kept until the account is active.
     #[prost(message, optional, tag = "6")]
     pub root_key: Option<AccessKey>,
-    /// When it was reserved, in milliseconds since the Unix epoch.
+    /// Reservation time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "7")]
     pub created: u64,
-    /// How often it was moved to another group.
+    /// Placement epoch: the number of migrations started for this account.
     #[prost(uint64, tag = "10")]
     pub epoch: u64,
-    /// During a move: the group that it comes from. 0, which is the directory: none.
+    /// The source Raft group during a migration, or 0 otherwise.
     #[prost(uint32, tag = "11")]
     pub previous: u32,
-    /// During a move: whether its group has all of it. What is left then is to forget it in the previous one.
+    /// During a migration, `true` once the destination has the whole account and only cleanup of
+    /// the source remains.
     #[prost(bool, tag = "12")]
     pub moved: bool,
-    /// Its partition; empty: `aws`.
+    /// AWS partition, or empty for `aws`.
     #[prost(string, tag = "120")]
     pub partition: String,
-    /// Whether it is being deleted: nobody in it is known any more.
+    /// `true` if the account is being deleted. Its credentials are no longer accepted.
     #[prost(bool, tag = "121")]
     pub closing: bool,
-    /// When all of it was gone, in milliseconds since the Unix epoch; 0: it is not. Nothing but its number is left then, which is never given
-    /// to another account.
+    /// Time the deletion finished in milliseconds since the Unix epoch, or 0. The record then only
+    /// prevents reuse of the account ID.
     #[prost(uint64, tag = "190")]
     pub closed: u64,
-    /// The voters of its former groups, while their sessions may last.
+    /// Voters of the account's former Raft groups whose sessions may still be valid.
     #[prost(message, repeated, tag = "200")]
-    pub former: Vec<FormerVoter>,
+    pub former_voters: Vec<FormerVoter>,
 }
 
-/// Where an account came from, in the group that it was moved to. From its last step on the account lives there.
+/// The origin and progress of a migration, stored in the destination Raft group.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct Home {
-    /// The group that it was in before.
+pub struct MigrationSource {
+    /// The source Raft group.
     #[prost(uint32, tag = "1")]
     pub from: u32,
-    /// Log index of its fence there: nothing was written behind it.
+    /// Log index of the fence in the source. The account has no later writes there.
     #[prost(uint64, tag = "2")]
     pub fence: u64,
-    /// Revisions in this group are its log indices and this: greater than all before.
+    /// Offset added to this Raft group's log indexes to form revisions, so that they exceed all
+    /// earlier ones.
     #[prost(uint64, tag = "3")]
     pub base: u64,
-    /// How far it was taken over: the last row.
+    /// Key of the last row received.
     #[prost(bytes = "vec", tag = "4")]
-    pub upto: Vec<u8>,
-    /// Whether all of it is here.
+    pub up_to: Vec<u8>,
+    /// `true` once all rows have been received and the account is active here.
     #[prost(bool, tag = "5")]
     pub installed: bool,
 }
 
-/// The end of an account in a group that it is moved away from.
+/// The point after which a source Raft group accepts no writes for a migrating account.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Fence {
-    /// The group that it is moved to.
+    /// The destination Raft group.
     #[prost(uint32, tag = "1")]
     pub to: u32,
-    /// The log index of this entry.
+    /// Log index of the fence.
     #[prost(uint64, tag = "2")]
     pub index: u64,
-    /// Greatest revision that was given here, at the most.
+    /// Upper bound on the revisions assigned in this Raft group.
     #[prost(uint64, tag = "3")]
     pub base: u64,
 }
 
-/// The account of an access key id that was chosen.
+/// The account that owns a custom access key ID.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct KeyOwner {
-    /// The account.
     #[prost(uint64, tag = "1")]
     pub account: u64,
 }
 
-/// The account of a root e-mail address.
+/// The account that owns a root email address or an alias.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct EmailOwner {
-    /// The account.
     #[prost(uint64, tag = "1")]
     pub account: u64,
 }
 
-/// Features of the organization that are switched on.
+/// The enabled organization features.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Features {
-    /// Whether the management account may manage the credentials of root users.
+    /// The management account can manage root user credentials.
     #[prost(bool, tag = "1")]
     pub root_credentials: bool,
-    /// Whether it may act as them for a task.
+    /// The management account can create task-scoped root sessions.
     #[prost(bool, tag = "2")]
     pub root_sessions: bool,
 }

@@ -1,37 +1,37 @@
-//! The command that goes on with groups whose voters are lost: in a new generation each, which names where the old one ended.
+//! The command that recovers Raft groups after their voters are lost. Each one continues in a new
+//! generation that records where the old one ended.
 //!
-//! Before it is proposed every node that can be reached has what the old generation wrote up to that place, and has promised, durably, to
-//! take nothing of it that lies above. Who could not be reached is evicted by the same command: whatever it has above comes to nothing.
+//! Before the command is proposed, every reachable node has the old generation's records up to that
+//! index and has durably promised to reject later ones. The same command evicts the unreachable
+//! nodes, so any later records that they have are discarded.
 
 use prost::Message;
 
-/// A group that goes on in a new generation.
+/// A Raft group that continues in a new generation.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Recovered {
-    /// The group.
+pub struct RecoveredGroup {
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// The generation that has ended.
+    /// The generation that ended.
     #[prost(uint32, tag = "2")]
     pub generation: u32,
-    /// Log index of its last entry: the base of the new one, whose indexes go on behind it.
+    /// Index of that generation's last log entry. The new generation's indexes continue after it.
     #[prost(uint64, tag = "3")]
     pub base: u64,
-    /// The node that began the new one by itself.
+    /// The node that bootstrapped the new generation as its only voter.
     #[prost(uint64, tag = "4")]
     pub seed: u64,
 }
 
-/// Goes on with groups whose voters are lost.
+/// Recovers Raft groups whose voters are lost.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct RecoverGroups {
-    /// The groups.
     #[prost(message, repeated, tag = "1")]
-    pub groups: Vec<Recovered>,
-    /// Their voters from then on: nodes of one region, which becomes their home.
+    pub groups: Vec<RecoveredGroup>,
+    /// The new voters. They must all be in one region, which becomes the home region.
     #[prost(uint64, repeated, tag = "2")]
     pub voters: Vec<u64>,
-    /// Nodes that could not be reached: they are evicted, and begin anew when they come back.
+    /// Unreachable nodes. They are evicted and must resync when they rejoin.
     #[prost(uint64, repeated, tag = "3")]
     pub lost: Vec<u64>,
 }

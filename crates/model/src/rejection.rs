@@ -1,105 +1,105 @@
-//! Why a command was refused, in AWS's words.
+//! Errors for rejected commands, with AWS's codes and messages.
 
 use prost::Message;
 
-/// The kinds of refusal. The numbers are stored with remembered requests and never change.
+/// The reason that a command was rejected. The numbers are stored in idempotency records and must
+/// not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 #[repr(i32)]
 pub enum RejectionKind {
     /// Never used.
     Unspecified = 0,
-    /// What was named is not there.
+    /// The named entity does not exist.
     NoSuchEntity = 1,
-    /// The name is taken.
+    /// The name is already in use.
     EntityAlreadyExists = 2,
-    /// Something still hangs on it.
+    /// Other entities still depend on this one.
     DeleteConflict = 3,
-    /// A quota is used up.
+    /// A quota is exhausted.
     LimitExceeded = 4,
-    /// A policy can't be read.
+    /// A policy document is invalid.
     MalformedPolicyDocument = 5,
-    /// A value is outside its range.
+    /// A value violates a constraint.
     ValidationError = 6,
-    /// The caller may not.
+    /// The caller is not authorized.
     AccessDenied = 7,
     /// The entity has changed since it was read.
     ConcurrentModification = 8,
-    /// The account is not here.
+    /// The account does not exist in this Raft group.
     AccountNotFound = 9,
-    /// The same request id came with another request.
+    /// The request ID was already used for a different request.
     IdempotencyMismatch = 10,
-    /// The caller's key or session is gone.
+    /// The caller's access key or session is no longer valid.
     InvalidClientTokenId = 11,
-    /// This cannot be changed.
+    /// The entity is protected from changes.
     UnmodifiableEntity = 12,
-    /// A value is well formed but does not fit here.
+    /// A value is well formed but not valid for this operation.
     InvalidInput = 13,
     /// The caller is quarantined.
     Quarantined = 30,
-    /// The caller's session was issued before sessions of its role became void.
+    /// The caller's session was issued before its role's revocation time.
     SessionVoid = 31,
-    /// Somebody of the account has this certificate already.
+    /// The certificate already exists in the account.
     DuplicateCertificate = 50,
-    /// The user has this SSH public key already.
+    /// The user already has this SSH public key.
     DuplicateSshPublicKey = 51,
-    /// AWS attaches the policy to its own roles, and to nothing else.
+    /// The policy is reserved for service-linked roles.
     PolicyNotAttachable = 52,
-    /// A parameter's value is one that it can't have.
+    /// A parameter has an invalid value.
     InvalidParameterValue = 53,
-    /// A code of an MFA device is not good, or not any more.
+    /// An MFA code is wrong, expired or already used.
     InvalidAuthenticationCode = 40,
-    /// What has the name now is not what was looked at.
+    /// The entity was replaced or changed after the serving node read it.
     EntityTemporarilyUnmodifiable = 41,
-    /// A password is not what the account's policy asks for.
+    /// A password does not satisfy the account's password policy.
     PasswordPolicyViolation = 42,
-    /// The account is in another group, or on its way to one.
+    /// The account has migrated to another Raft group, or its migration is in progress.
     AccountElsewhere = 140,
 }
 
-/// A refusal. Nothing was changed.
+/// The error for a rejected command. A rejected command changes nothing.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Rejection {
-    /// Its kind.
     #[prost(enumeration = "RejectionKind", tag = "1")]
     pub kind: i32,
-    /// What to tell the caller.
+    /// The message for the caller.
     #[prost(string, tag = "2")]
     pub message: String,
 }
 
 impl Rejection {
-    /// A refusal of a kind.
+    /// Creates a rejection.
     pub fn new(kind: RejectionKind, message: impl Into<String>) -> Self {
         Self { kind: kind.into(), message: message.into() }
     }
 
-    /// "The user with name X cannot be found."
-    pub fn no_such(what: &str, name: &str) -> Self {
+    /// Creates a `NoSuchEntity` error: "The user with name X cannot be found."
+    pub fn no_such(entity: &str, name: &str) -> Self {
         Self::new(
             RejectionKind::NoSuchEntity,
-            format!("The {what} with name {name} cannot be found."),
+            format!("The {entity} with name {name} cannot be found."),
         )
     }
 
-    /// "User with name X already exists."
-    pub fn exists(what: &str, name: &str) -> Self {
+    /// Creates an `EntityAlreadyExists` error: "User with name X already exists."
+    pub fn exists(entity: &str, name: &str) -> Self {
         Self::new(
             RejectionKind::EntityAlreadyExists,
-            format!("{what} with name {name} already exists."),
+            format!("{entity} with name {name} already exists."),
         )
     }
 
-    /// "Cannot exceed quota for X: n"
+    /// Creates a `LimitExceeded` error: "Cannot exceed quota for X: n"
     pub fn limit(quota: &str, max: usize) -> Self {
         Self::new(RejectionKind::LimitExceeded, format!("Cannot exceed quota for {quota}: {max}"))
     }
 
-    /// "Cannot delete entity, ..."
-    pub fn conflict(what: &str) -> Self {
-        Self::new(RejectionKind::DeleteConflict, format!("Cannot delete entity, {what}."))
+    /// Creates a `DeleteConflict` error: "Cannot delete entity, ..."
+    pub fn conflict(reason: &str) -> Self {
+        Self::new(RejectionKind::DeleteConflict, format!("Cannot delete entity, {reason}."))
     }
 
-    /// A value outside its range.
+    /// Creates a `ValidationError`.
     pub fn invalid(message: impl Into<String>) -> Self {
         Self::new(RejectionKind::ValidationError, message)
     }

@@ -1,8 +1,10 @@
-//! What an account holds besides users, groups, roles and policies: instance profiles, identity providers, its alias, its password
-//! policy, login profiles, MFA devices, certificates, keys and the like. One kind of record for all of them, so that a new kind is a body, a
-//! row in a table, and its rules.
+//! Account resources other than users, groups, roles and policies, such as instance profiles,
+//! identity providers, login profiles, MFA devices and certificates.
+//!
+//! They all share one record type. Adding a kind takes a [`ResourceBody`] variant, an entry in the
+//! kind table and its validation rules.
 
-mod held;
+mod credentials;
 mod instance;
 mod password;
 
@@ -11,74 +13,75 @@ use prost::{Message, Oneof};
 use crate::{AccountState, Quota, mfa::MfaDevice, record::Tag, sign_in};
 
 pub use crate::command::{ChangeResource, ChangeTags};
-pub use held::{
+pub use credentials::{
     AccessReport, AccountProperties, CredentialReport, ReportKind, RoleDeletion, ServerCertificate,
-    ServiceCredential, SigningCertificate, SshPublicKey, TokenPreferences, held_name, holder,
+    ServiceCredential, SigningCertificate, SshPublicKey, TokenPreferences, owned_name,
+    split_owned_name,
 };
-pub(crate) use instance::entity_of_instance;
-pub use instance::{EC2, role_of_instance, trusts_service};
+pub(crate) use instance::instance_entity_id;
+pub use instance::{EC2, instance_role, trusts_service};
 pub use password::PasswordState;
 
-/// The kinds of resources. The numbers are stored and never change.
+/// The kind of a [`Resource`]. The numbers are stored and must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResourceKind {
-    /// A role in the form in which instances are given it.
+    /// A container that passes a role to an instance.
     InstanceProfile = 1,
-    /// A provider of `OpenID` Connect tokens.
+    /// An OIDC identity provider.
     OidcProvider = 2,
-    /// A provider of SAML assertions.
+    /// A SAML identity provider.
     SamlProvider = 3,
     /// The account's alias.
     AccountAlias = 4,
-    /// What passwords must be like.
+    /// The account's password policy.
     PasswordPolicy = 5,
     /// A user's password.
     LoginProfile = 6,
-    /// A certificate that servers show.
+    /// A TLS server certificate.
     ServerCertificate = 50,
-    /// A user's certificate for signing.
+    /// A user's X.509 signing certificate.
     SigningCertificate = 51,
     /// A user's SSH public key.
     SshPublicKey = 52,
-    /// A user's credential for one service.
+    /// A user's service-specific credential.
     ServiceCredential = 53,
-    /// What became of the deletion of a service-linked role.
+    /// The deletion task of a service-linked role.
     RoleDeletion = 54,
-    /// A report on when services were used last, as it was asked for.
+    /// A requested report of last-accessed services.
     AccessReport = 55,
-    /// Settings of the account by name.
+    /// The account's named properties.
     AccountProperties = 56,
-    /// Which version of session tokens the account prefers.
+    /// The account's preferred session token version.
     TokenPreferences = 57,
-    /// That a credential report was asked for.
+    /// The time that a credential report was last requested.
     CredentialReport = 58,
-    /// A workload that is given a role's credentials.
+    /// A workload that receives a role's credentials.
     Instance = 65,
     /// A virtual MFA device or a hardware token.
     MfaDevice = 40,
-    /// A place that gets the account's audit records.
+    /// A destination for the account's audit records.
     AuditSink = 70,
     /// See [`sign_in::Person`].
     Person = 80,
-    /// See [`sign_in::Session`].
+    /// See [`sign_in::SignInSession`].
     SignInSession = 81,
-    /// See [`sign_in::Rules`].
+    /// See [`sign_in::SignInRules`].
     SignInRules = 82,
-    /// See [`sign_in::Provider`].
+    /// See [`sign_in::SignInProvider`].
     SignInProvider = 83,
     /// See [`sign_in::UsedAssertion`].
     UsedAssertion = 84,
 }
 
-/// What AWS says of a kind: its name in errors, the word in ARNs, quota and its name.
-struct Row {
+/// A kind's name in error messages, its resource type in ARNs, and its quota name and default.
+struct KindInfo {
     title: &'static str,
     arn: &'static str,
     quota: (&'static str, usize),
 }
 
 impl ResourceKind {
-    /// All of them.
+    /// All resource kinds.
     pub const ALL: &[Self] = &[
         Self::InstanceProfile,
         Self::OidcProvider,
@@ -105,76 +108,85 @@ impl ResourceKind {
         Self::UsedAssertion,
     ];
 
-    /// The kind with this number.
+    /// Returns the kind encoded as `number`, or `None` if it is unknown.
     pub fn from_number(number: u32) -> Option<Self> {
         Self::ALL.iter().copied().find(|k| *k as u32 == number)
     }
 
-    fn row(self) -> Row {
-        let row = |title, arn, quota| Row { title, arn, quota };
+    fn info(self) -> KindInfo {
+        let info = |title, arn, quota| KindInfo { title, arn, quota };
         match self {
-            Self::InstanceProfile => {
-                row("Instance Profile", "instance-profile", Quota::INSTANCE_PROFILES.row())
-            }
-            Self::OidcProvider => {
-                row("OpenIDConnect Provider", "oidc-provider", Quota::OIDC_PROVIDERS.row())
-            }
+            Self::InstanceProfile => info(
+                "Instance Profile",
+                "instance-profile",
+                Quota::INSTANCE_PROFILES.name_and_default(),
+            ),
+            Self::OidcProvider => info(
+                "OpenIDConnect Provider",
+                "oidc-provider",
+                Quota::OIDC_PROVIDERS.name_and_default(),
+            ),
             Self::SamlProvider => {
-                row("SAML Provider", "saml-provider", ("SAMLProvidersPerAccount", 100))
+                info("SAML Provider", "saml-provider", ("SAMLProvidersPerAccount", 100))
             }
-            Self::AccountAlias => row("Account Alias", "", ("AccountAliasesPerAccount", 1)),
-            Self::PasswordPolicy => row("Password Policy", "", ("PasswordPoliciesPerAccount", 1)),
-            Self::LoginProfile => row("Login Profile", "", Quota::USERS.row()),
-            Self::ServerCertificate => {
-                row("Server Certificate", "server-certificate", Quota::SERVER_CERTIFICATES.row())
-            }
+            Self::AccountAlias => info("Account Alias", "", ("AccountAliasesPerAccount", 1)),
+            Self::PasswordPolicy => info("Password Policy", "", ("PasswordPoliciesPerAccount", 1)),
+            Self::LoginProfile => info("Login Profile", "", Quota::USERS.name_and_default()),
+            Self::ServerCertificate => info(
+                "Server Certificate",
+                "server-certificate",
+                Quota::SERVER_CERTIFICATES.name_and_default(),
+            ),
             Self::SigningCertificate => {
-                row("Certificate", "", ("CertificatesPerUser", crate::SIGNING_CERTIFICATES_MAX))
+                info("Certificate", "", ("CertificatesPerUser", crate::SIGNING_CERTIFICATES_MAX))
             }
             Self::SshPublicKey => {
-                row("Public Key", "", ("SSHPublicKeysPerUser", crate::SSH_KEYS_MAX))
+                info("Public Key", "", ("SSHPublicKeysPerUser", crate::SSH_KEYS_MAX))
             }
-            Self::ServiceCredential => row(
+            Self::ServiceCredential => info(
                 "Service Specific Credential",
                 "",
                 ("ServiceSpecificCredentialsPerUser", crate::SERVICE_CREDENTIALS_MAX),
             ),
             Self::RoleDeletion => {
-                row("Deletion Task", "", ("RoleDeletionsPerAccount", crate::TASKS_MAX))
+                info("Deletion Task", "", ("RoleDeletionsPerAccount", crate::TASKS_MAX))
             }
-            Self::AccessReport => row("Job", "", ("AccessReportsPerAccount", crate::TASKS_MAX)),
+            Self::AccessReport => info("Job", "", ("AccessReportsPerAccount", crate::TASKS_MAX)),
             Self::AccountProperties => {
-                row("Account Properties", "", ("AccountPropertiesPerAccount", 1))
+                info("Account Properties", "", ("AccountPropertiesPerAccount", 1))
             }
             Self::CredentialReport => {
-                row("Credential Report", "", ("CredentialReportsPerAccount", 1))
+                info("Credential Report", "", ("CredentialReportsPerAccount", 1))
             }
             Self::TokenPreferences => {
-                row("Token Preferences", "", ("TokenPreferencesPerAccount", 1))
+                info("Token Preferences", "", ("TokenPreferencesPerAccount", 1))
             }
-            Self::Person | Self::SignInRules => row("Sign-in", "", ("", usize::MAX)),
-            Self::SignInSession => row("Session", "", ("SignInSessionsPerAccount", 10_000)),
-            Self::SignInProvider => row("Provider", "", ("SignInProvidersPerAccount", 20)),
-            Self::UsedAssertion => row("Assertion", "", ("AssertionsPerAccount", 10_000)),
-            Self::AuditSink => row("Sink", "", ("SinksPerAccount", 5)),
-            Self::Instance => row("Instance", "instance", ("InstancesPerAccount", 10_000)),
+            Self::Person | Self::SignInRules => info("Sign-in", "", ("", usize::MAX)),
+            Self::SignInSession => info("Session", "", ("SignInSessionsPerAccount", 10_000)),
+            Self::SignInProvider => info("Provider", "", ("SignInProvidersPerAccount", 20)),
+            Self::UsedAssertion => info("Assertion", "", ("AssertionsPerAccount", 10_000)),
+            Self::AuditSink => info("Sink", "", ("SinksPerAccount", 5)),
+            Self::Instance => info("Instance", "instance", ("InstancesPerAccount", 10_000)),
             Self::MfaDevice => {
-                row("VirtualMFADevice", "mfa", ("VirtualMFADevicesPerAccount", 5_000))
+                info("VirtualMFADevice", "mfa", ("VirtualMFADevicesPerAccount", 5_000))
             }
         }
     }
 
-    /// The quota's name and its default value.
+    /// Returns the quota's name and default value.
     pub(crate) fn quota(self) -> (&'static str, usize) {
-        self.row().quota
+        self.info().quota
     }
 
-    /// How AWS calls one in its errors.
+    /// Returns the name that AWS uses for this kind in error messages.
     pub fn title(self) -> &'static str {
-        self.row().title
+        self.info().title
     }
 
-    /// The ARN of one in an account; of what has none, that of what it belongs to. `path` is an instance's region.
+    /// Returns the ARN of a resource of this kind.
+    ///
+    /// Kinds without their own ARN use that of the owning user, or `*`. For an instance, `path` is
+    /// its region.
     pub fn arn(self, account: &AccountState, path: &str, name: &str) -> String {
         let path = if path.is_empty() { "/" } else { path };
         match self {
@@ -192,7 +204,7 @@ impl ResourceKind {
             | Self::UsedAssertion
             | Self::CredentialReport => "*".to_owned(),
             Self::SigningCertificate | Self::SshPublicKey | Self::ServiceCredential => {
-                held::holder_arn(account, name)
+                credentials::owner_arn(account, name)
             }
             Self::LoginProfile => {
                 let path = account.user(name).map_or("/", |u| u.value.path.as_str());
@@ -204,8 +216,8 @@ impl ResourceKind {
             | Self::SamlProvider
             | Self::MfaDevice
             | Self::ServerCertificate => {
-                let (partition, word) = (account.partition(), self.row().arn);
-                format!("arn:{partition}:iam::{}:{word}{path}{name}", account.id())
+                let (partition, resource_type) = (account.partition(), self.info().arn);
+                format!("arn:{partition}:iam::{}:{resource_type}{path}{name}", account.id())
             }
         }
     }
@@ -220,198 +232,179 @@ macro_rules! messages {
 pub(crate) use messages;
 
 messages! {
-    /// A resource as it is stored.
+    /// The stored record of a resource.
     Resource {
-        /// Its name as typed; for an OIDC provider its URL without the scheme.
+        /// Name, in its original case. For an OIDC provider, this is the URL without the scheme.
         name: String = (string, tag = "1");
-        /// Its path, where it has one; of an instance its region.
+        /// Path, if the kind has one. For an instance, this is the region.
         path: String = (string, tag = "2");
-        /// Its unique id, where it has one.
+        /// Unique ID, if the kind has one.
         id: String = (string, tag = "3");
-        /// When it was created, in milliseconds since the Unix epoch.
+        /// Creation time, in milliseconds since the Unix epoch.
         created: u64 = (uint64, tag = "4");
-        /// Its tags.
         tags: Vec<Tag> = (message, repeated, tag = "5");
-        /// What it is.
-        body: Option<Body> = (oneof = "Body", tags = "16, 17, 18, 19, 20, 21, 40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 80, 81, 82, 83, 84, 120");
-        /// Of what gives credentials: by whom the present secret came to be, as [`crate::record::AccessKey::makers`].
-        makers: Vec<String> = (string, repeated, tag = "190");
+        /// Kind-specific data.
+        body: Option<ResourceBody> = (oneof = "ResourceBody", tags = "16, 17, 18, 19, 20, 21, 40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 80, 81, 82, 83, 84, 120");
+        /// For resources that grant credentials, the creators of the current secret. See
+        /// [`crate::record::AccessKey::creators`].
+        creators: Vec<String> = (string, repeated, tag = "190");
     }
-    /// See [`ResourceKind::InstanceProfile`].
+    /// The body of a [`ResourceKind::InstanceProfile`].
     InstanceProfile {
-        /// The name of its role in lower case; empty: none.
+        /// Lowercase name of the role, or empty for none.
         role: String = (string, tag = "1");
     }
-    /// See [`ResourceKind::OidcProvider`].
+    /// The body of a [`ResourceKind::OidcProvider`].
     OidcProvider {
-        /// Audiences.
+        /// Accepted audiences.
         client_ids: Vec<String> = (string, repeated, tag = "1");
         /// SHA-1 fingerprints of certificates, in hexadecimal.
         thumbprints: Vec<String> = (string, repeated, tag = "2");
     }
-    /// See [`ResourceKind::SamlProvider`].
+    /// The body of a [`ResourceKind::SamlProvider`].
     SamlProvider {
         /// The metadata document.
         metadata: String = (string, tag = "1");
-        /// Until when it is good, in milliseconds since the Unix epoch.
+        /// Expiry of the metadata, in milliseconds since the Unix epoch.
         valid_until: u64 = (uint64, tag = "2");
     }
-    /// See [`ResourceKind::AccountAlias`].
+    /// The body of a [`ResourceKind::AccountAlias`].
     AccountAlias {
-        /// Log index of the directory at which it was reserved.
+        /// Directory log index at which the alias was reserved.
         reserved: u64 = (uint64, tag = "1");
     }
-    /// See [`ResourceKind::PasswordPolicy`]; 0 where nothing is asked for.
+    /// The body of a [`ResourceKind::PasswordPolicy`]. A value of 0 means no requirement.
     PasswordPolicy {
-        /// Least length.
+        /// Minimum length.
         length_min: u32 = (uint32, tag = "1");
-        /// Whether a symbol is needed.
+        /// Requires a symbol.
         symbols: bool = (bool, tag = "2");
-        /// Whether a digit is needed.
+        /// Requires a digit.
         numbers: bool = (bool, tag = "3");
-        /// Whether an upper case letter is needed.
+        /// Requires an uppercase letter.
         uppercase: bool = (bool, tag = "4");
-        /// Whether a lower case letter is needed.
+        /// Requires a lowercase letter.
         lowercase: bool = (bool, tag = "5");
-        /// Whether users may change their own.
-        users_may_change: bool = (bool, tag = "6");
-        /// Days until a password is over; 0: never.
+        /// Allows users to change their own password.
+        users_can_change: bool = (bool, tag = "6");
+        /// Days until a password expires, or 0 for never.
         age_days_max: u32 = (uint32, tag = "7");
-        /// How many passwords before can't be used again.
+        /// Number of previous passwords that cannot be reused.
         reuse_prevention: u32 = (uint32, tag = "8");
-        /// Whether a password that is over can't be changed by its user.
+        /// Prevents users from changing their own expired password.
         hard_expiry: Option<bool> = (bool, optional, tag = "9");
     }
-    /// See [`ResourceKind::LoginProfile`]. Its name is that of the user.
+    /// The body of a [`ResourceKind::LoginProfile`]. The resource name is the user name.
     LoginProfile {
-        /// The password's hash, in the form that says how it was made.
+        /// The password hash, including its algorithm and parameters.
         hash: String = (string, tag = "1");
-        /// Whether the password must be changed at first use; in a change, absent: as it was.
+        /// `true` if the password must be changed at the next sign-in. In an update, `None` keeps
+        /// the current value.
         reset_required: Option<bool> = (bool, optional, tag = "2");
-        /// When the password was set, in milliseconds since the Unix epoch.
+        /// Time the password was set, in milliseconds since the Unix epoch.
         changed: u64 = (uint64, tag = "3");
-        /// Hashes of the passwords before, the newest first: as many as a password policy can ask not to be used again.
+        /// Hashes of previous passwords, newest first, up to the largest history that a password
+        /// policy can require.
         previous: Vec<String> = (string, repeated, tag = "4");
     }
-    /// See [`ResourceKind::Instance`]. Its name is its id, `i-…`.
+    /// The body of a [`ResourceKind::Instance`]. The resource name is the instance ID (`i-...`).
     Instance {
-        /// The name of its instance profile in lower case; empty: it has its role by name.
+        /// Lowercase name of the instance profile, or empty if `role` is set.
         profile: String = (string, tag = "1");
-        /// The name of its role in lower case; empty: it has that of its profile.
+        /// Lowercase name of the role, or empty if `profile` is set.
         role: String = (string, tag = "2");
-        /// SHA-256 of its secret, which is 256 random bits: no slower hash is needed.
+        /// SHA-256 of the instance secret. The secret is 256 random bits, so a slow hash is
+        /// unnecessary.
         secret_hash: Vec<u8> = (bytes = "vec", tag = "3");
-        /// The unique id of its instance profile or role: what is made anew under the same name is another. Empty in a command.
-        entity: String = (string, tag = "190");
+        /// Unique ID of the instance profile or role, which distinguishes it from a later one with
+        /// the same name. Empty in a command.
+        entity_id: String = (string, tag = "190");
     }
-    /// See [`ResourceKind::AuditSink`].
+    /// The body of a [`ResourceKind::AuditSink`].
     AuditSink {
         /// `s3` or `webhook`.
         kind: String = (string, tag = "1");
-        /// The host that it sends to.
+        /// The destination host.
         host: String = (string, tag = "2");
-        /// All of its settings, sealed for its id. The path of a webhook is a secret, too.
+        /// All settings, sealed and bound to the sink's ID. A webhook's URL path counts as a
+        /// secret.
         sealed: Vec<u8> = (bytes = "vec", tag = "3");
     }
-    /// Renames or moves a group.
+    /// Changes an IAM group's name or path.
     UpdateGroup {
-        /// Name.
         name: String = (string, tag = "1");
-        /// New name, or empty.
+        /// New name, or empty to keep the current one.
         new_name: String = (string, tag = "2");
-        /// New path, or empty.
+        /// New path, or empty to keep the current one.
         new_path: String = (string, tag = "3");
     }
 }
 
-/// What a resource is.
+/// The kind-specific data of a [`Resource`].
 #[derive(Clone, PartialEq, Eq, Oneof)]
-pub enum Body {
-    /// See [`InstanceProfile`].
+pub enum ResourceBody {
     #[prost(message, tag = "16")]
     InstanceProfile(InstanceProfile),
-    /// See [`OidcProvider`].
     #[prost(message, tag = "17")]
     OidcProvider(OidcProvider),
-    /// See [`SamlProvider`].
     #[prost(message, tag = "18")]
     SamlProvider(SamlProvider),
-    /// See [`AccountAlias`].
     #[prost(message, tag = "19")]
     AccountAlias(AccountAlias),
-    /// See [`PasswordPolicy`].
     #[prost(message, tag = "20")]
     PasswordPolicy(PasswordPolicy),
-    /// See [`LoginProfile`].
     #[prost(message, tag = "21")]
     LoginProfile(LoginProfile),
-    /// See [`ServerCertificate`].
     #[prost(message, tag = "50")]
     ServerCertificate(ServerCertificate),
-    /// See [`SigningCertificate`].
     #[prost(message, tag = "51")]
     SigningCertificate(SigningCertificate),
-    /// See [`SshPublicKey`].
     #[prost(message, tag = "52")]
     SshPublicKey(SshPublicKey),
-    /// See [`ServiceCredential`].
     #[prost(message, tag = "53")]
     ServiceCredential(ServiceCredential),
-    /// See [`RoleDeletion`].
     #[prost(message, tag = "54")]
     RoleDeletion(RoleDeletion),
-    /// See [`AccessReport`].
     #[prost(message, tag = "55")]
     AccessReport(AccessReport),
-    /// See [`AccountProperties`].
     #[prost(message, tag = "56")]
     AccountProperties(AccountProperties),
-    /// See [`TokenPreferences`].
     #[prost(message, tag = "57")]
     TokenPreferences(TokenPreferences),
-    /// See [`CredentialReport`].
     #[prost(message, tag = "58")]
     CredentialReport(CredentialReport),
-    /// See [`Instance`].
     #[prost(message, tag = "120")]
     Instance(Instance),
-    /// See [`MfaDevice`].
     #[prost(message, tag = "40")]
     MfaDevice(MfaDevice),
-    /// See [`AuditSink`].
     #[prost(message, tag = "70")]
     AuditSink(AuditSink),
-    /// See [`sign_in::Person`].
     #[prost(message, tag = "80")]
-    Person(Box<sign_in::Person>),
-    /// See [`sign_in::Session`].
+    Person(Box<sign_in::SignInState>),
     #[prost(message, tag = "81")]
-    SignInSession(Box<sign_in::Session>),
-    /// See [`sign_in::Rules`].
+    SignInSession(Box<sign_in::SignInSession>),
     #[prost(message, tag = "82")]
-    SignInRules(sign_in::Rules),
-    /// See [`sign_in::Provider`].
+    SignInRules(sign_in::SignInRules),
     #[prost(message, tag = "83")]
-    SignInProvider(Box<sign_in::Provider>),
-    /// See [`sign_in::UsedAssertion`].
+    SignInProvider(Box<sign_in::SignInProvider>),
     #[prost(message, tag = "84")]
     UsedAssertion(sign_in::UsedAssertion),
 }
 
-impl Body {
-    /// Whether it brings a new secret by which somebody gets in.
+impl ResourceBody {
+    /// Returns `true` if the body sets a new secret that grants access.
     pub(crate) fn has_new_secret(&self) -> bool {
         match self {
             Self::Instance(instance) => !instance.secret_hash.is_empty(),
             Self::LoginProfile(login) => !login.hash.is_empty(),
             Self::ServiceCredential(credential) => !credential.hash.is_empty(),
-            // Whoever owns the provider comes in by it.
+            // The owner of an identity provider can use it to gain access.
             Self::OidcProvider(_) | Self::SamlProvider(_) => true,
             _ => false,
         }
     }
 
-    /// The kind of resource that this is the body of.
+    /// Returns the resource kind of this body.
     pub fn kind(&self) -> ResourceKind {
         match self {
             Self::InstanceProfile(_) => ResourceKind::InstanceProfile,
@@ -441,57 +434,61 @@ impl Body {
     }
 }
 
-/// What is done to a resource.
+/// An operation on a resource.
 #[derive(Clone, PartialEq, Eq, Oneof)]
-pub enum Change {
-    /// Makes it.
+pub enum ResourceChange {
     #[prost(message, tag = "16")]
     Create(Resource),
-    /// Changes what its body says; the rest stays.
+    /// Updates the fields that the body specifies and keeps the rest.
     #[prost(message, tag = "17")]
     Update(Resource),
-    /// Takes it away.
     #[prost(bool, tag = "18")]
     Delete(bool),
-    /// Gives it one more role or client id.
+    /// Adds a role or client ID.
     #[prost(string, tag = "19")]
     Add(String),
-    /// Takes a role or client id from it.
+    /// Removes a role or client ID.
     #[prost(string, tag = "20")]
     Remove(String),
 }
 
-/// The action that a change of a resource needs, without its service where that is IAM; empty: only
-/// the cluster itself may.
-pub(crate) fn action_of(kind: ResourceKind, change: &Change) -> &'static str {
+/// Returns the action that a resource change requires. The `iam:` prefix is omitted. An empty
+/// string means that only the cluster itself can make the change.
+pub(crate) fn required_action(kind: ResourceKind, change: &ResourceChange) -> &'static str {
     match (kind, change) {
-        (ResourceKind::InstanceProfile, Change::Create(_)) => "CreateInstanceProfile",
-        (ResourceKind::InstanceProfile, Change::Add(_)) => "AddRoleToInstanceProfile",
-        (ResourceKind::InstanceProfile, Change::Remove(_)) => "RemoveRoleFromInstanceProfile",
+        (ResourceKind::InstanceProfile, ResourceChange::Create(_)) => "CreateInstanceProfile",
+        (ResourceKind::InstanceProfile, ResourceChange::Add(_)) => "AddRoleToInstanceProfile",
+        (ResourceKind::InstanceProfile, ResourceChange::Remove(_)) => {
+            "RemoveRoleFromInstanceProfile"
+        }
         (ResourceKind::InstanceProfile, _) => "DeleteInstanceProfile",
-        (ResourceKind::OidcProvider, Change::Create(_)) => "CreateOpenIDConnectProvider",
-        (ResourceKind::OidcProvider, Change::Update(_)) => "UpdateOpenIDConnectProviderThumbprint",
-        (ResourceKind::OidcProvider, Change::Add(_)) => "AddClientIDToOpenIDConnectProvider",
-        (ResourceKind::OidcProvider, Change::Remove(_)) => {
+        (ResourceKind::OidcProvider, ResourceChange::Create(_)) => "CreateOpenIDConnectProvider",
+        (ResourceKind::OidcProvider, ResourceChange::Update(_)) => {
+            "UpdateOpenIDConnectProviderThumbprint"
+        }
+        (ResourceKind::OidcProvider, ResourceChange::Add(_)) => {
+            "AddClientIDToOpenIDConnectProvider"
+        }
+        (ResourceKind::OidcProvider, ResourceChange::Remove(_)) => {
             "RemoveClientIDFromOpenIDConnectProvider"
         }
         (ResourceKind::OidcProvider, _) => "DeleteOpenIDConnectProvider",
-        (ResourceKind::SamlProvider, Change::Create(_)) => "CreateSAMLProvider",
-        (ResourceKind::SamlProvider, Change::Update(_)) => "UpdateSAMLProvider",
+        (ResourceKind::SamlProvider, ResourceChange::Create(_)) => "CreateSAMLProvider",
+        (ResourceKind::SamlProvider, ResourceChange::Update(_)) => "UpdateSAMLProvider",
         (ResourceKind::SamlProvider, _) => "DeleteSAMLProvider",
-        (ResourceKind::AccountAlias, Change::Create(_)) => "CreateAccountAlias",
+        (ResourceKind::AccountAlias, ResourceChange::Create(_)) => "CreateAccountAlias",
         (ResourceKind::AccountAlias, _) => "DeleteAccountAlias",
-        (ResourceKind::PasswordPolicy, Change::Delete(_)) => "DeleteAccountPasswordPolicy",
+        (ResourceKind::PasswordPolicy, ResourceChange::Delete(_)) => "DeleteAccountPasswordPolicy",
         (ResourceKind::PasswordPolicy, _) => "UpdateAccountPasswordPolicy",
-        (ResourceKind::LoginProfile, Change::Create(_)) => "CreateLoginProfile",
-        (ResourceKind::LoginProfile, Change::Update(_)) => "UpdateLoginProfile",
+        (ResourceKind::LoginProfile, ResourceChange::Create(_)) => "CreateLoginProfile",
+        (ResourceKind::LoginProfile, ResourceChange::Update(_)) => "UpdateLoginProfile",
         (ResourceKind::LoginProfile, _) => "DeleteLoginProfile",
-        (ResourceKind::Instance, Change::Create(_)) => "tidegate:RegisterInstance",
+        (ResourceKind::Instance, ResourceChange::Create(_)) => "tidegate:RegisterInstance",
         (ResourceKind::Instance, _) => "tidegate:EndInstance",
-        (ResourceKind::AuditSink, Change::Create(_)) => "tidegate:CreateSink",
+        (ResourceKind::AuditSink, ResourceChange::Create(_)) => "tidegate:CreateSink",
         (ResourceKind::AuditSink, _) => "tidegate:DeleteSink",
-        (ResourceKind::MfaDevice, Change::Create(_)) => "CreateVirtualMFADevice",
+        (ResourceKind::MfaDevice, ResourceChange::Create(_)) => "CreateVirtualMFADevice",
         (ResourceKind::MfaDevice, _) => "DeleteVirtualMFADevice",
-        (kind, change) => held::action(kind, change),
+        (kind, change) => credentials::required_action(kind, change),
     }
 }

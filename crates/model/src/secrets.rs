@@ -1,76 +1,76 @@
-//! Secrets that an account keeps sealed, and sealing them anew under another key.
+//! Lists an account's sealed secrets and replaces them after key rotation.
 //!
-//! What is sealed here is opened nowhere in this crate: a state only says which sealed bytes it has, who they belong to, and takes others for
-//! them.
+//! This crate never decrypts secrets. It only exposes the ciphertexts and their owners, and stores
+//! the re-encrypted ones.
 
 use prost::Message;
 
 use crate::{
     AccountState, Key, Rejection, Reply,
-    apply::{Answer, Step},
-    mfa::of_resource,
+    apply::{ApplyContext, ApplyResult},
+    mfa::as_mfa_device,
     record::AccessKey,
-    resource::{Body, ResourceKind},
+    resource::{ResourceBody, ResourceKind},
 };
 
-/// Sealing keys that a node may name.
+/// Maximum number of sealing keys that a node can announce.
 pub const SEALING_KEYS_MAX: usize = 8;
 
-/// What a sealed secret belongs to, as commands number it.
+/// Kinds of sealed secrets, as encoded in commands.
 pub mod secret_kind {
     /// An access key.
     pub const ACCESS_KEY: u32 = 1;
     /// An MFA device.
     pub const MFA_DEVICE: u32 = 2;
-    /// A key that an account signs tokens with.
+    /// An account's token signing key.
     pub const OUTBOUND_KEY: u32 = 3;
-    /// The settings of a sink.
+    /// The settings of an audit sink.
     pub const AUDIT_SINK: u32 = 4;
-    /// The client secret of a provider that people sign in with.
+    /// The client secret of a sign-in provider.
     pub const SIGN_IN_PROVIDER: u32 = 5;
 }
 
-/// A sealed secret as a state has it.
+/// A reference to a sealed secret in an account's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealedSecret<'a> {
     /// See [`secret_kind`].
     pub kind: u32,
-    /// The access key's id, the device's name, or the key's id.
+    /// The ID of the key, or the name of the resource.
     pub id: &'a str,
-    /// What it is sealed for.
+    /// The identifier that the ciphertext is bound to.
     pub owner: String,
-    /// The sealed bytes.
+    /// The ciphertext.
     pub sealed: &'a [u8],
 }
 
-/// Puts secrets that were sealed anew in the place of what they were made from. Only the cluster itself does so. Where something else stands
-/// by now, it stays.
+/// Replaces sealed secrets with re-encrypted ones. A secret that has changed in the meantime is
+/// skipped. Only the cluster itself can propose this.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Reseal {
     /// The secrets of one account, each at most once.
     #[prost(message, repeated, tag = "1")]
-    pub secrets: Vec<Resealed>,
+    pub secrets: Vec<ResealedSecret>,
 }
 
-/// A secret that was sealed anew.
+/// A re-encrypted secret.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct Resealed {
+pub struct ResealedSecret {
     /// See [`secret_kind`].
     #[prost(uint32, tag = "1")]
     pub kind: u32,
     /// See [`SealedSecret::id`].
     #[prost(string, tag = "2")]
     pub id: String,
-    /// The sealed bytes that it was made from.
+    /// The expected current ciphertext.
     #[prost(bytes = "vec", tag = "3")]
     pub from: Vec<u8>,
-    /// The new ones.
+    /// The new ciphertext.
     #[prost(bytes = "vec", tag = "4")]
     pub sealed: Vec<u8>,
 }
 
 impl AccountState {
-    /// All sealed secrets, in an order of their own.
+    /// Returns all sealed secrets, in a deterministic order.
     pub fn sealed_secrets(&self) -> impl Iterator<Item = SealedSecret<'_>> {
         let keys = self.access_keys.values().map(|key| SealedSecret {
             kind: secret_kind::ACCESS_KEY,
@@ -84,7 +84,7 @@ impl AccountState {
                 kind: secret_kind::MFA_DEVICE,
                 id: &resource.name,
                 owner: self.mfa_arn(resource),
-                sealed: &of_resource(resource)?.sealed_seed,
+                sealed: &as_mfa_device(resource)?.sealed_seed,
             })
         });
         let outbound = self.outbound().into_iter().flat_map(|outbound| &outbound.keys);
@@ -95,7 +95,7 @@ impl AccountState {
             sealed: &key.sealed,
         });
         let sinks = self.resources(ResourceKind::AuditSink).filter_map(|entity| {
-            let Some(Body::AuditSink(sink)) = &entity.value.body else { return None };
+            let Some(ResourceBody::AuditSink(sink)) = &entity.value.body else { return None };
             Some(SealedSecret {
                 kind: secret_kind::AUDIT_SINK,
                 id: &entity.value.name,
@@ -117,10 +117,10 @@ impl AccountState {
     }
 }
 
-impl Step<'_> {
-    pub(crate) fn reseal(&mut self, c: &Reseal) -> Answer {
+impl ApplyContext<'_> {
+    pub(crate) fn reseal(&mut self, c: &Reseal) -> ApplyResult {
         let mut outbound = self.account.outbound().cloned().unwrap_or_default();
-        let mut vouches_anew = false;
+        let mut outbound_changed = false;
         for secret in &c.secrets {
             if secret.sealed.is_empty() {
                 return Err(Rejection::invalid("A secret can't be sealed into nothing."));
@@ -137,7 +137,7 @@ impl Step<'_> {
                     let found = keys.find(|k| k.id == secret.id && k.sealed == secret.from);
                     if let Some(key) = found {
                         key.sealed.clone_from(&secret.sealed);
-                        vouches_anew = true;
+                        outbound_changed = true;
                     }
                 }
                 other => {
@@ -146,33 +146,33 @@ impl Step<'_> {
                 }
             }
         }
-        if vouches_anew {
-            self.changes.put(Key::Outbound(self.number), &outbound);
+        if outbound_changed {
+            self.changes.put(Key::Outbound(self.account_id), &outbound);
         }
         Ok(Reply::Done(true))
     }
 
-    fn reseal_access_key(&mut self, secret: &Resealed) {
-        let known = self.account.access_key(&secret.id);
-        if let Some(key) = known.filter(|key| key.sealed_secret == secret.from) {
+    fn reseal_access_key(&mut self, secret: &ResealedSecret) {
+        let existing = self.account.access_key(&secret.id);
+        if let Some(key) = existing.filter(|key| key.sealed_secret == secret.from) {
             let key = AccessKey { sealed_secret: secret.sealed.clone(), ..(**key).clone() };
-            self.changes.put(Key::AccessKey(self.number, secret.id.clone()), &key);
+            self.changes.put(Key::AccessKey(self.account_id, secret.id.clone()), &key);
         }
     }
 
-    fn reseal_resource(&mut self, kind: ResourceKind, secret: &Resealed) {
+    fn reseal_resource(&mut self, kind: ResourceKind, secret: &ResealedSecret) {
         let Some(entity) = self.account.resource(kind, &secret.id) else { return };
         let mut resource = entity.value.clone();
         let sealed = match &mut resource.body {
-            Some(Body::MfaDevice(device)) => &mut device.sealed_seed,
-            Some(Body::AuditSink(sink)) => &mut sink.sealed,
-            Some(Body::SignInProvider(provider)) => &mut provider.sealed_secret,
+            Some(ResourceBody::MfaDevice(device)) => &mut device.sealed_seed,
+            Some(ResourceBody::AuditSink(sink)) => &mut sink.sealed,
+            Some(ResourceBody::SignInProvider(provider)) => &mut provider.sealed_secret,
             _ => return,
         };
         if *sealed == secret.from {
             sealed.clone_from(&secret.sealed);
             let name = resource.name.to_ascii_lowercase();
-            self.changes.put(Key::Resource(self.number, kind, name), &resource);
+            self.changes.put(Key::Resource(self.account_id, kind, name), &resource);
         }
     }
 }

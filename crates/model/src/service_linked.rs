@@ -1,40 +1,43 @@
-//! Roles that belong to services: their names, paths, trust and permissions are AWS's, and nobody else changes them.
+//! Service-linked roles. AWS defines their names, paths, trust policies and permissions, and
+//! customers cannot change them.
 
 use crate::rejection::{Rejection, RejectionKind};
 
-/// Where such roles are: no other role may be there, since what is there is bound by no policy of an organization.
+/// Path prefix of service-linked roles. It is reserved because roles under it are exempt from
+/// organization policies.
 pub const PATH: &str = "/aws-service-role/";
-/// The services, one a line: principal, role, managed policies joined by commas, and `suffix` where a role may have one.
+/// One service per line: principal, role name, comma-separated managed policies, and `suffix` if
+/// the role accepts one.
 const SERVICES: &str = include_str!("service_linked/services.txt");
 
-/// A role that a service may have in an account.
+/// The definition of a service's service-linked role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceLinkedRole {
-    /// `AWSServiceRoleFor…`, with its suffix.
+    /// Role name (`AWSServiceRoleFor...`), including any suffix.
     pub name: String,
-    /// `/aws-service-role/…/`.
+    /// Role path (`/aws-service-role/<service>/`).
     pub path: String,
-    /// Who may assume it.
+    /// Trust policy document, as JSON.
     pub trust_policy: String,
-    /// ARNs of the policies that are attached to it.
+    /// ARNs of the attached managed policies.
     pub policies: Vec<String>,
 }
 
-struct Row {
+struct ServiceEntry {
     service: &'static str,
     role: &'static str,
     policies: &'static str,
     takes_suffix: bool,
 }
 
-fn rows() -> impl Iterator<Item = Row> {
+fn service_entries() -> impl Iterator<Item = ServiceEntry> {
     let row = |line: &'static str| {
-        let mut words = line.split_ascii_whitespace();
-        let row = Row {
-            service: words.next()?,
-            role: words.next()?,
-            policies: words.next()?,
-            takes_suffix: words.next() == Some("suffix"),
+        let mut fields = line.split_ascii_whitespace();
+        let row = ServiceEntry {
+            service: fields.next()?,
+            role: fields.next()?,
+            policies: fields.next()?,
+            takes_suffix: fields.next() == Some("suffix"),
         };
         Some(row)
     };
@@ -45,12 +48,13 @@ fn invalid(message: String) -> Rejection {
     Rejection::new(RejectionKind::InvalidInput, message)
 }
 
-/// The role of a service; `suffix` may be empty.
+/// Returns the definition of a service's role. `suffix` can be empty.
 ///
 /// # Errors
-/// `InvalidInput` where the service is not known, or its role takes no suffix.
+///
+/// Returns `InvalidInput` if the service is unknown or its role does not accept a suffix.
 pub fn role(service: &str, suffix: &str) -> Result<ServiceLinkedRole, Rejection> {
-    let row = rows().find(|row| row.service == service);
+    let row = service_entries().find(|row| row.service == service);
     let row =
         row.ok_or_else(|| invalid(format!("The AWS service name {service} is not valid.")))?;
     if !suffix.is_empty() && !row.takes_suffix {
@@ -81,8 +85,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_service_has_one_role_with_policies_that_aws_publishes() {
-        let all: Vec<Row> = rows().collect();
+    fn every_service_has_one_role_with_aws_managed_policies() {
+        let all: Vec<ServiceEntry> = service_entries().collect();
         assert!(all.len() > 50, "{}", all.len());
         let (mut services, mut names) = (BTreeSet::new(), BTreeSet::new());
         for row in &all {
@@ -96,10 +100,10 @@ mod tests {
     }
 
     #[test]
-    fn a_suffix_is_for_those_that_take_one() {
-        let made = role("autoscaling.amazonaws.com", "blue").unwrap();
-        assert_eq!(made.name, "AWSServiceRoleForAutoScaling_blue");
-        assert_eq!(made.path, "/aws-service-role/autoscaling.amazonaws.com/");
+    fn allows_suffix_only_where_supported() {
+        let created = role("autoscaling.amazonaws.com", "blue").unwrap();
+        assert_eq!(created.name, "AWSServiceRoleForAutoScaling_blue");
+        assert_eq!(created.path, "/aws-service-role/autoscaling.amazonaws.com/");
         let kind = |service, suffix| role(service, suffix).unwrap_err().kind();
         assert_eq!(kind("ecs.amazonaws.com", "blue"), RejectionKind::InvalidInput);
         assert_eq!(kind("none.example.com", ""), RejectionKind::InvalidInput);

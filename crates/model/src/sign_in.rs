@@ -1,8 +1,8 @@
-//! People who sign in: their passwords, passkeys, wrong tries and sessions.
+//! Console sign-in: passwords, passkeys, lockouts and sessions.
 //!
-//! All of it is part of the account, so one log orders every try. The credentials of a session name it
-//! in their lineage: when its record goes, they end, with every session that was begun from them. See
-//! `docs/adr/0019-commit-sign-in-attempts-through-raft.md`.
+//! This state is part of the account, so the Raft log orders all sign-in attempts. A session's
+//! credentials name the session in their lineage. Deleting its record invalidates them, along with
+//! every session derived from them. See `docs/adr/0019-commit-sign-in-attempts-through-raft.md`.
 
 mod commands;
 mod lockout;
@@ -11,168 +11,177 @@ mod records;
 pub use self::{commands::*, lockout::*, records::*};
 use crate::{
     AccountState, CallerRef, ResourceKind,
+    node_local::ROOT_ENTITY,
     record::User,
-    region::ROOT_ENTITY,
-    resource::{Body, LoginProfile, PasswordPolicy, held_name},
+    resource::{LoginProfile, PasswordPolicy, ResourceBody, owned_name},
 };
 
-/// Milliseconds from a sign-in to the end of its sessions.
-pub const SIGNED_IN_MILLIS_MAX: u64 = 12 * 3_600_000;
-/// A sign-in is fresh for so many milliseconds. Tickets, challenges and codes last as long.
+/// Maximum lifetime of a sign-in and its sessions, in milliseconds.
+pub const SIGN_IN_SESSION_MILLIS_MAX: u64 = 12 * 3_600_000;
+/// Milliseconds for which a sign-in counts as recent. Also the lifetime of tickets, challenges and
+/// authorization codes.
 pub const FRESH_MILLIS: u64 = 5 * 60_000;
-/// Milliseconds of a day: the waiting time of a root user's recovery.
+/// One day in milliseconds, which is the waiting period for root user recovery.
 pub const DAY_MILLIS: u64 = 86_400_000;
-/// The start of the entry in a lineage that names a sign-in session.
-const MARK: &str = "signin:";
+/// Prefix of the lineage entry that names a sign-in session.
+const LINEAGE_PREFIX: &str = "signin:";
 
-impl Session {
-    /// The name of its resource.
+impl SignInSession {
+    /// Returns the session's resource name.
     pub fn name(&self) -> String {
-        held_name(&self.entity, &self.id)
+        owned_name(&self.entity, &self.id)
     }
 
-    /// Its entry in the lineage of its credentials. A slash would name another account there.
-    pub fn mark(&self) -> String {
-        format!("{MARK}{}:{}", self.entity, self.id)
+    /// Returns the session's entry in the lineage of its credentials. It avoids `/`, which marks
+    /// another account in a lineage.
+    pub fn lineage_entry(&self) -> String {
+        format!("{LINEAGE_PREFIX}{}:{}", self.entity, self.id)
     }
 
-    /// True if both sessions belong to one person.
-    pub fn has_owner_of(&self, other: &Self) -> bool {
+    /// Returns `true` if both sessions belong to the same user.
+    pub fn has_same_owner(&self, other: &Self) -> bool {
         (&self.entity, &self.provider, &self.subject)
             == (&other.entity, &other.provider, &other.subject)
     }
 
-    /// True until it expires, or its authorization code does.
-    pub fn lasts(&self, now: u64) -> bool {
+    /// Returns `true` unless the session, or its unredeemed authorization code, has expired.
+    pub fn is_active(&self, now: u64) -> bool {
         let is_unclaimed =
-            |grant: &Grant| grant.key.is_empty() && now >= grant.rotated + FRESH_MILLIS;
+            |grant: &CliGrant| grant.key.is_empty() && now >= grant.rotated + FRESH_MILLIS;
         now < self.expires && !self.grant.as_ref().is_some_and(is_unclaimed)
     }
 
-    /// True while its person may change factors without signing in again.
+    /// Returns `true` if the sign-in is recent enough to change authentication factors.
     pub fn is_fresh(&self, now: u64) -> bool {
         now < self.authenticated.saturating_add(FRESH_MILLIS)
     }
 }
 
-impl Recovery {
-    /// True while the order waits, and for a week after that.
+impl RootRecovery {
+    /// Returns `true` during the waiting period and for one week after it, unless the recovery was
+    /// used or canceled.
     pub fn is_open(&self, now: u64) -> bool {
         !self.code.is_empty() && now < self.due.saturating_add(7 * DAY_MILLIS)
     }
 }
 
-impl Person {
-    /// True if the person has signed in from the device whose cookie has this hash.
-    pub fn knows(&self, device: &[u8]) -> bool {
+impl SignInState {
+    /// Returns `true` if the user has signed in from the device with this cookie hash.
+    pub fn is_known_device(&self, device: &[u8]) -> bool {
         self.devices.iter().any(|known| known == device)
     }
 
-    /// The sign-in that waits under the hash of a ticket.
-    pub fn waiting(&self, ticket: &[u8], now: u64) -> Option<&Pending> {
+    /// Returns the unexpired pending sign-in with this ticket hash.
+    pub fn pending_sign_in(&self, ticket: &[u8], now: u64) -> Option<&PendingSignIn> {
         self.pending.iter().find(|p| p.ticket == ticket && now < p.time + FRESH_MILLIS)
     }
 }
 
-/// The name of the sign-in session that a lineage descends from.
-pub fn session_in(lineage: &[String]) -> Option<String> {
-    lineage.iter().find_map(|entry| entry.strip_prefix(MARK)).map(|name| name.replace(':', "/"))
+/// Returns the resource name of the sign-in session that a lineage derives from.
+pub fn sign_in_session_name(lineage: &[String]) -> Option<String> {
+    lineage
+        .iter()
+        .find_map(|entry| entry.strip_prefix(LINEAGE_PREFIX))
+        .map(|name| name.replace(':', "/"))
 }
 
 impl AccountState {
-    fn body(&self, kind: ResourceKind, name: &str) -> Option<&Body> {
+    fn body(&self, kind: ResourceKind, name: &str) -> Option<&ResourceBody> {
         self.resource(kind, name)?.value.body.as_ref()
     }
 
-    /// The unique id of a user, or `root` for the empty name.
-    pub fn entity_of(&self, user: &str) -> Option<&str> {
+    /// Returns a user's unique ID, or `root` for an empty name.
+    pub fn user_id(&self, user: &str) -> Option<&str> {
         if user.is_empty() { Some(ROOT_ENTITY) } else { Some(&self.user(user)?.value.id) }
     }
 
-    /// The user with a unique id.
+    /// Returns the user with this unique ID.
     pub fn user_by_id(&self, id: &str) -> Option<&User> {
         Some(&self.user(self.user_ids.get(id)?)?.value)
     }
 
-    /// The reverse of [`Self::entity_of`].
-    pub fn name_of(&self, entity: &str) -> Option<&str> {
+    /// Returns the user name for a unique ID. This is the inverse of [`Self::user_id`].
+    pub fn user_name(&self, entity: &str) -> Option<&str> {
         if entity == ROOT_ENTITY { Some("") } else { Some(&self.user_by_id(entity)?.name) }
     }
 
-    /// The sign-in state of a user; empty name: of the root user.
-    pub fn person(&self, user: &str) -> Option<&Person> {
-        match self.body(ResourceKind::Person, self.entity_of(user)?)? {
-            Body::Person(person) => Some(person),
+    /// Returns a user's sign-in state. An empty name means the root user.
+    pub fn sign_in_state(&self, user: &str) -> Option<&SignInState> {
+        match self.body(ResourceKind::Person, self.user_id(user)?)? {
+            ResourceBody::Person(state) => Some(state),
             _ => None,
         }
     }
 
-    /// The password of a user; empty name: of the root user. Without one nobody signs in.
+    /// Returns a user's password record, which is required for sign-in. An empty name means the
+    /// root user.
     pub fn password(&self, user: &str) -> Option<&LoginProfile> {
         match self.body(ResourceKind::LoginProfile, user) {
-            Some(Body::LoginProfile(login)) => Some(login),
-            _ => self.person(user)?.root_password.as_ref(),
+            Some(ResourceBody::LoginProfile(login)) => Some(login),
+            _ => self.sign_in_state(user)?.root_password.as_ref(),
         }
     }
 
-    /// The account's own password policy.
+    /// Returns the account's password policy, if it has one.
     pub fn password_policy(&self) -> Option<&PasswordPolicy> {
         match self.body(ResourceKind::PasswordPolicy, self.id().as_str())? {
-            Body::PasswordPolicy(policy) => Some(policy),
+            ResourceBody::PasswordPolicy(policy) => Some(policy),
             _ => None,
         }
     }
 
-    /// True under the rules `pci`.
+    /// Returns `true` if the account uses the `pci` sign-in rules.
     pub fn is_pci(&self) -> bool {
-        matches!(self.body(ResourceKind::SignInRules, self.id().as_str()), Some(Body::SignInRules(rules)) if rules.is_pci)
+        matches!(self.body(ResourceKind::SignInRules, self.id().as_str()), Some(ResourceBody::SignInRules(rules)) if rules.is_pci)
     }
 
-    /// The passkeys of a user; empty name: of the root user.
+    /// Returns a user's passkeys. An empty name means the root user.
     pub fn passkeys(&self, user: &str) -> &[Passkey] {
-        self.person(user).map_or(&[], |person| &person.passkeys)
+        self.sign_in_state(user).map_or(&[], |state| &state.passkeys)
     }
 
-    /// The serial number of a passkey, as AWS forms it.
+    /// Returns a passkey's serial number in AWS format.
     pub fn passkey_arn(&self, user: &str, passkey: &Passkey) -> String {
         let owner = self.user(user).map_or("root".to_owned(), |u| format!("user/{}", u.value.name));
         let label = passkey.label.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         format!("arn:{}:iam::{}:u2f/{owner}/{label}-{}", self.partition(), self.id(), passkey.id)
     }
 
-    /// The number of a user's MFA devices and passkeys.
-    pub fn factors(&self, user: &str) -> usize {
+    /// Returns the number of MFA devices and passkeys that a user has.
+    pub fn factor_count(&self, user: &str) -> usize {
         self.mfa_devices_of(user).count() + self.passkeys(user).len()
     }
 
-    /// The session of a name, if it lasts at `now`.
-    pub fn sign_in_session(&self, name: &str, now: u64) -> Option<&Session> {
+    /// Returns the named session if it is active at `now`.
+    pub fn sign_in_session(&self, name: &str, now: u64) -> Option<&SignInSession> {
         match self.body(ResourceKind::SignInSession, name)? {
-            Body::SignInSession(session) if session.lasts(now) => Some(session),
+            ResourceBody::SignInSession(session) if session.is_active(now) => Some(session),
             _ => None,
         }
     }
 
-    /// All sessions, also expired ones.
-    pub fn sign_in_sessions(&self) -> impl Iterator<Item = &Session> {
+    /// Returns all sessions, including expired ones.
+    pub fn sign_in_sessions(&self) -> impl Iterator<Item = &SignInSession> {
         self.resources(ResourceKind::SignInSession).filter_map(|r| match &r.value.body {
-            Some(Body::SignInSession(session)) => Some(&**session),
+            Some(ResourceBody::SignInSession(session)) => Some(&**session),
             _ => None,
         })
     }
 
-    /// The session whose own credentials a caller shows. Roles that it has assumed have none.
-    pub fn own_session(&self, caller: &CallerRef, now: u64) -> Option<&Session> {
-        self.sign_in_session(&session_in(&caller.lineage)?, now)
+    /// Returns the sign-in session if the caller is using its own credentials, not those of a role
+    /// assumed from it.
+    pub fn own_session(&self, caller: &CallerRef, now: u64) -> Option<&SignInSession> {
+        self.sign_in_session(&sign_in_session_name(&caller.lineage)?, now)
             .filter(|s| s.id == caller.access_key)
     }
 
-    /// True if credentials descend from a sign-in that has ended, or from a root user before its recovery.
-    pub fn has_revoked(&self, lineage: &[String], issued: u64, now: u64) -> bool {
-        session_in(lineage).map_or_else(
+    /// Returns `true` if credentials derive from a sign-in that has ended, or from the root user
+    /// before its recovery.
+    pub fn is_sign_in_revoked(&self, lineage: &[String], issued: u64, now: u64) -> bool {
+        sign_in_session_name(lineage).map_or_else(
             || {
                 lineage.iter().any(|entry| entry == ROOT_ENTITY)
-                    && self.person("").is_some_and(|root| {
+                    && self.sign_in_state("").is_some_and(|root| {
                         issued <= root.recovered
                             || root.recovered_keys.iter().any(|key| lineage.contains(key))
                     })
@@ -181,12 +190,12 @@ impl AccountState {
         )
     }
 
-    /// The providers that people may sign in with, each with its resource.
+    /// Returns the account's sign-in providers with their resources.
     pub fn sign_in_providers(
         &self,
-    ) -> impl Iterator<Item = (&crate::resource::Resource, &Provider)> {
+    ) -> impl Iterator<Item = (&crate::resource::Resource, &SignInProvider)> {
         self.resources(ResourceKind::SignInProvider).filter_map(|r| match &r.value.body {
-            Some(Body::SignInProvider(provider)) => Some((&r.value, &**provider)),
+            Some(ResourceBody::SignInProvider(provider)) => Some((&r.value, &**provider)),
             _ => None,
         })
     }

@@ -1,9 +1,10 @@
-//! The state of one group as a persistent value: cloning it costs nothing, and a clone never changes.
+//! The state of an account Raft group, as persistent data structures. Clones are cheap and
+//! unaffected by later changes.
 
 mod equal;
 mod group;
 mod partition;
-mod place;
+mod placement;
 
 use std::sync::Arc;
 
@@ -16,58 +17,57 @@ use tidegate_replica::Record;
 
 use crate::{
     EntityKind, Key, ResourceKind,
-    caller::Resolved,
+    caller::ResolvedCaller,
     federation::Outbound,
+    node_local::{Lift, Quarantine, SessionRevocation},
     record::{AccessKey, Account, Edge, Group, InlinePolicy, Policy, PolicyVersion, Role, User},
-    region::{Lift, Quarantine, VoidSessions},
     resource::Resource,
-    trusted::Trust,
-    validate::compiled,
+    trusted::CompiledTrustPolicy,
+    validate::compile_policy,
 };
 
 pub use group::GroupState;
-pub use place::Place;
+pub use placement::LocalPlacement;
 
-/// A record that can't be used. It is set aside; nothing was changed.
+/// The error for a record that cannot be applied. The state is left unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a record can't be used: {0}")]
 pub struct BadRecord(pub(crate) String);
 
-/// An entity and the log index at which it last changed.
+/// An entity and the revision at which it last changed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entity<T> {
-    /// The entity.
     pub value: T,
-    /// Its etag.
+    /// Used as the entity's etag.
     pub revision: u64,
 }
 
-/// A managed policy with its versions, ready to decide.
+/// A managed policy with its versions, compiled for evaluation.
 #[derive(Clone, Debug)]
 pub struct PolicyState {
-    /// Its facts.
+    /// The policy's metadata.
     pub meta: Policy,
-    /// Log index at which it last changed.
+    /// Revision at which the policy last changed.
     pub revision: u64,
-    /// Its versions by number.
+    /// Versions by number.
     pub versions: OrdMap<u32, Arc<PolicyVersion>>,
-    /// The default version compiled; `None` while its record has not come yet.
+    /// The compiled default version, or `None` until its record has arrived.
     pub compiled: Option<Arc<CompiledPolicy>>,
 }
 
-/// An inline policy, ready to decide.
+/// An inline policy, compiled for evaluation.
 #[derive(Clone, Debug)]
-pub(crate) struct Inline {
+pub(crate) struct InlinePolicyState {
     pub(crate) value: InlinePolicy,
     pub(crate) compiled: Option<Arc<CompiledPolicy>>,
 }
 
-type Edges = OrdSet<(EntityKind, Arc<str>, Arc<str>)>;
+type PolicyEdges = OrdSet<(EntityKind, Arc<str>, Arc<str>)>;
 
-/// What was resolved of one state of an account: dropped with the state.
-type Memo = Arc<Mutex<std::collections::BTreeMap<String, Arc<Resolved>>>>;
+/// A cache of resolved callers. It is replaced whenever the account changes.
+type Memo = Arc<Mutex<std::collections::BTreeMap<String, Arc<ResolvedCaller>>>>;
 
-/// One account.
+/// The state of one account.
 #[derive(Clone, Debug)]
 pub struct AccountState {
     id: AccountId,
@@ -77,30 +77,30 @@ pub struct AccountState {
     pub(crate) groups: OrdMap<Arc<str>, Arc<Entity<Group>>>,
     pub(crate) roles: OrdMap<Arc<str>, Arc<Entity<Role>>>,
     pub(crate) role_ids: OrdMap<Arc<str>, Arc<str>>,
-    pub(crate) trusts: OrdMap<Arc<str>, Trust>,
+    pub(crate) trusts: OrdMap<Arc<str>, CompiledTrustPolicy>,
     pub(crate) policies: OrdMap<Arc<str>, Arc<PolicyState>>,
-    pub(crate) inline: OrdMap<(EntityKind, Arc<str>, Arc<str>), Arc<Inline>>,
-    /// The keys of those inline policies that allow granting rights. Few do.
-    pub(crate) granting: Edges,
-    pub(crate) attachments: Edges,
-    /// (user, group).
+    pub(crate) inline: OrdMap<(EntityKind, Arc<str>, Arc<str>), Arc<InlinePolicyState>>,
+    /// Keys of the inline policies that allow granting permissions. Usually there are few.
+    pub(crate) granting: PolicyEdges,
+    pub(crate) attachments: PolicyEdges,
+    /// Pairs of user name and group name.
     pub(crate) memberships: OrdSet<(Arc<str>, Arc<str>)>,
     pub(crate) access_keys: OrdMap<Arc<str>, Arc<AccessKey>>,
     pub(crate) resources: OrdMap<(ResourceKind, Arc<str>), Arc<Entity<Resource>>>,
-    /// What nodes wrote and the account's group has imported, by id.
+    /// Quarantines imported from node-local logs, by ID.
     pub(crate) imported: OrdMap<Arc<str>, Arc<Quarantine>>,
     pub(crate) lifted: OrdMap<Arc<str>, Arc<Lift>>,
-    pub(crate) void: OrdMap<Arc<str>, Arc<VoidSessions>>,
-    pub(crate) place: Place,
+    pub(crate) revocations: OrdMap<Arc<str>, Arc<SessionRevocation>>,
+    pub(crate) placement: LocalPlacement,
     pub(crate) outbound: Option<Arc<Outbound>>,
     pub(crate) memo: Memo,
 }
 
-fn read<M: Message + Default>(value: &Bytes) -> Result<M, BadRecord> {
+fn decode<M: Message + Default>(value: &Bytes) -> Result<M, BadRecord> {
     M::decode(value.clone()).map_err(|e| BadRecord(e.to_string()))
 }
 
-/// The name in a managed policy's ARN, in lower case.
+/// Returns the lowercase policy name from a managed policy ARN.
 pub(crate) fn policy_name(arn: &str) -> Option<String> {
     let arn = Arn::parse(arn).ok()?;
     let name = arn.resource().strip_prefix("policy/")?.rsplit('/').next()?.to_ascii_lowercase();
@@ -127,92 +127,92 @@ impl AccountState {
             resources: OrdMap::new(),
             imported: OrdMap::new(),
             lifted: OrdMap::new(),
-            void: OrdMap::new(),
-            place: Place::default(),
+            revocations: OrdMap::new(),
+            placement: LocalPlacement::default(),
             outbound: None,
             memo: Memo::default(),
         }
     }
 
-    /// Its number.
+    /// Returns the account ID.
     pub fn id(&self) -> AccountId {
         self.id
     }
 
-    /// Its facts; `None` while it is being made or after it was deleted.
+    /// Returns the account record, or `None` if the account is being created or has been deleted.
     pub fn account(&self) -> Option<&Account> {
         self.account.as_ref()
     }
 
-    /// A user by name, without regard to case.
+    /// Looks up a user by name, ignoring case.
     pub fn user(&self, name: &str) -> Option<&Arc<Entity<User>>> {
         self.users.get(name.to_ascii_lowercase().as_str())
     }
 
-    /// A group by name.
+    /// Looks up an IAM group by name, ignoring case.
     pub fn group(&self, name: &str) -> Option<&Arc<Entity<Group>>> {
         self.groups.get(name.to_ascii_lowercase().as_str())
     }
 
-    /// A role by name.
+    /// Looks up a role by name, ignoring case.
     pub fn role(&self, name: &str) -> Option<&Arc<Entity<Role>>> {
         self.roles.get(name.to_ascii_lowercase().as_str())
     }
 
-    /// A customer managed policy by ARN.
+    /// Looks up a customer managed policy by its exact ARN.
     pub fn policy(&self, arn: &str) -> Option<&Arc<PolicyState>> {
         let policy = self.policies.get(policy_name(arn)?.as_str())?;
         (self.policy_arn(&policy.meta) == arn).then_some(policy)
     }
 
-    /// All users, ordered by name.
+    /// Returns all users, ordered by name.
     pub fn users(&self) -> impl Iterator<Item = &Arc<Entity<User>>> {
         self.users.values()
     }
 
-    /// All groups, ordered by name.
+    /// Returns all IAM groups, ordered by name.
     pub fn groups(&self) -> impl Iterator<Item = &Arc<Entity<Group>>> {
         self.groups.values()
     }
 
-    /// All roles, ordered by name.
+    /// Returns all roles, ordered by name.
     pub fn roles(&self) -> impl Iterator<Item = &Arc<Entity<Role>>> {
         self.roles.values()
     }
 
-    /// All customer managed policies, ordered by name.
+    /// Returns all customer managed policies, ordered by name.
     pub fn policies(&self) -> impl Iterator<Item = &Arc<PolicyState>> {
         self.policies.values()
     }
 
-    /// Access keys of a user; empty name: of the root user.
+    /// Returns a user's access keys. An empty name means the root user.
     pub fn access_keys<'a>(&'a self, user: &str) -> impl Iterator<Item = &'a Arc<AccessKey>> {
         let user = user.to_ascii_lowercase();
         self.access_keys.values().filter(move |k| k.user == user)
     }
 
-    /// All access keys, ordered by id.
+    /// Returns all access keys, ordered by ID.
     pub fn all_access_keys(&self) -> impl Iterator<Item = &Arc<AccessKey>> {
         self.access_keys.values()
     }
 
-    /// An access key by id.
+    /// Looks up an access key by ID.
     pub fn access_key(&self, id: &str) -> Option<&Arc<AccessKey>> {
         self.access_keys.get(id)
     }
 
-    /// An instance profile, identity provider or the like by name, without regard to case.
+    /// Looks up a resource by kind and name, ignoring case.
     pub fn resource(&self, kind: ResourceKind, name: &str) -> Option<&Arc<Entity<Resource>>> {
         self.resources.get(&(kind, Arc::from(name.to_ascii_lowercase())))
     }
 
-    /// All resources of a kind, ordered by name.
+    /// Returns all resources of a kind, ordered by name.
     pub fn resources(&self, kind: ResourceKind) -> impl Iterator<Item = &Arc<Entity<Resource>>> {
         let from = (kind, Arc::default());
         self.resources.range(from..).take_while(move |((k, _), _)| *k == kind).map(|(_, r)| r)
     }
 
-    /// ARNs of the managed policies attached to an entity, ordered.
+    /// Returns the sorted ARNs of the managed policies attached to an entity.
     pub fn attached<'a>(
         &'a self,
         kind: EntityKind,
@@ -226,7 +226,7 @@ impl AccountState {
             .map(|(_, _, arn)| arn)
     }
 
-    /// Who a managed policy is attached to.
+    /// Returns the entities that a managed policy is attached to.
     pub fn entities_for<'a>(
         &'a self,
         arn: &'a str,
@@ -234,7 +234,7 @@ impl AccountState {
         self.attachments.iter().filter(move |(_, _, a)| **a == *arn).map(|(k, n, _)| (*k, n))
     }
 
-    /// Inline policies of an entity, ordered by name.
+    /// Returns an entity's inline policies, ordered by name.
     pub fn inline<'a>(
         &'a self,
         kind: EntityKind,
@@ -247,7 +247,7 @@ impl AccountState {
         &'a self,
         kind: EntityKind,
         name: &str,
-    ) -> impl Iterator<Item = &'a Arc<Inline>> {
+    ) -> impl Iterator<Item = &'a Arc<InlinePolicyState>> {
         let name: Arc<str> = name.to_ascii_lowercase().into();
         let from = (kind, Arc::clone(&name), Arc::default());
         self.inline
@@ -256,30 +256,30 @@ impl AccountState {
             .map(|(_, i)| i)
     }
 
-    /// Names, in lower case, of the groups that a user is in.
+    /// Returns the lowercase names of a user's IAM groups.
     pub fn groups_of<'a>(&'a self, user: &str) -> impl Iterator<Item = &'a Arc<str>> {
         let user: Arc<str> = user.to_ascii_lowercase().into();
         let from = (Arc::clone(&user), Arc::default());
         self.memberships.range(from..).take_while(move |(u, _)| *u == user).map(|(_, g)| g)
     }
 
-    /// Names, in lower case, of the users in a group.
+    /// Returns the lowercase names of an IAM group's users.
     pub fn members_of<'a>(&'a self, group: &str) -> impl Iterator<Item = &'a Arc<str>> {
         let group = group.to_ascii_lowercase();
         self.memberships.iter().filter(move |(_, g)| **g == *group).map(|(u, _)| u)
     }
 
-    /// `arn:aws:iam::…:user/path/name` and the like.
+    /// Returns the ARN of a user, group or role in this account.
     pub fn arn(&self, kind: EntityKind, path: &str, name: &str) -> String {
-        format!("arn:{}:iam::{}:{}{path}{name}", self.partition(), self.id, kind.word())
+        format!("arn:{}:iam::{}:{}{path}{name}", self.partition(), self.id, kind.as_str())
     }
 
-    /// The ARN of a managed policy.
+    /// Returns the ARN of a customer managed policy.
     pub fn policy_arn(&self, policy: &Policy) -> String {
         format!("arn:{}:iam::{}:policy{}{}", self.partition(), self.id, policy.path, policy.name)
     }
 
-    /// The compiled form of a managed policy, AWS's or the account's own.
+    /// Returns a compiled AWS managed or customer managed policy.
     pub(crate) fn managed(&self, arn: &str) -> Option<Arc<CompiledPolicy>> {
         if let Some(name) = self.aws_managed(arn) {
             aws_managed::compiled(&name)
@@ -288,20 +288,25 @@ impl AccountState {
         }
     }
 
-    /// The compiled trust policy of a role.
+    /// Returns the compiled trust policy of a role.
     pub fn trust(&self, role: &str) -> Option<Arc<CompiledPolicy>> {
         self.trusts.get(role.to_ascii_lowercase().as_str())?.compiled.clone()
     }
 
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind of key")]
-    fn absorb(&mut self, key: &Key, value: Option<&Bytes>, revision: u64) -> Result<(), BadRecord> {
+    #[expect(clippy::too_many_lines, reason = "one arm per kind of key")]
+    fn apply_record(
+        &mut self,
+        key: &Key,
+        value: Option<&Bytes>,
+        revision: u64,
+    ) -> Result<(), BadRecord> {
         let arc = |s: &String| -> Arc<str> { s.as_str().into() };
         match key {
-            Key::Account(_) => self.account = value.map(read).transpose()?,
+            Key::Account(_) => self.account = value.map(decode).transpose()?,
             Key::User(_, n) => {
-                let user: Option<User> = value.map(read).transpose()?;
+                let user: Option<User> = value.map(decode).transpose()?;
                 let old = self.users.remove(n.as_str());
-                // Gossip may bring a user's new name before it deletes the old one.
+                // Gossip can deliver a renamed user's new record before it deletes the old one.
                 if let Some(old) =
                     old.filter(|old| self.user_ids.get(&*old.value.id) == Some(&arc(n)))
                 {
@@ -313,7 +318,7 @@ impl AccountState {
                 }
             }
             Key::Group(_, n) => {
-                let group: Option<Group> = value.map(read).transpose()?;
+                let group: Option<Group> = value.map(decode).transpose()?;
                 match group {
                     Some(value) => {
                         drop(self.groups.insert(arc(n), Arc::new(Entity { value, revision })));
@@ -321,66 +326,69 @@ impl AccountState {
                     None => drop(self.groups.remove(n.as_str())),
                 }
             }
-            Key::Role(_, n) => self.absorb_role(n, value, revision)?,
-            Key::Policy(_, n) => self.absorb_policy(n, value, revision)?,
-            Key::PolicyVersion(_, n, number) => self.absorb_version(n, *number, value)?,
+            Key::Role(_, n) => self.apply_role(n, value, revision)?,
+            Key::Policy(_, n) => self.apply_policy(n, value, revision)?,
+            Key::PolicyVersion(_, n, number) => self.apply_policy_version(n, *number, value)?,
             Key::Inline(_, kind, entity, n) => {
-                let at = (*kind, arc(entity), arc(n));
-                let inline = value.map(read::<InlinePolicy>).transpose()?.map(|value| {
+                let map_key = (*kind, arc(entity), arc(n));
+                let inline = value.map(decode::<InlinePolicy>).transpose()?.map(|value| {
                     let source = inline_source(*kind, &arc(entity), &value.name);
-                    let compiled = compiled(&value.document, PolicyKind::Identity, source);
-                    Arc::new(Inline { value, compiled })
+                    let compiled = compile_policy(&value.document, PolicyKind::Identity, source);
+                    Arc::new(InlinePolicyState { value, compiled })
                 });
-                self.note_granting(&at, inline.as_ref().and_then(|it| it.compiled.as_ref()));
+                self.update_granting_index(
+                    &map_key,
+                    inline.as_ref().and_then(|state| state.compiled.as_ref()),
+                );
                 match inline {
-                    Some(inline) => drop(self.inline.insert(at, inline)),
-                    None => drop(self.inline.remove(&at)),
+                    Some(inline) => drop(self.inline.insert(map_key, inline)),
+                    None => drop(self.inline.remove(&map_key)),
                 }
             }
             Key::Attachment(_, kind, entity, policy) => {
-                let at = (*kind, arc(entity), arc(policy));
-                match value.map(read::<Edge>).transpose()? {
-                    Some(_) => drop(self.attachments.insert(at)),
-                    None => drop(self.attachments.remove(&at)),
+                let map_key = (*kind, arc(entity), arc(policy));
+                match value.map(decode::<Edge>).transpose()? {
+                    Some(_) => drop(self.attachments.insert(map_key)),
+                    None => drop(self.attachments.remove(&map_key)),
                 }
             }
             Key::Member(_, group, user) => {
-                let at = (arc(user), arc(group));
-                match value.map(read::<Edge>).transpose()? {
-                    Some(_) => drop(self.memberships.insert(at)),
-                    None => drop(self.memberships.remove(&at)),
+                let map_key = (arc(user), arc(group));
+                match value.map(decode::<Edge>).transpose()? {
+                    Some(_) => drop(self.memberships.insert(map_key)),
+                    None => drop(self.memberships.remove(&map_key)),
                 }
             }
-            Key::AccessKey(_, id) => match value.map(read::<AccessKey>).transpose()? {
+            Key::AccessKey(_, id) => match value.map(decode::<AccessKey>).transpose()? {
                 Some(value) => drop(self.access_keys.insert(arc(id), Arc::new(value))),
                 None => drop(self.access_keys.remove(id.as_str())),
             },
-            Key::Resource(_, kind, n) => match value.map(read::<Resource>).transpose()? {
+            Key::Resource(_, kind, n) => match value.map(decode::<Resource>).transpose()? {
                 Some(value) => {
                     let entity = Arc::new(Entity { value, revision });
                     drop(self.resources.insert((*kind, arc(n)), entity));
                 }
                 None => drop(self.resources.remove(&(*kind, arc(n)))),
             },
-            Key::Imported(_, id) => absorb_one(&mut self.imported, arc(id), value)?,
-            Key::Lift(_, id) => absorb_one(&mut self.lifted, arc(id), value)?,
-            Key::Void(_, role) => absorb_one(&mut self.void, arc(role), value)?,
-            Key::Home(..) => self.place.home = value.map(read).transpose()?.map(Arc::new),
-            Key::Fence(..) => self.place.fence = value.map(read).transpose()?.map(Arc::new),
-            Key::Outbound(_) => self.outbound = value.map(read).transpose()?.map(Arc::new),
+            Key::Imported(_, id) => apply_entry(&mut self.imported, arc(id), value)?,
+            Key::Lift(_, id) => apply_entry(&mut self.lifted, arc(id), value)?,
+            Key::Void(_, role) => apply_entry(&mut self.revocations, arc(role), value)?,
+            Key::Home(..) => self.placement.source = value.map(decode).transpose()?.map(Arc::new),
+            Key::Fence(..) => self.placement.fence = value.map(decode).transpose()?.map(Arc::new),
+            Key::Outbound(_) => self.outbound = value.map(decode).transpose()?.map(Arc::new),
             _ => return Err(BadRecord("a key of the directory in an account".to_owned())),
         }
         self.memo = Memo::default();
         Ok(())
     }
 
-    fn absorb_role(
+    fn apply_role(
         &mut self,
         n: &str,
         value: Option<&Bytes>,
         revision: u64,
     ) -> Result<(), BadRecord> {
-        let role: Option<Role> = value.map(read).transpose()?;
+        let role: Option<Role> = value.map(decode).transpose()?;
         if let Some(old) = self.roles.remove(n) {
             self.role_ids.remove(old.value.id.as_str());
             self.trusts.remove(n);
@@ -388,19 +396,19 @@ impl AccountState {
         if let Some(value) = role {
             let name: Arc<str> = n.into();
             self.role_ids.insert(value.id.as_str().into(), Arc::clone(&name));
-            self.trusts.insert(Arc::clone(&name), Trust::of(&value));
+            self.trusts.insert(Arc::clone(&name), CompiledTrustPolicy::from_role(&value));
             self.roles.insert(name, Arc::new(Entity { value, revision }));
         }
         Ok(())
     }
 
-    fn absorb_policy(
+    fn apply_policy(
         &mut self,
         n: &str,
         value: Option<&Bytes>,
         revision: u64,
     ) -> Result<(), BadRecord> {
-        let Some(meta) = value.map(read::<Policy>).transpose()? else {
+        let Some(meta) = value.map(decode::<Policy>).transpose()? else {
             self.policies.remove(n);
             return Ok(());
         };
@@ -411,14 +419,15 @@ impl AccountState {
         Ok(())
     }
 
-    /// Versions may come before the policy itself: frames are ordered by log index, records within one are not.
-    fn absorb_version(
+    /// A version can arrive before its policy: frames are ordered by log index, but the records
+    /// within a frame are not.
+    fn apply_policy_version(
         &mut self,
         n: &str,
         number: u32,
         value: Option<&Bytes>,
     ) -> Result<(), BadRecord> {
-        let version: Option<PolicyVersion> = value.map(read).transpose()?;
+        let version: Option<PolicyVersion> = value.map(decode).transpose()?;
         let mut policy = match self.policies.get(n) {
             Some(policy) => PolicyState::clone(policy),
             None if version.is_none() => return Ok(()),
@@ -446,18 +455,18 @@ impl AccountState {
         let arn = Arn::parse(&self.policy_arn(&policy.meta)).ok();
         let version = policy.versions.get(&policy.meta.default_version);
         policy.compiled = arn.zip(version).and_then(|(arn, v)| {
-            compiled(&v.document, PolicyKind::Identity, PolicySource::Managed(arn))
+            compile_policy(&v.document, PolicyKind::Identity, PolicySource::Managed(arn))
         });
     }
 }
 
-/// What stands under a name, or no longer does.
-fn absorb_one<M: Message + Default>(
+/// Inserts the decoded value under `name`, or removes the entry if `value` is `None`.
+fn apply_entry<M: Message + Default>(
     map: &mut OrdMap<Arc<str>, Arc<M>>,
     name: Arc<str>,
     value: Option<&Bytes>,
 ) -> Result<(), BadRecord> {
-    match value.map(read).transpose()? {
+    match value.map(decode).transpose()? {
         Some(value) => drop(map.insert(name, Arc::new(value))),
         None => drop(map.remove(&name)),
     }
@@ -473,22 +482,22 @@ fn inline_source(kind: EntityKind, entity: &Arc<str>, name: &str) -> PolicySourc
     }
 }
 
-/// A row that a group keeps for itself: stored and in snapshots, not in gossip.
+/// A row that is private to a Raft group's voters. It is stored and included in snapshots, but not
+/// gossiped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalRow {
-    /// Its key.
     pub key: Bytes,
-    /// Its value; `None`: remove it.
+    /// The new value, or `None` to delete the row.
     pub value: Option<Bytes>,
 }
 
-/// What applying a command gave.
+/// The effects and result of applying a command.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Applied {
-    /// What changed, for everybody.
+pub struct ApplyOutput {
+    /// Changed records, which are replicated to all nodes.
     pub records: Vec<Record>,
-    /// What changed, for the group alone.
+    /// Changed rows that are private to the Raft group.
     pub local: Vec<LocalRow>,
-    /// What to tell the caller.
+    /// The result for the caller.
     pub outcome: crate::Outcome,
 }

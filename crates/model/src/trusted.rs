@@ -1,5 +1,7 @@
-//! Whom trust policies name. They keep unique ids, so that nobody is trusted for a name alone: whoever is deleted and made again by somebody else
-//! has another id.
+//! Principals in trust policies.
+//!
+//! Trust policies are bound to unique IDs, not names. A principal that is deleted and recreated
+//! with the same name has a new ID and is no longer trusted.
 
 use std::sync::Arc;
 
@@ -10,26 +12,29 @@ use crate::{
     record::{Role, TrustedPrincipal},
 };
 
-/// The beginnings of unique ids of users and roles.
-const IDS: [&str; 2] = ["AIDA", "AROA"];
+/// Unique ID prefixes of users and roles.
+const UNIQUE_ID_PREFIXES: [&str; 2] = ["AIDA", "AROA"];
 
-/// Whether a name in a policy stands for a user, a role or a session of one, who can be deleted. Accounts keep their numbers for ever.
+/// Returns `true` if a policy principal is a user, role or role session. Unlike account IDs, their
+/// names can be reused.
 pub fn is_entity(name: &str) -> bool {
-    let Ok(arn) = Arn::parse(name) else { return IDS.iter().any(|id| name.starts_with(id)) };
+    let Ok(arn) = Arn::parse(name) else {
+        return UNIQUE_ID_PREFIXES.iter().any(|id| name.starts_with(id));
+    };
     match arn.service() {
         "iam" => arn.resource() != "root",
         _ => arn.resource().starts_with("assumed-role/"),
     }
 }
 
-/// The account that a name in a policy says; a unique id says none.
+/// Returns the account in a principal's ARN, or `None` if `name` is a unique ID.
 pub fn account_of(name: &str) -> Option<AccountId> {
     Arn::parse(name).ok()?.account_id()
 }
 
 impl AccountState {
-    /// The unique id of whoever has this name now: an ARN of this account, spelled exactly so, or his unique id itself. Of a session it is the
-    /// role's id with the session's name behind a colon.
+    /// Returns the current unique ID of a principal in this account, given its exact ARN or its
+    /// unique ID. A session's ID has the form `ROLE_ID:name`.
     pub fn id_of_principal(&self, name: &str) -> Option<String> {
         let Ok(arn) = Arn::parse(name) else {
             return self.name_of_principal(name).map(|_| name.to_owned());
@@ -43,7 +48,7 @@ impl AccountState {
         (self.name_of_principal(&id).as_deref() == Some(name)).then_some(id)
     }
 
-    /// The ARN that a unique id has now; `None`: it is nobody's here, or nobody's any more.
+    /// Returns the current ARN for a unique ID, or `None` if no principal in this account has it.
     pub fn name_of_principal(&self, id: &str) -> Option<String> {
         if let Some(name) = self.user_ids.get(id) {
             let user = &self.users.get(name)?.value;
@@ -60,7 +65,8 @@ impl AccountState {
         })
     }
 
-    /// ARNs of the roles whose trust policies trust users, roles or sessions by name.
+    /// Returns the ARNs of roles whose trust policies have principals that are not bound to a
+    /// unique ID.
     pub fn roles_trusting_names(&self) -> impl Iterator<Item = String> {
         let roles = self.trusts.iter().filter(|(_, trust)| trust.by_name);
         let roles = roles.filter_map(|(name, _)| self.roles.get(name)).map(|role| &role.value);
@@ -69,29 +75,30 @@ impl AccountState {
 }
 
 impl Role {
-    /// Whom the trust policy means by a name.
-    pub fn trusted_as(&self, name: &str) -> Option<&TrustedPrincipal> {
+    /// Returns the unique ID binding of a principal in the trust policy.
+    pub fn trusted_principal(&self, name: &str) -> Option<&TrustedPrincipal> {
         self.trusted.iter().find(|trusted| trusted.name == name)
     }
 }
 
-/// A trust policy, ready to decide.
+/// A trust policy, compiled for evaluation.
 #[derive(Clone, Debug)]
-pub(crate) struct Trust {
-    /// `None`: this build can't read it, and it lets nobody in.
+pub(crate) struct CompiledTrustPolicy {
+    /// `None` if this build cannot parse the policy, in which case it trusts no principal.
     pub(crate) compiled: Option<Arc<CompiledPolicy>>,
-    /// Whether it trusts a user, role or session by name.
+    /// `true` if any user, role or session is trusted by name instead of by unique ID.
     by_name: bool,
 }
 
-impl Trust {
-    pub(crate) fn of(role: &Role) -> Self {
+impl CompiledTrustPolicy {
+    pub(crate) fn from_role(role: &Role) -> Self {
         let Ok(document) = PolicyDocument::parse(&role.trust_policy, PolicyKind::Trust) else {
             return Self { compiled: None, by_name: false };
         };
-        let is_name = |name: &str| is_entity(name) && role.trusted_as(name).is_none();
+        let is_name = |name: &str| is_entity(name) && role.trusted_principal(name).is_none();
         let by_name = document.aws_principals().any(is_name);
-        let by_id = document.renaming_principals(|name| Some(&*role.trusted_as(name)?.id));
+        let by_id =
+            document.with_renamed_principals(|name| Some(&*role.trusted_principal(name)?.id));
         let source = PolicySource::Trust(role.name.as_str().into());
         Self { compiled: Some(Arc::new(CompiledPolicy::compile(source, &by_id))), by_name }
     }

@@ -1,4 +1,4 @@
-//! What names, paths and documents must look like (AWS IAM API reference).
+//! Validation of names, paths, tags and policy documents, following the AWS IAM API reference.
 
 use std::sync::Arc;
 
@@ -8,32 +8,32 @@ use crate::{
     Command, DOCUMENT_BYTES_MAX, MANAGED_POLICY_MAX, TAGS_MAX,
     record::Tag,
     rejection::{Rejection, RejectionKind},
-    resource::{Change, ChangeResource},
+    resource::{ChangeResource, ResourceChange},
 };
 
 fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '_' | '+' | '=' | ',' | '.' | '@' | '-')
 }
 
-/// A user, group, role or policy name; gives it in lower case.
-pub(crate) fn name(what: &str, text: &str, max: usize) -> Result<String, Rejection> {
+/// Validates a user, group, role or policy name and returns it in lowercase.
+pub(crate) fn name(parameter: &str, text: &str, max: usize) -> Result<String, Rejection> {
     let well_formed = (1..=max).contains(&text.len()) && text.chars().all(is_name_char);
     if well_formed {
         Ok(text.to_ascii_lowercase())
     } else {
-        let shown: String = text.chars().take(140).collect();
+        let truncated: String = text.chars().take(140).collect();
         Err(Rejection::invalid(format!(
-            "The specified value for {what} is invalid: `{shown}`. It must contain only alphanumeric characters and/or the following: +=,.@_- and have 1 to {max} of them."
+            "The specified value for {parameter} is invalid: `{truncated}`. It must contain only alphanumeric characters and/or the following: +=,.@_- and have 1 to {max} of them."
         )))
     }
 }
 
-/// The name of an inline policy.
+/// Validates an inline policy name and returns it in lowercase.
 pub(crate) fn inline_name(text: &str) -> Result<String, Rejection> {
     name("policyName", text, 128)
 }
 
-/// A path; empty means `/`.
+/// Validates a path. An empty path becomes `/`.
 pub(crate) fn path(text: &str) -> Result<String, Rejection> {
     if text.is_empty() {
         return Ok("/".to_owned());
@@ -46,48 +46,49 @@ pub(crate) fn path(text: &str) -> Result<String, Rejection> {
     if well_formed {
         Ok(text.to_owned())
     } else {
-        let shown: String = text.chars().take(140).collect();
+        let truncated: String = text.chars().take(140).collect();
         Err(Rejection::invalid(format!(
-            "The specified value for path is invalid: `{shown}`. It must begin and end with / and contain only alphanumeric characters and/or / characters."
+            "The specified value for path is invalid: `{truncated}`. It must begin and end with / and contain only alphanumeric characters and/or / characters."
         )))
     }
 }
 
-/// An account alias: lower case letters, digits and single hyphens, and no account's number.
+/// Validates an account alias: lowercase letters, digits and single hyphens, and not in the form of
+/// an account ID.
 pub(crate) fn alias(text: &str) -> Result<(), Rejection> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    let number = text.len() == 12 && text.chars().all(|c| c.is_ascii_digit());
-    let hyphens = text.starts_with('-') || text.ends_with('-') || text.contains("--");
-    let sized = (3..=63).contains(&text.len());
-    if sized && text.chars().all(allowed) && !hyphens && !number {
+    let is_account_id = text.len() == 12 && text.chars().all(|c| c.is_ascii_digit());
+    let has_bad_hyphens = text.starts_with('-') || text.ends_with('-') || text.contains("--");
+    let is_length_valid = (3..=63).contains(&text.len());
+    if is_length_valid && text.chars().all(allowed) && !has_bad_hyphens && !is_account_id {
         return Ok(());
     }
-    let shown: String = text.chars().take(140).collect();
+    let truncated: String = text.chars().take(140).collect();
     Err(Rejection::new(
         RejectionKind::InvalidInput,
         format!(
-            "The account alias `{shown}` is not 3 to 63 of lower case letters, digits and single hyphens between them, or is twelve digits."
+            "The account alias `{truncated}` is not 3 to 63 of lower case letters, digits and single hyphens between them, or is twelve digits."
         ),
     ))
 }
 
-/// AWS's sentence where two keys differ in case alone, or not at all.
+/// AWS's error message for tag keys that are equal when case is ignored.
 pub const DUPLICATE_TAG_KEYS: &str =
     "Duplicate tag keys found. Please note that Tag keys are case insensitive.";
 
-/// Tags: keys unique without regard to case, sizes as AWS has them.
+/// Validates tags against AWS's limits and checks that their keys are unique, ignoring case.
 pub(crate) fn tags(tags: &[Tag]) -> Result<(), Rejection> {
     if tags.len() > TAGS_MAX {
         return Err(Rejection::limit("TagsPerEntity", TAGS_MAX));
     }
     for (n, tag) in tags.iter().enumerate() {
-        let sized =
+        let is_length_valid =
             (1..=128).contains(&tag.key.chars().count()) && tag.value.chars().count() <= 256;
-        let again = tags.iter().take(n).any(|t| t.key.eq_ignore_ascii_case(&tag.key));
-        if again {
+        let is_duplicate = tags.iter().take(n).any(|t| t.key.eq_ignore_ascii_case(&tag.key));
+        if is_duplicate {
             return Err(Rejection::new(RejectionKind::InvalidInput, DUPLICATE_TAG_KEYS));
         }
-        if !sized {
+        if !is_length_valid {
             let message = format!("The tag with key `{}` is too long, or has no key.", tag.key);
             return Err(Rejection::new(RejectionKind::InvalidInput, message));
         }
@@ -95,9 +96,9 @@ pub(crate) fn tags(tags: &[Tag]) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Refuses a command with descriptions or tags that a terminal would obey: AWS takes no control characters
-/// there but those of lines.
-pub fn check_texts(command: &Command) -> Result<(), Rejection> {
+/// Rejects control characters in descriptions and tags, because a terminal could interpret them. As
+/// in AWS, tabs and line breaks are allowed.
+pub fn check_control_characters(command: &Command) -> Result<(), Rejection> {
     let (tags, description) = match command {
         Command::CreateUser(c) => (c.tags.as_slice(), ""),
         Command::CreateRole(c) => (c.tags.as_slice(), c.description.as_str()),
@@ -107,15 +108,15 @@ pub fn check_texts(command: &Command) -> Result<(), Rejection> {
         _ => return Ok(()),
     };
     let tags = tags.iter().flat_map(|tag| [tag.key.as_str(), tag.value.as_str()]);
-    let is_obeyed = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r');
-    if tags.chain([description]).any(|text| text.contains(is_obeyed)) {
+    let is_forbidden = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r');
+    if tags.chain([description]).any(|text| text.contains(is_forbidden)) {
         return Err(Rejection::invalid("Tags and descriptions have no control characters."));
     }
     Ok(())
 }
 
-/// Refuses a command that sets or removes tags that AWS reserves for itself: keys that begin with
-/// `aws:`, whatever their case. Policies trust such tags.
+/// Rejects a command that sets or removes a tag with the reserved `aws:` prefix, in any case.
+/// Policies rely on such tags being trustworthy.
 pub fn check_reserved_tags(command: &Command) -> Result<(), Rejection> {
     let mut keys: Vec<&str> = Vec::new();
     let tags = match command {
@@ -126,9 +127,10 @@ pub fn check_reserved_tags(command: &Command) -> Result<(), Rejection> {
             keys.extend(c.remove.iter().map(String::as_str));
             &c.put
         }
-        Command::ChangeResource(ChangeResource { change: Some(Change::Create(new)), .. }) => {
-            &new.tags
-        }
+        Command::ChangeResource(ChangeResource {
+            change: Some(ResourceChange::Create(new)),
+            ..
+        }) => &new.tags,
         _ => return Ok(()),
     };
     keys.extend(tags.iter().map(|t| t.key.as_str()));
@@ -141,7 +143,7 @@ pub fn check_reserved_tags(command: &Command) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// A description.
+/// Validates the length of a description.
 pub(crate) fn description(text: &str) -> Result<(), Rejection> {
     if text.chars().count() <= 1_000 {
         Ok(())
@@ -154,8 +156,10 @@ fn malformed(error: &PolicyError) -> Rejection {
     Rejection::new(RejectionKind::MalformedPolicyDocument, error.to_string())
 }
 
-/// Refuses a command with a policy that AWS refuses. The serving node asks; `apply` does not, so
-/// that these checks can change without a new apply version.
+/// Rejects a command whose policy document AWS would reject.
+///
+/// The serving node calls this and `apply` does not, so these checks can change without a new apply
+/// version.
 pub fn check_documents(command: &Command) -> Result<(), Rejection> {
     let (text, kind) = match command {
         Command::CreatePolicy(c) => (c.document.as_str(), None),
@@ -165,12 +169,12 @@ pub fn check_documents(command: &Command) -> Result<(), Rejection> {
         Command::UpdateRole(c) => (c.trust_policy.as_str(), Some(PolicyKind::Trust)),
         _ => return Ok(()),
     };
-    // An empty one is none: it deletes, or leaves things as they are. Of one that is too long
-    // `apply` tells the limit.
+    // An empty document means "delete" or "no change". `apply` reports the limit for oversized
+    // ones.
     if text.is_empty() || text.len() > DOCUMENT_BYTES_MAX {
         return Ok(());
     }
-    // AWS measures a managed policy before it reads it.
+    // AWS checks the size of a managed policy before parsing it.
     if kind.is_none() && text.chars().filter(|c| !c.is_whitespace()).count() > MANAGED_POLICY_MAX {
         return Err(Rejection::limit("PolicySize", MANAGED_POLICY_MAX));
     }
@@ -178,7 +182,7 @@ pub fn check_documents(command: &Command) -> Result<(), Rejection> {
         .map_err(|e| malformed(&e))
 }
 
-/// A policy document of at most `max` counted characters.
+/// Parses a policy document of at most `max` characters, excluding whitespace.
 pub(crate) fn document(
     text: &str,
     kind: PolicyKind,
@@ -192,8 +196,8 @@ pub(crate) fn document(
     if document.counted_size() > max { Err(too_long()) } else { Ok(document) }
 }
 
-/// A stored document, ready to decide. Documents were parsed before they were stored.
-pub(crate) fn compiled(
+/// Compiles a stored document. Documents are validated before they are stored.
+pub(crate) fn compile_policy(
     text: &str,
     kind: PolicyKind,
     source: PolicySource,

@@ -1,21 +1,21 @@
-//! Apply versions: the rules by which a Raft group turns its log into state.
+//! Apply versions, which identify the rules that a Raft group uses to turn its log into state.
 //!
-//! A build supports every version up to [`APPLY_VERSION`]. A group starts at version 1, and a log
-//! entry raises it once every voter has announced support for the next one. So all voters apply
-//! each entry by the same rules, whatever builds they run.
+//! A build supports every version up to [`APPLY_VERSION`]. A Raft group starts at version 1, and a
+//! log entry raises the version once every voter has announced support for the next one. All voters
+//! therefore apply each entry by the same rules, even if they run different builds.
 //!
-//! Until the first tagged release, version 1 changes in place. After that, a change to what a
-//! command does needs a new version, and [`TEST_VERSION`] moves up by one.
+//! Until the first tagged release, version 1 changes in place. After that, any change to a
+//! command's behavior requires a new version, and [`TEST_VERSION`] increases by one.
 //!
-//! A build preserves the fields of a record that it does not know ([`carry`]). New fields go last
-//! in their message, so that a build that knows a field and one that preserves it write the same
-//! bytes.
+//! A build preserves record fields that it does not know ([`preserve_unknown_fields`]). New fields
+//! go last in their message, so that a build that knows a field and one that preserves it write the
+//! same bytes.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 
-use crate::{Key, federation, record, region, resource};
+use crate::{Key, federation, node_local, record, resource};
 
 /// The highest version that a production node announces and applies.
 pub const APPLY_VERSION: u32 = 1;
@@ -29,79 +29,82 @@ pub const TEST_VERSION: u32 = APPLY_VERSION + 1;
 /// The observable effect of [`TEST_VERSION`].
 pub const TEST_VERSION_PREFIX: &str = "test-version:";
 
-/// Raises the version that a group is applied by. Only the cluster itself says so, once every voter knows it.
+/// Raises a Raft group's apply version. The cluster itself proposes this once every voter supports
+/// the version.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct RaiseVersion {
-    /// The next one.
+    /// The new version, which must be the next one.
     #[prost(uint32, tag = "1")]
     pub version: u32,
 }
 
-/// Says what a node knows: it says so itself.
+/// A node's report of its own capabilities.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct AnnounceNode {
-    /// Its number.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// The greatest apply version that it knows.
+    /// The highest apply version that the node supports.
     #[prost(uint32, tag = "2")]
     pub apply_version_max: u32,
-    /// Ids of the sealing keys that it holds, the newest first.
+    /// IDs of the node's sealing keys, newest first.
     #[prost(fixed32, repeated, tag = "3")]
     pub sealing_keys: Vec<u32>,
 }
 
-/// The fields of a message at its top, each with its number and its bytes; `None`: these are no message.
-fn fields(bytes: &[u8]) -> Option<Vec<(u32, &[u8])>> {
+/// Splits an encoded message into its top-level fields, as numbers and raw bytes. Returns `None` if
+/// it is malformed.
+fn top_level_fields(bytes: &[u8]) -> Option<Vec<(u32, &[u8])>> {
     let mut rest = bytes;
-    let mut fields = Vec::new();
+    let mut top_level_fields = Vec::new();
     while !rest.is_empty() {
         let field = rest;
         let (number, wire): (u32, WireType) = decode_key(&mut rest).ok()?;
         skip_field(wire, number, &mut rest, DecodeContext::default()).ok()?;
-        fields.push((number, field.get(..field.len() - rest.len())?));
+        top_level_fields.push((number, field.get(..field.len() - rest.len())?));
     }
-    Some(fields)
+    Some(top_level_fields)
 }
 
-/// What of a message its type does not know: fields that are gone once it was read and written.
-fn unknown<M: Message + Default>(bytes: &[u8]) -> Option<Vec<u8>> {
+/// Returns the raw fields of `bytes` that are lost when it is decoded as `M` and encoded again.
+fn unknown_fields<M: Message + Default>(bytes: &[u8]) -> Option<Vec<u8>> {
     let known = M::decode(bytes).ok()?.encode_to_vec();
     if known.len() == bytes.len() {
         return None;
     }
-    let known: Vec<u32> = fields(&known)?.into_iter().map(|(number, _)| number).collect();
-    let theirs = fields(bytes)?.into_iter().filter(|(number, _)| !known.contains(number));
-    Some(theirs.flat_map(|(_, bytes)| bytes).copied().collect())
+    let known: Vec<u32> = top_level_fields(&known)?.into_iter().map(|(number, _)| number).collect();
+    let unknown =
+        top_level_fields(bytes)?.into_iter().filter(|(number, _)| !known.contains(number));
+    Some(unknown.flat_map(|(_, bytes)| bytes).copied().collect())
 }
 
-/// The value that is to be stored of a key: the new one, with what stood there and this build does not know carried along, byte for byte.
-pub fn carry(key: &[u8], old: &[u8], new: Bytes) -> Bytes {
+/// Returns the value to store under `key`: `new`, followed by any fields of `old` that this build
+/// does not know, byte for byte.
+pub fn preserve_unknown_fields(key: &[u8], old: &[u8], new: Bytes) -> Bytes {
     let Some((_, key)) = Key::decode_at(key) else { return new };
-    let theirs = match key {
-        Key::Account(_) => unknown::<record::Account>(old),
-        Key::User(..) => unknown::<record::User>(old),
-        Key::Group(..) => unknown::<record::Group>(old),
-        Key::Role(..) => unknown::<record::Role>(old),
-        Key::Policy(..) => unknown::<record::Policy>(old),
-        Key::PolicyVersion(..) => unknown::<record::PolicyVersion>(old),
-        Key::Inline(..) => unknown::<record::InlinePolicy>(old),
-        Key::AccessKey(..) => unknown::<record::AccessKey>(old),
-        Key::Resource(..) => unknown::<resource::Resource>(old),
-        Key::Outbound(_) => unknown::<federation::Outbound>(old),
-        Key::Imported(..) => unknown::<region::Quarantine>(old),
-        Key::Lift(..) => unknown::<region::Lift>(old),
-        Key::Void(..) => unknown::<region::VoidSessions>(old),
-        Key::Cluster => unknown::<record::Cluster>(old),
-        Key::Node(_) => unknown::<record::Node>(old),
-        Key::Placement(_) => unknown::<record::Placement>(old),
-        Key::AccountPlacement(_) => unknown::<record::AccountPlacement>(old),
+    let unknown = match key {
+        Key::Account(_) => unknown_fields::<record::Account>(old),
+        Key::User(..) => unknown_fields::<record::User>(old),
+        Key::Group(..) => unknown_fields::<record::Group>(old),
+        Key::Role(..) => unknown_fields::<record::Role>(old),
+        Key::Policy(..) => unknown_fields::<record::Policy>(old),
+        Key::PolicyVersion(..) => unknown_fields::<record::PolicyVersion>(old),
+        Key::Inline(..) => unknown_fields::<record::InlinePolicy>(old),
+        Key::AccessKey(..) => unknown_fields::<record::AccessKey>(old),
+        Key::Resource(..) => unknown_fields::<resource::Resource>(old),
+        Key::Outbound(_) => unknown_fields::<federation::Outbound>(old),
+        Key::Imported(..) => unknown_fields::<node_local::Quarantine>(old),
+        Key::Lift(..) => unknown_fields::<node_local::Lift>(old),
+        Key::Void(..) => unknown_fields::<node_local::SessionRevocation>(old),
+        Key::Cluster => unknown_fields::<record::Cluster>(old),
+        Key::Node(_) => unknown_fields::<record::Node>(old),
+        Key::Placement(_) => unknown_fields::<record::Placement>(old),
+        Key::AccountPlacement(_) => unknown_fields::<record::AccountPlacement>(old),
         _ => None,
     };
-    match theirs {
-        Some(theirs) if !theirs.is_empty() => {
+    match unknown {
+        Some(unknown) if !unknown.is_empty() => {
             let mut value = BytesMut::from(&*new);
-            value.extend_from_slice(&theirs);
+            value.extend_from_slice(&unknown);
             value.freeze()
         }
         _ => new,
@@ -112,9 +115,9 @@ pub fn carry(key: &[u8], old: &[u8], new: Bytes) -> Bytes {
 mod tests {
     use super::*;
 
-    /// A user as a later build writes it.
+    /// A user record as a newer build would write it.
     #[derive(Clone, PartialEq, Message)]
-    struct LaterUser {
+    struct NewerUser {
         #[prost(string, tag = "1")]
         name: String,
         #[prost(string, tag = "2")]
@@ -126,23 +129,28 @@ mod tests {
     }
 
     #[test]
-    fn what_a_build_does_not_know_stays_byte_for_byte() {
-        let later = LaterUser {
+    fn preserves_unknown_fields_byte_for_byte() {
+        let newer = NewerUser {
             name: "ada".to_owned(),
             path: "/".to_owned(),
             mood: "bright".to_owned(),
             numbers: vec![1, 300],
         };
         let key = Key::User(7, "ada".to_owned()).encode();
-        let mut user = record::User::decode(&*later.encode_to_vec()).unwrap();
+        let mut user = record::User::decode(&*newer.encode_to_vec()).unwrap();
         user.path = "/moved/".to_owned();
-        let carried = carry(&key, &later.encode_to_vec(), user.encode_to_vec().into());
-        let moved = LaterUser { path: "/moved/".to_owned(), ..later };
-        assert_eq!(carried, moved.encode_to_vec(), "as the later build itself writes it");
+        let preserved =
+            preserve_unknown_fields(&key, &newer.encode_to_vec(), user.encode_to_vec().into());
+        let moved = NewerUser { path: "/moved/".to_owned(), ..newer };
+        assert_eq!(preserved, moved.encode_to_vec(), "as the later build itself writes it");
 
         let plain: Bytes = user.encode_to_vec().into();
-        assert_eq!(carry(&key, &plain, plain.clone()), plain);
-        assert_eq!(carry(&key, b"\xff\xff", plain.clone()), plain, "no message carries nothing");
-        assert_eq!(carry(b"\xfa", &moved.encode_to_vec(), plain.clone()), plain);
+        assert_eq!(preserve_unknown_fields(&key, &plain, plain.clone()), plain);
+        assert_eq!(
+            preserve_unknown_fields(&key, b"\xff\xff", plain.clone()),
+            plain,
+            "no message carries nothing"
+        );
+        assert_eq!(preserve_unknown_fields(b"\xfa", &moved.encode_to_vec(), plain.clone()), plain);
     }
 }

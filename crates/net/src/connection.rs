@@ -8,25 +8,26 @@ use tonic::transport::server::Connected;
 use crate::{
     connection_limiter::{ConnectionLimiter, Slot},
     platform::{BoxedIo, Listener, Platform},
-    proxy_protocol::{self, Proxies},
+    proxy_protocol::{self, TrustedProxies},
     tls::NodeTls,
 };
 
-/// Who is at the other end of a connection.
+/// The identity of a connection's remote end.
 #[derive(Clone, Debug)]
 pub struct PeerIdentity {
-    /// The node that its certificate named. `None` for clients.
+    /// The node named in the certificate, or `None` for clients.
     pub node: Option<NodeId>,
-    /// Where it comes from.
+    /// The source address.
     pub address: IpAddr,
-    /// Its place among the connections of the listener. `None`: another node brought the call.
-    pub place: Option<Arc<Slot>>,
-    /// The TLS version and the cipher suite of a client, with a space between.
+    /// The connection's slot in the listener's limiter, or `None` for a forwarded request.
+    pub slot: Option<Arc<Slot>>,
+    /// A client's TLS version and cipher suite, separated by a space.
     pub tls: Arc<str>,
 }
 
-/// Takes a client's connection, and names its version and cipher suite as `CloudTrail` does.
-async fn secured(
+/// Performs the TLS handshake with a client, and writes the version and cipher suite to `details`
+/// in `CloudTrail` format.
+async fn accept_client_tls(
     acceptor: &tokio_rustls::TlsAcceptor,
     io: BoxedIo,
     details: &mut String,
@@ -39,19 +40,19 @@ async fn secured(
     Ok(Box::new(stream))
 }
 
-/// An accepted connection as tonic wants it.
-pub struct Accepted {
+/// An accepted connection that tonic can serve.
+pub struct AcceptedConnection {
     io: BoxedIo,
     identity: PeerIdentity,
 }
 
-impl core::fmt::Debug for Accepted {
+impl core::fmt::Debug for AcceptedConnection {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.debug_struct("Accepted").field("identity", &self.identity).finish_non_exhaustive()
     }
 }
 
-impl Connected for Accepted {
+impl Connected for AcceptedConnection {
     type ConnectInfo = PeerIdentity;
 
     fn connect_info(&self) -> PeerIdentity {
@@ -59,14 +60,14 @@ impl Connected for Accepted {
     }
 }
 
-/// A stream that ends when its place is another's.
-struct Placed {
+/// A stream whose reads fail once its slot is evicted.
+struct EvictableIo {
     io: BoxedIo,
-    place: Arc<Slot>,
+    slot: Arc<Slot>,
 }
 
 mod pass_through {
-    //! Reads and writes go straight to the stream below.
+    //! Delegates reads and writes to the inner stream.
 
     use std::{
         io,
@@ -76,22 +77,22 @@ mod pass_through {
 
     use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-    use super::{Accepted, Placed};
+    use super::{AcceptedConnection, EvictableIo};
 
-    impl AsyncRead for Placed {
+    impl AsyncRead for EvictableIo {
         fn poll_read(
             mut self: Pin<&mut Self>,
             cx: &mut Context<'_>,
             buffer: &mut ReadBuf<'_>,
         ) -> Poll<io::Result<()>> {
-            if self.place.poll_gone(cx).is_ready() {
+            if self.slot.poll_evicted(cx).is_ready() {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
             }
             Pin::new(&mut self.io).poll_read(cx, buffer)
         }
     }
 
-    impl AsyncRead for Accepted {
+    impl AsyncRead for AcceptedConnection {
         fn poll_read(
             mut self: Pin<&mut Self>,
             cx: &mut Context<'_>,
@@ -101,7 +102,7 @@ mod pass_through {
         }
     }
 
-    macro_rules! writes {
+    macro_rules! forward_async_write {
         ($($name:ty)*) => {$(
             impl AsyncWrite for $name {
                 fn poll_write(
@@ -128,91 +129,93 @@ mod pass_through {
             }
         )*};
     }
-    writes!(Placed Accepted);
+    forward_async_write!(EvictableIo AcceptedConnection);
 }
 
-/// What a listener does with a fresh connection before HTTP/2 begins on it.
+/// The handshake that a listener performs on a new connection before serving HTTP.
 #[derive(Clone, Debug)]
-pub enum Greeting {
-    /// Mutual TLS: only nodes of this cluster come in.
+pub enum Handshake {
+    /// Mutual TLS, which admits only nodes of this cluster.
     Peers(NodeTls),
-    /// TLS towards clients, who prove themselves call by call.
+    /// Server-side TLS. Clients authenticate each request.
     Clients(NodeTls),
-    /// The same towards clients of AWS, who may speak HTTP/1.1.
+    /// Server-side TLS for AWS clients, which may use HTTP/1.1.
     Aws(NodeTls),
-    /// Plain bytes from peers, in the simulator: the platform knows who they are.
+    /// Plaintext from simulated peers, which the platform identifies by address.
     KnownPeers(Arc<dyn Platform>),
-    /// Plain bytes from clients, in the simulator.
+    /// Plaintext from clients: in the simulator, or on a console without HTTPS.
     Plain,
 }
 
-impl Greeting {
-    async fn greet(
+impl Handshake {
+    async fn perform(
         &self,
         io: BoxedIo,
         mut address: IpAddr,
-        place: Arc<Slot>,
-        proxies: &Proxies,
-    ) -> io::Result<Accepted> {
-        let mut io: BoxedIo = Box::new(Placed { io, place: Arc::clone(&place) });
-        if proxies.has(address) {
-            address = proxy_protocol::client(&mut io).await?.unwrap_or(address);
-            place.comes_from(address);
+        slot: Arc<Slot>,
+        proxies: &TrustedProxies,
+    ) -> io::Result<AcceptedConnection> {
+        let mut io: BoxedIo = Box::new(EvictableIo { io, slot: Arc::clone(&slot) });
+        if proxies.contains(address) {
+            address = proxy_protocol::read_client_address(&mut io).await?.unwrap_or(address);
+            slot.set_source(address);
         }
         let mut details = String::new();
         let (io, node) = match self {
             Self::Peers(tls) => {
                 let (io, node) = tls.accept_peer(io).await?;
-                place.belongs_to(node.0);
+                slot.assign_to_account(node.0);
                 (io, Some(node))
             }
-            Self::Clients(tls) => (secured(&tls.clients, io, &mut details).await?, None),
-            Self::Aws(tls) => (secured(&tls.aws, io, &mut details).await?, None),
+            Self::Clients(tls) => (accept_client_tls(&tls.clients, io, &mut details).await?, None),
+            Self::Aws(tls) => (accept_client_tls(&tls.aws, io, &mut details).await?, None),
             Self::KnownPeers(platform) => (io, platform.node_at(address)),
             Self::Plain => (io, None),
         };
-        Ok(Accepted {
+        Ok(AcceptedConnection {
             io,
-            identity: PeerIdentity { node, address, place: Some(place), tls: details.into() },
+            identity: PeerIdentity { node, address, slot: Some(slot), tls: details.into() },
         })
     }
 }
 
-/// Connections whose handshake is done, and that nobody has taken yet.
-const GREETED_MAX: usize = 256;
-/// How long a handshake may take before the connection is dropped.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+/// Capacity of the queue of connections that have completed their handshake.
+const ACCEPT_QUEUE_MAX: usize = 256;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The connections of `listener`, greeted side by side so that a slow one holds up nobody; at most `connections_max` at a time, so that
-/// nobody can use up the process's descriptors, which the store needs, too. Past it a stranger's gives way: see [`ConnectionLimiter`].
+/// Returns the stream of connections accepted on `listener`.
+///
+/// Handshakes run concurrently, so a slow client does not block others. At most `connections_max`
+/// connections are open, so clients cannot exhaust the file descriptors that the store needs. At
+/// the limit, an unauthenticated connection is evicted; see [`ConnectionLimiter`].
 pub fn incoming(
     mut listener: Box<dyn Listener>,
-    greeting: Greeting,
-    proxies: Proxies,
+    handshake: Handshake,
+    proxies: TrustedProxies,
     connections_max: usize,
-) -> impl futures::Stream<Item = io::Result<Accepted>> + Send {
-    let (tx, mut rx) = tokio::sync::mpsc::channel(GREETED_MAX);
-    let places = ConnectionLimiter::new(connections_max);
+) -> impl futures::Stream<Item = io::Result<AcceptedConnection>> + Send {
+    let (tx, mut rx) = tokio::sync::mpsc::channel(ACCEPT_QUEUE_MAX);
+    let limiter = ConnectionLimiter::new(connections_max);
     let proxies = Arc::new(proxies);
     tokio::spawn(async move {
         loop {
             let accepted = tokio::select! {
                 biased;
-                // Nobody takes connections any more: the address is free at once, for whoever comes next.
+                // The stream was dropped: release the address immediately so it can be rebound.
                 () = tx.closed() => return,
                 accepted = listener.accept() => accepted,
             };
             match accepted {
                 Ok((io, address)) => {
-                    let Some(place) = places.take(address) else {
+                    let Some(slot) = limiter.try_acquire(address) else {
                         tracing::debug!(%address, "a connection found no place");
                         continue;
                     };
-                    let (greeting, proxies) = (greeting.clone(), Arc::clone(&proxies));
+                    let (handshake, proxies) = (handshake.clone(), Arc::clone(&proxies));
                     let tx = tx.clone();
                     tokio::spawn(async move {
-                        let greeted = greeting.greet(io, address, Arc::new(place), &proxies);
-                        match tokio::time::timeout(HANDSHAKE_MAX, greeted).await {
+                        let established = handshake.perform(io, address, Arc::new(slot), &proxies);
+                        match tokio::time::timeout(HANDSHAKE_TIMEOUT, established).await {
                             Ok(Ok(accepted)) => drop(tx.send(Ok(accepted)).await),
                             Ok(Err(error)) => tracing::debug!(%error, "a connection was refused"),
                             Err(_) => tracing::debug!("a handshake took too long"),

@@ -17,61 +17,62 @@ use std::{
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 
-/// The part of all places that one account may have for good.
-const ACCOUNT_PART: usize = 4;
+/// An account may protect at most `capacity / ACCOUNT_SHARE_DIVISOR` slots from eviction.
+const ACCOUNT_SHARE_DIVISOR: usize = 4;
 
-/// Where somebody comes from: an IPv4 address, or the 64 bits of IPv6 that one subscriber has.
-fn source(address: IpAddr) -> u128 {
+/// Returns the key that groups clients by origin: the IPv4 address, or the IPv6 /64 prefix.
+fn source_key(address: IpAddr) -> u128 {
     match address.to_canonical() {
         IpAddr::V4(address) => u128::from(u32::from(address)),
         IpAddr::V6(address) => u128::from(address) >> 64 << 64,
     }
 }
 
-/// Tells the holder of a place that it is another's now.
+/// Notifies a slot's holder that it has been evicted.
 #[derive(Debug, Default)]
-struct Sign {
-    gone: AtomicBool,
+struct EvictionSignal {
+    is_evicted: AtomicBool,
     waker: AtomicWaker,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
+struct LimiterState {
     count: usize,
-    next: u64,
-    /// By where they come from, the oldest first.
-    strangers: BTreeMap<u128, BTreeMap<u64, Arc<Sign>>>,
-    /// Places of those who have proven who they are, by account.
-    known: BTreeMap<u64, usize>,
+    next_id: u64,
+    /// Evictable slots by source, oldest first.
+    unauthenticated: BTreeMap<u128, BTreeMap<u64, Arc<EvictionSignal>>>,
+    /// Number of protected slots per account.
+    authenticated: BTreeMap<u64, usize>,
 }
 
-impl Taken {
-    fn remove(&mut self, source: u128, id: u64) -> Option<Arc<Sign>> {
-        let held = self.strangers.get_mut(&source)?;
-        let sign = held.remove(&id);
-        if held.is_empty() {
-            self.strangers.remove(&source);
+impl LimiterState {
+    fn remove(&mut self, source_key: u128, id: u64) -> Option<Arc<EvictionSignal>> {
+        let slots = self.unauthenticated.get_mut(&source_key)?;
+        let eviction = slots.remove(&id);
+        if slots.is_empty() {
+            self.unauthenticated.remove(&source_key);
         }
-        sign
+        eviction
     }
 
-    /// Takes a stranger's place; `None`: there is none.
-    fn make_room(&mut self) -> Option<()> {
-        let (source, held) = self.strangers.iter().max_by_key(|(_, held)| held.len())?;
-        let (source, oldest) = (*source, *held.first_key_value()?.0);
-        let sign = self.remove(source, oldest)?;
+    /// Evicts an unauthenticated holder. Returns `None` if there is none.
+    fn evict_one(&mut self) -> Option<()> {
+        let (source_key, slots) =
+            self.unauthenticated.iter().max_by_key(|(_, slots)| slots.len())?;
+        let (source_key, oldest) = (*source_key, *slots.first_key_value()?.0);
+        let eviction = self.remove(source_key, oldest)?;
         self.count -= 1;
-        sign.gone.store(true, Ordering::Release);
-        sign.waker.wake();
+        eviction.is_evicted.store(true, Ordering::Release);
+        eviction.waker.wake();
         Some(())
     }
 }
 
-/// So many places.
+/// A fixed pool of slots that evicts unauthenticated holders when it is full.
 #[derive(Debug)]
 pub struct ConnectionLimiter {
-    most: usize,
-    taken: Mutex<Taken>,
+    capacity: usize,
+    state: Mutex<LimiterState>,
 }
 
 #[derive(Debug)]
@@ -80,103 +81,108 @@ enum Holder {
     Known(u64),
 }
 
-/// A place, until it is dropped or given to another.
+/// A slot in a [`ConnectionLimiter`], held until it is dropped or evicted.
 #[derive(Debug)]
 pub struct Slot {
-    places: Arc<ConnectionLimiter>,
+    limiter: Arc<ConnectionLimiter>,
     holder: Mutex<Holder>,
-    sign: Arc<Sign>,
+    eviction: Arc<EvictionSignal>,
 }
 
 impl ConnectionLimiter {
-    /// None is taken yet.
-    pub fn new(most: usize) -> Arc<Self> {
-        Arc::new(Self { most, taken: Mutex::default() })
+    /// Creates a limiter with `capacity` slots.
+    pub fn new(capacity: usize) -> Arc<Self> {
+        Arc::new(Self { capacity, state: Mutex::default() })
     }
 
-    /// A place for a stranger; `None`: all of them belong to others who have proven who they are.
-    pub fn take(self: &Arc<Self>, address: IpAddr) -> Option<Slot> {
-        let source = source(address);
-        let mut taken = self.taken.lock();
-        if taken.count >= self.most {
-            taken.make_room()?;
+    /// Acquires a slot for an unauthenticated client. Returns `None` if all slots are protected
+    /// from eviction.
+    pub fn try_acquire(self: &Arc<Self>, address: IpAddr) -> Option<Slot> {
+        let source_key = source_key(address);
+        let mut state = self.state.lock();
+        if state.count >= self.capacity {
+            state.evict_one()?;
         }
-        let (id, sign) = (taken.next, Arc::new(Sign::default()));
-        taken.next += 1;
-        taken.count += 1;
-        taken.strangers.entry(source).or_default().insert(id, Arc::clone(&sign));
-        drop(taken);
+        let (id, eviction) = (state.next_id, Arc::new(EvictionSignal::default()));
+        state.next_id += 1;
+        state.count += 1;
+        state.unauthenticated.entry(source_key).or_default().insert(id, Arc::clone(&eviction));
+        drop(state);
         Some(Slot {
-            places: Arc::clone(self),
-            holder: Mutex::new(Holder::Stranger(source, id)),
-            sign,
+            limiter: Arc::clone(self),
+            holder: Mutex::new(Holder::Stranger(source_key, id)),
+            eviction,
         })
     }
 
-    /// How many are taken.
+    /// Returns the number of slots in use.
     #[cfg(test)]
     fn count(&self) -> usize {
-        self.taken.lock().count
+        self.state.lock().count
     }
 }
 
 impl Slot {
-    /// Its holder has proven to be of an account: nobody else gets the place, unless the account has its
-    /// part of them already.
-    pub fn belongs_to(&self, account: u64) {
+    /// Records that the holder has authenticated as `account`. This protects the slot from
+    /// eviction, unless the account has already reached its share.
+    pub fn assign_to_account(&self, account: u64) {
         let mut holder = self.holder.lock();
-        let Holder::Stranger(source, id) = *holder else { return };
-        let mut taken = self.places.taken.lock();
-        let most = (self.places.most / ACCOUNT_PART).max(1);
-        if taken.known.get(&account).is_some_and(|has| *has >= most) {
+        let Holder::Stranger(source_key, id) = *holder else { return };
+        let mut state = self.limiter.state.lock();
+        let max_per_account = (self.limiter.capacity / ACCOUNT_SHARE_DIVISOR).max(1);
+        if state.authenticated.get(&account).is_some_and(|count| *count >= max_per_account) {
             return;
         }
-        if taken.remove(source, id).is_some() {
-            *taken.known.entry(account).or_default() += 1;
+        if state.remove(source_key, id).is_some() {
+            *state.authenticated.entry(account).or_default() += 1;
             *holder = Holder::Known(account);
         }
     }
 
-    /// Its holder turns out to come from elsewhere: by way of a proxy.
-    pub fn comes_from(&self, address: IpAddr) {
+    /// Reassigns the slot to the client address that a proxy reported.
+    pub fn set_source(&self, address: IpAddr) {
         let mut holder = self.holder.lock();
         let Holder::Stranger(old, id) = *holder else { return };
-        let mut taken = self.places.taken.lock();
-        if let Some(sign) = taken.remove(old, id) {
-            let source = source(address);
-            taken.strangers.entry(source).or_default().insert(id, sign);
-            *holder = Holder::Stranger(source, id);
+        let mut state = self.limiter.state.lock();
+        if let Some(eviction) = state.remove(old, id) {
+            let source_key = source_key(address);
+            state.unauthenticated.entry(source_key).or_default().insert(id, eviction);
+            *holder = Holder::Stranger(source_key, id);
         }
     }
 
-    /// Ready once the place is another's. Only the task that asked last is woken.
-    pub fn poll_gone(&self, cx: &Context<'_>) -> Poll<()> {
-        if !self.sign.gone.load(Ordering::Acquire) {
-            self.sign.waker.register(cx.waker());
+    /// Polls for eviction. Only the task that polled last is woken.
+    pub fn poll_evicted(&self, cx: &Context<'_>) -> Poll<()> {
+        if !self.eviction.is_evicted.load(Ordering::Acquire) {
+            self.eviction.waker.register(cx.waker());
         }
-        if self.sign.gone.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
+        if self.eviction.is_evicted.load(Ordering::Acquire) {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
     }
 
-    /// Returns once the place is another's.
-    pub async fn gone(&self) {
-        core::future::poll_fn(|cx| self.poll_gone(cx)).await;
+    /// Waits until the slot is evicted.
+    pub async fn evicted(&self) {
+        core::future::poll_fn(|cx| self.poll_evicted(cx)).await;
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut taken = self.places.taken.lock();
+        let mut state = self.limiter.state.lock();
         match *self.holder.get_mut() {
-            Holder::Stranger(source, id) => {
-                let had = taken.remove(source, id).is_some();
-                taken.count -= usize::from(had);
+            Holder::Stranger(source_key, id) => {
+                let was_present = state.remove(source_key, id).is_some();
+                state.count -= usize::from(was_present);
             }
             Holder::Known(account) => {
-                taken.count -= 1;
-                if let Some(has) = taken.known.get_mut(&account) {
-                    *has -= 1;
-                    if *has == 0 {
-                        taken.known.remove(&account);
+                state.count -= 1;
+                if let Some(count) = state.authenticated.get_mut(&account) {
+                    *count -= 1;
+                    if *count == 0 {
+                        state.authenticated.remove(&account);
                     }
                 }
             }
@@ -194,59 +200,62 @@ mod tests {
         IpAddr::from([127, 0, 0, n])
     }
 
-    fn is_gone(place: &Slot) -> bool {
-        place.sign.gone.load(Ordering::Acquire)
+    fn is_evicted(slot: &Slot) -> bool {
+        slot.eviction.is_evicted.load(Ordering::Acquire)
     }
 
     #[test]
-    fn who_takes_many_places_takes_them_from_himself() {
-        let places = ConnectionLimiter::new(4);
-        let good = places.take(from(1)).unwrap();
-        let bad: Vec<Slot> = (0..3).map(|_| places.take(from(2)).unwrap()).collect();
-        let more = places.take(from(2)).unwrap();
-        assert!(is_gone(&bad[0]) && !is_gone(&bad[1]) && !is_gone(&good) && !is_gone(&more));
-        let newcomer = places.take(from(3)).unwrap();
-        assert!(is_gone(&bad[1]) && !is_gone(&good) && !is_gone(&newcomer));
+    fn flooding_client_evicts_its_own_slots() {
+        let limiter = ConnectionLimiter::new(4);
+        let good = limiter.try_acquire(from(1)).unwrap();
+        let bad: Vec<Slot> = (0..3).map(|_| limiter.try_acquire(from(2)).unwrap()).collect();
+        let more = limiter.try_acquire(from(2)).unwrap();
+        assert!(
+            is_evicted(&bad[0]) && !is_evicted(&bad[1]) && !is_evicted(&good) && !is_evicted(&more)
+        );
+        let newcomer = limiter.try_acquire(from(3)).unwrap();
+        assert!(is_evicted(&bad[1]) && !is_evicted(&good) && !is_evicted(&newcomer));
         drop((good, bad, more, newcomer));
-        assert_eq!(places.count(), 0);
+        assert_eq!(limiter.count(), 0);
     }
 
     #[test]
-    fn who_has_proven_himself_stays_but_no_account_takes_all() {
-        let places = ConnectionLimiter::new(8);
-        let proven: Vec<Slot> = (0..8).map(|_| places.take(from(1)).unwrap()).collect();
-        for place in &proven {
-            place.belongs_to(7);
+    fn protects_authenticated_slots_up_to_account_share() {
+        let limiter = ConnectionLimiter::new(8);
+        let authenticated: Vec<Slot> =
+            (0..8).map(|_| limiter.try_acquire(from(1)).unwrap()).collect();
+        for slot in &authenticated {
+            slot.assign_to_account(7);
         }
-        let others: Vec<Slot> = (0..20).map(|_| places.take(from(2)).unwrap()).collect();
-        let kept = proven.iter().filter(|place| !is_gone(place)).count();
-        let held = others.iter().filter(|place| !is_gone(place)).count();
-        // A quarter stays for good, and the rest is shared.
-        assert_eq!((kept, held, places.count()), (2 + 3, 3, 8));
+        let others: Vec<Slot> = (0..20).map(|_| limiter.try_acquire(from(2)).unwrap()).collect();
+        let authenticated_count = authenticated.iter().filter(|slot| !is_evicted(slot)).count();
+        let other_count = others.iter().filter(|slot| !is_evicted(slot)).count();
+        // A quarter of the slots is protected, and the rest is shared.
+        assert_eq!((authenticated_count, other_count, limiter.count()), (2 + 3, 3, 8));
         let all = ConnectionLimiter::new(1);
-        let one = all.take(from(1)).unwrap();
-        one.belongs_to(1);
-        assert!(all.take(from(2)).is_none());
+        let one = all.try_acquire(from(1)).unwrap();
+        one.assign_to_account(1);
+        assert!(all.try_acquire(from(2)).is_none());
     }
 
     proptest! {
         #[test]
-        fn there_are_never_more_than_there_are(steps in prop::collection::vec((0_u8..4, 0_u8..5), 0..200)) {
-            let places = ConnectionLimiter::new(6);
-            let mut held: Vec<Slot> = Vec::new();
+        fn never_exceeds_capacity(steps in prop::collection::vec((0_u8..4, 0_u8..5), 0..200)) {
+            let limiter = ConnectionLimiter::new(6);
+            let mut slots: Vec<Slot> = Vec::new();
             for (step, n) in steps {
                 match step {
-                    0 | 1 => held.extend(places.take(from(n))),
-                    2 => held.get(usize::from(n)).into_iter().for_each(|p| p.belongs_to(u64::from(n))),
-                    _ if usize::from(n) < held.len() => drop(held.remove(usize::from(n))),
+                    0 | 1 => slots.extend(limiter.try_acquire(from(n))),
+                    2 => slots.get(usize::from(n)).into_iter().for_each(|p| p.assign_to_account(u64::from(n))),
+                    _ if usize::from(n) < slots.len() => drop(slots.remove(usize::from(n))),
                     _ => {}
                 }
-                let standing = held.iter().filter(|place| !is_gone(place)).count();
-                prop_assert_eq!(places.count(), standing);
-                prop_assert!(standing <= 6);
+                let live = slots.iter().filter(|slot| !is_evicted(slot)).count();
+                prop_assert_eq!(limiter.count(), live);
+                prop_assert!(live <= 6);
             }
-            held.clear();
-            prop_assert_eq!(places.count(), 0);
+            slots.clear();
+            prop_assert_eq!(limiter.count(), 0);
         }
     }
 }

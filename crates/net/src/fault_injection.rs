@@ -14,28 +14,28 @@ pub use tidegate_replica::RegionName as Region;
 use tidegate_replica::RegionName;
 use tokio::sync::watch;
 
-/// How long a message is under way, one way.
+/// A distribution of one-way message delays.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Delay {
-    /// Always the same.
+    /// A constant delay.
     Fixed(Duration),
-    /// Anything between the two, each as likely.
+    /// Uniformly distributed between two bounds.
     Uniform(Duration, Duration),
-    /// Log-normal: the median, and the standard deviation of the logarithm.
+    /// Log-normally distributed.
     LogNormal {
-        /// Half of the messages are faster.
+        /// The median delay.
         median: Duration,
-        /// Standard deviation of the natural logarithm; 0.1 is calm, 1 is wild.
+        /// Standard deviation of the natural logarithm: 0.1 is low jitter, 1 is very high.
         sigma: f64,
     },
 }
 
-/// The longest delay that a draw may give: a log-normal tail is cut here.
+/// The maximum delay. Log-normal samples are clamped to it.
 pub const DELAY_MAX: Duration = Duration::from_mins(1);
 
 impl Delay {
-    /// One delay.
-    pub fn draw(self, rng: &mut ChaCha8Rng) -> Duration {
+    /// Samples a delay.
+    pub fn sample(self, rng: &mut ChaCha8Rng) -> Duration {
         match self {
             Self::Fixed(delay) => delay,
             Self::Uniform(low, high) if low < high => {
@@ -52,7 +52,7 @@ impl Delay {
     }
 }
 
-/// What happens to messages from one region to another.
+/// The faults applied to messages from one region to another.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Link {
     /// One-way delay.
@@ -63,7 +63,7 @@ pub struct Link {
     pub duplication: f64,
     /// Probability that a message may be overtaken by later ones, 0 to 1.
     pub reordering: f64,
-    /// Messages wait until the link is thawed.
+    /// Messages are buffered until the link is unfrozen.
     pub frozen: bool,
     /// Messages are lost until the link is healed.
     pub partitioned: bool,
@@ -83,12 +83,12 @@ impl Default for Link {
 }
 
 impl Link {
-    /// A link that only delays.
+    /// Creates a link with a fixed delay and no other faults.
     pub fn delayed(delay: Duration) -> Self {
         Self { delay: Delay::Fixed(delay), ..Self::default() }
     }
 
-    /// Checks that probabilities are probabilities and delays are bounded.
+    /// Checks that all probabilities and delays are in range.
     pub fn validate(&self) -> Result<(), LinkError> {
         for (name, value) in [
             ("loss", self.loss),
@@ -112,43 +112,43 @@ impl Link {
     }
 }
 
-/// Why a link was refused. Nothing was changed.
+/// An invalid [`Link`] parameter.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum LinkError {
-    /// A number outside its range.
+    /// A parameter is out of range.
     #[error("`{name}` is {value}, outside its range")]
     Probability {
-        /// Which number.
+        /// The parameter's name.
         name: &'static str,
-        /// What it was.
+        /// The rejected value.
         value: f64,
     },
-    /// The ends of a uniform delay are the wrong way round.
+    /// The bounds of a uniform delay are reversed.
     #[error("a uniform delay from {low:?} to {high:?} has its ends the wrong way round")]
     Range {
-        /// The lower end as given.
+        /// The lower bound.
         low: Duration,
-        /// The upper end as given.
+        /// The upper bound.
         high: Duration,
     },
-    /// A delay past [`DELAY_MAX`].
+    /// A delay exceeds [`DELAY_MAX`].
     #[error("a delay of {0:?} is longer than the maximum of {DELAY_MAX:?}")]
     TooLong(Duration),
 }
 
-/// What becomes of one message.
+/// The outcome for one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// Deliver after each of these delays (two for a duplicated message); `ordered` messages do not overtake each other.
+pub enum LinkVerdict {
+    /// The message is delivered.
     Deliver {
-        /// One entry a copy.
-        after: Vec<Duration>,
-        /// Whether the message keeps its place behind earlier ones.
+        /// The delay of each copy. A duplicated message has two.
+        delays: Vec<Duration>,
+        /// If true, the message does not overtake earlier ones.
         ordered: bool,
     },
     /// The message is lost.
     Lost,
-    /// The message waits until the link changes.
+    /// The message is buffered until the link changes.
     Held,
 }
 
@@ -159,7 +159,7 @@ struct State {
     seed: u64,
 }
 
-/// The links of a whole cluster as this node applies them to what it sends.
+/// The faults on all of a cluster's links. Each node applies them to the messages it sends.
 #[derive(Debug)]
 pub struct LinkModel {
     state: Mutex<State>,
@@ -167,13 +167,13 @@ pub struct LinkModel {
 }
 
 impl LinkModel {
-    /// A model in which every message is delivered at once, until links are set.
+    /// Creates a model without faults.
     pub fn new(seed: u64) -> Self {
         let state = State { links: BTreeMap::new(), rngs: BTreeMap::new(), seed };
         Self { state: Mutex::new(state), version: watch::Sender::new(0) }
     }
 
-    /// Sets what happens from one region to another. Messages under way keep their fate.
+    /// Sets the faults from one region to another. Messages in flight are not affected.
     pub fn set(&self, from: RegionName, to: RegionName, link: Link) -> Result<(), LinkError> {
         link.validate()?;
         self.state.lock().links.insert((from, to), link);
@@ -181,50 +181,54 @@ impl LinkModel {
         Ok(())
     }
 
-    /// Forgets all links: every message is delivered at once again.
+    /// Removes all faults.
     pub fn clear(&self) {
         self.state.lock().links.clear();
         self.version.send_modify(|v| *v += 1);
     }
 
-    /// All links that were set.
+    /// Returns all configured links.
     pub fn links(&self) -> Vec<(RegionName, RegionName, Link)> {
         let state = self.state.lock();
         state.links.iter().map(|((f, t), l)| (f.clone(), t.clone(), l.clone())).collect()
     }
 
-    /// Changes whenever a link changes: held messages are looked at again then.
+    /// Returns a receiver that is notified when a link changes, so buffered messages can be
+    /// reevaluated.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.version.subscribe()
     }
 
-    /// Decides the fate of one message, drawing from the pair's own random sequence.
-    pub fn verdict(&self, from: &RegionName, to: &RegionName) -> Verdict {
+    /// Decides the outcome for one message, using the region pair's own random sequence.
+    pub fn verdict(&self, from: &RegionName, to: &RegionName) -> LinkVerdict {
         let mut state = self.state.lock();
         let pair = (from.clone(), to.clone());
         let Some(link) = state.links.get(&pair).cloned() else {
-            return Verdict::Deliver { after: vec![Duration::ZERO], ordered: true };
+            return LinkVerdict::Deliver { delays: vec![Duration::ZERO], ordered: true };
         };
         if link.partitioned {
-            return Verdict::Lost;
+            return LinkVerdict::Lost;
         }
         if link.frozen {
-            return Verdict::Held;
+            return LinkVerdict::Held;
         }
         let seed = state.seed ^ pair_hash(&pair);
         let rng = state.rngs.entry(pair).or_insert_with(|| ChaCha8Rng::seed_from_u64(seed));
         let lost = rng.random::<f64>() < link.loss;
-        let twice = rng.random::<f64>() < link.duplication;
+        let duplicated = rng.random::<f64>() < link.duplication;
         let ordered = rng.random::<f64>() >= link.reordering;
         if lost {
-            return Verdict::Lost;
+            return LinkVerdict::Lost;
         }
-        let copies = if twice { 2 } else { 1 };
-        Verdict::Deliver { after: (0..copies).map(|_| link.delay.draw(rng)).collect(), ordered }
+        let copies = if duplicated { 2 } else { 1 };
+        LinkVerdict::Deliver {
+            delays: (0..copies).map(|_| link.delay.sample(rng)).collect(),
+            ordered,
+        }
     }
 }
 
-/// FNV-1a over both names: stable between builds, which a seed needs.
+/// Hashes both names with FNV-1a, which is stable across builds and keeps seeds reproducible.
 fn pair_hash((from, to): &(RegionName, RegionName)) -> u64 {
     let bytes = from.as_str().bytes().chain([0]).chain(to.as_str().bytes());
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {

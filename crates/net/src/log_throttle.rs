@@ -16,7 +16,7 @@ impl LogThrottle {
     /// Returns whether the message may be logged now, and if so starts a new interval.
     pub fn is_due(&self) -> bool {
         let mut logged_at = self.0.lock();
-        let is_due = logged_at.is_none_or(|at| at.elapsed() >= INTERVAL);
+        let is_due = logged_at.is_none_or(|time| time.elapsed() >= INTERVAL);
         if is_due {
             *logged_at = Some(Instant::now());
         }

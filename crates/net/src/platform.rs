@@ -17,50 +17,54 @@ pub use tidegate_store::Engine;
 use tidegate_store::MemoryEngine;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// A future in a box, as the object-safe traits of this module return it.
+/// A boxed future, as returned by this module's dyn-compatible traits.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// A byte stream between two processes.
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-/// A byte stream of whatever transport the platform has.
+/// A type-erased byte stream.
 pub type BoxedIo = Box<dyn Io>;
 
-/// The next connection, and the address that it comes from.
-pub type Accepting<'a> = Pin<Box<dyn Future<Output = io::Result<(BoxedIo, IpAddr)>> + Send + 'a>>;
+/// The future returned by [`Listener::accept`].
+pub type AcceptFuture<'a> =
+    Pin<Box<dyn Future<Output = io::Result<(BoxedIo, IpAddr)>> + Send + 'a>>;
 
-/// Where connections come in.
+/// A source of incoming connections.
 pub trait Listener: Send {
-    /// Waits for the next connection; gives it with the address that it comes from.
-    fn accept(&mut self) -> Accepting<'_>;
-    /// The address that was bound, with the port that was chosen where port 0 was asked for.
+    /// Waits for the next connection and returns it with its source address.
+    fn accept(&mut self) -> AcceptFuture<'_>;
+    /// Returns the bound address, including the assigned port if port 0 was requested.
     fn local_address(&self) -> String;
 }
 
-/// Sockets, clocks and randomness. Nothing else in this crate touches the network, the clock or the entropy source.
+/// Sockets, clocks and randomness. Nothing else in this crate touches the network, the clock or the
+/// entropy source.
 pub trait Platform: Send + Sync + fmt::Debug + 'static {
     /// Binds `address` (`host:port`).
     fn bind(&self, address: &str) -> BoxFuture<io::Result<Box<dyn Listener>>>;
     /// Connects to `address` (`host:port`).
     fn connect(&self, address: &str) -> BoxFuture<io::Result<BoxedIo>>;
-    /// The addresses of a host that is no node: an identity provider's. A platform without such hosts has none.
+    /// Resolves an external host, such as an identity provider. The default implementation fails.
     fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
         let message = format!("there is no way from here to {host}:{port}");
         Box::pin(async move { Err(io::Error::new(io::ErrorKind::Unsupported, message)) })
     }
-    /// Wall-clock time. Only for what people and credentials read, never for ordering.
+    /// Returns the wall-clock time. Use it for timestamps and credential expiry, never for
+    /// ordering.
     fn wall(&self) -> UnixMillis;
-    /// The machine's own wall-clock time, where [`Platform::wall`] is what a cluster in development mode goes by: for what is compared with
-    /// others' real clocks, as the time of a signature is.
+    /// Returns the machine's wall-clock time, even if development mode overrides
+    /// [`Platform::wall`]. Use it to compare with external clocks, such as a request's signing
+    /// time.
     fn real_wall(&self) -> UnixMillis {
         self.wall()
     }
-    /// Monotonic time since an arbitrary start.
+    /// Returns the monotonic time since an arbitrary start.
     fn monotonic(&self) -> Duration;
-    /// Fills `buffer` with randomness fit for secrets.
+    /// Fills `buffer` with cryptographically secure random bytes.
     fn entropy(&self, buffer: &mut [u8]);
-    /// Whether peers speak TLS. The simulator has none.
+    /// Returns whether connections use TLS. The simulator does not.
     fn tls(&self) -> bool {
         true
     }
@@ -68,12 +72,14 @@ pub trait Platform: Send + Sync + fmt::Debug + 'static {
     fn has_threads(&self) -> bool {
         self.tls()
     }
-    /// The node at an address, on a platform without TLS. Peers that it does not name are refused.
+    /// Identifies the node at an address on a platform without TLS. Unidentified peers are
+    /// rejected.
     fn node_at(&self, _address: IpAddr) -> Option<NodeId> {
         None
     }
-    /// The engine of a node that has no disk of its own, in the simulator and in development: it lives longer than the node, and nothing
-    /// commits on a thread of its own. `None`: the store lies in the folder that the settings name.
+    /// Returns the storage engine for a diskless node (simulator and development mode), or `None`
+    /// to use the configured data directory. The engine outlives the node, and commits do not run
+    /// on a separate thread.
     fn engine(&self) -> Option<Arc<dyn Engine>> {
         None
     }
@@ -86,20 +92,20 @@ pub fn random_id(platform: &dyn Platform) -> [u8; 16] {
     bytes
 }
 
-/// The real world: TCP, the machine's clocks and the operating system's randomness.
+/// The production platform: TCP, the system clocks and the operating system's randomness.
 pub struct TokioPlatform {
     start: tokio::time::Instant,
-    /// Where a node stores that has no disk of its own.
+    /// The storage engine of a diskless node.
     memory: Option<Arc<MemoryEngine>>,
 }
 
 impl TokioPlatform {
-    /// A platform whose monotonic clock starts now.
+    /// Creates a platform whose monotonic clock starts now.
     pub fn new() -> Self {
         Self { start: tokio::time::Instant::now(), memory: None }
     }
 
-    /// The same for a node that stores in memory and forgets everything when it ends: for development.
+    /// Creates a platform with in-memory storage that is lost on exit, for development.
     pub fn in_memory() -> Self {
         Self { memory: Some(Arc::default()), ..Self::new() }
     }
@@ -120,7 +126,7 @@ impl Default for TokioPlatform {
 struct TcpListener(tokio::net::TcpListener);
 
 impl Listener for TcpListener {
-    fn accept(&mut self) -> Accepting<'_> {
+    fn accept(&mut self) -> AcceptFuture<'_> {
         Box::pin(async move {
             let (stream, from) = self.0.accept().await?;
             stream.set_nodelay(true)?;
@@ -156,7 +162,10 @@ impl Platform for TokioPlatform {
         Box::pin(async move { Ok(tokio::net::lookup_host((host.as_str(), port)).await?.collect()) })
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is where the clock comes in")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the platform is the only source of wall-clock time"
+    )]
     fn wall(&self) -> UnixMillis {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         UnixMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))

@@ -12,67 +12,69 @@ use tokio::io::AsyncReadExt as _;
 
 use crate::platform::BoxedIo;
 
-/// What every header begins with.
+/// The prefix of every header.
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
-/// Bytes behind the first sixteen. Addresses have at most 216, and balancers add some fields.
-const REST_MAX: usize = 4_096;
+/// Maximum length after the fixed 16 bytes. Addresses take up to 216, and load balancers add TLVs.
+const PAYLOAD_BYTES_MAX: usize = 4_096;
 
-/// Load balancers: addresses, or blocks of them such as `10.0.0.0/8`.
+/// Trusted load balancers, as addresses or CIDR blocks such as `10.0.0.0/8`.
 #[derive(Clone, Debug, Default)]
-pub struct Proxies(Vec<(IpAddr, u32)>);
+pub struct TrustedProxies(Vec<(IpAddr, u32)>);
 
-fn bits(address: IpAddr) -> (u128, u32) {
-    match address.to_canonical() {
-        IpAddr::V4(address) => (u128::from(u32::from(address)) << 96, 32),
-        IpAddr::V6(address) => (u128::from(address), 128),
+fn aligned_bits(parse_source_address: IpAddr) -> (u128, u32) {
+    match parse_source_address.to_canonical() {
+        IpAddr::V4(parse_source_address) => (u128::from(u32::from(parse_source_address)) << 96, 32),
+        IpAddr::V6(parse_source_address) => (u128::from(parse_source_address), 128),
     }
 }
 
-fn block(text: &str) -> Option<(IpAddr, u32)> {
-    let (address, length) = text.split_once('/').map_or((text, None), |(a, l)| (a, Some(l)));
-    let address: IpAddr = address.parse().ok()?;
-    let most = bits(address).1;
-    let length = length.map_or(Some(most), |l| l.parse().ok())?;
-    (length <= most).then_some((address, length))
+fn parse_cidr(text: &str) -> Option<(IpAddr, u32)> {
+    let (parse_source_address, length) =
+        text.split_once('/').map_or((text, None), |(a, l)| (a, Some(l)));
+    let parse_source_address: IpAddr = parse_source_address.parse().ok()?;
+    let width = aligned_bits(parse_source_address).1;
+    let length = length.map_or(Some(width), |l| l.parse().ok())?;
+    (length <= width).then_some((parse_source_address, length))
 }
 
-impl Proxies {
-    /// Reads what settings name; the wrong one where one is no address and no block.
-    pub fn read(texts: &[String]) -> Result<Self, String> {
-        let blocks = texts.iter().map(|text| block(text).ok_or_else(|| text.clone()));
+impl TrustedProxies {
+    /// Parses addresses and CIDR blocks. The error is the first invalid entry.
+    pub fn parse(texts: &[String]) -> Result<Self, String> {
+        let blocks = texts.iter().map(|text| parse_cidr(text).ok_or_else(|| text.clone()));
         Ok(Self(blocks.collect::<Result<_, _>>()?))
     }
 
-    /// Whether an address is one of them.
-    pub fn has(&self, address: IpAddr) -> bool {
-        let (own, width) = bits(address);
-        self.0.iter().any(|(block, length)| {
-            let (block, of) = bits(*block);
-            let differing = (own ^ block).leading_zeros();
-            of == width && differing >= *length
+    /// Returns whether `address` belongs to a trusted proxy.
+    pub fn contains(&self, parse_source_address: IpAddr) -> bool {
+        let (bits, width) = aligned_bits(parse_source_address);
+        self.0.iter().any(|(parse_cidr, length)| {
+            let (parse_cidr, block_width) = aligned_bits(*parse_cidr);
+            let common_prefix = (bits ^ parse_cidr).leading_zeros();
+            block_width == width && common_prefix >= *length
         })
     }
 }
 
-fn malformed(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("no PROXY header of version 2: {what}"))
+fn malformed(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("no PROXY header of version 2: {reason}"))
 }
 
-/// The address of the client in an IPv4 or IPv6 header; `None` for others.
-fn address(family: u8, rest: &[u8]) -> Option<IpAddr> {
+/// Returns the client address from an IPv4 or IPv6 header, or `None` for other families.
+fn parse_source_address(family: u8, payload: &[u8]) -> Option<IpAddr> {
     match family >> 4 {
-        1 => Some(Ipv4Addr::from(<[u8; 4]>::try_from(rest.get(..4)?).ok()?).into()),
-        2 => Some(Ipv6Addr::from(<[u8; 16]>::try_from(rest.get(..16)?).ok()?).into()),
+        1 => Some(Ipv4Addr::from(<[u8; 4]>::try_from(payload.get(..4)?).ok()?).into()),
+        2 => Some(Ipv6Addr::from(<[u8; 16]>::try_from(payload.get(..16)?).ok()?).into()),
         _ => None,
     }
 }
 
-/// Reads the header that a load balancer sends before anything else. `None`: the balancer speaks for
-/// itself, as it does to see whether somebody is there.
+/// Reads the PROXY header and returns the client's address. Returns `None` for the load balancer's
+/// own connections, such as health checks.
 ///
 /// # Errors
-/// There is no such header.
-pub async fn client(io: &mut BoxedIo) -> io::Result<Option<IpAddr>> {
+///
+/// The stream does not start with a valid header.
+pub async fn read_client_address(io: &mut BoxedIo) -> io::Result<Option<IpAddr>> {
     let mut head = [0; 16];
     io.read_exact(&mut head).await?;
     let [.., version, family, high, low] = head;
@@ -80,15 +82,16 @@ pub async fn client(io: &mut BoxedIo) -> io::Result<Option<IpAddr>> {
         return Err(malformed("it begins otherwise"));
     }
     let length = usize::from(u16::from_be_bytes([high, low]));
-    if length > REST_MAX {
+    if length > PAYLOAD_BYTES_MAX {
         return Err(malformed("it is too long"));
     }
-    let mut rest = vec![0; length];
-    io.read_exact(&mut rest).await?;
+    let mut payload = vec![0; length];
+    io.read_exact(&mut payload).await?;
     match version {
         0x20 => Ok(None),
         0x21 => {
-            let found = address(family, &rest).ok_or_else(|| malformed("it has no IP address"))?;
+            let found = parse_source_address(family, &payload)
+                .ok_or_else(|| malformed("it has no IP address"))?;
             Ok(Some(found.to_canonical()))
         }
         _ => Err(malformed("another version or command")),
@@ -99,25 +102,25 @@ pub async fn client(io: &mut BoxedIo) -> io::Result<Option<IpAddr>> {
 mod tests {
     use super::*;
 
-    fn header(command: u8, family: u8, rest: &[u8]) -> Vec<u8> {
-        let length = u16::try_from(rest.len()).unwrap().to_be_bytes();
-        [&SIGNATURE[..], &[command, family], &length, rest, b"then TLS"].concat()
+    fn header(command: u8, family: u8, payload: &[u8]) -> Vec<u8> {
+        let length = u16::try_from(payload.len()).unwrap().to_be_bytes();
+        [&SIGNATURE[..], &[command, family], &length, payload, b"then TLS"].concat()
     }
 
     async fn read(bytes: Vec<u8>) -> io::Result<(Option<IpAddr>, Vec<u8>)> {
         let mut io: BoxedIo = Box::new(tokio::io::join(io::Cursor::new(bytes), tokio::io::sink()));
-        let address = client(&mut io).await?;
-        let mut left = Vec::new();
-        io.read_to_end(&mut left).await?;
-        Ok((address, left))
+        let parse_source_address = read_client_address(&mut io).await?;
+        let mut remaining = Vec::new();
+        io.read_to_end(&mut remaining).await?;
+        Ok((parse_source_address, remaining))
     }
 
     #[tokio::test]
-    async fn the_client_is_who_the_balancer_names_and_the_rest_is_left() {
+    async fn reads_client_address_and_consumes_only_header() {
         let v4 = [203, 0, 113, 7, 10, 0, 0, 1, 1, 2, 1, 187];
-        let (address, left) = read(header(0x21, 0x11, &v4)).await.unwrap();
+        let (parse_source_address, remaining) = read(header(0x21, 0x11, &v4)).await.unwrap();
         assert_eq!(
-            (address.unwrap().to_string(), &left[..]),
+            (parse_source_address.unwrap().to_string(), &remaining[..]),
             ("203.0.113.7".into(), &b"then TLS"[..])
         );
         let v6 = [&Ipv6Addr::LOCALHOST.octets()[..], &[0; 20], &[4, 0, 1, 9]].concat();
@@ -134,10 +137,10 @@ mod tests {
     }
 
     #[test]
-    fn proxies_are_addresses_and_blocks() {
+    fn matches_addresses_and_cidr_blocks() {
         let texts = ["10.1.0.0/16", "192.0.2.1", "fd00::/8"].map(ToOwned::to_owned);
-        let proxies = Proxies::read(&texts).unwrap();
-        for (address, is_one) in [
+        let proxies = TrustedProxies::parse(&texts).unwrap();
+        for (parse_source_address, is_proxy) in [
             ("10.1.2.3", true),
             ("10.2.0.1", false),
             ("192.0.2.1", true),
@@ -146,11 +149,15 @@ mod tests {
             ("fd12::1", true),
             ("2001:db8::1", false),
         ] {
-            assert_eq!(proxies.has(address.parse().unwrap()), is_one, "{address}");
+            assert_eq!(
+                proxies.contains(parse_source_address.parse().unwrap()),
+                is_proxy,
+                "{parse_source_address}"
+            );
         }
-        assert!(!Proxies::default().has(IpAddr::from([127, 0, 0, 1])));
-        for wrong in ["10.0.0.0/33", "10.0.0", "", "a/8", "::/129"] {
-            assert_eq!(Proxies::read(&[wrong.to_owned()]).unwrap_err(), wrong);
+        assert!(!TrustedProxies::default().contains(IpAddr::from([127, 0, 0, 1])));
+        for invalid in ["10.0.0.0/33", "10.0.0", "", "a/8", "::/129"] {
+            assert_eq!(TrustedProxies::parse(&[invalid.to_owned()]).unwrap_err(), invalid);
         }
     }
 }

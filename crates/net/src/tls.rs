@@ -32,7 +32,7 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
-/// TLS of one node.
+/// A node's TLS acceptors and connector.
 #[derive(Clone)]
 pub struct NodeTls {
     /// Accepts gRPC clients: HTTP/2 only.
@@ -40,10 +40,11 @@ pub struct NodeTls {
     /// Accepts AWS clients and browsers: HTTP/2 or HTTP/1.1.
     pub aws: TlsAcceptor,
     peers: TlsAcceptor,
-    dial: TlsConnector,
+    connector: TlsConnector,
     cluster: Arc<str>,
     rejection_log: Arc<LogThrottle>,
-    /// When this node's certificate ends, and the first of the authorities that it trusts.
+    /// The expiration of this node's certificate, and the earliest expiration among its trusted
+    /// CAs.
     pub expires: (Option<UnixMillis>, Option<UnixMillis>),
 }
 
@@ -53,21 +54,21 @@ impl std::fmt::Debug for NodeTls {
     }
 }
 
-/// A certificate or key that can't be used.
+/// An error loading a certificate or key.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A PEM file.
+    /// A PEM file is unreadable or malformed.
     #[error("`{path}` can't be read as PEM")]
     Pem {
-        /// The file.
+        /// The file's path.
         path: String,
-        /// Why.
+        /// The underlying error.
         source: rustls::pki_types::pem::Error,
     },
-    /// The console's own certificate.
+    /// The console's certificate does not match the named setting.
     #[error("console.certificate does not go with {0}")]
     Console(&'static str, #[source] rustls::Error),
-    /// The certificates do not fit together.
+    /// The certificates and key do not form a valid TLS configuration.
     #[error("the certificates can't be used")]
     Unusable(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
@@ -78,7 +79,7 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErro
     CertificateDer::pem_file_iter(path).map_err(fail)?.collect::<Result<_, _>>().map_err(fail)
 }
 
-/// The DNS name that node `node` of `cluster` has in its certificate.
+/// Returns the DNS name in the certificate of `node`.
 pub fn node_name(cluster: &str, node: NodeId) -> String {
     format!("{node}.{cluster}.tidegate")
 }
@@ -86,47 +87,47 @@ pub fn node_name(cluster: &str, node: NodeId) -> String {
 impl NodeTls {
     /// Loads a node's certificate, key and CAs. `cluster` is the cluster's name.
     pub fn load(config: &TlsFiles, cluster: &str) -> Result<Self, TlsError> {
-        let unusable = |e: Box<dyn std::error::Error + Send + Sync>| TlsError::Unusable(e);
+        let invalid = |e: Box<dyn std::error::Error + Send + Sync>| TlsError::Unusable(e);
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut roots = RootCertStore::empty();
-        let authorities = certificates(&config.ca)?;
-        let authority_ends = authorities.iter().filter_map(ends).min();
-        for ca in authorities {
-            roots.add(ca).map_err(|e| unusable(e.into()))?;
+        let ca_certificates = certificates(&config.ca)?;
+        let ca_expiration = ca_certificates.iter().filter_map(expiration).min();
+        for ca in ca_certificates {
+            roots.add(ca).map_err(|e| invalid(e.into()))?;
         }
         let roots = Arc::new(roots);
         let chain = certificates(&config.certificate)?;
-        let expires = (chain.first().and_then(ends), authority_ends);
+        let expires = (chain.first().and_then(expiration), ca_expiration);
         let key = PrivateKeyDer::from_pem_file(&config.key)
             .map_err(|source| TlsError::Pem { path: config.key.display().to_string(), source })?;
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
                 .build()
-                .map_err(|e| unusable(e.into()))?;
+                .map_err(|e| invalid(e.into()))?;
         let server = || {
             ServerConfig::builder_with_provider(Arc::clone(&provider))
                 .with_safe_default_protocol_versions()
         };
         let mut clients = server()
-            .map_err(|e| unusable(e.into()))?
+            .map_err(|e| invalid(e.into()))?
             .with_no_client_auth()
             .with_single_cert(chain.clone(), key.clone_key())
-            .map_err(|e| unusable(e.into()))?;
+            .map_err(|e| invalid(e.into()))?;
         let mut peers = server()
-            .map_err(|e| unusable(e.into()))?
+            .map_err(|e| invalid(e.into()))?
             .with_client_cert_verifier(verifier)
             .with_single_cert(chain.clone(), key.clone_key())
-            .map_err(|e| unusable(e.into()))?;
-        let mut dial = ClientConfig::builder_with_provider(provider)
+            .map_err(|e| invalid(e.into()))?;
+        let mut connector = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(|e| unusable(e.into()))?
+            .map_err(|e| invalid(e.into()))?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)
-            .map_err(|e| unusable(e.into()))?;
+            .map_err(|e| invalid(e.into()))?;
         let mut aws = clients.clone();
         aws.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         for alpn in
-            [&mut clients.alpn_protocols, &mut peers.alpn_protocols, &mut dial.alpn_protocols]
+            [&mut clients.alpn_protocols, &mut peers.alpn_protocols, &mut connector.alpn_protocols]
         {
             *alpn = vec![b"h2".to_vec()];
         }
@@ -134,22 +135,27 @@ impl NodeTls {
             clients: TlsAcceptor::from(Arc::new(clients)),
             aws: TlsAcceptor::from(Arc::new(aws)),
             peers: TlsAcceptor::from(Arc::new(peers)),
-            dial: TlsConnector::from(Arc::new(dial)),
+            connector: TlsConnector::from(Arc::new(connector)),
             cluster: cluster.into(),
             rejection_log: Arc::default(),
             expires,
         })
     }
 
-    /// The same with another certificate for browsers, which call the node by `host`.
-    pub fn presenting(self, certificate: &Path, key: &Path, host: &str) -> Result<Self, TlsError> {
+    /// Replaces the certificate presented to browsers. It must be valid for `host`.
+    pub fn with_console_certificate(
+        self,
+        certificate: &Path,
+        key: &Path,
+        host: &str,
+    ) -> Result<Self, TlsError> {
         let chain = certificates(certificate)?;
         if let Some((first, name)) = chain.first().zip(ServerName::try_from(host).ok()) {
             rustls::server::ParsedCertificate::try_from(first)
                 .and_then(|parsed| rustls::client::verify_server_name(&parsed, &name))
                 .map_err(|e| TlsError::Console("console.url", e))?;
         }
-        let expires = (chain.first().and_then(ends), self.expires.1);
+        let expires = (chain.first().and_then(expiration), self.expires.1);
         let key = PrivateKeyDer::from_pem_file(key)
             .map_err(|source| TlsError::Pem { path: key.display().to_string(), source })?;
         let mut config = ServerConfig::clone(self.aws.config());
@@ -159,25 +165,26 @@ impl NodeTls {
         Ok(Self { aws: TlsAcceptor::from(Arc::new(config)), expires, ..self })
     }
 
-    /// Takes a peer's connection and says which node its certificate names.
+    /// Accepts a peer's connection and returns the node named in its certificate.
     pub async fn accept_peer(&self, io: BoxedIo) -> io::Result<(BoxedIo, NodeId)> {
         let stream = self.peers.accept(io).await;
         let stream = stream.inspect_err(|e| self.log_rejection("a node that calls", e))?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let node = certificate.and_then(|c| named_node(c, &self.cluster)).ok_or_else(|| {
-            io::Error::new(
-                io::ErrorKind::PermissionDenied,
-                "the certificate names no node of this cluster",
-            )
-        })?;
+        let node =
+            certificate.and_then(|c| node_in_certificate(c, &self.cluster)).ok_or_else(|| {
+                io::Error::new(
+                    io::ErrorKind::PermissionDenied,
+                    "the certificate names no node of this cluster",
+                )
+            })?;
         Ok((Box::new(stream), node))
     }
 
-    /// Completes a connection to the node that should be at its other end.
+    /// Performs the client handshake and verifies that the server is `node`.
     pub async fn dial_peer(&self, io: BoxedIo, node: NodeId) -> io::Result<BoxedIo> {
         let name =
             ServerName::try_from(node_name(&self.cluster, node)).map_err(io::Error::other)?;
-        let stream = self.dial.connect(name, io).await;
+        let stream = self.connector.connect(name, io).await;
         let stream = stream.inspect_err(|e| self.log_rejection(&format!("node {node}"), e))?;
         Ok(Box::new(stream))
     }
@@ -185,9 +192,9 @@ impl NodeTls {
     /// Logs a handshake that failed on the peer's certificate. Without this, nodes that reject
     /// each other's certificates look like a network partition.
     fn log_rejection(&self, peer: &str, error: &io::Error) {
-        let Some(why) = rejection_reason(error) else { return };
+        let Some(reason) = rejection_reason(error) else { return };
         if self.rejection_log.is_due() {
-            tracing::warn!("the certificate of {peer} is refused: {why}");
+            tracing::warn!("the certificate of {peer} is refused: {reason}");
         }
     }
 }
@@ -195,19 +202,19 @@ impl NodeTls {
 /// Returns why a certificate was rejected, if that is what failed the handshake.
 fn rejection_reason(error: &io::Error) -> Option<String> {
     match error.get_ref()?.downcast_ref()? {
-        rustls::Error::InvalidCertificate(why) => Some(why.to_string()),
+        rustls::Error::InvalidCertificate(reason) => Some(reason.to_string()),
         _ => None,
     }
 }
 
-/// When a certificate ends.
-fn ends(certificate: &CertificateDer<'_>) -> Option<UnixMillis> {
+/// Returns a certificate's expiration time.
+fn expiration(certificate: &CertificateDer<'_>) -> Option<UnixMillis> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let seconds = u64::try_from(parsed.validity().not_after.timestamp()).ok()?;
     Some(UnixMillis(seconds.saturating_mul(1_000)))
 }
 
-fn named_node(certificate: &CertificateDer<'_>, cluster: &str) -> Option<NodeId> {
+fn node_in_certificate(certificate: &CertificateDer<'_>, cluster: &str) -> Option<NodeId> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let names = parsed.subject_alternative_name().ok()??;
     let suffix = format!(".{cluster}.tidegate");
@@ -226,37 +233,37 @@ mod tests {
     use super::*;
 
     /// Loads TLS for a node whose certificate expires at the end of `year`.
-    fn node(folder: &Path, ca: &Issuer<'_, KeyPair>, number: u64, year: i32) -> NodeTls {
+    fn node(dir: &Path, ca: &Issuer<'_, KeyPair>, number: u64, year: i32) -> NodeTls {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec![format!("n{number}.test.tidegate")]).unwrap();
         params.not_after = date_time_ymd(year, 12, 31);
-        let [certificate, private] = ["pem", "key"].map(|e| folder.join(format!("{number}.{e}")));
+        let [certificate, private] = ["pem", "key"].map(|e| dir.join(format!("{number}.{e}")));
         std::fs::write(&certificate, params.signed_by(&key, ca).unwrap().pem()).unwrap();
         std::fs::write(&private, key.serialize_pem()).unwrap();
-        let tls = TlsFiles { ca: folder.join("ca.pem"), certificate, key: private };
+        let tls = TlsFiles { ca: dir.join("ca.pem"), certificate, key: private };
         NodeTls::load(&tls, "test").unwrap()
     }
 
     #[tokio::test]
-    async fn an_expired_certificate_is_reported_in_both_directions() {
-        let folder = tempfile::tempdir().unwrap();
+    async fn reports_expired_certificate_in_both_directions() {
+        let dir = tempfile::tempdir().unwrap();
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let ca = params.self_signed(&key).unwrap();
-        std::fs::write(folder.path().join("ca.pem"), ca.pem()).unwrap();
+        std::fs::write(dir.path().join("ca.pem"), ca.pem()).unwrap();
         let ca = Issuer::new(params, key);
-        let expired = node(folder.path(), &ca, 1, 2001);
-        let good = node(folder.path(), &ca, 2, 4000);
-        for (dials, to, accepts) in [(&good, 1, &expired), (&expired, 2, &good)] {
+        let expired = node(dir.path(), &ca, 1, 2001);
+        let valid = node(dir.path(), &ca, 2, 4000);
+        for (client, to, server) in [(&valid, 1, &expired), (&expired, 2, &valid)] {
             let (near, far) = tokio::io::duplex(1 << 16);
-            let (dialled, accepted) = tokio::join!(
-                dials.dial_peer(Box::new(near), NodeId(to)),
-                accepts.accept_peer(Box::new(far)),
+            let (dialed, accepted) = tokio::join!(
+                client.dial_peer(Box::new(near), NodeId(to)),
+                server.accept_peer(Box::new(far)),
             );
-            let errors = [dialled.err(), accepted.err()];
-            let why: Vec<_> = errors.iter().flatten().filter_map(rejection_reason).collect();
-            assert!(matches!(&why[..], [why] if why.contains("expired")), "{errors:?}");
+            let errors = [dialed.err(), accepted.err()];
+            let reason: Vec<_> = errors.iter().flatten().filter_map(rejection_reason).collect();
+            assert!(matches!(&reason[..], [reason] if reason.contains("expired")), "{errors:?}");
         }
     }
 }

@@ -1,13 +1,13 @@
-//! Binds a node's ports and starts the front end of each.
+//! Binds a node's ports and starts the front end for each.
 
 use std::{sync::Arc, time::Duration};
 
 use tidegate_cluster::Cluster;
 use tidegate_frontend::{Frontend, aws, console, grpc, peer};
 use tidegate_net::{
-    connection::{Greeting, incoming},
+    connection::{Handshake, incoming},
     platform::{Listener, Platform},
-    proxy_protocol::Proxies,
+    proxy_protocol::TrustedProxies,
     telemetry::server,
     tls::NodeTls,
 };
@@ -36,7 +36,7 @@ impl Listeners {
         cluster: &Arc<Cluster>,
         frontend: &Arc<Frontend>,
         tls: Option<NodeTls>,
-        console_greeting: Greeting,
+        console_greeting: Handshake,
         supervisor: &mut Supervisor,
     ) -> Result<Self, StartError> {
         let listeners = Self::default();
@@ -44,16 +44,17 @@ impl Listeners {
         let connections_max = cluster.config.limits.connections_max;
         let peer_greeting = tls
             .clone()
-            .map_or_else(|| Greeting::KnownPeers(Arc::clone(&cluster.platform)), Greeting::Peers);
-        let aws_greeting = tls.clone().map_or(Greeting::Plain, Greeting::Aws);
-        let grpc_greeting = tls.map_or(Greeting::Plain, Greeting::Clients);
+            .map_or_else(|| Handshake::KnownPeers(Arc::clone(&cluster.platform)), Handshake::Peers);
+        let aws_greeting = tls.clone().map_or(Handshake::Plain, Handshake::Aws);
+        let grpc_greeting = tls.map_or(Handshake::Plain, Handshake::Clients);
 
         let socket = bind(platform, &addresses.peer).await?;
-        let connections = incoming(socket, peer_greeting, Proxies::default(), connections_max);
+        let connections =
+            incoming(socket, peer_greeting, TrustedProxies::default(), connections_max);
         let task = peer::serve(Arc::clone(frontend), connections, listeners.stop_peers.subscribe());
         supervisor.spawn("peer_listener", TaskKind::Service, task);
 
-        let proxies = Proxies::read(&addresses.proxies).unwrap_or_default();
+        let proxies = TrustedProxies::parse(&addresses.proxies).unwrap_or_default();
         let accept =
             |socket, greeting| incoming(socket, greeting, proxies.clone(), connections_max);
         let stop = || listeners.stop_clients.subscribe();

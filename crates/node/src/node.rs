@@ -104,8 +104,8 @@ impl Node {
         timeout: Duration,
     ) -> Result<Option<Duration>, ServiceError> {
         let view = self.cluster.views.load();
-        let token = Token::read_in(&self.cluster.cluster_key, &view, token)?;
-        let covering = self.cluster.views.covering(&token.positions, timeout).await;
+        let token = Token::decode_in_view(&self.cluster.cluster_key, &view, token)?;
+        let covering = self.cluster.views.wait_for(&token.positions, timeout).await;
         Ok(covering.map(|view| view.published_at))
     }
 
@@ -146,7 +146,7 @@ impl Node {
 
     /// Returns the metrics in Prometheus text format.
     pub fn metrics(&self) -> String {
-        self.cluster.metrics.text()
+        self.cluster.metrics.encode_text()
     }
 
     /// Stops the node gracefully while its cluster keeps running: transfers leadership, drains
@@ -174,7 +174,7 @@ impl Node {
             group.shutdown().await;
         }
         self.supervisor.abort_all().await;
-        writer::end(&self.audit_log, self.audit_writer).await;
+        writer::shutdown(&self.audit_log, self.audit_writer).await;
         let counters = &self.controllers.store_counters;
         rollback_detection::announce_shutdown(&self.cluster, counters).await;
         self.cluster.peers.set(&BTreeMap::new());

@@ -3,7 +3,7 @@
 use futures::future::try_join_all;
 use tidegate_authn::{Secret, hash_password};
 use tidegate_cluster::Cluster;
-use tidegate_controllers::bootstrap::system;
+use tidegate_controllers::bootstrap::system_caller;
 use tidegate_model::{
     Command, Envelope,
     command::{
@@ -53,7 +53,12 @@ fn internal(error: impl core::fmt::Display) -> ServiceError {
 }
 
 fn envelope(account: u64, command: Command) -> Envelope {
-    Envelope { account, caller: Some(system()), command: Some(command), ..Envelope::default() }
+    Envelope {
+        account,
+        caller: Some(system_caller()),
+        command: Some(command),
+        ..Envelope::default()
+    }
 }
 
 async fn propose(
@@ -131,7 +136,7 @@ pub(crate) async fn accounts(
         let id = AccountId::from_u64(number)
             .map_err(|e| ServiceError::new(Reason::ValidationError, e.to_string()))?;
         let group = match view.directory.account(id) {
-            Some(placed) => Some(GroupId(placed.group)),
+            Some(placement) => Some(GroupId(placement.group)),
             None => view.directory.group_for(number),
         };
         let no_group =

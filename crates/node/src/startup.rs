@@ -6,7 +6,7 @@ use tidegate_api::{Api, usage};
 use tidegate_audit_log::{AuditLog, pull, sinks, writer};
 use tidegate_cluster::{
     Cluster, OpenError, Storage,
-    config::{Link, NodeConfig},
+    config::{LinkConfig, NodeConfig},
 };
 use tidegate_controllers::{
     Controllers, backup, consistency_check,
@@ -18,8 +18,8 @@ use tidegate_controllers::{
     upgrade,
 };
 use tidegate_frontend::{Frontend, console, grpc, sign_in};
-use tidegate_net::{connection::Greeting, platform::Platform, tls::NodeTls};
-use tidegate_policy::catalogue;
+use tidegate_net::{connection::Handshake, platform::Platform, tls::NodeTls};
+use tidegate_policy::catalog;
 
 use crate::{
     error::StartError,
@@ -29,7 +29,7 @@ use crate::{
 };
 
 impl Node {
-    /// Starts a node. It listens at once; [`Node::ready`] reports when it can serve decisions.
+    /// Starts a node. It listens immediately; [`Node::ready`] reports when it can serve decisions.
     pub async fn start(
         config: NodeConfig,
         platform: Arc<dyn Platform>,
@@ -37,9 +37,9 @@ impl Node {
         config.check()?;
         let tls =
             if platform.tls() { Some(NodeTls::load(&config.tls, &config.cluster)?) } else { None };
-        let console_greeting = console::greeting(&config.console, tls.clone())?;
-        let console_expiry = match &console_greeting {
-            Greeting::Aws(own) if config.console.certificate.is_some() => own.expires.0,
+        let console_handshake = console::handshake(&config.console, tls.clone())?;
+        let console_expiry = match &console_handshake {
+            Handshake::Aws(tls) if config.console.certificate.is_some() => tls.expires.0,
             _ => None,
         };
         let storage = Storage::open(config, platform.as_ref()).await?;
@@ -59,17 +59,18 @@ impl Node {
         supervisor.spawn("gossip", TaskKind::Service, gossip.prepare(&cluster).await);
         let peers = Arc::clone(&cluster.peers);
         supervisor.spawn("peer_streams", TaskKind::Service, async move { peers.panicked().await });
-        let links = cluster.config.links.iter().map(Link::read).collect::<Result<_, _>>()?;
+        let links =
+            cluster.config.links.iter().map(LinkConfig::to_rule).collect::<Result<_, _>>()?;
         // Initializing these during the first request would block all others.
-        let _services = catalogue::services();
+        let _services = catalog::services();
         grpc::prepare();
         let admissions = Arc::clone(&controllers.admissions);
         let topology = TopologyController::start(Arc::clone(&cluster), admissions, links).await?;
         let listeners =
-            Listeners::start(&cluster, &frontend, tls, console_greeting, &mut supervisor).await?;
+            Listeners::start(&cluster, &frontend, tls, console_handshake, &mut supervisor).await?;
 
         consistency_check::restore_fences(&cluster, &controllers.fences)?;
-        backup::recall(&cluster)?;
+        backup::load_last_backup_time(&cluster)?;
         for task in controllers.tasks(&cluster, topology, console_expiry) {
             supervisor.spawn(task.name, TaskKind::Controller, task.future);
         }
@@ -86,8 +87,9 @@ impl Node {
 
 /// Checks that this build and its configuration are compatible with the stored state.
 fn check_stored_state(Storage { config, view, .. }: &Storage) -> Result<(), StartError> {
-    let max = upgrade::supported_version(config.raft.apply_version_max, Cluster::development(view));
-    if let Some((group, version)) = upgrade::beyond(view, max) {
+    let max =
+        upgrade::supported_version(config.raft.apply_version_max, Cluster::is_development(view));
+    if let Some((group, version)) = upgrade::find_unsupported_group(view, max) {
         return Err(StartError::Version { group, version, max });
     }
     node_revocation::check(config, view).map_err(StartError::Distrust)?;
@@ -101,7 +103,7 @@ async fn check_with_peers(cluster: &Cluster, controllers: &Controllers) -> Resul
     result.map_err(|error| match error {
         StartupError::WrongClusterKey => StartError::Open(OpenError::ClusterKey {
             path: cluster.config.cluster_key.clone(),
-            why: error.to_string(),
+            reason: error.to_string(),
         }),
         StartupError::DuplicateNode(node) => StartError::DuplicateNode(node),
         StartupError::Store(error) => StartError::Store(error),

@@ -65,7 +65,8 @@ impl Health {
 
     /// Waits for the first failure. Never resolves after a clean shutdown.
     pub(crate) async fn failed(mut self) -> TaskFailure {
-        let failure = self.0.wait_for(Option::is_some).await.ok().and_then(|seen| seen.clone());
+        let failure =
+            self.0.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone());
         match failure {
             Some(failure) => failure,
             None => core::future::pending().await,
@@ -187,9 +188,9 @@ mod tests {
         let mut supervisor = Supervisor::default();
         let (close, closed) = oneshot::channel::<()>();
         let resource = Arc::new(());
-        let held = Arc::clone(&resource);
+        let handle = Arc::clone(&resource);
         supervisor.spawn("listener", TaskKind::ClientListener, closed.map(drop));
-        supervisor.spawn("service", TaskKind::Service, pending().map(move |()| drop(held)));
+        supervisor.spawn("service", TaskKind::Service, pending().map(move |()| drop(handle)));
         let health = supervisor.health();
         supervisor.begin_shutdown();
         drop(close);

@@ -1,10 +1,6 @@
 //! Cost of account-wide analysis and of linting: `cargo bench -p tidegate-policy-analysis`.
 
-#![allow(
-    clippy::unwrap_used,
-    missing_docs,
-    reason = "a measurement must stop where its case can't be made"
-)]
+#![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark should panic if its setup fails")]
 
 use std::{fmt::Write as _, sync::Arc};
 
@@ -13,17 +9,17 @@ use tidegate_policy::{
 };
 use tidegate_policy_analysis::{
     lint,
-    reachability::{Account, Scope, Target, alone, compare, what_can, who_can},
+    reachability::{Account, CompareScope, Target, compare, isolate_policy, what_can, who_can},
 };
 
 fn main() {
     divan::main();
 }
 
-/// Principals of the account.
+/// Number of principals in the account.
 const MEMBERS: usize = 1_000;
 
-/// An account of users with an inline policy each, and two managed ones of AWS.
+/// Builds an account whose users each have one inline policy and two AWS managed policies.
 fn account() -> Account {
     let mut text = r#"{"UserDetailList": ["#.to_owned();
     for n in 0..MEMBERS {
@@ -43,14 +39,14 @@ fn account() -> Account {
 }
 
 #[divan::bench]
-fn who_can_of_a_thousand(bencher: divan::Bencher<'_, '_>) {
+fn who_can_1000_users(bencher: divan::Bencher<'_, '_>) {
     let account = account();
     let target = Target::new("s3:DeleteObject", "arn:aws:s3:::home/*");
     bencher.bench(|| who_can(&account, &target).len());
 }
 
 #[divan::bench]
-fn what_can_of_a_power_user(bencher: divan::Bencher<'_, '_>) {
+fn what_can_power_user(bencher: divan::Bencher<'_, '_>) {
     let account = account();
     let member = account.members.last().unwrap();
     bencher.bench(|| what_can(&account, member).grants.len());
@@ -69,14 +65,19 @@ fn compare_two_versions(bencher: divan::Bencher<'_, '_>) {
             format!(r#"{{"Version": "2012-10-17", "Statement": [{}]}}"#, statements.join(","));
         let document = PolicyDocument::parse(&text, PolicyKind::Identity).unwrap();
         let policy = CompiledPolicy::compile(PolicySource::Resource("p".into()), &document);
-        alone(&Arc::new(policy), PolicyKind::Identity)
+        isolate_policy(&Arc::new(policy), PolicyKind::Identity)
     };
     let (old, new) = (set(30), set(31));
-    let scope = Scope::of(Principal::user("123456789012".parse().unwrap(), "/", "ada", "AIDAADA"));
+    let scope = CompareScope::for_principal(Principal::user(
+        "123456789012".parse().unwrap(),
+        "/",
+        "ada",
+        "AIDAADA",
+    ));
     bencher.bench(|| compare(&old, &new, &scope).differences.len());
 }
 
-/// All policies that AWS manages, one after the other; one item is one policy.
+/// Lints every AWS managed policy. One item is one policy.
 #[divan::bench(sample_count = 10)]
 fn lint_all_managed_policies(bencher: divan::Bencher<'_, '_>) {
     let documents: Vec<PolicyDocument> = aws_managed::all()

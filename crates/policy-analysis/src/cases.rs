@@ -1,7 +1,9 @@
-//! Tests of policies as data: files of cases, each a caller, policies, a request and what must come out.
+//! Data-driven policy tests. Each case has a principal, policies, a request and the expected
+//! decision.
 //!
-//! Reading is pure: text in, [`Report`] out. Whatever a file refers to is fetched by the caller's loader, so nothing here opens a
-//! file. The schema is documented in `docs/guides/policy-tests.md` and, field by field, on the types of `cases/schema.rs`.
+//! This module does no I/O. It takes text, resolves file references through the caller's [`Loader`]
+//! and returns a [`Report`]. The file format is documented in `docs/guides/policy-tests.md` and on
+//! the types in `cases/schema.rs`.
 //!
 //! ```
 //! use tidegate_policy_analysis::cases;
@@ -9,7 +11,7 @@
 //! let text = r#"
 //! source: IAM User Guide, Policy evaluation logic
 //! cases:
-//!   - name: nothing is allowed that nothing allows
+//!   - name: denied by default
 //!     principal: arn:aws:iam::123456789012:user/ada
 //!     identity: {Statement: {Effect: Allow, Action: "s3:Get*", Resource: "*"}}
 //!     action: [s3:PutObject, s3:DeleteObject]
@@ -17,38 +19,39 @@
 //!     expect: implicitDeny
 //!     decided_by: identity
 //! "#;
-//! let report = cases::run("photos.yaml", text, &|file: &str| Err(format!("`{file}` is not here")))?;
+//! let report = cases::run("photos.yaml", text, &|file: &str| Err(format!("`{file}` not found")))?;
 //! assert!(report.passed());
-//! assert!(cases::junit(&[report]).contains(r#"<testcase classname="photos" name="nothing is allowed that nothing allows"/>"#));
+//! assert!(cases::junit(&[report]).contains(r#"<testcase classname="photos" name="denied by default"/>"#));
 //! # Ok::<(), tidegate_policy_analysis::cases::CaseFileError>(())
 //! ```
 
+mod check;
 mod document;
-mod judge;
 mod junit;
+mod parse;
 mod principal;
-mod question;
-mod read;
+mod query;
 mod report;
+mod resolve;
 mod schema;
-mod situation;
 
-pub(crate) use document::json;
+pub(crate) use document::to_json;
 pub use document::{Loader, policy_text};
 pub use junit::junit;
+pub use parse::{CaseFile, CaseFileError};
 pub use principal::{PrincipalSpec, PrincipalSpecError};
-pub use question::Question;
-pub use read::{CaseFile, CaseFileError};
+pub use query::Query;
 pub use report::{CaseResult, Mismatch, Report, Verdict};
-pub use situation::{Situation, SituationError};
+pub use resolve::{ResolveError, ResolvedCase};
 
-/// Reads a file of cases and runs them.
+/// Parses a test file and runs its cases.
 ///
 /// # Errors
-/// Where the file is not one of cases: the error names the file, the line and, within a case, the case. A case that fails is no
-/// error but a line of the report.
+///
+/// Fails if the file is malformed. The error includes the file, line and case. Failing cases are
+/// not errors and appear in the report.
 pub fn run(file: &str, text: &str, loader: Loader<'_>) -> Result<Report, CaseFileError> {
-    Ok(CaseFile::read(file, text)?.run(loader))
+    Ok(CaseFile::parse(file, text)?.run(loader))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! | task | entry point |
 //! |--|--|
-//! | lint a policy and apply suggested fixes | [`lint()`], [`lint_text`], [`mend`] |
+//! | lint a policy and apply suggested fixes | [`lint()`], [`lint_text`], [`apply_fixes`] |
 //! | find the conditions under which a request is allowed | [`reachability::outlook`] |
 //! | find who can perform an action | [`reachability::who_can`] |
 //! | list what a principal can do | [`reachability::what_can`] |
@@ -24,7 +24,9 @@ pub mod cases;
 mod lint;
 pub mod reachability;
 
-pub use lint::{Amendment, Finding, Fix, LintCode, LintLevel, Mended, lint, lint_text, mend};
+pub use lint::{
+    AppliedFix, Finding, Fix, FixedPolicy, LintCode, LintLevel, apply_fixes, lint, lint_text,
+};
 
 #[cfg(test)]
 mod tests;

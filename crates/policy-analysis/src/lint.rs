@@ -1,9 +1,12 @@
-//! Advice on a policy with stable codes: what is refused, what does not do what it says, what lets in more than is usually meant.
+//! The policy linter: errors, likely mistakes and overly permissive statements, each with a stable
+//! code.
 //!
-//! Codes and levels are those of AWS's "IAM policy validation check reference"; [`LintCode`] lists them with a sentence each, and so
-//! does `docs/reference/lint.md`. Names of services, actions, resource types and condition keys are looked up in [`tidegate_policy::catalogue`].
+//! Codes and levels follow AWS's "IAM policy validation check reference". They are described on
+//! [`LintCode`] and in `docs/reference/lint.md`. Services, actions, resource types and condition
+//! keys are looked up in [`tidegate_policy::catalog`].
 //!
-//! Advice on one of AWS's managed policies took half a millisecond on average (`cargo bench -p tidegate-policy-analysis`).
+//! Linting an AWS managed policy takes about 0.5 ms on average
+//! (`cargo bench -p tidegate-policy-analysis`).
 
 use core::fmt;
 
@@ -15,40 +18,40 @@ use tidegate_policy::{
 
 mod access;
 mod actions;
-mod brought;
+mod autofix;
 mod conditions;
 mod fix;
-mod mend;
+mod key_support;
 mod principals;
 mod redundancy;
 mod resources;
 mod shape;
-mod similar;
+mod suggest;
 mod values;
 mod variables;
 mod view;
 
+pub use autofix::{AppliedFix, FixedPolicy, apply_fixes};
 pub use fix::Fix;
-pub use mend::{Amendment, Mended, mend};
 pub use tidegate_policy::{LintCode, LintLevel};
-use view::View;
+use view::StatementView;
 
-/// One piece of advice.
+/// A problem that the linter found in a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// What it is.
     pub code: LintCode,
-    /// The statement's place, from 0; `None` when it is about the whole policy, or when the policy can't be read.
+    /// The 0-based statement index. `None` for findings about the whole policy and for parse
+    /// errors.
     pub statement: Option<usize>,
-    /// Line of what it is about, from 1.
+    /// The 1-based line.
     pub line: usize,
-    /// Column of what it is about, from 1, in characters.
+    /// The 1-based column, in characters.
     pub column: usize,
-    /// What it is about, as a stretch of the text.
+    /// The byte range in the policy text.
     pub span: Span,
-    /// The value that it is about, as it is written.
+    /// The offending value as written. May be empty.
     pub subject: Box<str>,
-    /// A change of the text that ends it, where there is just one that suggests itself.
+    /// A suggested fix, if there is exactly one obvious choice.
     pub fix: Option<Fix>,
 }
 
@@ -66,7 +69,10 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Advice on a policy: on the whole of it, then statement by statement, the worst of each first.
+/// Lints a parsed policy.
+///
+/// Findings about the whole policy come first, followed by those of each statement in order of
+/// severity.
 ///
 /// ```
 /// use tidegate_policy::{LintCode, PolicyDocument, PolicyKind};
@@ -78,29 +84,29 @@ impl fmt::Display for Finding {
 /// # Ok::<(), tidegate_policy::PolicyError>(())
 /// ```
 pub fn lint(document: &PolicyDocument) -> Vec<Finding> {
-    // A document has been read from its source, so the source is JSON.
-    let Ok(read) = json::read(document.source()) else { return Vec::new() };
-    let Some(root) = read.root() else { return Vec::new() };
+    // The document was parsed from this source, so it is valid JSON.
+    let Ok(parsed) = json::parse(document.source()) else { return Vec::new() };
+    let Some(root) = parsed.root() else { return Vec::new() };
     let located = view::statements(root);
-    let mut findings = Vec::new();
-    let mut whole = Notes::default();
-    check_document(document, root, &mut whole);
-    findings.extend(whole.findings(document, None));
-    for (number, statement) in document.statements().iter().enumerate() {
-        let view = View::new(document, statement, located.get(number).copied());
-        let mut notes = Notes::default();
-        check_statement(&view, &mut notes);
-        let earlier = document.statements().get(..number).unwrap_or_default();
-        redundancy::statement(&view, earlier, &mut notes);
-        if let Some(&located) = located.get(number) {
-            shape::check(located, &mut notes);
+    let mut into_findings = Vec::new();
+    let mut policy_diagnostics = Diagnostics::default();
+    check_document(document, root, &mut policy_diagnostics);
+    into_findings.extend(policy_diagnostics.into_findings(document, None));
+    for (index, statement) in document.statements().iter().enumerate() {
+        let view = StatementView::new(document, statement, located.get(index).copied());
+        let mut diagnostics = Diagnostics::default();
+        check_statement(&view, &mut diagnostics);
+        let earlier = document.statements().get(..index).unwrap_or_default();
+        redundancy::check_statement(&view, earlier, &mut diagnostics);
+        if let Some(&located) = located.get(index) {
+            shape::check(located, &mut diagnostics);
         }
-        findings.extend(notes.findings(document, Some(number)));
+        into_findings.extend(diagnostics.into_findings(document, Some(index)));
     }
-    findings
+    into_findings
 }
 
-/// Advice on a text. One that can't be read has a single finding: where the reading ended, and why.
+/// Parses and lints a policy. A parse error is returned as a single finding.
 ///
 /// ```
 /// use tidegate_policy::PolicyKind;
@@ -114,10 +120,10 @@ pub fn lint_text(text: &str, kind: PolicyKind) -> Vec<Finding> {
         Ok(document) => return lint(&document),
         Err(error) => error,
     };
-    // What else can't be read has no one repair.
+    // No other parse error has an unambiguous fix.
     let bare_star = error.lint_code() == LintCode::RoleTrustPolicyUnsupportedWildcardInPrincipal;
     let fix = bare_star.then(|| Fix { span: error.span(), replacement: r#"{"AWS": "*"}"#.into() });
-    // What was found is a name in backticks, or said in words.
+    // `found` is either a value in backticks or a description.
     let name = error.found().strip_prefix('`').and_then(|found| found.split_once('`'));
     vec![Finding {
         code: error.lint_code(),
@@ -130,25 +136,30 @@ pub fn lint_text(text: &str, kind: PolicyKind) -> Vec<Finding> {
     }]
 }
 
-fn check_statement(view: &View<'_>, notes: &mut Notes) {
-    access::check(view, notes);
-    actions::check(view, notes);
-    brought::check(view, notes);
-    conditions::check(view, notes);
-    principals::check(view, notes);
-    redundancy::lists(view, notes);
-    resources::check(view, notes);
-    values::check(view, notes);
-    variables::check(view, notes);
+fn check_statement(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
+    access::check(view, diagnostics);
+    actions::check(view, diagnostics);
+    key_support::check(view, diagnostics);
+    conditions::check(view, diagnostics);
+    principals::check(view, diagnostics);
+    redundancy::check_lists(view, diagnostics);
+    resources::check(view, diagnostics);
+    values::check(view, diagnostics);
+    variables::check(view, diagnostics);
 }
 
-fn check_document(document: &PolicyDocument, root: json::Located<'_, '_>, notes: &mut Notes) {
+fn check_document(
+    document: &PolicyDocument,
+    root: json::Located<'_, '_>,
+    diagnostics: &mut Diagnostics,
+) {
     if document.version() == Version::V2008 {
-        let (span, fix) = fix::newest_version(document.source(), root);
-        notes.add_with(LintCode::MissingVersion, span, "", fix);
+        let (span, fix) = fix::version_fix(document.source(), root);
+        diagnostics.add_with_fix(LintCode::MissingVersion, span, "", fix);
     }
-    // AWS, "IAM and STS quotas" and "Quotas for AWS Organizations": characters without white space; organizations count all.
-    let all = document.source().chars().count();
+    // AWS, "IAM and STS quotas" and "Quotas for AWS Organizations": IAM ignores whitespace, but
+    // Organizations counts it.
+    let total_chars = document.source().chars().count();
     let (code, size, quota) = match document.kind() {
         PolicyKind::Identity | PolicyKind::Boundary => {
             (LintCode::PolicySizeExceedsIdentityPolicyQuota, document.counted_size(), 6144)
@@ -159,58 +170,64 @@ fn check_document(document: &PolicyDocument, root: json::Located<'_, '_>, notes:
         PolicyKind::Session => {
             (LintCode::PolicySizeExceedsSessionPolicyQuota, document.counted_size(), 2048)
         }
-        PolicyKind::ServiceControl => (LintCode::PolicySizeExceedsScpQuota, all, 10_240),
-        PolicyKind::ResourceControl => (LintCode::PolicySizeExceedsRcpQuota, all, 5120),
-        // Each service has a quota of its own.
+        PolicyKind::ServiceControl => (LintCode::PolicySizeExceedsScpQuota, total_chars, 10_240),
+        PolicyKind::ResourceControl => (LintCode::PolicySizeExceedsRcpQuota, total_chars, 5120),
+        // Quotas for resource-based policies vary by service.
         PolicyKind::Resource => return,
     };
     if size > quota {
-        notes.add(code, root.span(), &format!("{size} of {quota}"));
+        diagnostics.add(code, root.span(), &format!("{size} of {quota}"));
     }
 }
 
-/// What is found in a policy or a statement, before it has lines and columns.
+/// Collects findings before their lines and columns are computed.
 #[derive(Debug, Default)]
-struct Notes(Vec<Note>);
+struct Diagnostics(Vec<Diagnostic>);
 
 #[derive(Debug)]
-struct Note {
+struct Diagnostic {
     code: LintCode,
     span: Span,
     subject: Box<str>,
     fix: Option<Fix>,
 }
 
-impl Notes {
+impl Diagnostics {
     fn add(&mut self, code: LintCode, span: Span, subject: &str) {
-        self.add_with(code, span, subject, None);
+        self.add_with_fix(code, span, subject, None);
     }
 
-    fn add_with(&mut self, code: LintCode, span: Span, subject: &str, fix: Option<Fix>) {
-        self.0.push(Note { code, span, subject: subject.into(), fix });
+    fn add_with_fix(&mut self, code: LintCode, span: Span, subject: &str, fix: Option<Fix>) {
+        self.0.push(Diagnostic { code, span, subject: subject.into(), fix });
     }
 
-    /// The findings, the worst first and then as they stand in the text.
-    fn findings(mut self, document: &PolicyDocument, statement: Option<usize>) -> Vec<Finding> {
-        self.0.sort_by_key(|note| (note.code.level(), note.span.start, note.code));
-        let finding = |note: Note| {
-            let (line, column) = line_and_column(document.source(), note.span.start);
-            let Note { code, span, subject, fix } = note;
+    /// Returns the findings, sorted by severity and then by position.
+    fn into_findings(
+        mut self,
+        document: &PolicyDocument,
+        statement: Option<usize>,
+    ) -> Vec<Finding> {
+        self.0.sort_by_key(|diagnostic| {
+            (diagnostic.code.level(), diagnostic.span.start, diagnostic.code)
+        });
+        let finding = |diagnostic: Diagnostic| {
+            let (line, column) = line_and_column(document.source(), diagnostic.span.start);
+            let Diagnostic { code, span, subject, fix } = diagnostic;
             Finding { code, statement, line, column, span, subject, fix }
         };
         self.0.into_iter().map(finding).collect()
     }
 }
 
-/// Whether a pattern of the policy reaches an action, whatever its case.
-fn reaches(pattern: &str, action: &str) -> bool {
+/// Returns `true` if `pattern` matches `action`, ignoring case.
+fn matches_action(pattern: &str, action: &str) -> bool {
     wildcard_matches(&pattern.to_ascii_lowercase(), &action.to_ascii_lowercase())
 }
 
-/// Whether a statement has a condition on one of these keys, in lower case.
+/// Returns `true` if the statement has a condition on any of the lowercase `keys`.
 fn has_condition(statement: &Statement, keys: &[&str]) -> bool {
-    let named = |key: &str| keys.contains(&key.to_ascii_lowercase().as_str());
-    statement.conditions.iter().any(|condition| named(&condition.key))
+    let is_listed = |key: &str| keys.contains(&key.to_ascii_lowercase().as_str());
+    statement.conditions.iter().any(|condition| is_listed(&condition.key))
 }
 
 #[cfg(test)]

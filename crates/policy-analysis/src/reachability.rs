@@ -1,8 +1,9 @@
-//! Policies asked backwards: not whether this request is allowed, but when such requests are.
+//! Symbolic policy analysis: under which conditions are requests allowed?
 //!
-//! Conditions stay symbolic: a key of the request has no value here, so that an answer names the condition instead. What follows from
-//! the caller (its ARN, its tags, its organization) has one. An answer `Always` or `Never` is never wrong; an answer `When` may turn
-//! out to be always or never so, where only the meaning of two conditions together would show it.
+//! Request condition keys have no value here, so results name the conditions that must be true.
+//! Keys derived from the principal (its ARN, tags and organization) do have values. `Always` and
+//! `Never` are always correct. `When` is conservative: its conditions may be jointly always true or
+//! unsatisfiable.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -16,10 +17,12 @@
 //! let set = PolicySet { identity: vec![Arc::new(policy)], ..PolicySet::default() };
 //! let ada = Principal::user("123456789012".parse()?, "/", "ada", "AIDAEXAMPLE");
 //!
-//! let found = outlook(&set, &Asked::new(&ada, "s3:GetObject", "arn:aws:s3:::photos/ada/*"));
-//! assert_eq!(found.verdict().to_string(), "when IpAddress aws:SourceIp `10.0.0.0/8`");
-//! let found = outlook(&set, &Asked::new(&ada, "s3:GetObject", "arn:aws:s3:::photos/bob/*"));
-//! assert_eq!(found.verdict(), Verdict::Never);
+//! let request = SymbolicRequest::new(&ada, "s3:GetObject", "arn:aws:s3:::photos/ada/*");
+//! let decision = evaluate_symbolic(&set, &request);
+//! assert_eq!(decision.verdict().to_string(), "when IpAddress aws:SourceIp `10.0.0.0/8`");
+//!
+//! let request = SymbolicRequest::new(&ada, "s3:GetObject", "arn:aws:s3:::photos/bob/*");
+//! assert_eq!(evaluate_symbolic(&set, &request).verdict(), Verdict::Never);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
@@ -33,8 +36,8 @@ mod external;
 mod formula;
 mod glob;
 mod known;
-mod outlook;
 mod satisfy;
+mod symbolic;
 mod values;
 mod what_can;
 mod who_can;
@@ -42,16 +45,18 @@ mod witness;
 
 pub use account::{
     Account, AccountDetails, AccountError, AttachedPolicy, BoundaryDetail, Document, GroupDetail,
-    InlinePolicy, Levels, ManagedPolicyDetail, Member, RoleDetail, Tag, UserDetail, VersionDetail,
+    InlinePolicy, ManagedPolicyDetail, Member, PolicyLevels, RoleDetail, Tag, UserDetail,
+    VersionDetail,
 };
 pub use caller::{Caller, CallerKind};
 pub use compare::{
-    Change, Comparison, Difference, Limit, Scope, alone, compare, compare_accounts, compare_while,
+    AccessChange, CompareScope, Comparison, Difference, SearchLimit, compare, compare_accounts,
+    compare_while, isolate_policy,
 };
-pub use external::{External, ExternalAccess, Zone, external_access};
+pub use external::{ExternalAccess, ExternalAccessReport, TrustZone, external_access};
 pub use formula::{Formula, Literal};
-pub use known::Open;
-pub use outlook::{Asked, Outlook, Part, Verdict, outlook};
+pub use known::Unknowns;
+pub use symbolic::{StatementMatch, SymbolicDecision, SymbolicRequest, Verdict, evaluate_symbolic};
 pub use what_can::{Grant, LevelAccess, ServiceAccess, WhatCan, what_can};
-pub use who_can::{Can, Target, who_can};
+pub use who_can::{PrincipalAccess, Target, who_can};
 pub use witness::Witness;

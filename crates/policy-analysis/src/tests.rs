@@ -1,9 +1,9 @@
 //! Tests of the analyses against the evaluator, and of the evaluator against the conformance
 //! corpus in `crates/policy/testdata`. They are unit tests to avoid linking another binary.
 
+mod account_queries;
 mod corpus;
 mod fixes;
-mod questions;
 mod reachability;
 
 // The generators and the reference evaluator are shared with the evaluator's own tests.

@@ -1,7 +1,6 @@
-//! Time and memory of loading the service catalog:
-//! `cargo bench -p tidegate-policy --bench catalogue`.
+//! Measures the time and memory needed to load the service catalog.
 
-use tidegate_policy::catalogue;
+use tidegate_policy::catalog;
 
 #[global_allocator]
 static ALLOCATOR: divan::AllocProfiler = divan::AllocProfiler::system();
@@ -10,8 +9,8 @@ fn main() {
     divan::main();
 }
 
-/// Once only: from the second call on there is nothing left to do.
+/// Runs once, because the catalog is cached after the first call.
 #[divan::bench(sample_count = 1, sample_size = 1)]
 fn first_use() -> usize {
-    catalogue::services().len()
+    catalog::services().len()
 }

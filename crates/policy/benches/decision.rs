@@ -1,14 +1,15 @@
-//! How long a decision takes: `cargo bench -p tidegate-policy`.
+//! Authorization latency benchmarks: `cargo bench -p tidegate-policy`.
 //!
-//! The workload of `testdata/decision-workload`: a user with K policies of eight statements, 64 requests, half of them allowed. The
-//! request with its context is built outside the measured part; nothing is cached between decisions. One item is one decision.
+//! The workload in `testdata/decision-workload` is a user with K policies of eight statements each,
+//! and 64 requests of which half are allowed. Request contexts are built outside the timed section,
+//! and nothing is cached between decisions. One item is one decision.
 
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
     clippy::panic,
     missing_docs,
-    reason = "a benchmark that can't read its data must stop"
+    reason = "benchmarks should panic on invalid input data"
 )]
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -56,15 +57,15 @@ fn compile_as(kind: PolicyKind, text: &str) -> Arc<CompiledPolicy> {
     Arc::new(CompiledPolicy::compile(PolicySource::Session(0), &document))
 }
 
-fn set(k: usize) -> PolicySet {
+fn policy_set(k: usize) -> PolicySet {
     PolicySet {
         identity: documents(k).iter().map(|text| compile(text)).collect(),
         ..PolicySet::default()
     }
 }
 
-/// The user of the workload, with temporary credentials.
-fn ada(mfa: bool) -> Principal {
+/// Returns the workload's user, with temporary credentials.
+fn test_user(mfa: bool) -> Principal {
     let session = SessionContext::new(UnixMillis(1_767_225_600_000));
     let session = if mfa { session.with_mfa(Duration::from_secs(60)) } else { session };
     Principal::user("123456789012".parse().unwrap(), "/", "ada", "AIDAADA0000000000000")
@@ -81,7 +82,7 @@ fn decide_all(bencher: Bencher<'_, '_>, k: usize, decide: impl Fn(&Request<'_>) 
                 .with("aws:RequestedRegion", text(row, "region"))
                 .with("aws:SourceIp", text(row, "ip"));
             let action = Action::parse(&text(row, "action")).unwrap();
-            (ada(row["mfa"] == true), action, text(row, "resource"), context)
+            (test_user(row["mfa"] == true), action, text(row, "resource"), context)
         })
         .collect();
     bencher.counter(ItemsCount::new(requests.len())).bench_local(|| {
@@ -91,23 +92,23 @@ fn decide_all(bencher: Bencher<'_, '_>, k: usize, decide: impl Fn(&Request<'_>) 
     });
 }
 
-/// Each policy searched through its own index.
+/// Searches each policy's own index.
 #[divan::bench(args = K)]
 fn decide_policy_by_policy(bencher: Bencher<'_, '_>, k: usize) {
-    let set = set(k);
-    decide_all(bencher, k, |request| authorize(&set, request).is_allowed());
+    let policy_set = policy_set(k);
+    decide_all(bencher, k, |request| authorize(&policy_set, request).is_allowed());
 }
 
-/// All policies of the user under one index.
+/// Searches one index over all of the user's policies.
 #[divan::bench(args = K)]
 fn decide_composed(bencher: Bencher<'_, '_>, k: usize) {
-    let composed = ComposedPolicies::new(set(k));
+    let composed = ComposedPolicies::new(policy_set(k));
     decide_all(bencher, k, |request| composed.authorize(request).is_allowed());
 }
 
-/// A large company's user: twenty managed policies, ten groups with one each, a boundary, a session policy and service control
-/// policies at three levels.
-fn busy() -> PolicySet {
+/// Returns the policies of a typical enterprise user: 20 managed policies, 10 groups with one
+/// policy each, a permissions boundary, a session policy and three levels of SCPs.
+fn enterprise_policy_set() -> PolicySet {
     let full =
         r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
     let regions = r#"{"Version":"2012-10-17","Statement":{"Sid":"Regions","Effect":"Deny","NotAction":["iam:*","sts:*","organizations:*","support:*"],"Resource":"*","Condition":{"StringNotEquals":{"aws:RequestedRegion":["eu-west-1","eu-central-1","us-east-1"]},"ArnNotLike":{"aws:PrincipalArn":"arn:aws:iam::*:role/breakglass"}}}}"#;
@@ -159,21 +160,21 @@ fn unknown(name: &str) -> ! {
     panic!("AWS has no managed policy {name}")
 }
 
-/// Each policy of the large company's user searched through its own index.
+/// Searches each of the enterprise user's policies separately.
 #[divan::bench]
 fn decide_busy_policy_by_policy(bencher: Bencher<'_, '_>) {
-    let set = busy();
-    decide_all(bencher, 10, |request| authorize(&set, request).is_allowed());
+    let policy_set = enterprise_policy_set();
+    decide_all(bencher, 10, |request| authorize(&policy_set, request).is_allowed());
 }
 
-/// The large company's user under one index.
+/// Searches one index over the enterprise user's policies.
 #[divan::bench]
 fn decide_busy_composed(bencher: Bencher<'_, '_>) {
-    let composed = ComposedPolicies::new(busy());
+    let composed = ComposedPolicies::new(enterprise_policy_set());
     decide_all(bencher, 10, |request| composed.authorize(request).is_allowed());
 }
 
-/// A bucket's policy of five hundred statements, each for a role and its folder; every other one with a condition.
+/// Returns a bucket policy with 500 statements, one per role and prefix. Half have a condition.
 fn large_resource_policy() -> Arc<CompiledPolicy> {
     let statement = |n: usize| {
         let condition = if n.is_multiple_of(2) {
@@ -192,14 +193,14 @@ fn large_resource_policy() -> Arc<CompiledPolicy> {
     )
 }
 
-/// A decision on the bucket with five hundred statements, half of them allowed.
+/// Evaluates the 500-statement bucket policy. Half of the requests are allowed.
 #[divan::bench]
 fn decide_large_resource_policy(bencher: Bencher<'_, '_>) {
-    let set = PolicySet { resource: Some(large_resource_policy()), ..PolicySet::default() };
+    let policy_set = PolicySet { resource: Some(large_resource_policy()), ..PolicySet::default() };
     let account = "123456789012".parse().unwrap();
     let action = Action::parse("s3:GetObject").unwrap();
     let context = Context::default().with("aws:SourceIp", "10.1.2.3");
-    let asks: Vec<(Principal, String)> = (0..64)
+    let requests: Vec<(Principal, String)> = (0..64)
         .map(|n| {
             let (role, folder) = (n * 7, n * 7 + n % 2);
             let role = format!("team-{role}");
@@ -207,15 +208,14 @@ fn decide_large_resource_policy(bencher: Bencher<'_, '_>) {
             (caller, format!("arn:aws:s3:::shared/team-{folder}/report.csv"))
         })
         .collect();
-    bencher.counter(ItemsCount::new(asks.len())).bench_local(|| {
-        for (caller, resource) in &asks {
+    bencher.counter(ItemsCount::new(requests.len())).bench_local(|| {
+        for (caller, resource) in &requests {
             let request = Request::new(caller, &action, resource, &context);
-            black_box(authorize(&set, black_box(&request)).is_allowed());
+            black_box(authorize(&policy_set, black_box(&request)).is_allowed());
         }
     });
 }
 
-/// Parsing and compiling the K policies.
 #[divan::bench(args = K)]
 fn parse_and_compile(bencher: Bencher<'_, '_>, k: usize) {
     let documents = documents(k);
@@ -224,14 +224,12 @@ fn parse_and_compile(bencher: Bencher<'_, '_>, k: usize) {
         .bench_local(|| documents.iter().map(|text| compile(black_box(text))).collect::<Vec<_>>());
 }
 
-/// Composing the K compiled policies.
 #[divan::bench(args = K)]
 fn compose(bencher: Bencher<'_, '_>, k: usize) {
-    let set = set(k);
-    bencher.bench_local(|| ComposedPolicies::new(black_box(set.clone())));
+    let policy_set = policy_set(k);
+    bencher.bench_local(|| ComposedPolicies::new(black_box(policy_set.clone())));
 }
 
-/// Parsing and compiling all managed policies of AWS.
 #[divan::bench(sample_count = 5, sample_size = 1)]
 fn parse_and_compile_aws_managed(bencher: Bencher<'_, '_>) {
     let all = aws_managed::all();
@@ -240,7 +238,7 @@ fn parse_and_compile_aws_managed(bencher: Bencher<'_, '_>) {
     });
 }
 
-/// A policy of 6 KiB, every list written as one.
+/// Returns a 6 KiB policy in which every list is a JSON array.
 fn six_kib() -> String {
     let statement = |n: usize| {
         format!(
@@ -251,10 +249,10 @@ fn six_kib() -> String {
     format!(r#"{{"Version":"2012-10-17","Statement":[{}]}}"#, statements.join(","))
 }
 
-/// The same as a typed structure, for serde: no positions, no grammar, no duplicate keys.
+/// Baseline policy type for serde, without spans, grammar checks or duplicate key detection.
 #[derive(serde::Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
-#[expect(dead_code, reason = "only read")]
+#[expect(dead_code, reason = "only deserialized")]
 struct TypedPolicy {
     version: String,
     statement: Vec<TypedStatement>,
@@ -262,7 +260,7 @@ struct TypedPolicy {
 
 #[derive(serde::Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
-#[expect(dead_code, reason = "only read")]
+#[expect(dead_code, reason = "only deserialized")]
 struct TypedStatement {
     sid: Option<String>,
     effect: String,
@@ -271,7 +269,6 @@ struct TypedStatement {
     condition: BTreeMap<String, BTreeMap<String, Vec<String>>>,
 }
 
-/// Parsing and validating a policy of 6 KiB.
 #[divan::bench]
 fn parse_six_kib(bencher: Bencher<'_, '_>) {
     let text = six_kib();
@@ -279,7 +276,7 @@ fn parse_six_kib(bencher: Bencher<'_, '_>) {
     bencher.bench_local(|| PolicyDocument::parse(black_box(&text), PolicyKind::Identity).unwrap());
 }
 
-/// Reading it with `serde_json`, to compare.
+/// Baseline: deserializes the same policy with `serde_json`.
 #[divan::bench]
 fn parse_six_kib_with_serde(bencher: Bencher<'_, '_>) {
     let text = six_kib();

@@ -1,18 +1,19 @@
-//! The twelve digits that name an account.
+//! AWS account IDs.
 
 use core::{fmt, str::FromStr};
 
-/// An account id: exactly twelve decimal digits. Kept as digits, so that a condition compares it without formatting it.
+/// A 12-digit account ID. Stored as ASCII digits so that conditions can compare it without
+/// formatting.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AccountId([u8; 12]);
 
-/// A text or number that is no account id. Nothing was changed.
+/// Error returned for an invalid account ID.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not an account id: twelve digits are needed")]
 pub struct AccountIdError(Box<str>);
 
 impl AccountId {
-    /// The account with this number; an error from 10^12 on.
+    /// Converts a number to an account ID. Fails if it has more than 12 digits.
     pub fn from_u64(number: u64) -> Result<Self, AccountIdError> {
         let (mut digits, mut rest) = ([b'0'; 12], number);
         for digit in digits.iter_mut().rev() {
@@ -22,17 +23,18 @@ impl AccountId {
         if rest == 0 { Ok(Self(digits)) } else { Err(AccountIdError(number.to_string().into())) }
     }
 
-    /// The id as a number.
+    /// Returns the ID as a number.
     pub fn as_u64(self) -> u64 {
         self.0.iter().fold(0, |number, digit| number * 10 + u64::from(digit - b'0'))
     }
 
-    /// The account that an ARN names. It is looked for in every question, so nothing else of the ARN is.
+    /// Extracts the account ID from an ARN. Runs on every request, so it does not validate the rest
+    /// of the ARN.
     pub fn in_arn(arn: &str) -> Option<Self> {
         Self::digits_in_arn(arn)?.parse().ok()
     }
 
-    /// The same as it stands there.
+    /// Returns the account ID field of an ARN if it has 12 digits.
     pub(crate) fn digits_in_arn(arn: &str) -> Option<&str> {
         let mut colons = arn.bytes().enumerate().filter(|(_, byte)| *byte == b':');
         let (colon, _) = colons.nth(3)?;
@@ -41,7 +43,7 @@ impl AccountId {
         (ends && digits.bytes().all(|byte| byte.is_ascii_digit())).then_some(digits)
     }
 
-    /// The twelve digits.
+    /// Returns the 12 digits.
     pub fn as_str(&self) -> &str {
         // Only digits are ever stored, so the default is never used.
         core::str::from_utf8(&self.0).unwrap_or_default()
@@ -77,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_arn_names_an_account_in_its_fifth_part_alone() {
+    fn extracts_account_from_fifth_arn_field() {
         for (arn, account) in [
             ("arn:aws:iam::123456789012:user/ada", Some("123456789012")),
             ("arn:aws:iam::123456789012", Some("123456789012")),
@@ -96,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn twelve_digits_and_nothing_else() {
+    fn requires_twelve_digits() {
         assert_eq!("000000000001".parse::<AccountId>().unwrap().to_string(), "000000000001");
         for text in
             ["", "1", "12345678901", "1234567890123", "12345678901a", "+12345678901", "１２３４"]
@@ -106,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_digits_are_one_order() {
+    fn ordering_matches_numeric_value() {
         let (one, many) =
             (AccountId::from_u64(1).unwrap(), AccountId::from_u64(999_999_999_999).unwrap());
         assert!(one < many);

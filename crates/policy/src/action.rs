@@ -1,47 +1,47 @@
-//! An action that somebody wants to take: `service:Name`, compared without regard to case.
+//! Action names of the form `service:Name`, compared case-insensitively.
 
 use core::{cmp::Ordering, fmt};
 
-use crate::action_test::{ActionStart, Initials};
+use crate::action_matcher::{ActionPrefix, Initials};
 
-/// A single action, such as `s3:GetObject`. Wildcards belong to policies, not here.
+/// A concrete action without wildcards, such as `s3:GetObject`.
 #[derive(Clone)]
 pub struct Action {
     text: Box<str>,
     lower: Box<str>,
-    start: ActionStart,
+    prefix: ActionPrefix,
     initial: Initials,
     colon: usize,
 }
 
-/// A text that is no action.
+/// Error returned for an invalid action name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{0}` is not an action: expected `service:Name` in letters, digits, hyphens, and no wildcard"
 )]
 pub struct ActionError(String);
 
-/// The longest action that is read, in characters. AWS's longest is far below.
+/// Maximum action length in characters, far above that of any AWS action.
 const ACTION_MAX: usize = 256;
 
 impl Action {
-    /// Reads an action.
+    /// Parses an action. Fails unless `text` has the form `service:Name` without wildcards.
     pub fn parse(text: &str) -> Result<Self, ActionError> {
-        let refuse = || ActionError(text.chars().take(ACTION_MAX).collect());
-        let (service, name) = text.split_once(':').ok_or_else(refuse)?;
+        let invalid = || ActionError(text.chars().take(ACTION_MAX).collect());
+        let (service, name) = text.split_once(':').ok_or_else(invalid)?;
         let well_formed = |s: &str| {
             !s.is_empty()
                 && s.bytes()
                     .all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_' || b == b'.')
         };
         if text.len() > ACTION_MAX || !well_formed(service) || !well_formed(name) {
-            return Err(refuse());
+            return Err(invalid());
         }
         Ok(Self::new(text, service.len()))
     }
 
-    /// Some action, where it does not matter which.
-    pub fn some() -> Self {
+    /// Returns a placeholder for use where the action is irrelevant.
+    pub fn placeholder() -> Self {
         Self::new("any:Thing", 3)
     }
 
@@ -49,39 +49,39 @@ impl Action {
         let lower: Box<str> = text.to_ascii_lowercase().into();
         Self {
             text: text.into(),
-            start: ActionStart::new(&lower),
-            initial: Initials::of_action(lower.get(colon + 1..).unwrap_or_default()),
+            prefix: ActionPrefix::new(&lower),
+            initial: Initials::from_action(lower.get(colon + 1..).unwrap_or_default()),
             lower,
             colon,
         }
     }
 
-    /// The letter that its name starts with.
+    /// Returns the first letter of the action name, as a set.
     pub(crate) fn initial(&self) -> Initials {
         self.initial
     }
 
-    /// The first bytes of the action in lower case.
-    pub(crate) fn start(&self) -> &ActionStart {
-        &self.start
+    /// Returns the first bytes of the lowercased action.
+    pub(crate) fn prefix(&self) -> &ActionPrefix {
+        &self.prefix
     }
 
-    /// The action as it was written.
+    /// Returns the action as written.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// The action in lower case: what policies are compared with.
+    /// Returns the lowercased action, which is the form matched against policies.
     pub fn lower(&self) -> &str {
         &self.lower
     }
 
-    /// The service's prefix, in lower case.
+    /// Returns the lowercased service prefix.
     pub fn service(&self) -> &str {
         self.lower.get(..self.colon).unwrap_or_default()
     }
 
-    /// The name as it was written.
+    /// Returns the action name as written, without the service prefix.
     pub fn name(&self) -> &str {
         self.text.get(self.colon + 1..).unwrap_or_default()
     }
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_does_not_matter_and_is_kept() {
+    fn ignores_but_preserves_case() {
         let action = Action::parse("S3:getObject").unwrap();
         assert_eq!(action, Action::parse("s3:GetObject").unwrap());
         assert_eq!((action.service(), action.name()), ("s3", "getObject"));

@@ -1,15 +1,15 @@
-//! Amazon resource names: six parts between colons, the last of which may hold more of them.
+//! Amazon Resource Names (ARNs): six colon-separated fields, of which the last may contain colons.
 
 use core::fmt;
 use std::sync::Arc;
 
 use crate::AccountId;
 
-/// A resource name, `arn:partition:service:region:account:resource`. Kept as it was written.
+/// An ARN, `arn:partition:service:region:account:resource`, stored as written.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Arn(Arc<str>);
 
-/// A text that is no ARN.
+/// Error returned for an invalid ARN.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` is not an ARN: {expected}")]
 pub struct ArnError {
@@ -17,41 +17,42 @@ pub struct ArnError {
     expected: &'static str,
 }
 
-/// The partition of every caller and every account. Those of others have accounts of their own, whatever their digits.
+/// The partition of all principals and accounts. The same account ID in another partition is a
+/// different account.
 const PARTITION: &str = "aws";
 
-/// AWS, "Amazon Resource Names": the partitions, those of isolated regions too.
+/// All AWS partitions, including isolated regions (AWS, "Amazon Resource Names").
 pub const PARTITIONS: [&str; 8] =
     ["aws", "aws-cn", "aws-eusc", "aws-iso", "aws-iso-b", "aws-iso-e", "aws-iso-f", "aws-us-gov"];
 
-/// The longest ARN that AWS accepts, in characters.
+/// Maximum ARN length that AWS accepts, in characters.
 const ARN_MAX: usize = 2048;
 
 impl Arn {
-    /// Reads an ARN.
+    /// Parses an ARN. Fails if it is malformed or longer than 2,048 characters.
     pub fn parse(text: &str) -> Result<Self, ArnError> {
-        let refuse = |expected| Err(ArnError { text: text.chars().take(200).collect(), expected });
+        let invalid = |expected| Err(ArnError { text: text.chars().take(200).collect(), expected });
         if text.len() > ARN_MAX {
-            return refuse("it is longer than 2048 characters");
+            return invalid("it is longer than 2048 characters");
         }
         let parts: Vec<&str> = text.splitn(6, ':').collect();
         match parts.as_slice() {
             ["arn", partition, service, _, account, resource] => {
                 if partition.is_empty() || service.is_empty() || resource.is_empty() {
-                    return refuse("partition, service and resource must not be empty");
+                    return invalid("partition, service and resource must not be empty");
                 }
-                let whole_account =
+                let is_valid_account =
                     account.is_empty() || *account == "aws" || account.parse::<AccountId>().is_ok();
-                if !whole_account && !account.contains(['*', '?']) {
-                    return refuse("the account must be twelve digits or empty");
+                if !is_valid_account && !account.contains(['*', '?']) {
+                    return invalid("the account must be twelve digits or empty");
                 }
                 Ok(Self(text.into()))
             }
-            _ => refuse("expected `arn:partition:service:region:account:resource`"),
+            _ => invalid("expected `arn:partition:service:region:account:resource`"),
         }
     }
 
-    /// The ARN as it was written.
+    /// Returns the ARN as written.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -60,27 +61,27 @@ impl Arn {
         self.0.splitn(6, ':').nth(n).unwrap_or_default()
     }
 
-    /// `aws`, `aws-cn` and so on.
+    /// Returns the partition, such as `aws` or `aws-cn`.
     pub fn partition(&self) -> &str {
         self.part(1)
     }
 
-    /// The service's prefix.
+    /// Returns the service prefix.
     pub fn service(&self) -> &str {
         self.part(2)
     }
 
-    /// The region, often empty.
+    /// Returns the region, which may be empty.
     pub fn region(&self) -> &str {
         self.part(3)
     }
 
-    /// The account as written, often empty; `aws` for what AWS manages.
+    /// Returns the account field, which may be empty, or `aws` for AWS managed resources.
     pub fn account(&self) -> &str {
         self.part(4)
     }
 
-    /// The account that this stands for: `arn:aws:iam::<account>:root`, of no other service and in no other partition.
+    /// Returns the account ID if this ARN is exactly `arn:aws:iam::<account>:root`.
     pub fn root_account(&self) -> Option<AccountId> {
         let root = self.partition() == PARTITION && self.service() == "iam";
         if root && self.region().is_empty() && self.resource() == "root" {
@@ -90,12 +91,12 @@ impl Arn {
         }
     }
 
-    /// The account, where it is one.
+    /// Returns the account ID if the account field contains one.
     pub fn account_id(&self) -> Option<AccountId> {
         self.account().parse().ok()
     }
 
-    /// Everything behind the fifth colon.
+    /// Returns everything after the fifth colon.
     pub fn resource(&self) -> &str {
         self.part(5)
     }
@@ -124,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_are_told_apart() {
+    fn parses_fields() {
         let arn = Arn::parse("arn:aws:iam::123456789012:user/team/ada:x").unwrap();
         assert_eq!(arn.service(), "iam");
         assert_eq!(arn.region(), "");
@@ -133,8 +134,8 @@ mod tests {
     }
 
     #[test]
-    fn only_the_root_of_an_account_stands_for_it() {
-        for (arn, stands) in [
+    fn root_account_requires_iam_root_arn() {
+        for (arn, is_root) in [
             ("arn:aws:iam::123456789012:root", true),
             ("arn:aws:sqs::123456789012:root", false),
             ("arn:aws-cn:iam::123456789012:root", false),
@@ -142,12 +143,12 @@ mod tests {
             ("arn:aws:iam::aws:root", false),
             ("arn:aws:iam::123456789012:root/ada", false),
         ] {
-            assert_eq!(Arn::parse(arn).unwrap().root_account().is_some(), stands, "{arn}");
+            assert_eq!(Arn::parse(arn).unwrap().root_account().is_some(), is_root, "{arn}");
         }
     }
 
     #[test]
-    fn what_is_no_arn_is_refused() {
+    fn rejects_invalid_arns() {
         for bad in [
             "",
             "arn",

@@ -1,21 +1,21 @@
-//! Refuses the policies that AWS refuses, in AWS's order and words.
+//! AWS-compatible policy validation, with AWS's error messages and order of checks.
 //!
-//! [`PolicyDocument::parse`](crate::PolicyDocument::parse) accepts more than AWS, which also
-//! rejects these: names with a wildcard where it wants a known word, values that can't be
-//! read, variables that never end. A node asks here before it takes a policy from a caller. What is
-//! applied from a log does not ask: voters of two builds must agree on it.
+//! AWS rejects some policies that [`PolicyDocument::parse`](crate::PolicyDocument::parse) accepts,
+//! such as those with wildcards in a service prefix, unparsable values or unterminated variables. A
+//! node runs these checks before accepting a policy from a caller. They do not run when applying
+//! Raft log entries, because voters on different builds must reach the same result.
 //!
 //! ```
 //! use tidegate_policy::{PolicyKind, aws};
 //!
 //! let text = r#"{"Statement": {"Effect": "Allow", "Action": "*:Get*", "Resource": "*"}}"#;
 //! let error = aws::check(text, PolicyKind::Identity).unwrap_err();
-//! let sentence = "Action vendors (e.g., aws, ec2, etc.) must not contain wildcards.";
-//! assert_eq!(error.aws_sentence(), sentence);
+//! let message = "Action vendors (e.g., aws, ec2, etc.) must not contain wildcards.";
+//! assert_eq!(error.aws_message(), message);
 //! assert_eq!((error.line(), error.column()), (1, 45));
 //!
 //! let error = aws::check_managed(text).unwrap_err();
-//! assert_eq!(error.aws_sentence(), "Policy document must be version 2012-10-17 or greater.");
+//! assert_eq!(error.aws_message(), "Policy document must be version 2012-10-17 or greater.");
 //! ```
 
 use std::borrow::Cow;
@@ -24,7 +24,7 @@ use crate::{
     LintCode, PolicyError, PolicyKind,
     document::Span,
     json,
-    parse::{DOCUMENT_MAX, Wrong},
+    parse::{DOCUMENT_MAX, SyntaxError},
 };
 
 mod actions;
@@ -36,96 +36,96 @@ mod trust;
 mod values;
 mod variables;
 
-/// AWS's sentence where it says no more.
+/// AWS's generic error message.
 const SYNTAX: &str = "Syntax errors in policy.";
-/// Its only sentence on the policies of organizations.
+/// AWS's only error message for organization policies.
 const ORGANIZATION: &str =
     "The provided policy document does not meet the requirements of the specified policy type.";
-/// Its sentence on what only its older parser reads.
+/// AWS's message for errors found by its legacy parser.
 const LEGACY: &str = "The policy failed legacy parsing";
 const SID: &str = "Statement IDs (SID) must be alpha-numeric. \
     Check that your input satisfies the regular expression [0-9A-Za-z]*";
 
-/// A mistake and AWS's sentence on it.
+/// A syntax error and the message that AWS returns for it.
 #[derive(Debug)]
-struct Refused {
-    sentence: Cow<'static, str>,
-    wrong: Wrong,
+struct AwsViolation {
+    message: Cow<'static, str>,
+    error: SyntaxError,
 }
 
-impl From<Wrong> for Refused {
-    fn from(wrong: Wrong) -> Self {
-        Self { sentence: SYNTAX.into(), wrong }
+impl From<SyntaxError> for AwsViolation {
+    fn from(error: SyntaxError) -> Self {
+        Self { message: SYNTAX.into(), error }
     }
 }
 
-type Checked = Result<(), Refused>;
+type CheckResult = Result<(), AwsViolation>;
 
-fn refuse<T>(
-    sentence: impl Into<Cow<'static, str>>,
+fn reject<T>(
+    message: impl Into<Cow<'static, str>>,
     code: LintCode,
     span: Span,
     expected: &str,
     found: &str,
-) -> Result<T, Refused> {
-    let wrong = Wrong { code, span, expected: expected.to_owned(), found: format!("`{found}`") };
-    Err(Refused { sentence: sentence.into(), wrong })
+) -> Result<T, AwsViolation> {
+    let error =
+        SyntaxError { code, span, expected: expected.to_owned(), found: format!("`{found}`") };
+    Err(AwsViolation { message: message.into(), error })
 }
 
-/// Refuses a policy that AWS refuses. An identity policy is taken as an inline one.
+/// Returns an error if AWS would reject the policy. Identity policies are checked as inline
+/// policies.
 ///
-/// Call [`PolicyDocument::parse`](crate::PolicyDocument::parse) afterwards: it refuses more.
+/// Also call [`PolicyDocument::parse`](crate::PolicyDocument::parse), which has further checks.
 pub fn check(text: &str, kind: PolicyKind) -> Result<(), PolicyError> {
-    look(text, kind, kind == PolicyKind::Boundary).map_err(|e| e.wrong.told(text, kind, e.sentence))
+    validate(text, kind, kind == PolicyKind::Boundary)
+        .map_err(|e| e.error.into_policy_error(text, kind, e.message))
 }
 
-/// Refuses a managed policy that AWS refuses: those must have version 2012-10-17.
+/// Returns an error if AWS would reject the managed policy. Managed policies must have version
+/// 2012-10-17.
 pub fn check_managed(text: &str) -> Result<(), PolicyError> {
     let kind = PolicyKind::Identity;
-    look(text, kind, true).map_err(|e| e.wrong.told(text, kind, e.sentence))
+    validate(text, kind, true).map_err(|e| e.error.into_policy_error(text, kind, e.message))
 }
 
-/// AWS's sentence on a text that the parser refuses.
-pub(crate) fn sentence(text: &str, kind: PolicyKind) -> Cow<'static, str> {
-    let other = match kind {
+/// Returns AWS's error message for a policy that the parser rejected.
+pub(crate) fn error_message(text: &str, kind: PolicyKind) -> Cow<'static, str> {
+    let fallback = match kind {
         PolicyKind::ServiceControl | PolicyKind::ResourceControl => ORGANIZATION,
         _ => SYNTAX,
     };
-    look(text, kind, false).err().map_or(other.into(), |refused| refused.sentence)
+    validate(text, kind, false).err().map_or(fallback.into(), |violation| violation.message)
 }
 
-fn look(text: &str, kind: PolicyKind, managed: bool) -> Checked {
-    // The parser says what is wrong with it.
+fn validate(text: &str, kind: PolicyKind, managed: bool) -> CheckResult {
+    // The parser reports oversized documents.
     if text.len() > DOCUMENT_MAX {
         return Ok(());
     }
     let inline = matches!(kind, PolicyKind::Identity | PolicyKind::Boundary);
     if inline && text.starts_with(' ') {
-        let sentence = "JSON strings must not have leading spaces";
+        let message = "JSON strings must not have leading spaces";
         let span = Span { start: 0, end: 1 };
-        return refuse(
-            sentence,
-            LintCode::JsonSyntaxError,
-            span,
-            "`{` as the first character",
-            " ",
-        );
+        return reject(message, LintCode::JsonSyntaxError, span, "`{` as the first character", " ");
     }
-    let read = json::read(text)
-        .map_err(|e| Refused { sentence: no_json(kind).into(), wrong: Wrong::from(e) })?;
-    let Some(root) = read.root() else { return Ok(()) };
+    let parsed = json::parse(text).map_err(|e| AwsViolation {
+        message: invalid_json_message(kind).into(),
+        error: SyntaxError::from(e),
+    })?;
+    let Some(root) = parsed.root() else { return Ok(()) };
     match kind {
         PolicyKind::Trust | PolicyKind::Resource => trust::check(root, kind),
         PolicyKind::ServiceControl => identity::check(root, kind, false)
-            .map_err(|refused| Refused { sentence: ORGANIZATION.into(), ..refused }),
-        // The parser knows all that is known of them.
+            .map_err(|violation| AwsViolation { message: ORGANIZATION.into(), ..violation }),
+        // The parser already enforces all known RCP rules.
         PolicyKind::ResourceControl => Ok(()),
         _ => identity::check(root, kind, managed),
     }
 }
 
-/// AWS's sentence on what is no JSON.
-fn no_json(kind: PolicyKind) -> &'static str {
+/// Returns AWS's error message for invalid JSON.
+fn invalid_json_message(kind: PolicyKind) -> &'static str {
     match kind {
         PolicyKind::Identity | PolicyKind::Boundary => SYNTAX,
         PolicyKind::Session => "The policy is not in the valid JSON format.",

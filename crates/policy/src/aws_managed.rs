@@ -1,5 +1,4 @@
-//! The managed policies that AWS publishes, shipped with the engine and addressable by ARN, and
-//! Tidegate's own beside them.
+//! The built-in AWS managed policies and Tidegate's own managed policies, addressable by ARN.
 
 use std::sync::{Arc, LazyLock, OnceLock};
 
@@ -9,15 +8,16 @@ use crate::{
 };
 
 static COMPRESSED: &[u8] = include_bytes!("../data/aws-managed-policies.jsonl.zlib");
-/// Tidegate's own, in the same form.
-static OWN: &str = include_str!("../data/tidegate-managed-policies.jsonl");
-/// More than the data needs; a corrupt file can't ask for more.
+/// Tidegate's managed policies, in the same format.
+static TIDEGATE_POLICIES: &str = include_str!("../data/tidegate-managed-policies.jsonl");
+/// Decompression limit in bytes, in case the data is corrupt.
 const INFLATED_MAX: usize = 64 << 20;
 
-/// AWS's policies for whoever's key has leaked begin with this name. They deny what gets him more credentials and costs.
-const LEAKED: &str = "AWSCompromisedKeyQuarantine";
-/// What they deny here besides: every change of Tidegate's own.
-const LEAKED_TOO: &str = concat!(
+/// Name prefix of AWS's policies for compromised keys. They deny actions that create credentials or
+/// incur costs.
+const COMPROMISED_KEY_PREFIX: &str = "AWSCompromisedKeyQuarantine";
+/// Statement added to those policies to deny every mutating `tidegate:` action.
+const COMPROMISED_KEY_EXTRA_DENY: &str = concat!(
     r#""Statement":[{"Sid":"TidegateChanges","Effect":"Deny","Resource":"*","Action":["#,
     r#""tidegate:AddGroup","tidegate:ChangeVoters","tidegate:ChooseAccountId","#,
     r#""tidegate:ConfigureLinkModel","tidegate:CreateAccount","tidegate:CreateJoinToken","#,
@@ -34,28 +34,27 @@ const LEAKED_TOO: &str = concat!(
     r#"]},"#,
 );
 
-/// One managed policy that nobody in the cluster can change.
+/// A built-in, read-only managed policy.
 #[derive(Debug)]
 pub struct ManagedPolicy {
-    /// `arn:aws:iam::aws:policy/…`.
+    /// The ARN, starting with `arn:aws:iam::aws:policy/`.
     pub arn: Arn,
-    /// Its name.
     pub name: Box<str>,
-    /// Its path, `/` or `/service-role/` and the like.
+    /// The path, such as `/` or `/service-role/`.
     pub path: Box<str>,
-    /// The version that applies, `v7`.
+    /// The default version ID, such as `v7`.
     pub default_version: Box<str>,
-    /// When it was created, ISO 8601.
+    /// Creation time in ISO 8601 format.
     pub create_date: Box<str>,
-    /// When it was last changed, ISO 8601.
+    /// Last update time in ISO 8601 format.
     pub update_date: Box<str>,
-    /// The document, as JSON.
+    /// The policy document as JSON.
     pub document: Box<str>,
     compiled: OnceLock<Option<Arc<CompiledPolicy>>>,
 }
 
 impl ManagedPolicy {
-    /// The compiled policy, made at first use.
+    /// Returns the compiled policy, compiling it on first use.
     pub fn compiled(&self) -> Option<Arc<CompiledPolicy>> {
         self.compiled
             .get_or_init(|| {
@@ -72,15 +71,15 @@ impl ManagedPolicy {
 static ALL: LazyLock<Vec<ManagedPolicy>> = LazyLock::new(|| {
     let text = miniz_oxide::inflate::decompress_to_vec_zlib_with_limit(COMPRESSED, INFLATED_MAX)
         .unwrap_or_default();
-    let lines = text.split(|b| *b == b'\n').chain(OWN.lines().map(str::as_bytes));
-    let mut all: Vec<ManagedPolicy> = lines.filter_map(read).collect();
+    let lines = text.split(|b| *b == b'\n').chain(TIDEGATE_POLICIES.lines().map(str::as_bytes));
+    let mut all: Vec<ManagedPolicy> = lines.filter_map(parse_line).collect();
     all.sort_by(|a, b| a.arn.cmp(&b.arn));
     all
 });
 
-fn read(line: &[u8]) -> Option<ManagedPolicy> {
+fn parse_line(line: &[u8]) -> Option<ManagedPolicy> {
     let line = core::str::from_utf8(line).ok()?;
-    let policy = json::read(line).ok()?;
+    let policy = json::parse(line).ok()?;
     let policy = policy.root()?;
     let member = |key: &str| policy.children().find(|member| member.key() == key);
     let text = |key: &str| match member(key)?.value() {
@@ -90,8 +89,8 @@ fn read(line: &[u8]) -> Option<ManagedPolicy> {
     let (name, path) = (text("name")?, text("path")?);
     let document = member("document")?.span();
     let mut document = line.get(document.start..document.end)?.to_owned();
-    if name.starts_with(LEAKED) {
-        document = document.replacen(r#""Statement":["#, LEAKED_TOO, 1);
+    if name.starts_with(COMPROMISED_KEY_PREFIX) {
+        document = document.replacen(r#""Statement":["#, COMPROMISED_KEY_EXTRA_DENY, 1);
     }
     Some(ManagedPolicy {
         arn: Arn::parse(&format!("arn:aws:iam::aws:policy{path}{name}")).ok()?,
@@ -105,18 +104,18 @@ fn read(line: &[u8]) -> Option<ManagedPolicy> {
     })
 }
 
-/// All of them, ordered by ARN. Inflated at first use.
+/// Returns all built-in policies, sorted by ARN. They are decompressed on first use.
 pub fn all() -> &'static [ManagedPolicy] {
     &ALL
 }
 
-/// The policy with this ARN.
+/// Returns the policy with the given ARN.
 pub fn find(arn: &str) -> Option<&'static ManagedPolicy> {
     let found = ALL.binary_search_by(|p| p.arn.as_str().cmp(arn)).ok()?;
     ALL.get(found)
 }
 
-/// The compiled policy with this ARN.
+/// Returns the compiled policy with the given ARN.
 pub fn compiled(arn: &str) -> Option<Arc<CompiledPolicy>> {
     find(arn)?.compiled()
 }

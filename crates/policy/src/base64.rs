@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_stand_for_bytes() {
+    fn decodes_test_vectors() {
         // RFC 4648, section 10.
         for (text, expected) in [
             ("", Some("")),

@@ -31,7 +31,7 @@ pub struct Exhausted;
 
 /// A number of steps that one or more evaluations on the same thread share.
 pub struct WorkLimit<'a> {
-    steps_max: u64,
+    max_steps: u64,
     // Atomic only so that a `Request` is `Send`.
     spent: AtomicU64,
     is_cancelled: &'a (dyn Fn() -> bool + Sync),
@@ -39,19 +39,19 @@ pub struct WorkLimit<'a> {
 
 impl fmt::Debug for WorkLimit<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "WorkLimit({} of {})", self.spent(), self.steps_max)
+        write!(f, "WorkLimit({} of {})", self.spent(), self.max_steps)
     }
 }
 
 impl<'a> WorkLimit<'a> {
-    /// Creates a limit of `steps_max` steps.
-    pub fn new(steps_max: u64) -> Self {
-        Self::cancellable(steps_max, &|| false)
+    /// Creates a limit of `max_steps` steps.
+    pub fn new(max_steps: u64) -> Self {
+        Self::cancellable(max_steps, &|| false)
     }
 
     /// Creates a limit that is also exhausted soon after `is_cancelled` returns true.
-    pub fn cancellable(steps_max: u64, is_cancelled: &'a (dyn Fn() -> bool + Sync)) -> Self {
-        Self { steps_max: steps_max.min(EXHAUSTED - 1), spent: AtomicU64::new(0), is_cancelled }
+    pub fn cancellable(max_steps: u64, is_cancelled: &'a (dyn Fn() -> bool + Sync)) -> Self {
+        Self { max_steps: max_steps.min(EXHAUSTED - 1), spent: AtomicU64::new(0), is_cancelled }
     }
 
     /// Returns the handle to put into a [`Request`](crate::Request).
@@ -68,17 +68,17 @@ impl<'a> WorkLimit<'a> {
     fn spend(&self, steps: u64) -> bool {
         let before = self.spent();
         let after = before.saturating_add(steps);
-        let is_within = after <= self.steps_max
+        let is_within = after <= self.max_steps
             && (before >> POLL_SHIFT == after >> POLL_SHIFT || !(self.is_cancelled)());
         self.spent.store(if is_within { after } else { EXHAUSTED }, Relaxed);
         is_within
     }
 }
 
-/// The work that an evaluation may still do.
+/// The remaining work allowed for an evaluation.
 ///
-/// Once it is exhausted, evaluation ends quickly with a meaningless result that is never an allow.
-/// Whoever sets a limit must call [`Budget::check`] before using the result.
+/// Once the budget is exhausted, evaluation ends quickly with a meaningless result that is never an
+/// allow. A caller that sets a limit must call [`Budget::check`] before using the result.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget<'a>(Option<&'a WorkLimit<'a>>);
 
@@ -112,12 +112,12 @@ impl Budget<'_> {
     /// that limit, which leaves this budget valid. An unlimited budget stays unlimited.
     pub(crate) fn optional<T>(
         self,
-        steps_max: u64,
+        max_steps: u64,
         work: impl FnOnce(Budget<'_>) -> Option<T>,
     ) -> Option<T> {
         let Some(outer) = self.0 else { return work(self) };
-        let remaining = outer.steps_max.saturating_sub(outer.spent());
-        let limit = WorkLimit::cancellable(steps_max.min(remaining), outer.is_cancelled);
+        let remaining = outer.max_steps.saturating_sub(outer.spent());
+        let limit = WorkLimit::cancellable(max_steps.min(remaining), outer.is_cancelled);
         work(limit.budget()).filter(|_| !limit.budget().is_exhausted())
     }
 }

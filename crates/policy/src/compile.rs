@@ -1,4 +1,4 @@
-//! A policy ready to decide: immutable, indexed, shared as an `Arc`.
+//! The immutable, indexed form of a policy, shared through an `Arc`.
 
 use core::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
@@ -10,20 +10,21 @@ use crate::{
     statement::CompiledStatement,
 };
 
-/// A compiled policy with the text that it was written as.
+/// A compiled policy and its source text.
 #[derive(Debug)]
 pub struct CompiledPolicy {
     source: PolicySource,
     kind: PolicyKind,
     text: Arc<str>,
     statements: Box<[CompiledStatement]>,
-    /// Made when it is first needed: most policies of identities are only ever asked under the index of a [`crate::ComposedPolicies`].
+    /// Built lazily, because most identity policies are only evaluated through the index of a
+    /// [`crate::ComposedPolicies`].
     index: OnceLock<StatementIndex>,
 }
 
 impl CompiledPolicy {
-    /// Compiles a parsed policy. One that is asked by itself (of a resource, a role's trust or a session) is indexed at once, another
-    /// one when it is asked by itself for the first time.
+    /// Compiles a parsed policy. Resource, trust and session policies are evaluated on their own,
+    /// so they are indexed immediately. Other policies are indexed on first use.
     pub fn compile(source: PolicySource, document: &PolicyDocument) -> Self {
         let (kind, version) = (document.kind(), document.version());
         let statements: Box<[CompiledStatement]> = document
@@ -39,46 +40,47 @@ impl CompiledPolicy {
         policy
     }
 
-    /// Indexes the policy now, for who will ask it by itself and wants the first question to be as fast as the others.
+    /// Builds the index now, so that the first evaluation does not pay for it.
     pub fn prepare(&self) {
         self.index();
     }
 
-    /// Where it comes from.
+    /// Returns where the policy comes from.
     pub fn source(&self) -> &PolicySource {
         &self.source
     }
 
-    /// The text as it was written.
+    /// Returns the source text.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Number of statements.
+    /// Returns the number of statements.
     pub fn len(&self) -> usize {
         self.statements.len()
     }
 
-    /// Whether there is no statement at all.
+    /// Returns `true` if the policy has no statements.
     pub fn is_empty(&self) -> bool {
         self.statements.is_empty()
     }
 
-    /// The policy parsed again from its text. Only explanations need the elements as they were written, so they are not kept.
+    /// Reparses the source text. The parsed document is not retained because only explanations need
+    /// it.
     pub fn document(&self) -> Option<PolicyDocument> {
         PolicyDocument::parse(&self.text, self.kind).ok()
     }
 
-    /// True if an allow names the action, for whatever resource and under whatever conditions.
+    /// Returns `true` if an allow statement matches the action, ignoring resources and conditions.
     pub fn may_allow(&self, request: &Request<'_>) -> bool {
         self.statements
             .iter()
             .any(|s| s.effect == crate::StatementEffect::Allow && s.covers_action(request))
     }
 
-    /// False if no allow can name an action of this service, whose name is in lower case. It looks at
-    /// the first letter of each pattern alone.
-    pub fn may_allow_in(&self, service: &str) -> bool {
+    /// Returns `false` if no allow statement can match an action of `service`, which must be
+    /// lowercase. This is a quick filter that checks only the first letter of each pattern.
+    pub fn may_allow_service(&self, service: &str) -> bool {
         let first = service.bytes().next();
         let fits = |pattern: &str| {
             matches!(pattern.bytes().next(), Some(b'*' | b'?')) || pattern.bytes().next() == first
@@ -89,9 +91,9 @@ impl CompiledPolicy {
         })
     }
 
-    /// True where a statement has a condition or a variable.
-    pub(crate) fn asks_for_context(&self) -> bool {
-        self.statements.iter().any(CompiledStatement::asks_for_context)
+    /// Returns `true` if any statement has a condition or a policy variable.
+    pub(crate) fn uses_context(&self) -> bool {
+        self.statements.iter().any(CompiledStatement::uses_context)
     }
 
     /// Returns the compiled statements in document order.
@@ -103,12 +105,13 @@ impl CompiledPolicy {
         self.index.get_or_init(|| StatementIndex::new(core::iter::once(&*self.statements)))
     }
 
-    /// Shows `hear` the statements of one policy that cover action and resource, until it breaks off; one may come more than once.
-    pub(crate) fn covering<'a>(
+    /// Calls `visit` for each statement that matches the action and resource, until it breaks. A
+    /// statement may be visited more than once.
+    pub(crate) fn for_each_candidate<'a>(
         policy: &'a Arc<Self>,
         request: &'a Request<'a>,
-        hear: impl FnMut(Candidate<'a>) -> ControlFlow<()>,
+        visit: impl FnMut(Candidate<'a>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        policy.index().covering(core::slice::from_ref(policy), request, hear)
+        policy.index().for_each_candidate(core::slice::from_ref(policy), request, visit)
     }
 }

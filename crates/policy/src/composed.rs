@@ -1,51 +1,56 @@
-//! A policy set under one index, for a caller who comes again.
+//! A policy set with a single combined index, for repeated evaluation.
 
 use core::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::{
     CompiledPolicy, Decision, Effect, PolicySet, Request,
-    decide::{rule, weigh},
+    decide::{apply_rules, combine},
     index::StatementIndex,
-    voices::{self, Hearing, Levels, Said, Voices},
+    type_results::{self, EvalContext, LevelResults, TypeResult, TypeResults},
 };
 
-/// A policy set whose identity policies, boundary and organizations' policies stand under one index.
+/// A policy set whose identity policies, permissions boundary and organization policies share one
+/// index.
 ///
-/// [`crate::authorize`] on a [`PolicySet`] searches each policy's own index; here all are searched at once, so that the time of a
-/// decision hardly depends on the number of policies. Composing costs about as much as compiling the policies did and the index is
-/// about as large as theirs: worth it for a caller who comes again. Nothing is cached, so nothing can be stale: compose anew when
-/// the set changes. Session policies stand apart; endpoint and resource have one policy each, which has its own index.
+/// [`crate::authorize`] searches each policy of a [`PolicySet`] separately. With a combined index,
+/// evaluation time barely depends on the number of policies. Composing takes about as much time and
+/// memory as compiling the policies, so it pays off for principals that make repeated requests.
+/// Decisions are not cached; compose again when the set changes. Session, endpoint and resource
+/// policies keep separate indexes.
 ///
 /// ```
 /// use tidegate_policy::*;
 ///
-/// let everything = aws_managed::compiled("arn:aws:iam::aws:policy/AdministratorAccess").ok_or("not shipped")?;
-/// let composed = ComposedPolicies::new(PolicySet { identity: vec![everything], ..PolicySet::default() });
+/// let arn = "arn:aws:iam::aws:policy/AdministratorAccess";
+/// let admin = aws_managed::compiled(arn).ok_or("policy not found")?;
+/// let set = PolicySet { identity: vec![admin], ..PolicySet::default() };
+/// let composed = ComposedPolicies::new(set);
 /// let principal = Principal::user("123456789012".parse()?, "/", "ada", "AIDA1234567890EXAMPLE");
 /// let (action, context) = (Action::parse("s3:GetObject")?, Context::default());
-/// assert!(composed.authorize(&Request::new(&principal, &action, "arn:aws:s3:::photos/cat.jpg", &context)).is_allowed());
+/// let request = Request::new(&principal, &action, "arn:aws:s3:::photos/cat.jpg", &context);
+/// assert!(composed.authorize(&request).is_allowed());
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
 pub struct ComposedPolicies {
     set: PolicySet,
-    own: Arc<OwnIndex>,
+    principal_index: Arc<PrincipalIndex>,
     session: Option<Arc<StatementIndex>>,
 }
 
-/// The part that a policy plays, in the order in which a deny is reported.
+/// A policy's role in the set, in the order in which denies are reported.
 #[derive(Clone, Copy, Debug)]
-enum Part {
-    /// Of this level.
+enum PolicyRole {
+    /// An RCP at the given organization level.
     ResourceControl(usize),
-    /// Of this level.
+    /// An SCP at the given organization level.
     ServiceControl(usize),
     Identity,
     Boundary,
 }
 
-impl Part {
+impl PolicyRole {
     fn rank(self) -> usize {
         match self {
             Self::ResourceControl(_) => 0,
@@ -57,156 +62,161 @@ impl Part {
 }
 
 #[derive(Debug)]
-struct OwnIndex {
+struct PrincipalIndex {
     policies: Box<[Arc<CompiledPolicy>]>,
-    /// One for each policy; `None` where nobody else speaks than the identity policies.
-    parts: Option<Box<[Part]>>,
+    /// The role of each policy, or `None` if the set has only identity policies.
+    roles: Option<Box<[PolicyRole]>>,
     index: StatementIndex,
 }
 
-impl OwnIndex {
+impl PrincipalIndex {
     fn new(set: &PolicySet) -> Self {
-        let levels = |levels: &[Vec<Arc<CompiledPolicy>>], part: fn(usize) -> Part| {
+        let levels = |levels: &[Vec<Arc<CompiledPolicy>>], role: fn(usize) -> PolicyRole| {
             let level = |(level, policies): (usize, &Vec<Arc<CompiledPolicy>>)| {
-                policies.iter().map(|policy| (Arc::clone(policy), part(level))).collect::<Vec<_>>()
+                policies.iter().map(|policy| (Arc::clone(policy), role(level))).collect::<Vec<_>>()
             };
             levels.iter().enumerate().flat_map(level).collect::<Vec<_>>()
         };
-        let identity = set.identity.iter().map(|policy| (Arc::clone(policy), Part::Identity));
-        let boundary = set.boundary.iter().map(|policy| (Arc::clone(policy), Part::Boundary));
-        let (policies, parts): (Vec<_>, Vec<_>) = identity
+        let identity = set.identity.iter().map(|policy| (Arc::clone(policy), PolicyRole::Identity));
+        let boundary = set.boundary.iter().map(|policy| (Arc::clone(policy), PolicyRole::Boundary));
+        let (policies, roles): (Vec<_>, Vec<_>) = identity
             .chain(boundary)
-            .chain(levels(&set.service_control, Part::ServiceControl))
-            .chain(levels(&set.resource_control, Part::ResourceControl))
+            .chain(levels(&set.service_control, PolicyRole::ServiceControl))
+            .chain(levels(&set.resource_control, PolicyRole::ResourceControl))
             .unzip();
         let index = StatementIndex::new(policies.iter().map(|policy| policy.statements()));
-        // A level of an organization counts even where it has no policies.
+        // An organization level matters even if it has no policies.
         let only_identity = set.boundary.is_none()
             && set.service_control.is_empty()
             && set.resource_control.is_empty();
-        let parts = (!only_identity).then(|| parts.into());
-        Self { policies: policies.into(), parts, index }
+        let roles = (!only_identity).then(|| roles.into());
+        Self { policies: policies.into(), roles, index }
     }
 
     /// Evaluates every policy in this index.
-    fn ask<'a>(
+    fn evaluate<'a>(
         &'a self,
         set: &PolicySet,
-        parts: &[Part],
-        voices: &mut Voices<'a>,
-        hearing: Hearing<'a>,
+        roles: &[PolicyRole],
+        results: &mut TypeResults<'a>,
+        eval: EvalContext<'a>,
     ) {
-        let request = hearing.request;
-        let (mut service, mut resource) = (Levels::default(), Levels::default());
-        let by_service =
-            !set.service_control.is_empty() && voices::bound_by_service_control(request);
-        let by_resource =
-            !set.resource_control.is_empty() && voices::bound_by_resource_control(request);
-        let mut boundary = Said::default();
-        // Behind a deny only those matter that are reported before it.
-        let mut matters = usize::MAX;
-        // A break only says that a deny was found, which is also noted.
-        let _ = self.index.covering(&self.policies, request, |candidate| {
-            let part = parts.get(candidate.place).copied().unwrap_or(Part::Identity);
-            if part.rank() >= matters {
+        let request = eval.request;
+        let (mut service, mut resource) = (LevelResults::default(), LevelResults::default());
+        let scps_apply = !set.service_control.is_empty() && type_results::scps_apply(request);
+        let rcps_apply = !set.resource_control.is_empty() && type_results::rcps_apply(request);
+        let mut boundary = TypeResult::default();
+        // After a deny, only policy types that are reported before it can change the result.
+        let mut rank_limit = usize::MAX;
+        // A break only signals a deny, which is already recorded.
+        let _ = self.index.for_each_candidate(&self.policies, request, |candidate| {
+            let role = roles.get(candidate.policy_index).copied().unwrap_or(PolicyRole::Identity);
+            if role.rank() >= rank_limit {
                 return ControlFlow::Continue(());
             }
-            let heard = match part {
-                Part::Identity => voices.identity.hear(candidate, hearing),
-                Part::Boundary => boundary.hear(candidate, hearing),
-                Part::ServiceControl(level) if by_service => {
-                    service.hear(level, candidate, hearing)
+            let flow = match role {
+                PolicyRole::Identity => results.identity.visit(candidate, eval),
+                PolicyRole::Boundary => boundary.visit(candidate, eval),
+                PolicyRole::ServiceControl(level) if scps_apply => {
+                    service.visit(level, candidate, eval)
                 }
-                Part::ResourceControl(level) if by_resource => {
-                    resource.hear(level, candidate, hearing)
+                PolicyRole::ResourceControl(level) if rcps_apply => {
+                    resource.visit(level, candidate, eval)
                 }
-                Part::ServiceControl(_) | Part::ResourceControl(_) => ControlFlow::Continue(()),
+                PolicyRole::ServiceControl(_) | PolicyRole::ResourceControl(_) => {
+                    ControlFlow::Continue(())
+                }
             };
-            if heard.is_break() {
-                matters = part.rank();
+            if flow.is_break() {
+                rank_limit = role.rank();
             }
-            if matters == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if rank_limit == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
-        if hearing.bounded {
-            voices.boundary = Some(boundary);
+        if eval.has_boundary {
+            results.boundary = Some(boundary);
         }
-        if by_service {
-            voices.service_control = Some(service.together(set.service_control.len()));
+        if scps_apply {
+            results.service_control = Some(service.combine(set.service_control.len()));
         }
-        if by_resource {
-            voices.resource_control = Some(resource.together(set.resource_control.len()));
+        if rcps_apply {
+            results.resource_control = Some(resource.combine(set.resource_control.len()));
         }
     }
 }
 
 impl ComposedPolicies {
-    /// Composes a set.
+    /// Builds the combined index for `set`.
     pub fn new(set: PolicySet) -> Self {
-        set.prepare_apart();
-        let own = Arc::new(OwnIndex::new(&set));
+        set.prepare_standalone();
+        let principal_index = Arc::new(PrincipalIndex::new(&set));
         let session = set.session.as_deref().and_then(session_index);
-        Self { set, own, session }
+        Self { set, principal_index, session }
     }
 
-    /// The same limited by session policies. The caller's index is shared; only several session policies need one of their own.
+    /// Returns a copy restricted by session policies. The combined index is shared.
     #[must_use]
     pub fn with_session(&self, session: Vec<Arc<CompiledPolicy>>) -> Self {
         let index = session_index(&session);
         let set = PolicySet { session: Some(session), ..self.set.clone() };
-        Self { set, own: Arc::clone(&self.own), session: index }
+        Self { set, principal_index: Arc::clone(&self.principal_index), session: index }
     }
 
-    /// The policies.
+    /// Returns the underlying policy set.
     pub fn set(&self) -> &PolicySet {
         &self.set
     }
 
-    /// Decides, with the same effect and the same type that denies as [`crate::authorize`] on the set.
+    /// Evaluates a request. The effect and the denying policy type match those of
+    /// [`crate::authorize`].
     pub fn authorize(&self, request: &Request<'_>) -> Decision {
-        self.authorize_on(self.set.resource.as_ref(), request)
+        self.authorize_with_resource_policy(self.set.resource.as_ref(), request)
     }
 
-    /// Decides with this resource's policy in place of the set's. The resource control policies stay those of the set: the resource's
-    /// account must stand at the same place of the organization.
-    pub fn authorize_on(
+    /// Evaluates a request with `resource` in place of the set's resource-based policy. The set's
+    /// RCPs still apply, so the resource's account must have the same organization path.
+    pub fn authorize_with_resource_policy(
         &self,
         resource: Option<&Arc<CompiledPolicy>>,
         request: &Request<'_>,
     ) -> Decision {
-        let mut voices = Voices::silence(resource);
-        self.hear(&mut voices, resource, request);
-        weigh(&voices, request)
+        let mut results = TypeResults::new(resource);
+        self.evaluate(&mut results, resource, request);
+        combine(&results, request)
     }
 
-    /// The effect alone, for who does not ask for the reasons: a little faster than [`ComposedPolicies::authorize`].
+    /// Returns only the effect, which is slightly faster than [`ComposedPolicies::authorize`].
     pub fn effect(&self, request: &Request<'_>) -> Effect {
         let resource = self.set.resource.as_ref();
-        let mut voices = Voices::silence(resource);
-        self.hear(&mut voices, resource, request);
-        rule(&voices, request, |_| {}).0
+        let mut results = TypeResults::new(resource);
+        self.evaluate(&mut results, resource, request);
+        apply_rules(&results, request, |_| {}).0
     }
 
-    fn hear<'a>(
+    fn evaluate<'a>(
         &'a self,
-        voices: &mut Voices<'a>,
+        results: &mut TypeResults<'a>,
         resource: Option<&'a Arc<CompiledPolicy>>,
         request: &'a Request<'a>,
     ) {
-        let hearing = self.set.hearing(request);
-        if let Some(parts) = &self.own.parts {
-            self.own.ask(&self.set, parts, voices, hearing);
+        let eval = self.set.eval_context(request);
+        if let Some(roles) = &self.principal_index.roles {
+            self.principal_index.evaluate(&self.set, roles, results, eval);
         } else {
-            voices.identity = Said::by_all(&self.own.policies, &self.own.index, hearing);
+            results.identity = TypeResult::evaluate_indexed(
+                &self.principal_index.policies,
+                &self.principal_index.index,
+                eval,
+            );
         }
-        self.set.hear_resource(voices, resource, hearing);
-        voices.session = self.set.session.as_ref().map(|policies| match &self.session {
-            Some(index) => Said::by_all(policies, index, hearing),
-            None => Said::by_each(policies, hearing),
+        self.set.evaluate_resource(results, resource, eval);
+        results.session = self.set.session.as_ref().map(|policies| match &self.session {
+            Some(index) => TypeResult::evaluate_indexed(policies, index, eval),
+            None => TypeResult::evaluate_each(policies, eval),
         });
     }
 }
 
-/// One index over several session policies; one alone has its own.
+/// Builds a combined index if there are several session policies.
 fn session_index(policies: &[Arc<CompiledPolicy>]) -> Option<Arc<StatementIndex>> {
     let statements = policies.iter().map(|policy| policy.statements());
     (policies.len() > 1).then(|| Arc::new(StatementIndex::new(statements)))

@@ -1,11 +1,11 @@
-//! One condition: an operator, a key and the values it is compared with, typed when the policy is compiled.
+//! Compiled conditions. Policy values are converted to the operator's type at compile time.
 
 use crate::{
     Operator, Request, base64,
-    deliberate::{Bug, bug},
     document::ConditionEntry,
+    injected_bugs::{Bug, bug},
     key::{Key, Values},
-    network::{Network, decimal, parse_address},
+    network::{Network, parse_address, parse_zero_padded},
     operator::{Comparison, Order, Qualifier},
     rules::Rules,
     template::Template,
@@ -20,60 +20,60 @@ pub struct Condition {
     operator: Operator,
     /// The condition key.
     pub key: Key,
-    wanted: Wanted,
-    /// The listed values under [`Rules::Strict`], if they differ.
-    strict: Option<Box<Wanted>>,
-    /// True where [`Rules`] can differ in whether it holds.
+    expected: PolicyValues,
+    /// The policy values under [`Rules::Strict`], if they differ.
+    strict: Option<Box<PolicyValues>>,
+    /// Whether the result can depend on the [`Rules`] in use.
     depends_on_rules: bool,
-    /// The cost of comparing one value with all listed values, apart from wildcard matching.
+    /// The cost of comparing one request value with all policy values, excluding wildcard matching.
     steps_per_value: usize,
 }
 
-/// The listed values in the type that the operator compares.
+/// The policy values, parsed as the operator's type.
 #[derive(Clone, Debug)]
-enum Wanted {
+enum PolicyValues {
     Equals(Box<[Template]>),
     EqualsIgnoringCase(Box<[Template]>),
     Like(Box<[Template]>),
     Arn(Box<[Template]>),
-    Number(Order, Typed<f64>),
-    Date(Order, Typed<i64>),
-    Bool(Typed<bool>),
-    Binary(Typed<Box<[u8]>>),
-    Address(Typed<Network>),
-    Absent(Typed<bool>),
+    Number(Order, ParsedValues<f64>),
+    Date(Order, ParsedValues<i64>),
+    Bool(ParsedValues<bool>),
+    Binary(ParsedValues<Box<[u8]>>),
+    Address(ParsedValues<Network>),
+    Absent(ParsedValues<bool>),
 }
 
-/// Listed values that could be read, and whether there are others.
+/// The policy values that parsed, and whether any did not.
 #[derive(Clone, Debug)]
-struct Typed<T> {
+struct ParsedValues<T> {
     values: Box<[T]>,
-    unreadable: bool,
+    has_invalid: bool,
 }
 
-impl<T> Typed<T> {
-    fn new(listed: &[Box<str>], read: impl Fn(&str) -> Option<T>) -> Self {
-        let values: Box<[T]> = listed.iter().filter_map(|text| read(text)).collect();
-        Self { unreadable: values.len() < listed.len(), values }
+impl<T> ParsedValues<T> {
+    fn new(listed: &[Box<str>], parse: impl Fn(&str) -> Option<T>) -> Self {
+        let values: Box<[T]> = listed.iter().filter_map(|text| parse(text)).collect();
+        Self { has_invalid: values.len() < listed.len(), values }
     }
 
-    /// Whether a listed value matches; unknown where it could be one that can't be read.
+    /// Tests whether any policy value matches. Unknown if none does and some value was invalid.
     fn any(&self, matches: impl Fn(&T) -> bool) -> Truth {
         if self.values.iter().any(matches) {
             Truth::True
-        } else if self.unreadable && !bug(Bug::UnreadableIsNoMatch) {
+        } else if self.has_invalid && !bug(Bug::UnreadableIsNoMatch) {
             Truth::Unknown
         } else {
             Truth::False
         }
     }
 
-    /// The same for a value of the request, where that can be read.
+    /// Compares a request value, which is `None` if invalid, with the policy values.
     fn compare<A>(&self, actual: Option<A>, matches: impl Fn(&A, &T) -> bool) -> Truth {
         match actual {
-            Some(actual) => self.any(|wanted| matches(&actual, wanted)),
+            Some(actual) => self.any(|expected| matches(&actual, expected)),
             None if bug(Bug::UnreadableIsNoMatch) => Truth::False,
-            // Without a listed value there is nothing that it could be.
+            // With no policy values, even an invalid request value cannot match.
             None => self
                 .any(|_| false)
                 .max(self.values.first().map_or(Truth::False, |_| Truth::Unknown)),
@@ -81,35 +81,35 @@ impl<T> Typed<T> {
     }
 }
 
-impl Wanted {
+impl PolicyValues {
     fn new(entry: &ConditionEntry, variables: bool, rules: Rules) -> Self {
         let values = &entry.values;
         let texts = || -> Box<[Template]> {
-            let read = |text: &str| match Template::strict(text, variables) {
+            let parse = |text: &str| match Template::strict(text, variables) {
                 Some(strict) if rules != Rules::Aws => strict,
                 _ => Template::new(text, variables),
             };
-            values.iter().map(|text| read(text)).collect()
+            values.iter().map(|text| parse(text)).collect()
         };
-        // AWS takes any variable for `false` here.
+        // AWS treats any variable as `false` here.
         let flag = |text: &str| {
             let variable = rules == Rules::Aws && variables && text.contains("${");
             if variable { Some(false) } else { boolean(text) }
         };
         let network = |text: &str| {
-            Network::parse(text).or_else(|| decimal(text).filter(|_| rules == Rules::Aws))
+            Network::parse(text).or_else(|| parse_zero_padded(text).filter(|_| rules == Rules::Aws))
         };
         match entry.operator.comparison {
             Comparison::StringEquals => Self::Equals(texts()),
             Comparison::StringEqualsIgnoreCase => Self::EqualsIgnoringCase(texts()),
             Comparison::StringLike => Self::Like(texts()),
             Comparison::ArnLike => Self::Arn(texts()),
-            Comparison::Numeric(order) => Self::Number(order, Typed::new(values, number)),
-            Comparison::Date(order) => Self::Date(order, Typed::new(values, parse_date)),
-            Comparison::Bool => Self::Bool(Typed::new(values, flag)),
-            Comparison::BinaryEquals => Self::Binary(Typed::new(values, base64::decode)),
-            Comparison::IpAddress => Self::Address(Typed::new(values, network)),
-            Comparison::Null => Self::Absent(Typed::new(values, flag)),
+            Comparison::Numeric(order) => Self::Number(order, ParsedValues::new(values, number)),
+            Comparison::Date(order) => Self::Date(order, ParsedValues::new(values, parse_date)),
+            Comparison::Bool => Self::Bool(ParsedValues::new(values, flag)),
+            Comparison::BinaryEquals => Self::Binary(ParsedValues::new(values, base64::decode)),
+            Comparison::IpAddress => Self::Address(ParsedValues::new(values, network)),
+            Comparison::Null => Self::Absent(ParsedValues::new(values, flag)),
         }
     }
 }
@@ -119,69 +119,75 @@ impl Condition {
     pub fn new(entry: &ConditionEntry, variables: bool) -> Self {
         let values = &entry.values;
         let variables = variables
-            && (entry.operator.takes_variables()
+            && (entry.operator.supports_variables()
                 || matches!(entry.operator.comparison, Comparison::Bool | Comparison::Null));
         let differs = |text: &str| match entry.operator.comparison {
             Comparison::Bool | Comparison::Null => variables && text.contains("${"),
-            Comparison::IpAddress => Network::parse(text).is_none() && decimal(text).is_some(),
+            Comparison::IpAddress => {
+                Network::parse(text).is_none() && parse_zero_padded(text).is_some()
+            }
             _ => Template::strict(text, variables).is_some(),
         };
         let differs = values.iter().any(|text| differs(text));
-        let wanted = Wanted::new(entry, variables, Rules::Aws);
+        let expected = PolicyValues::new(entry, variables, Rules::Aws);
         let depends = |list: &[Template], is_arn| {
             list.iter().any(|template| template.depends_on_rules(is_arn))
         };
         let depends_on_rules = differs
-            || match &wanted {
-                Wanted::Like(list) => depends(list, false),
-                Wanted::Arn(list) => depends(list, true),
+            || match &expected {
+                PolicyValues::Like(list) => depends(list, false),
+                PolicyValues::Arn(list) => depends(list, true),
                 _ => false,
             };
         Self {
             operator: entry.operator,
             key: Key::new(&entry.key),
-            wanted,
-            strict: differs.then(|| Box::new(Wanted::new(entry, variables, Rules::Strict))),
+            expected,
+            strict: differs.then(|| Box::new(PolicyValues::new(entry, variables, Rules::Strict))),
             depends_on_rules,
             steps_per_value: values.iter().map(|value| 4 + value.len() / 4).sum(),
         }
     }
 
-    /// The listed values that may hold variables.
+    /// Returns the policy values that may contain variables.
     pub fn templates(&self) -> &[Template] {
-        match &self.wanted {
-            Wanted::Equals(list)
-            | Wanted::EqualsIgnoringCase(list)
-            | Wanted::Like(list)
-            | Wanted::Arn(list) => list,
+        match &self.expected {
+            PolicyValues::Equals(list)
+            | PolicyValues::EqualsIgnoringCase(list)
+            | PolicyValues::Like(list)
+            | PolicyValues::Arn(list) => list,
             _ => &[],
         }
     }
 
-    /// Whether the condition can be unknown: values of its type can be unreadable.
+    /// Returns `true` if the operator's values can fail to parse, which makes the result unknown.
     pub fn can_be_unknown(&self) -> bool {
-        !matches!(self.wanted, Wanted::Equals(_) | Wanted::EqualsIgnoringCase(_) | Wanted::Like(_))
+        !matches!(
+            self.expected,
+            PolicyValues::Equals(_) | PolicyValues::EqualsIgnoringCase(_) | PolicyValues::Like(_)
+        )
     }
 
-    /// Whether the condition holds for a request; unknown where a value can't be read.
+    /// Evaluates the condition. The result is unknown if a value cannot be parsed.
     ///
-    /// Listed values are joined by or; a negated operator holds when none of them matches. A missing key fails a positive operator
-    /// and satisfies a negated one, one with `IfExists` and `ForAllValues`. For the set operators an empty value is no value. Without a
-    /// set operator nothing matches a key of several values, not even of one.
+    /// Policy values are `ORed`, and a negated operator is true when none matches. A missing key
+    /// fails a positive operator but satisfies negated operators, `IfExists` and `ForAllValues`.
+    /// Set operators ignore empty strings. Without a set operator, a multivalued key never matches,
+    /// even if it has only one value.
     #[inline]
-    pub fn holds(&self, request: &Request<'_>) -> Truth {
-        let truth = self.judge(request, Rules::Aws);
+    pub fn evaluate(&self, request: &Request<'_>) -> Truth {
+        let truth = self.evaluate_with(request, Rules::Aws);
         if truth == Truth::False && self.depends_on_rules {
             // A deny also applies if the strict rules match.
-            return self.judge(request, Rules::Strict).min(Truth::Unknown);
+            return self.evaluate_with(request, Rules::Strict).min(Truth::Unknown);
         }
         truth
     }
 
-    fn judge(&self, request: &Request<'_>, rules: Rules) -> Truth {
-        let wanted = match &self.strict {
+    fn evaluate_with(&self, request: &Request<'_>, rules: Rules) -> Truth {
+        let expected = match &self.strict {
             Some(strict) if rules != Rules::Aws => strict,
-            _ => &self.wanted,
+            _ => &self.expected,
         };
         let budget = request.budget;
         if !budget.spend(request.context.lookup_cost()) {
@@ -193,13 +199,13 @@ impl Condition {
         if !budget.spend(values.map_or(0, cost)) {
             return Truth::Unknown;
         }
-        if let Wanted::Absent(wanted) = wanted {
+        if let PolicyValues::Absent(expected) = expected {
             let absent = values.is_none_or(|v| v.iter().next().is_none());
-            return wanted.any(|wanted| *wanted == absent);
+            return expected.any(|expected| *expected == absent);
         }
         let operator = self.operator;
         let matches =
-            |actual: &str| self.matches(wanted, actual, request, rules).not_if(operator.negated);
+            |actual: &str| self.matches(expected, actual, request, rules).not_if(operator.negated);
         match (operator.qualifier, values) {
             (Qualifier::None, None) => {
                 let negated = operator.negated && !bug(Bug::MissingKeyFailsNegated);
@@ -212,7 +218,7 @@ impl Condition {
                 let truths = values.iter().map(matches);
                 if operator.negated { Truth::all(truths) } else { Truth::any(truths) }
             }
-            // AWS was not measured with a key that has no value.
+            // AWS's behavior for a key with no values has not been measured.
             (Qualifier::None, Some(Values::Many([]))) if operator.negated => Truth::Unknown,
             (Qualifier::None, Some(Values::Many(_))) => Truth::False,
             (qualifier, values) => {
@@ -224,10 +230,10 @@ impl Condition {
                     }
                     (Qualifier::ForAllValues, Some(_)) => Truth::all(set().map(matches)),
                     (_, None) => operator.if_exists.into(),
-                    // If one value is no ARN, none matches for sure.
+                    // If any value is not an ARN, no match is certain.
                     (_, Some(_))
                         if rules == Rules::Aws
-                            && matches!(wanted, Wanted::Arn(_))
+                            && matches!(expected, PolicyValues::Arn(_))
                             && !set().all(is_arn) =>
                     {
                         Truth::any(set().map(matches)).min(Truth::Unknown)
@@ -238,36 +244,42 @@ impl Condition {
         }
     }
 
-    /// Whether the values are keys of IAM's own tags.
-    fn is_of_iam_tags(&self, request: &Request<'_>) -> bool {
+    /// Returns `true` if the request values are keys of IAM tags, which are case-insensitive.
+    fn compares_iam_tag_keys(&self, request: &Request<'_>) -> bool {
         let is_listed = |name: &str| matches!(name, "aws:tagkeys" | "sts:transitivetagkeys");
-        request.context.is_of_iam_tags()
+        request.context.has_iam_tag_keys()
             && matches!(&self.key, Key::Context(name) if is_listed(name))
     }
 
-    /// Whether one value of the request equals one that is listed.
-    fn matches(&self, wanted: &Wanted, actual: &str, request: &Request<'_>, rules: Rules) -> Truth {
+    /// Tests whether one request value matches any policy value.
+    fn matches(
+        &self,
+        expected: &PolicyValues,
+        actual: &str,
+        request: &Request<'_>,
+        rules: Rules,
+    ) -> Truth {
         if !request.budget.spend(self.steps_per_value) {
             return Truth::Unknown;
         }
-        match wanted {
-            Wanted::Equals(list)
+        match expected {
+            PolicyValues::Equals(list)
                 if bug(Bug::ListedValuesAreNegatedOneByOne) && self.operator.negated =>
             {
                 (!list.iter().any(|w| !w.equals(actual, request))).into()
             }
-            Wanted::Equals(list) if self.is_of_iam_tags(request) => {
+            PolicyValues::Equals(list) if self.compares_iam_tag_keys(request) => {
                 list.iter().any(|w| w.equals_ignoring_case(actual, request)).into()
             }
-            Wanted::Like(list) if self.is_of_iam_tags(request) => {
+            PolicyValues::Like(list) if self.compares_iam_tag_keys(request) => {
                 list.iter().any(|w| w.like_ignoring_case(actual, request, rules)).into()
             }
-            Wanted::Equals(list) => list.iter().any(|w| w.equals(actual, request)).into(),
-            Wanted::EqualsIgnoringCase(list) => {
+            PolicyValues::Equals(list) => list.iter().any(|w| w.equals(actual, request)).into(),
+            PolicyValues::EqualsIgnoringCase(list) => {
                 list.iter().any(|w| w.equals_ignoring_case(actual, request)).into()
             }
-            Wanted::Like(list) => list.iter().any(|w| w.like(actual, request, rules)).into(),
-            Wanted::Arn(list) => {
+            PolicyValues::Like(list) => list.iter().any(|w| w.like(actual, request, rules)).into(),
+            PolicyValues::Arn(list) => {
                 let truth = Truth::any(list.iter().map(|w| w.arn_like(actual, request, rules)));
                 if bug(Bug::UnreadableIsNoMatch) {
                     (truth == Truth::True).into()
@@ -277,31 +289,32 @@ impl Condition {
                     truth
                 }
             }
-            Wanted::Number(order, list) => {
+            PolicyValues::Number(order, list) => {
                 list.compare(number(actual), |a, w| order.allows(a.partial_cmp(w)))
             }
-            Wanted::Date(order, list) => {
+            PolicyValues::Date(order, list) => {
                 list.compare(parse_date(actual), |a, w| order.allows(Some(a.cmp(w))))
             }
-            Wanted::Bool(list) => list.compare(boolean(actual), |a, w| a == w),
-            Wanted::Binary(list) => {
-                let readable = base64::is_valid(actual).then_some(actual);
-                list.compare(readable, |a, w| base64::decodes_to(a, w))
+            PolicyValues::Bool(list) => list.compare(boolean(actual), |a, w| a == w),
+            PolicyValues::Binary(list) => {
+                let valid = base64::is_valid(actual).then_some(actual);
+                list.compare(valid, |a, w| base64::decodes_to(a, w))
             }
-            Wanted::Address(list) => {
+            PolicyValues::Address(list) => {
                 let address = parse_address(actual);
                 let truth = list.compare(address, |a, network| network.contains(*a));
                 let other = |address| {
                     let known = &list.values;
-                    !known.is_empty() && !known.iter().any(|network| network.is_of_family(address))
+                    !known.is_empty()
+                        && !known.iter().any(|network| network.is_same_family(address))
                 };
-                let is_other = truth == Truth::False
+                let is_other_family = truth == Truth::False
                     && self.operator.negated
                     && rules == Rules::Aws
                     && address.is_some_and(other);
-                if is_other { Truth::Unknown } else { truth }
+                if is_other_family { Truth::Unknown } else { truth }
             }
-            Wanted::Absent(_) => Truth::False,
+            PolicyValues::Absent(_) => Truth::False,
         }
     }
 }

@@ -1,25 +1,24 @@
-//! What is known of a request besides who, what and on what: condition keys and their values.
+//! The request context: condition keys and their values.
 //!
-//! Values are text in the form in which policies write them; the operator of a condition gives them their type. That is AWS's model:
-//! a key has no type of its own when a decision is made.
+//! As in AWS, values are untyped strings. A condition's operator determines how they are parsed.
 
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use crate::catalogue;
+use crate::catalog;
 
-/// The value or values of one condition key, as text: numbers, booleans and dates in the form that policies write them.
+/// The value or values of a condition key. Numbers, booleans and dates use policy syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     /// A single-valued key.
     One(String),
-    /// A multivalued key, possibly of no value.
+    /// A multivalued key, which may be empty.
     Many(Vec<String>),
 }
 
 impl Value {
-    /// All values.
+    /// Returns all values.
     pub fn as_slice(&self) -> &[String] {
         match self {
             Self::One(value) => core::slice::from_ref(value),
@@ -52,21 +51,22 @@ impl From<Vec<String>> for Value {
     }
 }
 
-/// Condition keys with their values. Keys are compared without regard to case, tag keys too. The few keys of a usual request are
-/// stored in place.
+/// A map from condition keys to values. Keys, including tag keys, are case-insensitive. Small
+/// contexts are stored inline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Context {
     entries: SmallVec<[(Box<str>, Value); 4]>,
-    /// Whether it speaks before the principal and the resource do, as only a simulation's does.
-    first: bool,
-    /// Whether the keys of tags in it are keys of IAM's own tags: those have no case.
-    of_iam_tags: bool,
-    /// What holds of many requests, and was written once for all of them.
-    general: Option<Arc<Self>>,
+    /// Whether these entries override keys derived from the principal and resource. Simulation
+    /// only.
+    overrides: bool,
+    /// Whether the tag keys in this context belong to IAM tags, which are case-insensitive.
+    iam_tag_keys: bool,
+    /// Fallback entries shared by many requests.
+    fallback: Option<Arc<Self>>,
 }
 
 impl Context {
-    /// Sets `key`, in place of an earlier value.
+    /// Sets `key`, replacing any previous value.
     pub fn insert(&mut self, key: &str, value: impl Into<Value>) {
         let value = value.into();
         match self.entries.iter_mut().find(|(k, _)| k.eq_ignore_ascii_case(key)) {
@@ -75,29 +75,29 @@ impl Context {
         }
     }
 
-    /// Sets a key for which somebody outside the cluster speaks, such as an identity provider. A key that is there stays as it is, and keys
-    /// of AWS and its services are left out, whoever says them: a provider can't speak for the node, whatever its name.
+    /// Sets a key asserted by an external party, such as an identity provider. Existing keys and
+    /// keys in the `aws` or a service namespace are ignored, so that a provider cannot forge them.
     pub fn insert_claim(&mut self, key: &str, value: impl Into<Value>) {
         let prefix = key.split(':').next().unwrap_or_default();
         let is_word = prefix.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
         let reserved = prefix.eq_ignore_ascii_case("aws")
             || (is_word
                 && !prefix.eq_ignore_ascii_case("saml")
-                && catalogue::service(prefix).is_some());
+                && catalog::service(prefix).is_some());
         if !reserved && self.get(key).is_none() {
             self.insert(key, value);
         }
     }
 
-    /// The context with `key` set.
+    /// Returns the context with `key` set.
     #[must_use]
     pub fn with(mut self, key: &str, value: impl Into<Value>) -> Self {
         self.insert(key, value);
         self
     }
 
-    /// Removes the keys that `keep` rejects, which it receives in lower case. Keys that were put
-    /// behind this context with [`Self::over`] stay.
+    /// Removes the entries whose lowercase key `keep` rejects. Entries added with
+    /// [`Self::with_fallback`] are not affected.
     pub fn retain(&mut self, keep: impl Fn(&str) -> bool) {
         self.entries.retain(|(key, _)| keep(key));
     }
@@ -113,62 +113,61 @@ impl Context {
         values.map(|value| value.len() / 8 + 64).sum::<usize>() + 64 * self.entries.len()
     }
 
-    /// Says that the request puts tags of IAM on something or takes them off. `Team` and `TEAM` are one of them, so conditions on
-    /// `aws:TagKeys` compare them without regard to case.
-    pub fn speak_of_iam_tags(&mut self) {
-        self.of_iam_tags = true;
+    /// Marks the request as tagging or untagging an IAM resource. IAM tag keys are
+    /// case-insensitive, so conditions on `aws:TagKeys` then ignore case.
+    pub fn mark_iam_tag_keys(&mut self) {
+        self.iam_tag_keys = true;
     }
 
-    /// Whether the keys of tags in it have no case.
-    pub(crate) fn is_of_iam_tags(&self) -> bool {
-        self.of_iam_tags
+    /// Returns `true` if tag keys are compared case-insensitively.
+    pub(crate) fn has_iam_tag_keys(&self) -> bool {
+        self.iam_tag_keys
     }
 
-    /// The context with `general` behind it: what holds of many requests, where this one does not say
-    /// otherwise.
+    /// Returns the context with a shared fallback for keys that it does not set.
     #[must_use]
-    pub fn over(mut self, general: Arc<Self>) -> Self {
-        self.general = Some(general);
+    pub fn with_fallback(mut self, fallback: Arc<Self>) -> Self {
+        self.fallback = Some(fallback);
         self
     }
 
-    /// The values of `key`; `None` when the request has no such key.
+    /// Returns the values of `key`, or `None` if it is absent.
     pub fn get(&self, key: &str) -> Option<&Value> {
         let own = self.entries.iter().find(|(k, _)| k.eq_ignore_ascii_case(key)).map(|(_, v)| v);
-        own.or_else(|| self.general.as_ref()?.get(key))
+        own.or_else(|| self.fallback.as_ref()?.get(key))
     }
 
-    /// The values of a key that is in lower case already.
+    /// Like `get`, for a key that is already lowercase.
     pub(crate) fn get_lower(&self, key: &str) -> Option<&Value> {
         let own = self.entries.iter().find(|(k, _)| **k == *key).map(|(_, v)| v);
-        own.or_else(|| self.general.as_ref()?.get_lower(key))
+        own.or_else(|| self.fallback.as_ref()?.get_lower(key))
     }
 
-    /// The same for a simulation: what it says of a key goes before what follows from the principal or the resource. No request that
-    /// somebody makes is ever decided with such a context.
+    /// Makes the entries override keys derived from the principal and resource. Only for
+    /// simulations; never use it to authorize a real request.
     #[must_use]
-    pub(crate) fn speaking_first(mut self) -> Self {
-        self.first = true;
+    pub(crate) fn into_overriding(mut self) -> Self {
+        self.overrides = true;
         self
     }
 
-    /// Whether it speaks before the principal and the resource do.
-    pub(crate) fn speaks_first(&self) -> bool {
-        self.first
+    /// Returns `true` if the entries override keys derived from the principal and resource.
+    pub(crate) fn is_overriding(&self) -> bool {
+        self.overrides
     }
 
-    /// All keys in lower case with their values, in the order in which they were set; then the general
-    /// ones.
+    /// Iterates over the lowercase keys and their values in insertion order, followed by the
+    /// fallback entries.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Value)> {
         let mut all: Vec<(&str, &Value)> = self.entries.iter().map(|(k, v)| (&**k, v)).collect();
-        let mut general = self.general.as_deref();
-        while let Some(context) = general {
+        let mut fallback = self.fallback.as_deref();
+        while let Some(context) = fallback {
             for (key, value) in &context.entries {
                 if all.iter().all(|(known, _)| **known != **key) {
                     all.push((key, value));
                 }
             }
-            general = context.general.as_deref();
+            fallback = context.fallback.as_deref();
         }
         all.into_iter()
     }
@@ -179,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_one_whatever_their_case_and_the_last_value_stays() {
+    fn insert_replaces_ignoring_case() {
         let mut context = Context::default()
             .with("aws:SourceIp", "10.0.0.1")
             .with("s3:TagKeys", vec!["a".to_owned()]);
@@ -194,9 +193,9 @@ mod tests {
     }
 
     #[test]
-    fn what_holds_of_many_requests_stands_behind_what_one_says() {
+    fn own_entries_shadow_fallback() {
         let times = Arc::new(Context::default().with("aws:EpochTime", "7").with("a:b", "general"));
-        let mut context = Context::default().with("A:B", "own").over(times);
+        let mut context = Context::default().with("A:B", "own").with_fallback(times);
         assert_eq!(context.get("aws:epochtime"), Some(&Value::from("7")));
         assert_eq!(context.get("a:b"), Some(&Value::from("own")));
         assert_eq!(context.iter().map(|(k, _)| k).collect::<Vec<_>>(), ["a:b", "aws:epochtime"]);
@@ -206,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_replaces_nothing_and_is_no_key_of_a_service() {
+    fn claim_cannot_set_existing_or_reserved_keys() {
         let mut context = Context::default().with("aws:SourceIp", "10.0.0.1");
         let known = context.clone();
         for key in

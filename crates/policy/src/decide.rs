@@ -1,6 +1,7 @@
-//! The decision: which effect a set of policies has on one request.
+//! Authorization decisions.
 //!
-//! Each type of policy is asked on its own ([`Voices`]); [`weigh`] joins their answers by AWS's rules, and is all of the rules.
+//! Each policy type is evaluated separately into [`TypeResults`]. [`combine`] then applies AWS's
+//! policy evaluation logic to those results.
 
 use std::sync::Arc;
 
@@ -8,39 +9,38 @@ use smallvec::SmallVec;
 
 use crate::{
     CompiledPolicy, PolicySet, PolicyType, PrincipalKind, Request,
-    deliberate::{Bug, bug},
     document::line_and_column,
-    principal_element::Named,
-    voices::{Found, Said, Voices},
+    injected_bugs::{Bug, bug},
+    principal_element::PrincipalMatch,
+    type_results::{AppliedStatement, TypeResult, TypeResults},
 };
 
-/// The outcome.
+/// The outcome of evaluating a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Effect {
-    /// It may be done.
+    /// The request is allowed.
     Allow,
-    /// Nothing allows it.
+    /// A required allow is missing.
     ImplicitDeny,
-    /// A statement denies it.
+    /// A deny statement applies.
     ExplicitDeny,
 }
 
-/// One statement of one policy.
+/// A reference to a statement in a compiled policy.
 #[derive(Clone, Debug)]
 pub struct StatementRef {
-    /// The policy.
     pub policy: Arc<CompiledPolicy>,
-    /// The statement's place in it, from 0.
+    /// The zero-based index of the statement.
     pub index: usize,
 }
 
 impl StatementRef {
-    /// The statement's name.
+    /// Returns the statement's `Sid`.
     pub fn sid(&self) -> Option<&str> {
         self.policy.statements().get(self.index).and_then(|s| s.sid.as_deref())
     }
 
-    /// Line and column, from 1, where the statement starts in the policy's text.
+    /// Returns the one-based line and column at which the statement starts.
     pub fn start(&self) -> (usize, usize) {
         let found = self.policy.statements().get(self.index).map(|statement| {
             let start = || line_and_column(self.policy.text(), statement.span.start);
@@ -49,143 +49,147 @@ impl StatementRef {
         found.unwrap_or((1, 1))
     }
 
-    /// Line and column, from 1, where the statement starts and ends in the policy's text.
+    /// Returns the one-based line and column of the statement's start and end.
     pub fn position(&self) -> ((usize, usize), (usize, usize)) {
         let span = self.policy.statements().get(self.index).map(|s| s.span).unwrap_or_default();
-        let place = |offset| line_and_column(self.policy.text(), offset);
-        (place(span.start), place(span.end))
+        let locate = |offset| line_and_column(self.policy.text(), offset);
+        (locate(span.start), locate(span.end))
     }
 }
 
-/// As many types of policy as can have to allow one request.
-const TYPES: usize = 7;
+/// Maximum number of policy types that must allow a request.
+const MAX_POLICY_TYPES: usize = 7;
 
-/// A decision and what decided it.
+/// An authorization decision and the statements that determined it.
 #[derive(Clone, Debug)]
 pub struct Decision {
-    /// The outcome.
     pub effect: Effect,
-    /// The type of policy that denied, or that did not allow. `None` when allowed.
+    /// The policy type that denied the request or lacked an allow. `None` if allowed.
     pub policy_type: Option<PolicyType>,
-    /// The statements that decided: the deny, or one allow of each type that had to allow.
-    pub statements: SmallVec<[StatementRef; TYPES]>,
+    /// The matching deny, or one allow from each policy type that had to allow.
+    pub statements: SmallVec<[StatementRef; MAX_POLICY_TYPES]>,
 }
 
 impl Decision {
-    /// Whether it may be done.
+    /// Returns `true` if the request is allowed.
     pub fn is_allowed(&self) -> bool {
         self.effect == Effect::Allow
     }
 }
 
-/// Decides. An explicit deny anywhere wins; else every type of policy that limits the caller must allow, and one that grants.
+/// Evaluates `request` against `set`. An explicit deny always wins. Otherwise, some policy must
+/// grant access and every restricting policy type must allow it.
 ///
-/// Nothing is allocated. Time grows with the number of policies (not of their statements), hardly at all with
-/// [`crate::ComposedPolicies`].
+/// Does not allocate. Time grows with the number of policies rather than statements. Use
+/// [`crate::ComposedPolicies`] for large sets.
 pub fn authorize(set: &PolicySet, request: &Request<'_>) -> Decision {
-    weigh(&set.voices(request), request)
+    combine(&set.evaluate(request), request)
 }
 
-/// Decides on what was said, and notes who decided.
-pub(crate) fn weigh(voices: &Voices<'_>, request: &Request<'_>) -> Decision {
+/// Combines per-type results into a decision that includes the determining statements.
+pub(crate) fn combine(results: &TypeResults<'_>, request: &Request<'_>) -> Decision {
     let mut decision =
         Decision { effect: Effect::Allow, policy_type: None, statements: SmallVec::new() };
-    let note = |found: Found<'_>| {
+    let record = |found: AppliedStatement<'_>| {
         let policy = Arc::clone(found.policy);
         decision.statements.push(StatementRef { policy, index: found.number });
     };
-    (decision.effect, decision.policy_type) = rule(voices, request, note);
+    (decision.effect, decision.policy_type) = apply_rules(results, request, record);
     if decision.effect == Effect::ImplicitDeny {
-        // An allow that did not suffice decided nothing.
+        // Allows are irrelevant to an implicit deny.
         decision.statements.clear();
     }
     decision
 }
 
-/// The rules (AWS, "Policy evaluation logic"), in the order in which AWS names the type that denies.
+/// Applies AWS's rules ("Policy evaluation logic"), in the order in which AWS reports denials.
 ///
-/// 1. An explicit deny of any type denies.
-/// 2. What limits everybody must allow: every level of the resource's organization, every level of the caller's, the endpoint.
-/// 3. Where the resource has the last word, its policy must allow: a resource of another account, a role's trust policy, a resource
-///    that is marked so, a caller who has no account of its own.
+/// 1. An explicit deny in any policy denies the request.
+/// 2. Every RCP level, every SCP level and the VPC endpoint policy must allow.
+/// 3. The resource-based policy must allow for cross-account access, trust policies, resources
+///    flagged as requiring it, and callers without an account.
 /// 4. A caller without an account needs nothing else.
-/// 5. Every other type that limits the caller must allow, save what the resource's policy waives by naming the caller. The root user
-///    needs no identity policy and has no boundary.
+/// 5. Every other applicable type must allow, unless the resource-based policy waives it by naming
+///    the caller. The root user needs no identity policy and has no permissions boundary.
 ///
-/// The type that denies is named with the effect. `note` is shown the deny, or an allow of everybody who was asked and allows.
-pub(crate) fn rule<'a>(
-    voices: &Voices<'a>,
+/// Returns the effect and the denying policy type. Calls `record` with the deny, or with one allow
+/// per required type.
+pub(crate) fn apply_rules<'a>(
+    results: &TypeResults<'a>,
     request: &Request<'_>,
-    mut note: impl FnMut(Found<'a>),
+    mut record: impl FnMut(AppliedStatement<'a>),
 ) -> (Effect, Option<PolicyType>) {
     if request.budget.is_exhausted() {
         // A deny may have been skipped. The caller must discard this result; if it forgets to,
         // the request still fails closed.
         return (Effect::ImplicitDeny, Some(PolicyType::Identity));
     }
-    if voices.any_denies() {
-        let denials = voices.all().find_map(|(policy_type, said)| Some((policy_type, said.deny?)));
+    if results.any_denies() {
+        let denials =
+            results.all().find_map(|(policy_type, result)| Some((policy_type, result.deny?)));
         if let Some((policy_type, found)) = denials {
-            note(found);
+            record(found);
             return (Effect::ExplicitDeny, Some(policy_type));
         }
     }
-    match find_allows(note, voices, request) {
+    match find_allows(record, results, request) {
         Ok(()) => (Effect::Allow, None),
         Err(policy_type) => (Effect::ImplicitDeny, Some(policy_type)),
     }
 }
 
-/// Notes an allow of everybody who must allow. The error is the first who does not.
+/// Records an allow from each required policy type. Fails with the first type that lacks one.
 fn find_allows<'a>(
-    mut note: impl FnMut(Found<'a>),
-    voices: &Voices<'a>,
+    mut record: impl FnMut(AppliedStatement<'a>),
+    results: &TypeResults<'a>,
     request: &Request<'_>,
 ) -> Result<(), PolicyType> {
-    // A type of policy that is not there limits nobody.
-    let mut needed = |policy_type, said: Option<&Said<'a>>| match said.map(|said| said.allow) {
-        None => Ok(()),
-        Some(Some((_, found))) => {
-            note(found);
-            Ok(())
-        }
-        Some(None) => Err(policy_type),
-    };
-    needed(PolicyType::ResourceControl, voices.resource_control.as_ref())?;
-    needed(PolicyType::ServiceControl, voices.service_control.as_ref())?;
-    needed(PolicyType::VpcEndpoint, voices.endpoint.as_ref())?;
-    let by_resource = voices.resource.as_ref().filter(|said| said.allow.is_some());
-    if by_resource.is_none() && voices.resource_decides(request) {
-        return Err(voices.resource_type);
+    // An absent policy type imposes no restriction.
+    let mut require =
+        |policy_type, result: Option<&TypeResult<'a>>| match result.map(|result| result.allow) {
+            None => Ok(()),
+            Some(Some((_, found))) => {
+                record(found);
+                Ok(())
+            }
+            Some(None) => Err(policy_type),
+        };
+    require(PolicyType::ResourceControl, results.resource_control.as_ref())?;
+    require(PolicyType::ServiceControl, results.service_control.as_ref())?;
+    require(PolicyType::VpcEndpoint, results.endpoint.as_ref())?;
+    let resource_allow = results.resource.as_ref().filter(|result| result.allow.is_some());
+    if resource_allow.is_none() && results.requires_resource_allow(request) {
+        return Err(results.resource_type);
     }
-    needed(voices.resource_type, by_resource)?;
+    require(results.resource_type, resource_allow)?;
     let kind = request.principal.kind;
-    if kind.is_homeless() {
+    if kind.is_accountless() {
         return Ok(());
     }
-    let waived = Waived::of(by_resource, request);
+    let waived = Waived::from_resource_result(resource_allow, request);
     let root = kind == PrincipalKind::Root;
     if !root && !waived.identity {
-        needed(PolicyType::Identity, Some(&voices.identity))?;
+        require(PolicyType::Identity, Some(&results.identity))?;
     }
     if !root && !waived.boundary {
-        needed(PolicyType::Boundary, voices.boundary.as_ref())?;
+        require(PolicyType::Boundary, results.boundary.as_ref())?;
     }
     if waived.session {
         return Ok(());
     }
-    // A federated user's session without a policy may do nothing of its own.
-    if voices.session.is_none()
+    // A federated user session without a session policy has no permissions of its own.
+    if results.session.is_none()
         && kind == PrincipalKind::FederatedUser
         && !bug(Bug::FederatedSessionNeedsNoPolicy)
     {
         return Err(PolicyType::Session);
     }
-    needed(PolicyType::Session, voices.session.as_ref())
+    require(PolicyType::Session, results.session.as_ref())
 }
 
-/// Which missing allows a resource policy of the same account makes up for (the table on AWS's page "Evaluating identity-based and
-/// resource-based policies with permissions boundaries", by whom it names).
+/// The policy types that need not allow when a same-account resource-based policy does. This
+/// depends on which principal it names (AWS, "Evaluating identity-based and resource-based policies
+/// with permissions boundaries").
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Waived {
     /// Identity policies need not allow.
@@ -197,12 +201,15 @@ pub struct Waived {
 }
 
 impl Waived {
-    pub(crate) fn of(by_resource: Option<&Said<'_>>, request: &Request<'_>) -> Self {
-        match by_resource.and_then(|said| said.allow) {
+    pub(crate) fn from_resource_result(
+        resource_allow: Option<&TypeResult<'_>>,
+        request: &Request<'_>,
+    ) -> Self {
+        match resource_allow.and_then(|result| result.allow) {
             Some((named, _))
-                if !request.crosses_accounts() || bug(Bug::NamingWaivesAcrossAccounts) =>
+                if !request.is_cross_account() || bug(Bug::NamingWaivesAcrossAccounts) =>
             {
-                Self::by(named, request.principal.kind)
+                Self::for_match(named, request.principal.kind)
             }
             _ => Self::NOTHING,
         }
@@ -213,16 +220,15 @@ impl Waived {
     const EVERYTHING: Self = Self { identity: true, boundary: true, session: true };
 
     /// Returns the policy types waived when a resource policy names the principal this way.
-    pub fn by(named: Named, kind: PrincipalKind) -> Self {
+    pub fn for_match(named: PrincipalMatch, kind: PrincipalKind) -> Self {
         match (named, kind) {
-            (Named::Account, _) => Self::NOTHING,
-            (Named::Anyone, _) if bug(Bug::StarWaivesOnlyIdentity) => Self::IDENTITY,
-            (Named::Identity, _) if bug(Bug::RoleArnWaivesTheBoundary) => Self::EVERYTHING,
-            (Named::Identity, PrincipalKind::User) | (Named::Session | Named::Anyone, _) => {
-                Self::EVERYTHING
-            }
-            // The role behind a session, or the user behind a federated one.
-            (Named::Identity, _) => Self::IDENTITY,
+            (PrincipalMatch::Account, _) => Self::NOTHING,
+            (PrincipalMatch::Anyone, _) if bug(Bug::StarWaivesOnlyIdentity) => Self::IDENTITY,
+            (PrincipalMatch::Identity, _) if bug(Bug::RoleArnWaivesTheBoundary) => Self::EVERYTHING,
+            (PrincipalMatch::Identity, PrincipalKind::User)
+            | (PrincipalMatch::Session | PrincipalMatch::Anyone, _) => Self::EVERYTHING,
+            // The session's role, or the user that created the federated session.
+            (PrincipalMatch::Identity, _) => Self::IDENTITY,
         }
     }
 }

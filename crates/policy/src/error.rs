@@ -1,4 +1,4 @@
-//! Why a text is no policy.
+//! Policy validation errors.
 
 use std::borrow::Cow;
 
@@ -7,22 +7,22 @@ use crate::{
     document::{PolicyKind, Span},
 };
 
-/// What is wrong with a policy, and where. Nothing was stored.
+/// An error in a policy document, with its location.
 ///
 /// ```
 /// use tidegate_policy::{PolicyDocument, PolicyKind};
 ///
 /// let text = r#"{"Statement": [{"Effect": "Alow"}]}"#;
 /// let error = PolicyDocument::parse(text, PolicyKind::Identity).unwrap_err();
-/// assert_eq!(error.aws_sentence(), "Syntax errors in policy.");
-/// let own = "Line 1, column 27: expected `Allow` or `Deny`, found `Alow`";
-/// assert_eq!(error.to_string(), format!("Syntax errors in policy. {own}"));
+/// assert_eq!(error.aws_message(), "Syntax errors in policy.");
+/// let detail = "Line 1, column 27: expected `Allow` or `Deny`, found `Alow`";
+/// assert_eq!(error.to_string(), format!("Syntax errors in policy. {detail}"));
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{sentence} Line {line}, column {column}: expected {expected}, found {found}")]
+#[error("{message} Line {line}, column {column}: expected {expected}, found {found}")]
 pub struct PolicyError {
     pub(crate) kind: PolicyKind,
-    pub(crate) sentence: Cow<'static, str>,
+    pub(crate) message: Cow<'static, str>,
     pub(crate) lint_code: LintCode,
     pub(crate) span: Span,
     pub(crate) line: usize,
@@ -32,43 +32,43 @@ pub struct PolicyError {
 }
 
 impl PolicyError {
-    /// AWS's own words for this policy. Where it has several mistakes, they tell the one that AWS
-    /// finds first.
-    pub fn aws_sentence(&self) -> &str {
-        &self.sentence
+    /// Returns AWS's error message for this policy. If the policy has several errors, this
+    /// describes the one that AWS reports first.
+    pub fn aws_message(&self) -> &str {
+        &self.message
     }
 
-    /// Line, from 1.
+    /// Returns the one-based line.
     pub fn line(&self) -> usize {
         self.line
     }
 
-    /// Column, from 1, in characters.
+    /// Returns the one-based column, in characters.
     pub fn column(&self) -> usize {
         self.column
     }
 
-    /// What would have been right.
+    /// Returns a description of what was expected.
     pub fn expected(&self) -> &str {
         &self.expected
     }
 
-    /// What was there.
+    /// Returns a description of what was found.
     pub fn found(&self) -> &str {
         &self.found
     }
 
-    /// What is wrong, as a stretch of the text; where something is missing, what it is missing from.
+    /// Returns the location of the error. For a missing element, this is the enclosing object.
     pub fn span(&self) -> Span {
         self.span
     }
 
-    /// The linter's code, which tells the reasons apart.
+    /// Returns the lint code that identifies the kind of error.
     pub fn lint_code(&self) -> LintCode {
         self.lint_code
     }
 
-    /// AWS's code for policies of this kind that can't be read.
+    /// Returns AWS's error code for a malformed policy of this kind.
     pub fn code(&self) -> &'static str {
         match self.kind {
             PolicyKind::Resource => "MalformedPolicy",

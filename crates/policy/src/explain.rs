@@ -1,64 +1,66 @@
-//! Why: each type of policy with its outcome, what matched, what nearly did, AWS's sentence, and the least change that would allow it.
+//! Explanations of decisions: each policy type's outcome, matching statements, near misses, AWS's
+//! access denied message, and a minimal change that would allow the request.
 //!
-//! Nothing here is paid for by [`crate::authorize`]: an explanation asks again, slowly, and reads the policies' text again for the
-//! values as they were written. Its shape is that of AWS's access troubleshooter of 2026 (IAM User Guide, "Troubleshoot access denied
-//! error messages with authorization ID"; IAM Toolbox API reference): seven types of policy are looked at, each with the policies that
-//! were considered and the statements that matched.
+//! This adds no cost to [`crate::authorize`]. An explanation reevaluates the request and reparses
+//! the policies to quote their values. Its structure follows AWS's access troubleshooter (IAM User
+//! Guide, "Troubleshoot access denied error messages with authorization ID"; IAM Toolbox API
+//! reference): one check for each of seven policy types, with the policies evaluated and the
+//! statements that matched.
 
 use std::collections::BTreeSet;
 
-use crate::{Decision, PolicySet, Request, decide::weigh};
+use crate::{Decision, PolicySet, Request, decide::combine};
 
 mod change;
 mod check;
-mod circumstance;
 mod compare;
-mod deny;
+mod denied_message;
+mod display;
+mod explicit_deny;
 mod hint;
-mod place;
-mod sentence;
-mod silence;
+mod implicit_deny;
+mod location;
+mod request_change;
 mod suggest;
 mod text;
-mod words;
 
-pub use change::{Bringer, Change, Edit, Listed, PolicyChange, RequestChange};
-pub use check::{Check, Outcome, Part, Spared};
-pub use compare::{Compared, FailedElement, Match, NearMiss};
+pub use change::{Change, Edit, KeySource, PolicyChange, RequestChange, ValueList};
+pub use check::{Check, CheckOutcome, Exemption, PolicyGroupResult};
+pub use compare::{ElementComparison, FailedElement, NearMiss, StatementMatch};
 pub use hint::Hint;
-pub use place::Place;
+pub use location::SourceRange;
 pub use suggest::Suggestion;
-pub use text::{Line, Tone};
+pub use text::{Line, LineStyle};
 
 /// The work that the search for a suggestion may do if the request has a budget. A search that
 /// needs more is abandoned, and the explanation has no suggestion.
 const SUGGESTION_STEPS: u64 = 500_000_000;
 
-/// The whole answer to "why". Displayed, it is a text for people, the verdict first.
+/// The explanation of a decision. Displays as human-readable text, starting with the decision.
 #[derive(Clone, Debug)]
 pub struct Explanation {
-    /// The decision.
     pub decision: Decision,
-    /// AWS's access-denied sentence; `None` when allowed.
-    pub sentence: Option<String>,
-    /// The seven checks, in the order in which a deny is reported.
+    /// AWS's access denied message. `None` if allowed.
+    pub message: Option<String>,
+    /// One check per policy type, in the order in which denials are reported.
     pub checks: Vec<Check>,
-    /// Condition keys that a statement asked for and the request did not have, as the policies write them.
+    /// Condition keys that a statement references but the request lacks, as spelled in the
+    /// policies.
     pub missing_keys: Vec<String>,
-    /// Changes under which the engine allows the request; `None` when it is allowed, or when none were found.
+    /// Changes that would allow the request. `None` if it is allowed or no changes were found.
     pub suggestion: Option<Suggestion>,
 }
 
-/// Decides and says why. A denied request is decided some more times, with changes that may allow it: their number is bounded, each
-/// costs about as much as compiling the changed policy.
+/// Evaluates a request and explains the decision. A denied request is reevaluated a bounded number
+/// of times with candidate changes, each costing about as much as compiling the changed policy.
 pub fn explain(set: &PolicySet, request: &Request<'_>) -> Explanation {
-    let decision = weigh(&set.voices(request), request);
+    let decision = combine(&set.evaluate(request), request);
     let checks = check::checks(set, request);
     let suggestion = request.budget.optional(SUGGESTION_STEPS, |budget| {
         (!decision.is_allowed()).then(|| suggest::suggest(set, &Request { budget, ..*request }))?
     });
     Explanation {
-        sentence: decision.denied_sentence(request),
+        message: decision.access_denied_message(request),
         missing_keys: missing_keys(&checks),
         decision,
         checks,
@@ -66,13 +68,13 @@ pub fn explain(set: &PolicySet, request: &Request<'_>) -> Explanation {
     }
 }
 
-/// Each key once, whatever its case.
+/// Returns the missing condition keys, deduplicated ignoring case.
 fn missing_keys(checks: &[Check]) -> Vec<String> {
     let mut seen = BTreeSet::new();
-    let parts = checks.iter().flat_map(|check| &check.parts);
+    let parts = checks.iter().flat_map(|check| &check.groups);
     let compared = parts.flat_map(|part| {
-        let nearly = part.near_misses.iter().flat_map(|miss| &miss.failures);
-        part.matched.iter().flat_map(|found| &found.conditions).chain(nearly)
+        let failures = part.near_misses.iter().flat_map(|miss| &miss.failures);
+        part.matched.iter().flat_map(|found| &found.conditions).chain(failures)
     });
     let keys = compared.flat_map(|compared| &compared.missing_keys);
     keys.filter(|key| seen.insert(key.to_ascii_lowercase())).cloned().collect()

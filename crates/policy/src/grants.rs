@@ -1,4 +1,5 @@
-//! Which services a policy lets use at all: what "last accessed" reports ask, before any resource or condition.
+//! Determines which services a policy grants access to, ignoring resources and conditions. Used for
+//! last accessed reports.
 
 use crate::{
     PolicyDocument,
@@ -6,12 +7,14 @@ use crate::{
     wildcard::wildcard_matches,
 };
 
-/// Whether a statement of the policy allows some action of the service with this prefix (in lower case), whatever else others deny.
+/// Returns `true` if a statement allows some action of `service`, a lowercase prefix. Deny
+/// statements are ignored.
 ///
 /// ```
 /// use tidegate_policy::{PolicyDocument, PolicyKind, grants_service};
 ///
-/// let text = r#"{"Statement": {"Effect": "Allow", "NotAction": ["s3:*", "ec2:Run*"], "Resource": "*"}}"#;
+/// let text = r#"{"Statement": {
+///     "Effect": "Allow", "NotAction": ["s3:*", "ec2:Run*"], "Resource": "*"}}"#;
 /// let document = PolicyDocument::parse(text, PolicyKind::Identity)?;
 /// assert!(!grants_service(&document, "s3"));
 /// assert!(grants_service(&document, "ec2"));
@@ -20,26 +23,26 @@ use crate::{
 pub fn grants_service(document: &PolicyDocument, service: &str) -> bool {
     let allows = document.statements().iter().filter(|s| s.effect == StatementEffect::Allow);
     allows.into_iter().any(|statement| match &statement.actions {
-        ActionBlock::Action(patterns) => patterns.iter().any(|p| speaks_of(p, service)),
-        // No allow gives Tidegate's own actions by exception: see `CompiledStatement`.
+        ActionBlock::Action(patterns) => patterns.iter().any(|p| matches_any_action(p, service)),
+        // `NotAction` never grants `tidegate:` actions. See `CompiledStatement`.
         ActionBlock::NotAction(patterns) => {
-            service != "tidegate" && !patterns.iter().any(|p| covers_all_of(p, service))
+            service != "tidegate" && !patterns.iter().any(|p| matches_all_actions(p, service))
         }
     })
 }
 
-/// Whether a pattern can match an action of the service.
-fn speaks_of(pattern: &str, service: &str) -> bool {
+/// Returns `true` if `pattern` can match an action of the service.
+fn matches_any_action(pattern: &str, service: &str) -> bool {
     let pattern = pattern.to_ascii_lowercase();
     match pattern.split_once(':') {
         Some((prefix, _)) => wildcard_matches(prefix, service),
-        // A star may stand for the colon too.
+        // A wildcard can also match the colon.
         None => wildcard_matches(&pattern, &format!("{service}:any")),
     }
 }
 
-/// Whether a pattern matches every action of the service.
-fn covers_all_of(pattern: &str, service: &str) -> bool {
+/// Returns `true` if `pattern` matches every action of the service.
+fn matches_all_actions(pattern: &str, service: &str) -> bool {
     let pattern = pattern.to_ascii_lowercase();
     match pattern.split_once(':') {
         Some((prefix, "*")) => wildcard_matches(prefix, service),
@@ -54,7 +57,7 @@ mod tests {
     use crate::PolicyKind;
 
     #[test]
-    fn allowed_actions_decide_and_denied_ones_do_not() {
+    fn considers_only_allow_statements() {
         let check = |statements: &str, service: &str, granted: bool| {
             let text = format!(r#"{{"Version": "2012-10-17", "Statement": [{statements}]}}"#);
             let document = PolicyDocument::parse(&text, PolicyKind::Identity).unwrap();

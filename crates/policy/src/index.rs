@@ -1,9 +1,9 @@
-//! Which statements can speak of an action on a resource at all: found by the heads of their patterns, without looking at the others.
+//! An index that finds the statements matching an action and resource without scanning the rest.
 //!
-//! The head of a pattern is the text before its first wildcard or variable. Two questions are asked once each, however many
-//! statements there are: which patterns match the request's action, and which heads begin its resource? The candidates stand where
-//! both meet. Where many resources share a head, as those do that begin with a wildcard, they are found by four bytes of the text
-//! behind it instead.
+//! A pattern's *head* is the text before its first wildcard or variable, and its *tail* is the
+//! remainder. A lookup finds the patterns that match the action and the heads that are prefixes of
+//! the resource, then intersects the two. If many resource patterns share a head, such as those
+//! starting with a wildcard, they are indexed by a 4-byte gram from the tail instead.
 
 use core::ops::ControlFlow;
 use std::sync::Arc;
@@ -12,102 +12,101 @@ use smallvec::SmallVec;
 
 use crate::{
     Action, Budget, CompiledPolicy, Request,
-    action_test::{ActionTest, Initials},
+    action_matcher::{ActionMatcher, Initials},
     document::StatementEffect,
     gram_map::GramMap,
     prefix_map::PrefixMap,
     statement::CompiledStatement,
-    wildcard::Cut,
+    wildcard::TailMatcher,
 };
 
 mod build;
 
-/// The statements of some policies by their resources and actions.
+/// An index over the statements of one or more policies, by resource and action.
 #[derive(Clone, Debug)]
 pub(crate) struct StatementIndex {
-    /// The different patterns of actions, by their numbers.
-    actions: Box<[ActionTest]>,
-    /// For each head of an action (`s3:get` of `s3:Get*`) its patterns. Empty where no group is large.
+    /// The distinct action patterns, by ID.
+    actions: Box<[ActionMatcher]>,
+    /// Action patterns by head (`s3:get` for `s3:Get*`). Empty unless some group is large.
     by_action: PrefixMap<Box<[ActionPattern]>>,
-    /// For each head of a resource (`arn:aws:s3:::photos/` of `arn:aws:s3:::photos/*`) its entries.
-    by_resource: PrefixMap<Group>,
-    /// The entries that too many others share their head with, each by four bytes of what stands behind it.
-    by_gram: Option<GramMap<Group>>,
-    /// Those of one group side by side, in the order of their actions.
-    entries: Box<[Entry]>,
-    /// The statements that have entries, by their numbers there.
-    speakers: Box<[Speaker]>,
-    /// What stands behind the heads of patterns, the same text once.
-    tails: Box<[Cut]>,
+    /// Entries by resource head (`arn:aws:s3:::photos/` for `arn:aws:s3:::photos/*`).
+    by_resource: PrefixMap<EntryGroup>,
+    /// Entries whose head is too common, keyed by a gram from the tail.
+    by_gram: Option<GramMap<EntryGroup>>,
+    /// All entries. Each group is contiguous and sorted by action ID.
+    entries: Box<[IndexEntry]>,
+    /// The indexed statements, by ID.
+    statements: Box<[IndexedStatement]>,
+    /// The distinct pattern tails.
+    tails: Box<[TailMatcher]>,
 }
 
-/// One of the different patterns of actions.
+/// A distinct action pattern.
 #[derive(Clone, Debug)]
 struct ActionPattern {
     number: u32,
-    behind: Behind,
+    tail: PackedTail,
 }
 
 impl ActionPattern {
-    const ASKED: Self = Self { number: ASKED, behind: Behind::WHOLE };
+    const NOT_ACTION: Self = Self { number: NOT_ACTION, tail: PackedTail::UNINDEXED };
 }
 
-/// Some entries side by side.
+/// A contiguous range of entries.
 #[derive(Clone, Copy, Debug)]
-struct Group {
+struct EntryGroup {
     start: u32,
     end: u32,
-    /// Those of all their actions.
+    /// The union of the entries' action initials.
     initials: Initials,
 }
 
-/// An action pattern and a resource pattern of one statement. There is one for each pair of them: four words.
+/// One pair of action and resource pattern from a statement. Takes 16 bytes.
 #[derive(Clone, Copy, Debug)]
-struct Entry {
-    /// The number of the action's pattern.
+struct IndexEntry {
+    /// The action pattern's ID.
     action: u32,
     initials: Initials,
-    /// The number of the statement among the speakers.
-    speaker: u32,
-    resource: Behind,
+    /// An index into `StatementIndex::statements`.
+    statement_id: u32,
+    resource: PackedTail,
 }
 
-/// Where a statement stands, and what is asked of it first.
+/// A statement's position, with the flags that evaluation checks first.
 #[derive(Clone, Copy, Debug)]
-struct Speaker {
+struct IndexedStatement {
     policy: u32,
     statement: u32,
-    /// Whether the statement denies.
-    denies: bool,
-    /// Whether it says whom it speaks of.
-    names: bool,
+    is_deny: bool,
+    has_principals: bool,
 }
 
-/// What is behind the head of a pattern, in one word.
+/// A `TailKind` packed into a `u32`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Behind(u32);
+struct PackedTail(u32);
 
-/// What the word says.
+/// How to match the part of a pattern after its head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Rest {
-    /// Nothing.
+enum TailKind {
+    /// The tail is empty.
     End,
-    /// One star: every text matches.
+    /// The tail is `*`, which matches anything.
     Star,
-    /// There is no head: the list is a `Not…` list, or not written, or too long to be indexed pattern by pattern.
+    /// The element is not indexed, because it is negated, absent or too large.
     Whole,
-    /// The tail of this number.
+    /// An index into `StatementIndex::tails`.
     Tail(u32),
-    /// A text with variables, or one that was found by its gram: the statement's resource of this number is asked for all of it.
+    /// Match the statement's resource pattern at this index in full. Used for patterns with
+    /// variables and those found by gram.
     Pattern(u32),
 }
 
-impl Behind {
+impl PackedTail {
     const END: Self = Self(0);
     const STAR: Self = Self(1);
-    const WHOLE: Self = Self(2);
+    const UNINDEXED: Self = Self(2);
 
-    /// A policy is far too short for numbers that do not fit.
+    /// Policy size limits keep this from overflowing.
     const fn tail(number: u32) -> Self {
         Self(3 + 2 * number)
     }
@@ -117,55 +116,54 @@ impl Behind {
     }
 
     #[inline]
-    const fn rest(self) -> Rest {
+    const fn unpack(self) -> TailKind {
         match self.0 {
-            0 => Rest::End,
-            1 => Rest::Star,
-            2 => Rest::Whole,
-            tail if tail % 2 == 1 => Rest::Tail((tail - 3) / 2),
-            pattern => Rest::Pattern((pattern - 4) / 2),
+            0 => TailKind::End,
+            1 => TailKind::Star,
+            2 => TailKind::Whole,
+            tail if tail % 2 == 1 => TailKind::Tail((tail - 3) / 2),
+            pattern => TailKind::Pattern((pattern - 4) / 2),
         }
     }
 }
 
-/// A statement that covers action and resource, and the policy that it stands in.
+/// A statement that matches the request's action and resource.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Candidate<'a> {
     pub(crate) policy: &'a Arc<CompiledPolicy>,
-    /// The policy's place among those that the index was made of.
-    pub(crate) place: usize,
-    pub(crate) number: usize,
-    /// Whether the statement denies.
-    pub(crate) denies: bool,
-    /// Whether it says whom it speaks of.
-    pub(crate) names: bool,
+    /// The policy's position in the indexed list.
+    pub(crate) policy_index: usize,
+    pub(crate) statement_index: usize,
+    pub(crate) is_deny: bool,
+    pub(crate) has_principals: bool,
 }
 
 impl<'a> Candidate<'a> {
-    /// The statement.
     pub(crate) fn statement(&self) -> Option<&'a CompiledStatement> {
-        self.policy.statements().get(self.number)
+        self.policy.statements().get(self.statement_index)
     }
 }
 
-/// The numbers of the patterns that match one action. More than these are rare: `*`, `s3:*`, `s3:Get*`, `s3:GetObject`.
-type Matching = SmallVec<[u32; 16]>;
+/// IDs of the patterns that match an action, such as `*`, `s3:*` and `s3:Get*`. Rarely more than
+/// 16.
+type ActionIds = SmallVec<[u32; 16]>;
 
-/// As many entries as are looked through one by one. A larger group is searched for each pattern that matches the action; which do
-/// is found out once, and takes as long as comparing the action with a dozen of them.
-const FEW: usize = 16;
+/// Largest group that is scanned linearly. Larger groups are binary searched for each matching
+/// action pattern. Finding those patterns costs about a dozen comparisons and happens once.
+const LINEAR_SCAN_MAX: usize = 16;
 
 /// The cost of visiting a group or an entry, in steps.
 const ENTRY_STEPS: usize = 32;
 
 impl StatementIndex {
-    /// Shows `hear` the statements that cover action and resource of a request, until it breaks off; one may come more than once.
-    /// `policies` are those that the index was made of, in the same order.
-    pub(crate) fn covering<'a>(
+    /// Calls `visit` for each statement that matches the request's action and resource, until it
+    /// breaks. A statement may be visited more than once. `policies` must be the indexed policies,
+    /// in the same order.
+    pub(crate) fn for_each_candidate<'a>(
         &'a self,
         policies: &'a [Arc<CompiledPolicy>],
         request: &'a Request<'a>,
-        mut hear: impl FnMut(Candidate<'a>) -> ControlFlow<()>,
+        mut visit: impl FnMut(Candidate<'a>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let mut matching = None;
         let budget = request.budget;
@@ -173,123 +171,136 @@ impl StatementIndex {
         let spend = |steps| {
             if budget.spend(steps) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };
-        let mut show = |group: &Group, rest| {
+        let mut visit_group = |group: &EntryGroup, rest| {
             spend(ENTRY_STEPS)?;
-            self.meeting(*group, request, &mut matching, |entry| {
+            self.for_each_action_match(*group, request, &mut matching, |entry| {
                 spend(ENTRY_STEPS)?;
-                let speaker = self.speakers.get(entry.speaker as usize);
-                let Some(speaker) = speaker.filter(|_| self.matches(entry.resource, rest, budget))
+                let indexed = self.statements.get(entry.statement_id as usize);
+                let Some(indexed) =
+                    indexed.filter(|_| self.matches_tail(entry.resource, rest, budget))
                 else {
                     return ControlFlow::Continue(());
                 };
-                let (place, number) = (speaker.policy as usize, speaker.statement as usize);
-                let Some(policy) = policies.get(place) else { return ControlFlow::Continue(()) };
-                let &Speaker { denies, names, .. } = speaker;
-                let candidate = Candidate { policy, place, number, denies, names };
-                if entry.covers_whole(candidate, request) {
-                    hear(candidate)
+                let (policy_index, number) = (indexed.policy as usize, indexed.statement as usize);
+                let Some(policy) = policies.get(policy_index) else {
+                    return ControlFlow::Continue(());
+                };
+                let &IndexedStatement { is_deny, has_principals, .. } = indexed;
+                let candidate = Candidate {
+                    policy,
+                    policy_index,
+                    statement_index: number,
+                    is_deny,
+                    has_principals,
+                };
+                if entry.matches_unindexed(candidate, request) {
+                    visit(candidate)
                 } else {
                     ControlFlow::Continue(())
                 }
             })
         };
-        self.by_resource.prefixes(request.resource.as_bytes(), &mut show)?;
+        self.by_resource.for_each_prefix(request.resource.as_bytes(), &mut visit_group)?;
         if self.by_gram.is_some() {
             spend(2 * request.resource.len())?;
         }
-        for group in self.by_gram.iter().flat_map(|grams| grams.within(request.resource)) {
-            show(group, &[])?;
+        for group in self.by_gram.iter().flat_map(|grams| grams.search(request.resource)) {
+            visit_group(group, &[])?;
         }
         ControlFlow::Continue(())
     }
 
-    /// The patterns that match an action.
-    fn matching(&self, action: &Action, budget: Budget<'_>) -> Matching {
-        let mut matching = Matching::new();
-        // Nobody breaks off.
-        let _ = self.by_action.prefixes(action.lower().as_bytes(), |patterns, rest| {
+    /// Returns the IDs of the patterns that match `action`.
+    fn matching_actions(&self, action: &Action, budget: Budget<'_>) -> ActionIds {
+        let mut matching = ActionIds::new();
+        // The callback never breaks.
+        let _ = self.by_action.for_each_prefix(action.lower().as_bytes(), |patterns, rest| {
             let matches =
-                patterns.iter().filter(|pattern| self.matches(pattern.behind, rest, budget));
+                patterns.iter().filter(|pattern| self.matches_tail(pattern.tail, rest, budget));
             matching.extend(matches.map(|pattern| pattern.number));
             ControlFlow::Continue(())
         });
         matching
     }
 
-    /// Shows `show` the entries of a group whose action matches.
+    /// Calls `visit_entry` for each entry in `group` whose action matches.
     #[inline]
-    fn meeting<'a>(
+    fn for_each_action_match<'a>(
         &'a self,
-        group: Group,
+        group: EntryGroup,
         request: &Request<'_>,
-        matching: &mut Option<Matching>,
-        mut show: impl FnMut(&'a Entry) -> ControlFlow<()>,
+        matching: &mut Option<ActionIds>,
+        mut visit_entry: impl FnMut(&'a IndexEntry) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let (action, budget) = (request.action, request.budget);
         let initial = action.initial();
-        if !group.initials.meets(initial) {
+        if !group.initials.intersects(initial) {
             return ControlFlow::Continue(());
         }
         let entries = self.entries.get(group.start as usize..group.end as usize);
         let entries = entries.unwrap_or_default();
-        if entries.len() <= FEW {
-            for entry in entries.iter().filter(|entry| entry.initials.meets(initial)) {
-                let test = self.actions.get(entry.action as usize);
-                if test.is_some_and(|test| test.matches(action, budget)) {
-                    show(entry)?;
+        if entries.len() <= LINEAR_SCAN_MAX {
+            for entry in entries.iter().filter(|entry| entry.initials.intersects(initial)) {
+                let matcher = self.actions.get(entry.action as usize);
+                if matcher.is_some_and(|matcher| matcher.matches(action, budget)) {
+                    visit_entry(entry)?;
                 }
             }
             return ControlFlow::Continue(());
         }
-        for number in &*matching.get_or_insert_with(|| self.matching(action, budget)) {
+        for number in &*matching.get_or_insert_with(|| self.matching_actions(action, budget)) {
             budget.spend(ENTRY_STEPS);
             let start = entries.partition_point(|entry| entry.action < *number);
-            let behind = entries.get(start..).unwrap_or_default();
-            behind.iter().take_while(|entry| entry.action == *number).try_for_each(&mut show)?;
+            let remaining = entries.get(start..).unwrap_or_default();
+            remaining
+                .iter()
+                .take_while(|entry| entry.action == *number)
+                .try_for_each(&mut visit_entry)?;
         }
         ControlFlow::Continue(())
     }
 
-    /// Whether a pattern matches behind its head, where `rest` stands; true where the statement must be asked.
+    /// Matches `rest` against a pattern's tail. Returns `true` if the statement itself must be
+    /// checked.
     #[inline]
-    fn matches(&self, behind: Behind, rest: &[u8], budget: Budget<'_>) -> bool {
-        match behind.rest() {
-            Rest::End => rest.is_empty(),
-            Rest::Star | Rest::Pattern(_) | Rest::Whole => true,
-            Rest::Tail(number) => {
+    fn matches_tail(&self, packed: PackedTail, rest: &[u8], budget: Budget<'_>) -> bool {
+        match packed.unpack() {
+            TailKind::End => rest.is_empty(),
+            TailKind::Star | TailKind::Pattern(_) | TailKind::Whole => true,
+            TailKind::Tail(number) => {
                 self.tails.get(number as usize).is_some_and(|tail| tail.matches(rest, budget))
             }
         }
     }
 }
 
-/// The action of each `NotAction` list: whether one covers the request's action is asked of its statement.
-const ASKED: u32 = 0;
+/// Action ID for `NotAction` lists, which are checked on the statement itself.
+const NOT_ACTION: u32 = 0;
 
-impl Speaker {
+impl IndexedStatement {
     fn new((policy, number): (u32, u32), statement: &CompiledStatement) -> Self {
         Self {
             policy,
             statement: number,
-            denies: statement.effect == StatementEffect::Deny,
-            names: statement.names_principals(),
+            is_deny: statement.effect == StatementEffect::Deny,
+            has_principals: statement.has_principals(),
         }
     }
 }
 
-impl Entry {
-    /// Whether those elements match that are not indexed.
+impl IndexEntry {
+    /// Checks the elements that the index does not cover.
     #[inline]
-    fn covers_whole(&self, candidate: Candidate<'_>, request: &Request<'_>) -> bool {
-        let asked = |asked: fn(&CompiledStatement, &Request<'_>) -> bool| {
-            candidate.statement().is_some_and(|statement| asked(statement, request))
+    fn matches_unindexed(&self, candidate: Candidate<'_>, request: &Request<'_>) -> bool {
+        let check = |check: fn(&CompiledStatement, &Request<'_>) -> bool| {
+            candidate.statement().is_some_and(|statement| check(statement, request))
         };
-        let covers_action = self.action != ASKED || asked(CompiledStatement::covers_action);
+        let covers_action = self.action != NOT_ACTION || check(CompiledStatement::covers_action);
         covers_action
-            && match self.resource.rest() {
-                Rest::End | Rest::Star | Rest::Tail(_) => true,
-                Rest::Whole => asked(CompiledStatement::covers_resource),
-                Rest::Pattern(number) => candidate
+            && match self.resource.unpack() {
+                TailKind::End | TailKind::Star | TailKind::Tail(_) => true,
+                TailKind::Whole => check(CompiledStatement::covers_resource),
+                TailKind::Pattern(number) => candidate
                     .statement()
                     .is_some_and(|statement| statement.covers_by_pattern(number as usize, request)),
             }

@@ -6,7 +6,7 @@
 //! change with the evaluator.
 
 #[cfg(feature = "mutation-testing")]
-pub use crate::deliberate::undetected_bugs;
+pub use crate::injected_bugs::undetected_bugs;
 pub use crate::{
     arn::{PARTITIONS, path_and_name},
     base64::is_valid as is_base64,
@@ -16,21 +16,18 @@ pub use crate::{
     key::{Key, Values},
     network::Network,
     operator::{Comparison, Order, Qualifier},
-    parse::principals::names_a_principal,
-    principal_element::Named,
+    parse::principals::is_valid_principal,
+    principal_element::PrincipalMatch,
     rules::Rules,
     statement::{CompiledStatement, Element},
-    template::{Part, Template, without_variables},
+    template::{Template, TemplatePart, without_variables},
     truth::Truth,
+    type_results::{LEVELS_MAX, rcps_apply, resource_must_allow, resource_type, scps_apply},
     typo::is_typo,
-    voices::{
-        LEVELS_MAX, bound_by_resource_control, bound_by_service_control, resource_must_allow,
-        resource_type,
-    },
     wildcard::wildcard_covers,
 };
 
 /// The JSON parser, which keeps the source position of every value.
 pub mod json {
-    pub use crate::json::{Children, Document, Json, JsonError, Located, read};
+    pub use crate::json::{Children, Document, Json, JsonError, Located, parse};
 }

@@ -1,33 +1,33 @@
-//! JSON with positions, read strictly: no duplicate keys, a bounded depth, nothing that the standard does not know.
+//! A strict JSON parser that records source positions and limits nesting depth.
 //!
-//! A reader of its own, because an error must name its place and duplicate keys must be one (RFC 8259 leaves them open, and of two
-//! readers that choose differently one is an open door).
+//! A custom parser is needed to report error locations and to reject duplicate keys. RFC 8259
+//! leaves duplicates undefined, and parsers that disagree on them are a security risk.
 
 use std::{borrow::Cow, collections::BTreeSet};
 
 use crate::document::Span;
 
-/// A document: its values in the order in which they begin, so that all of it is one piece of memory.
+/// A parsed document, stored as a flat list of nodes in preorder.
 #[derive(Debug)]
 pub struct Document<'a> {
     nodes: Vec<Node<'a>>,
 }
 
-/// One value. Texts without an escape are borrowed from the source. Places are bytes of the source.
+/// A value with its byte offsets. Strings without escapes borrow from the source.
 #[derive(Debug)]
 struct Node<'a> {
-    /// Its key, where it is a member of an object.
+    /// The key, if this is an object member.
     key: Cow<'a, str>,
     value: Json<'a>,
     key_start: u32,
     key_end: u32,
     start: u32,
     end: u32,
-    /// How many values stand below it; they come right behind it.
-    below: u32,
+    /// Number of descendants, which directly follow this node.
+    descendants: u32,
 }
 
-/// What a value is. Items and members stand behind it.
+/// A JSON value. The children of arrays and objects are available through [`Located`].
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
 pub enum Json<'a> {
@@ -40,7 +40,7 @@ pub enum Json<'a> {
 }
 
 impl Json<'_> {
-    /// What this is, in the words of an error.
+    /// Describes the value's type for error messages.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -53,11 +53,11 @@ impl Json<'_> {
     }
 }
 
-/// A value where it stands, with what is below it.
+/// A value with its source position and descendants.
 #[derive(Clone, Copy, Debug)]
 pub struct Located<'d, 'a> {
     node: &'d Node<'a>,
-    below: &'d [Node<'a>],
+    descendants: &'d [Node<'a>],
 }
 
 impl<'d, 'a> Located<'d, 'a> {
@@ -71,22 +71,22 @@ impl<'d, 'a> Located<'d, 'a> {
         Span { start: self.node.start as usize, end: self.node.end as usize }
     }
 
-    /// Its key, where it is a member of an object.
+    /// Returns the key if this is an object member, or an empty string otherwise.
     pub fn key(self) -> &'d str {
         &self.node.key
     }
 
-    /// Where its key stands, its quotes among it.
+    /// Returns the byte range of the key, including its quotes.
     pub fn key_span(self) -> Span {
         Span { start: self.node.key_start as usize, end: self.node.key_end as usize }
     }
 
-    /// Its items or members.
+    /// Iterates over the array items or object members.
     pub fn children(self) -> Children<'d, 'a> {
-        Children { nodes: self.below }
+        Children { nodes: self.descendants }
     }
 
-    /// The items of an array, or the value itself.
+    /// Iterates over an array's items, or yields any other value once.
     pub fn one_or_many(self) -> impl Iterator<Item = Self> + Clone + use<'d, 'a> {
         let items = match self.value() {
             Json::Array => (None, Some(self.children())),
@@ -96,7 +96,7 @@ impl<'d, 'a> Located<'d, 'a> {
     }
 }
 
-/// Items or members, one behind the other.
+/// An iterator over array items or object members.
 #[derive(Clone, Debug, Default)]
 pub struct Children<'d, 'a> {
     nodes: &'d [Node<'a>],
@@ -106,129 +106,134 @@ impl<'d, 'a> Iterator for Children<'d, 'a> {
     type Item = Located<'d, 'a>;
 
     fn next(&mut self) -> Option<Located<'d, 'a>> {
-        let (node, behind) = self.nodes.split_first()?;
-        let (below, others) = behind.split_at_checked(node.below as usize)?;
+        let (node, following) = self.nodes.split_first()?;
+        let (descendants, others) = following.split_at_checked(node.descendants as usize)?;
         self.nodes = others;
-        Some(Located { node, below })
+        Some(Located { node, descendants })
     }
 }
 
 impl<'a> Document<'a> {
-    /// The value that all others stand below. A document that was read has one.
+    /// Returns the root value, which a parsed document always has.
     pub fn root(&self) -> Option<Located<'_, 'a>> {
         Children { nodes: &self.nodes }.next()
     }
 }
 
-/// What is wrong, and at which byte.
+/// A JSON syntax error and its byte offset.
 #[derive(Clone, Debug)]
 pub struct JsonError {
-    /// Whether it is a key that stands twice; else the text is no JSON that is read.
+    /// Whether the error is a duplicate key rather than invalid syntax.
     pub(crate) duplicate_key: bool,
     pub(crate) offset: usize,
     pub(crate) expected: String,
     pub(crate) found: String,
 }
 
-/// Deepest nesting that is read: a policy needs six.
+/// Maximum nesting depth. A policy needs six levels.
 const DEPTH_MAX: usize = 16;
 
-/// Bytes of a usual policy for each of its values.
-const BYTES_EACH: usize = 16;
+/// Typical number of source bytes per value, used to preallocate nodes.
+const BYTES_PER_NODE: usize = 16;
 
-struct Reader<'a> {
+struct Parser<'a> {
     text: &'a str,
-    at: usize,
+    offset: usize,
     nodes: Vec<Node<'a>>,
 }
 
-/// Reads one JSON value that fills `text`, of less than 4 GiB.
-pub fn read(text: &str) -> Result<Document<'_>, JsonError> {
-    let nodes = Vec::with_capacity(text.len() / BYTES_EACH);
-    let mut reader = Reader { text, at: 0, nodes };
-    reader.skip_space();
-    reader.value(0, Cow::Borrowed(""), Span::default())?;
-    reader.skip_space();
-    if reader.at < text.len() {
-        return Err(reader.fail("the end of the document"));
+/// Parses `text`, which must be a single JSON value smaller than 4 GiB.
+pub fn parse(text: &str) -> Result<Document<'_>, JsonError> {
+    let nodes = Vec::with_capacity(text.len() / BYTES_PER_NODE);
+    let mut parser = Parser { text, offset: 0, nodes };
+    parser.skip_space();
+    parser.value(0, Cow::Borrowed(""), Span::default())?;
+    parser.skip_space();
+    if parser.offset < text.len() {
+        return Err(parser.fail("the end of the document"));
     }
-    Ok(Document { nodes: reader.nodes })
+    Ok(Document { nodes: parser.nodes })
 }
 
-/// A place or a number in a document, which is smaller than 4 GiB.
-fn small(number: usize) -> u32 {
+/// Converts an offset or count to `u32`. Documents are smaller than 4 GiB.
+fn to_u32(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
 
-impl<'a> Reader<'a> {
+impl<'a> Parser<'a> {
     fn peek(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
+        self.text.as_bytes().get(self.offset).copied()
     }
 
     fn skip_space(&mut self) {
         while matches!(self.peek(), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            self.at += 1;
+            self.offset += 1;
         }
     }
 
     fn fail(&self, expected: &str) -> JsonError {
-        let found = match self.text.get(self.at..).and_then(|rest| rest.chars().next()) {
+        let found = match self.text.get(self.offset..).and_then(|rest| rest.chars().next()) {
             Some(c) => format!("`{}`", c.escape_debug()),
             None => "the end of the document".to_owned(),
         };
-        JsonError { duplicate_key: false, offset: self.at, expected: expected.to_owned(), found }
+        JsonError {
+            duplicate_key: false,
+            offset: self.offset,
+            expected: expected.to_owned(),
+            found,
+        }
     }
 
     fn expect(&mut self, byte: u8, expected: &str) -> Result<(), JsonError> {
         if self.peek() == Some(byte) {
-            self.at += 1;
+            self.offset += 1;
             Ok(())
         } else {
             Err(self.fail(expected))
         }
     }
 
-    /// Reads a value; its node stands before those below it.
+    /// Parses a value, pushing its node before its descendants.
     fn value(&mut self, depth: usize, key: Cow<'a, str>, key_span: Span) -> Result<(), JsonError> {
         if depth > DEPTH_MAX {
             return Err(self.fail("less nesting"));
         }
-        let (start, place) = (small(self.at), self.nodes.len());
-        let (key_start, key_end) = (small(key_span.start), small(key_span.end));
+        let (start, index) = (to_u32(self.offset), self.nodes.len());
+        let (key_start, key_end) = (to_u32(key_span.start), to_u32(key_span.end));
         let value = Json::Null;
-        self.nodes.push(Node { key, value, key_start, key_end, start, end: start, below: 0 });
+        self.nodes.push(Node { key, value, key_start, key_end, start, end: start, descendants: 0 });
         let value = match self.peek() {
             Some(b'{') => self.object(depth)?,
             Some(b'[') => self.array(depth)?,
             Some(b'"') => Json::String(self.string()?),
             Some(b'-' | b'0'..=b'9') => self.number()?,
-            _ => self.word()?,
+            _ => self.keyword()?,
         };
-        let below = small(self.nodes.len() - place - 1);
-        if let Some(node) = self.nodes.get_mut(place) {
+        let descendants = to_u32(self.nodes.len() - index - 1);
+        if let Some(node) = self.nodes.get_mut(index) {
             node.value = value;
-            node.end = small(self.at);
-            node.below = below;
+            node.end = to_u32(self.offset);
+            node.descendants = descendants;
         }
         Ok(())
     }
 
-    fn word(&mut self) -> Result<Json<'a>, JsonError> {
-        let rest = self.text.get(self.at..).unwrap_or_default();
-        for (word, value) in
+    fn keyword(&mut self) -> Result<Json<'a>, JsonError> {
+        let rest = self.text.get(self.offset..).unwrap_or_default();
+        for (keyword, value) in
             [("true", Json::Bool(true)), ("false", Json::Bool(false)), ("null", Json::Null)]
         {
-            if rest.starts_with(word) {
-                self.at += word.len();
+            if rest.starts_with(keyword) {
+                self.offset += keyword.len();
                 return Ok(value);
             }
         }
         Err(self.fail("a JSON value"))
     }
 
-    /// `-`, an integer without leading zeros, a fraction, an exponent (RFC 8259, section 6).
+    /// Parses a number (RFC 8259, section 6).
     fn number(&mut self) -> Result<Json<'a>, JsonError> {
-        let start = self.at;
+        let start = self.offset;
         self.skip_if(b"-");
         if !self.skip_if(b"0") {
             self.digits()?;
@@ -240,12 +245,12 @@ impl<'a> Reader<'a> {
             self.skip_if(b"+-");
             self.digits()?;
         }
-        Ok(Json::Number(self.text.get(start..self.at).unwrap_or_default()))
+        Ok(Json::Number(self.text.get(start..self.offset).unwrap_or_default()))
     }
 
     fn skip_if(&mut self, bytes: &[u8]) -> bool {
         let found = self.peek().is_some_and(|b| bytes.contains(&b));
-        self.at += usize::from(found);
+        self.offset += usize::from(found);
         found
     }
 
@@ -254,7 +259,7 @@ impl<'a> Reader<'a> {
             return Err(self.fail("a digit"));
         }
         while self.peek().is_some_and(|b| b.is_ascii_digit()) {
-            self.at += 1;
+            self.offset += 1;
         }
         Ok(())
     }
@@ -270,9 +275,9 @@ impl<'a> Reader<'a> {
             self.value(depth + 1, Cow::Borrowed(""), Span::default())?;
             self.skip_space();
             match self.peek() {
-                Some(b',') => self.at += 1,
+                Some(b',') => self.offset += 1,
                 Some(b']') => {
-                    self.at += 1;
+                    self.offset += 1;
                     return Ok(Json::Array);
                 }
                 _ => return Err(self.fail("`,` or `]`")),
@@ -283,19 +288,19 @@ impl<'a> Reader<'a> {
     fn object(&mut self, depth: usize) -> Result<Json<'a>, JsonError> {
         self.expect(b'{', "`{`")?;
         let first = self.nodes.len();
-        let mut keys = Keys::default();
+        let mut keys = KeySet::default();
         self.skip_space();
         if self.skip_if(b"}") {
             return Ok(Json::Object);
         }
         loop {
             self.skip_space();
-            let start = self.at;
+            let start = self.offset;
             if self.peek() != Some(b'"') {
                 return Err(self.fail("a key in double quotes"));
             }
             let key = self.string()?;
-            let key_span = Span { start, end: self.at };
+            let key_span = Span { start, end: self.offset };
             let members = Children { nodes: self.nodes.get(first..).unwrap_or_default() };
             if !keys.insert(members, &key) {
                 return Err(JsonError {
@@ -311,9 +316,9 @@ impl<'a> Reader<'a> {
             self.value(depth + 1, key, key_span)?;
             self.skip_space();
             match self.peek() {
-                Some(b',') => self.at += 1,
+                Some(b',') => self.offset += 1,
                 Some(b'}') => {
-                    self.at += 1;
+                    self.offset += 1;
                     return Ok(Json::Object);
                 }
                 _ => return Err(self.fail("`,` or `}`")),
@@ -323,36 +328,36 @@ impl<'a> Reader<'a> {
 
     fn string(&mut self) -> Result<Cow<'a, str>, JsonError> {
         self.expect(b'"', "`\"`")?;
-        let mut text = Cow::Borrowed(self.plain());
+        let mut text = Cow::Borrowed(self.unescaped_run());
         loop {
             match self.peek() {
                 Some(b'"') => {
-                    self.at += 1;
+                    self.offset += 1;
                     return Ok(text);
                 }
                 Some(b'\\') => {
                     let escaped = self.escape()?;
                     let text = text.to_mut();
                     text.push(escaped);
-                    text.push_str(self.plain());
+                    text.push_str(self.unescaped_run());
                 }
                 _ => return Err(self.fail("`\"` at the end of the string")),
             }
         }
     }
 
-    /// The text up to the next quote, backslash or control character.
-    fn plain(&mut self) -> &'a str {
-        let start = self.at;
+    /// Consumes text up to the next quote, backslash or control character.
+    fn unescaped_run(&mut self) -> &'a str {
+        let start = self.offset;
         let rest = self.text.as_bytes().get(start..).unwrap_or_default();
         let ends = |b: &u8| matches!(b, b'"' | b'\\' | 0..0x20);
-        self.at = start + rest.iter().position(ends).unwrap_or(rest.len());
-        self.text.get(start..self.at).unwrap_or_default()
+        self.offset = start + rest.iter().position(ends).unwrap_or(rest.len());
+        self.text.get(start..self.offset).unwrap_or_default()
     }
 
     fn escape(&mut self) -> Result<char, JsonError> {
-        let start = self.at;
-        self.at += 1;
+        let start = self.offset;
+        self.offset += 1;
         let known = match self.peek() {
             Some(b @ (b'"' | b'\\' | b'/')) => Some(char::from(b)),
             Some(b'b') => Some('\u{8}'),
@@ -363,56 +368,57 @@ impl<'a> Reader<'a> {
             Some(b'u') => self.code_point(),
             _ => None,
         };
-        self.at += 1;
+        self.offset += 1;
         known.ok_or_else(|| {
-            self.at = start;
+            self.offset = start;
             self.fail("an escape that JSON knows")
         })
     }
 
-    /// The character of one `\uXXXX`, or of the two that a character beyond U+FFFF is written as (RFC 8259, section 7). Half of such a
-    /// pair is no character.
+    /// Parses a `\uXXXX` escape or a surrogate pair (RFC 8259, section 7). Returns `None` for a
+    /// lone surrogate.
     fn code_point(&mut self) -> Option<char> {
-        let unit = |at: usize| {
-            let digits = self.text.get(at..at + 4)?;
+        let unit = |offset: usize| {
+            let digits = self.text.get(offset..offset + 4)?;
             let hex = digits.bytes().all(|b| b.is_ascii_hexdigit());
             if hex { u16::from_str_radix(digits, 16).ok() } else { None }
         };
-        let first = unit(self.at + 1)?;
-        let behind = self.text.get(self.at + 5..self.at + 7);
-        let second = behind.filter(|escape| *escape == "\\u").and_then(|_| unit(self.at + 7));
+        let first = unit(self.offset + 1)?;
+        let following = self.text.get(self.offset + 5..self.offset + 7);
+        let second =
+            following.filter(|escape| *escape == "\\u").and_then(|_| unit(self.offset + 7));
         let one = char::decode_utf16([first]).next()?.ok();
         let pair = || char::decode_utf16([first, second?]).next()?.ok();
-        let (read, length) = match one {
+        let (decoded, length) = match one {
             Some(one) => (one, 4),
             None => (pair()?, 10),
         };
-        self.at += length;
-        Some(read)
+        self.offset += length;
+        Some(decoded)
     }
 }
 
-/// The keys of an object, to find one that comes twice. Few are compared one by one; the time for many grows no faster than they do.
+/// Detects duplicate object keys, by linear scan for small objects and with a set for large ones.
 #[derive(Default)]
-struct Keys {
+struct KeySet {
     count: usize,
-    many: BTreeSet<Box<str>>,
+    set: BTreeSet<Box<str>>,
 }
 
-/// As many members as are compared one by one.
-const FEW: usize = 16;
+/// Largest object that is scanned linearly.
+const LINEAR_SCAN_MAX: usize = 16;
 
-impl Keys {
-    /// Whether a key is new behind these members, all of which were inserted before.
+impl KeySet {
+    /// Returns `true` if `key` is new. All of `members` must have been inserted before.
     fn insert(&mut self, mut members: Children<'_, '_>, key: &str) -> bool {
         self.count += 1;
-        if self.count <= FEW {
+        if self.count <= LINEAR_SCAN_MAX {
             return members.all(|member| member.key() != key);
         }
-        if self.many.is_empty() {
-            self.many.extend(members.map(|member| Box::from(member.key())));
+        if self.set.is_empty() {
+            self.set.extend(members.map(|member| Box::from(member.key())));
         }
-        self.many.insert(key.into())
+        self.set.insert(key.into())
     }
 }
 

@@ -1,16 +1,18 @@
-//! Condition keys: which of them follow from the request itself, and which the caller must bring.
+//! Condition key lookup. Some keys are derived from the request, and the rest come from its
+//! context.
 
 use core::fmt;
 
 use crate::{
     AccountId, Organization, Principal, PrincipalKind, Request, SessionContext, Value,
-    deliberate::{Bug, bug},
+    injected_bugs::{Bug, bug},
 };
 
-/// A condition key as policies ask for it. Names are compared without regard to case, tag keys too.
+/// A condition key referenced by a policy. Names, including tag keys, are case-insensitive.
 ///
-/// Keys that follow from the principal, its session or the resource are never looked up in the request's context: whoever fills the
-/// context can't speak for somebody else. (Of the resource the context may speak where the request brings no facts of it.)
+/// Keys derived from the principal, its session or the resource are never read from the request
+/// context, so the context cannot be used for impersonation. The exception is resource keys in a
+/// request without resource attributes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
 pub enum Key {
@@ -25,22 +27,22 @@ pub enum Key {
     PrincipalTag(Box<str>),
     UserId,
     Username,
-    /// A key of the session, in lower case.
+    /// A session key, lowercased.
     Session(Box<str>),
     ResourceAccount,
     ResourceOrgId(Box<str>),
     ResourceOrgPaths(Box<str>),
-    /// The whole key in lower case.
+    /// Contains the full lowercased key.
     ResourceTag(Box<str>),
-    /// The service that was called first, and the key in lower case.
+    /// The first service in the call chain. Contains the lowercased key.
     CalledViaFirst(Box<str>),
-    /// The service that was called last, and the key in lower case.
+    /// The last service in the call chain. Contains the lowercased key.
     CalledViaLast(Box<str>),
-    /// A key of the context, in lower case.
+    /// Any other key, lowercased.
     Context(Box<str>),
 }
 
-/// Keys of the context that have several values by their nature (AWS, "Multivalued context keys").
+/// Context keys that are always multivalued (AWS, "Multivalued context keys").
 const MULTIVALUED: [&str; 6] = [
     "aws:calledvia",
     "aws:sourceorgpaths",
@@ -50,11 +52,10 @@ const MULTIVALUED: [&str; 6] = [
     "sts:transitivetagkeys",
 ];
 
-/// What the keys of a resource's tags begin with.
-const RESOURCE_TAG: &str = "aws:resourcetag/";
+const RESOURCE_TAG_PREFIX: &str = "aws:resourcetag/";
 
-/// The services that a request came through, the first one first.
-const CHAIN: &str = "aws:calledvia";
+/// The key that lists the services that forwarded a request, in order.
+const CALLED_VIA: &str = "aws:calledvia";
 
 /// The values of one key in one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,24 +105,24 @@ impl Key {
             "aws:calledvialast" => Self::CalledViaLast(name.into()),
             "aws:resourceorgid" => Self::ResourceOrgId(name.into()),
             "aws:resourceorgpaths" => Self::ResourceOrgPaths(name.into()),
-            session if SessionContext::answers(session) => Self::Session(name.into()),
+            session if SessionContext::is_session_key(session) => Self::Session(name.into()),
             _ => Self::with_tag(name),
         }
     }
 
-    /// A key that may end in the key of a tag.
+    /// Parses a tag key, or falls back to a context key.
     fn with_tag(name: String) -> Self {
         if let Some(tag) = name.strip_prefix("aws:principaltag/") {
             return Self::PrincipalTag(tag.into());
         }
-        if name.starts_with(RESOURCE_TAG) {
+        if name.starts_with(RESOURCE_TAG_PREFIX) {
             Self::ResourceTag(name.into())
         } else {
             Self::Context(name.into())
         }
     }
 
-    /// Whether the key has several values by its nature, so that no variable can stand for it.
+    /// Returns `true` if the key is always multivalued and so cannot be used as a policy variable.
     pub fn is_multivalued(&self) -> bool {
         match self {
             Self::PrincipalOrgPaths | Self::PrincipalServiceNames | Self::ResourceOrgPaths(_) => {
@@ -132,30 +133,30 @@ impl Key {
         }
     }
 
-    /// The values of this key in a request; `None` when it has none.
+    /// Returns the key's values in `request`, or `None` if it is absent.
     pub fn values<'a>(&self, request: &'a Request<'a>) -> Option<Values<'a>> {
-        if request.context.speaks_first() {
+        if request.context.is_overriding() {
             return self.simulated(request);
         }
         if bug(Bug::ContextSpeaksForThePrincipal) {
-            let brought = request.context.get(&self.to_string());
-            return brought.map(Values::from).or_else(|| self.known(request));
+            let from_context = request.context.get(&self.to_string());
+            return from_context.map(Values::from).or_else(|| self.resolve(request));
         }
-        self.known(request)
+        self.resolve(request)
     }
 
-    /// The values in a simulation, whose caller may be nobody in particular, or have no unique id.
+    /// Returns the values in a simulation, where the caller may be unspecified or lack a unique ID.
     fn simulated<'a>(&self, request: &'a Request<'a>) -> Option<Values<'a>> {
-        let known = || match self.known(request)? {
-            _ if self.is_of_caller() && request.principal.arn.is_empty() => None,
+        let known = || match self.resolve(request)? {
+            _ if self.is_principal_key() && request.principal.arn.is_empty() => None,
             Values::One("") if *self == Self::UserId => None,
             values => Some(values),
         };
         request.context.get(&self.to_string()).map(Values::from).or_else(known)
     }
 
-    /// Whether the value follows from the caller.
-    fn is_of_caller(&self) -> bool {
+    /// Returns `true` if the key is derived from the principal.
+    fn is_principal_key(&self) -> bool {
         match self {
             Self::PrincipalArn
             | Self::PrincipalAccount
@@ -179,21 +180,21 @@ impl Key {
         }
     }
 
-    fn known<'a>(&self, request: &'a Request<'a>) -> Option<Values<'a>> {
+    fn resolve<'a>(&self, request: &'a Request<'a>) -> Option<Values<'a>> {
         let principal = request.principal;
-        let brought = |name: &str| request.context.get_lower(name).map(Values::from);
+        let from_context = |name: &str| request.context.get_lower(name).map(Values::from);
         let one = match self {
-            // What an identity provider said of a session, nobody else says of it.
-            Self::Context(name) => return session(principal, name).or_else(|| brought(name)),
+            // The context cannot override an identity provider's claims.
+            Self::Context(name) => return session(principal, name).or_else(|| from_context(name)),
             Self::Session(name) => return session(principal, name),
-            // Both follow from the whole chain, where that is there.
-            Self::CalledViaFirst(name) => match brought(CHAIN) {
+            // Derive both from `aws:CalledVia` if it is present.
+            Self::CalledViaFirst(name) => match from_context(CALLED_VIA) {
                 Some(chain) => chain.iter().next(),
-                None => return brought(name),
+                None => return from_context(name),
             },
-            Self::CalledViaLast(name) => match brought(CHAIN) {
+            Self::CalledViaLast(name) => match from_context(CALLED_VIA) {
                 Some(chain) => chain.iter().last(),
-                None => return brought(name),
+                None => return from_context(name),
             },
             Self::PrincipalArn => signed_arn(principal),
             Self::UserId => (principal.kind == PrincipalKind::Anonymous || has_arn(principal))
@@ -219,26 +220,26 @@ impl Key {
             Self::PrincipalTag(tag) => principal.tag(tag),
             Self::ResourceAccount => request.owner(),
             Self::ResourceTag(name) => match request.resource_facts {
-                Some(facts) if !bug(Bug::ContextSpeaksForTheResource) => facts.tag(tag_of(name)),
-                _ => return brought(name),
+                Some(facts) if !bug(Bug::ContextSpeaksForTheResource) => facts.tag(tag_key(name)),
+                _ => return from_context(name),
             },
             Self::ResourceOrgId(name) => match request.resource_organization() {
                 Some(organization) => Some(organization.id()),
                 None if request.resource_facts.is_some() => None,
-                None => return brought(name),
+                None => return from_context(name),
             },
             Self::ResourceOrgPaths(name) => {
                 return match request.resource_organization() {
                     Some(organization) => Some(Values::Many(organization.paths())),
                     None if request.resource_facts.is_some() => None,
-                    None => brought(name),
+                    None => from_context(name),
                 };
             }
         };
         one.map(Values::One)
     }
 
-    /// The value of a single-valued key: what a policy variable stands for.
+    /// Returns the value of a single-valued key, as substituted for a policy variable.
     pub fn single<'a>(&self, request: &'a Request<'a>) -> Option<&'a str> {
         match self.values(request)? {
             Values::One(text) => Some(text),
@@ -257,9 +258,9 @@ fn session<'a>(principal: &'a Principal, name: &str) -> Option<Values<'a>> {
     }
 }
 
-/// Whether the caller has an ARN: neither a service, nor somebody of a provider, nor an anonymous caller does.
+/// Returns `false` for services, identity provider users and anonymous callers, which have no ARN.
 fn has_arn(principal: &Principal) -> bool {
-    !principal.kind.is_homeless()
+    !principal.kind.is_accountless()
 }
 
 fn signed_arn(principal: &Principal) -> Option<&str> {
@@ -278,9 +279,9 @@ fn is_service(principal: &Principal) -> Option<&'static str> {
     }
 }
 
-/// The tag's key in the key of a resource's tag.
-fn tag_of(name: &str) -> &str {
-    name.get(RESOURCE_TAG.len()..).unwrap_or_default()
+/// Extracts the tag key from an `aws:ResourceTag/` key.
+fn tag_key(name: &str) -> &str {
+    name.get(RESOURCE_TAG_PREFIX.len()..).unwrap_or_default()
 }
 
 impl fmt::Display for Key {
@@ -303,7 +304,7 @@ impl fmt::Display for Key {
             Self::CalledViaFirst(_) => "aws:CalledViaFirst",
             Self::CalledViaLast(_) => "aws:CalledViaLast",
             Self::ResourceTag(name) => {
-                return write!(f, "aws:ResourceTag/{}", tag_of(name));
+                return write!(f, "aws:ResourceTag/{}", tag_key(name));
             }
             Self::Session(name) | Self::Context(name) => name,
         })

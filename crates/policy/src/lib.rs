@@ -1,49 +1,55 @@
-//! The AWS policy language: parse, validate, compile, decide, explain.
+//! An engine for the AWS IAM policy language: parsing, validation, evaluation and explanation.
 //!
-//! The one idea: a policy is parsed once into types that cannot be wrong, compiled once into an immutable form that is shared as an
-//! `Arc`, and decided on without a lock, a clock or a source of randomness. Everything that a decision depends on is an argument.
+//! A policy is parsed once into validated types, then compiled into an immutable form that is
+//! shared through an `Arc`. Evaluation is a pure function of its arguments: it takes no locks,
+//! reads no clock and uses no randomness.
 //!
-//! | step | function | what it costs |
+//! | Step | API | Cost |
 //! |--|--|--|
-//! | parse and validate | [`PolicyDocument::parse`] | a pass over the text; an error names line, column and what was expected |
-//! | compile | [`CompiledPolicy::compile`] | an index over the heads of actions and resources |
-//! | compose | [`ComposedPolicies::new`] | one index over all policies of a caller, for those who come again |
-//! | decide | [`authorize`], [`ComposedPolicies::authorize`], [`ComposedPolicies::effect`] | only the statements that speak of action and resource; no allocation |
-//! | explain | [`explain`] | every statement that speaks of the action; nothing when it is not asked for |
-//! | simulate | [`simulate::custom`], [`simulate::principal`] | a decision and a reading of each statement, per action and resource |
+//! | Parse and validate | [`PolicyDocument::parse`] | One pass over the text; errors include line and column |
+//! | Compile | [`CompiledPolicy::compile`] | Indexes action and resource prefixes |
+//! | Compose | [`ComposedPolicies::new`] | Builds one reusable index over a principal's policies |
+//! | Evaluate | [`authorize`], [`ComposedPolicies::authorize`], [`ComposedPolicies::effect`] | Visits only candidate statements; does not allocate |
+//! | Explain | [`explain`] | Visits every statement that matches the action |
+//! | Simulate | [`simulate::custom`], [`simulate::principal`] | One evaluation and statement scan per action and resource |
 //!
 //! Linting, reachability analysis and policy test files are in `tidegate-policy-analysis`.
 //!
 //! # Invariants
 //!
-//! Each is a property test of the same name in `tests/evaluation/theorems.rs`:
-//! - explicit deny wins; order does not matter; adding an allow never removes access;
-//! - nothing is allowed that nothing allows (the root user of an account aside);
-//! - a boundary only removes; a session policy only removes; so do an endpoint, a service control policy, a resource control policy
-//!   and one more level of an organization;
-//! - no organization binds a service-linked role; a level that is silent binds the root user;
-//! - across accounts the resource must allow, and so must the identity;
-//! - `NotPrincipal` spares only whom `Principal` names;
-//! - an unknown key never grants, a context never speaks for the principal, a value that can't be read never allows;
-//! - printing and parsing change nothing.
+//! Property tests in `tests/evaluation/theorems.rs` check that:
 //!
-//! And every way to decide agrees, in the effect and in the type of policy that denies, with a second, naive evaluator that shares no
-//! code with this one (`tests/evaluation/oracle.rs`). That this would notice is proven by bugs made on purpose (`deliberate.rs`).
+//! - An explicit deny always wins, order is irrelevant, and adding an allow never removes access.
+//! - Requests are denied by default, except for the account root user.
+//! - Permissions boundaries, session policies, VPC endpoint policies, service control policies
+//!   (SCPs), resource control policies (RCPs) and additional organization levels only restrict
+//!   access.
+//! - Organization policies do not affect service-linked roles. SCPs do restrict the root user.
+//! - Cross-account access needs an allow in both the resource-based and identity-based policies.
+//! - `NotPrincipal` exempts only principals that `Principal` would match.
+//! - Unknown keys and unparsable values never grant access, and the request context cannot override
+//!   the principal's keys.
+//! - Printing and reparsing a policy preserves it.
 //!
-//! # Where AWS is silent
+//! Every evaluation path must also agree, on the effect and the denying policy type, with an
+//! independent reference evaluator (`tests/evaluation/oracle.rs`). Injected bugs
+//! (`injected_bugs.rs`) verify that the tests catch mistakes.
 //!
-//! - A comparison with a value that can't be read, on either side, is neither true nor false: it keeps an allow from applying, but no
-//!   deny. A variable without a value is no such error: it equals nothing, as AWS documents; only in `NotResource` it keeps a statement
-//!   from allowing.
-//! - Of several types that deny, the first of AWS's flow chart is named: resource control, service control, endpoint, resource,
-//!   identity, boundary, session.
-//! - A resource that the caller's account owns stands at the caller's place of the organization, unless [`ResourceFacts`] say else.
-//! - Variables before the fifth colon of a resource are refused, save the accounts of caller and resource, which a policy of AWS's own
-//!   has there.
-//! - Where AWS was measured (`testdata/measured-decisions.jsonl`), its answer holds. A deny that matches literally, and that only AWS's
-//!   simulator would not apply, still applies.
-//! - An IPv4 address in IPv6's clothes (`::ffff:10.1.2.3`) is the IPv4 address.
-//! - Service control policies may use the whole language, as since 2025; the older limits are not enforced.
+//! # Behavior that AWS does not document
+//!
+//! - A comparison with an unparsable value on either side is indeterminate: an allow does not
+//!   apply, but a deny does. An unresolved policy variable is different. It matches nothing, as AWS
+//!   documents, except that in `NotResource` it prevents the statement from allowing.
+//! - If several policy types deny, the first in AWS's evaluation order is reported: RCP, SCP,
+//!   endpoint, resource, identity, boundary, session.
+//! - A resource in the caller's account has the caller's organization path unless [`ResourceFacts`]
+//!   specifies one.
+//! - Policy variables before the fifth colon of a resource ARN are rejected, except for the
+//!   principal and resource account IDs, which an AWS managed policy uses there.
+//! - Decisions recorded from AWS (`testdata/measured-decisions.jsonl`) take precedence. However, a
+//!   deny that matches literally applies even if AWS's simulator would skip it.
+//! - An IPv4-mapped IPv6 address (`::ffff:10.1.2.3`) is treated as the IPv4 address.
+//! - SCPs may use the full policy language, as AWS has allowed since 2025.
 //!
 //! # Example
 //!
@@ -52,28 +58,31 @@
 //! use tidegate_policy::*;
 //!
 //! let text = r#"{"Version": "2012-10-17", "Statement": {
-//!     "Sid": "Photos", "Effect": "Allow", "Action": "s3:Get*", "Resource": "arn:aws:s3:::photos/${aws:username}/*"}}"#;
+//!     "Sid": "Photos", "Effect": "Allow", "Action": "s3:Get*",
+//!     "Resource": "arn:aws:s3:::photos/${aws:username}/*"}}"#;
 //! let document = PolicyDocument::parse(text, PolicyKind::Identity)?;
 //! let source = PolicySource::Managed(Arn::parse("arn:aws:iam::123456789012:policy/photos")?);
-//! let set = PolicySet { identity: vec![Arc::new(CompiledPolicy::compile(source, &document))], ..PolicySet::default() };
+//! let policy = Arc::new(CompiledPolicy::compile(source, &document));
+//! let set = PolicySet { identity: vec![policy], ..PolicySet::default() };
 //!
 //! let principal = Principal::user("123456789012".parse()?, "/", "ada", "AIDA1234567890EXAMPLE");
 //! let action = Action::parse("s3:GetObject")?;
 //! let context = Context::default();
-//! let hers = Request::new(&principal, &action, "arn:aws:s3:::photos/ada/cat.jpg", &context);
-//! assert_eq!(authorize(&set, &hers).effect, Effect::Allow);
+//! let own = Request::new(&principal, &action, "arn:aws:s3:::photos/ada/cat.jpg", &context);
+//! assert_eq!(authorize(&set, &own).effect, Effect::Allow);
 //!
-//! let his = Request::new(&principal, &action, "arn:aws:s3:::photos/bob/dog.jpg", &context);
-//! let explanation = explain(&set, &his);
+//! let other = Request::new(&principal, &action, "arn:aws:s3:::photos/bob/dog.jpg", &context);
+//! let explanation = explain(&set, &other);
 //! assert_eq!(explanation.decision.effect, Effect::ImplicitDeny);
-//! assert!(explanation.to_string().contains("`Photos` of arn:aws:iam::123456789012:policy/photos (line 1, column 40) would allow it, but its Resource"));
+//! // The explanation names the statement that came closest to matching.
+//! assert!(explanation.to_string().contains("`Photos`"));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
 #[cfg(test)]
 extern crate self as tidegate_policy;
 
-// Words.
+// Core types.
 mod account;
 mod action;
 mod arn;
@@ -86,7 +95,7 @@ mod session;
 mod source;
 mod time;
 
-// From text to a document and back.
+// Parsing and printing.
 pub mod aws;
 mod document;
 mod error;
@@ -98,8 +107,8 @@ mod percent;
 mod principal_names;
 mod print;
 
-// What a document is compiled into.
-mod action_test;
+// Compiled representation.
+mod action_matcher;
 mod base64;
 mod compile;
 mod condition;
@@ -117,17 +126,17 @@ mod wildcard;
 
 // Evaluation, explanation and simulation.
 pub mod aws_managed;
-pub mod catalogue;
+pub mod catalog;
 mod composed;
 mod decide;
-mod deliberate;
 pub mod explain;
 mod grants;
+mod injected_bugs;
 pub mod internals;
 mod policy_set;
 pub mod simulate;
+mod type_results;
 mod typo;
-mod voices;
 
 pub use account::{AccountId, AccountIdError};
 pub use action::{Action, ActionError};
@@ -147,7 +156,7 @@ pub use grants::grants_service;
 pub use lint_code::{LintCode, LintLevel};
 pub use operator::Operator;
 pub use organization::Organization;
-pub use percent::percent_decoded;
+pub use percent::percent_decode;
 pub use policy_set::PolicySet;
 pub use principal::{Principal, PrincipalKind};
 pub use principal_names::rename_principals;

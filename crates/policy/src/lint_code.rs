@@ -1,25 +1,25 @@
-//! The codes: what is found, how bad it is, and a sentence on each. They never change their spelling.
+//! Stable lint codes, with their severity and description.
 //!
-//! Spelling and levels are those of AWS's "IAM policy validation check reference" wherever it has the check. The others are ours:
-//! what AWS leaves to the reader, and what only our parser refuses.
+//! Codes and levels follow AWS's "IAM policy validation check reference" where it has an equivalent
+//! check. The remaining codes are specific to Tidegate.
 
 use core::fmt;
 
-/// How bad it is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LintLevel {
-    /// It is refused, or does not do what it says.
+    /// The policy is invalid or does not work as written.
     Error,
-    /// It lets in more than is usually meant.
+    /// The policy is likely to be overly permissive.
     SecurityWarning,
-    /// It is probably not meant.
+    /// The policy probably contains a mistake.
     Warning,
-    /// It could be shorter or clearer.
+    /// The policy could be shorter or clearer.
     Suggestion,
 }
 
 impl LintLevel {
-    /// The level as AWS's API spells it.
+    /// Returns the level as spelled in AWS's API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Error => "ERROR",
@@ -43,7 +43,7 @@ impl fmt::Display for LintLevel {
 
 macro_rules! codes {
     ($($level:ident { $($code:ident $text:literal $doc:literal,)* })*) => {
-        /// What was found. Printed as its stable code.
+        /// The kind of a finding. Displays as its stable code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum LintCode {
@@ -51,24 +51,24 @@ macro_rules! codes {
         }
 
         impl LintCode {
-            /// Every code, the worst first.
+            /// All codes, most severe first.
             pub const ALL: &[Self] = &[$($(Self::$code,)*)*];
 
-            /// How bad it is.
+            /// Returns the severity.
             pub fn level(self) -> LintLevel {
                 match self {
                     $($(Self::$code)|* => LintLevel::$level,)*
                 }
             }
 
-            /// The stable code.
+            /// Returns the stable code, such as `INVALID_ACTION`.
             pub fn as_str(self) -> &'static str {
                 match self {
                     $($(Self::$code => $text,)*)*
                 }
             }
 
-            /// What it means, in a sentence.
+            /// Returns a description of the check.
             pub fn description(self) -> &'static str {
                 match self {
                     $($(Self::$code => $doc,)*)*
@@ -80,7 +80,7 @@ macro_rules! codes {
 
 codes! {
     Error {
-        // Refused by the parser.
+        // Rejected by the parser.
         JsonSyntaxError "JSON_SYNTAX_ERROR" "The text is not JSON, or nests too deeply.",
         DuplicateKeys "DUPLICATE_KEYS" "A key stands twice in one object.",
         DocumentTooLarge "DOCUMENT_TOO_LARGE" "The text is longer than any policy that is read.",
@@ -117,7 +117,7 @@ codes! {
         RcpSyntaxErrorAction "RCP_SYNTAX_ERROR_ACTION" "`*` as the action of a resource control policy that denies, which names a service's actions.",
         RcpSyntaxErrorNotAction "RCP_SYNTAX_ERROR_NOTACTION" "`NotAction` in a resource control policy.",
 
-        // Read, and without the effect that it seems to have.
+        // Accepted by the parser, but does not work as written.
         InvalidServiceInAction "INVALID_SERVICE_IN_ACTION" "An action of a service that AWS's reference does not list, and a letter away from one that it lists.",
         InvalidAction "INVALID_ACTION" "An action that is not written `service:Name`, or that its service does not list, and a letter away from one that it lists.",
         InvalidGlobalConditionKey "INVALID_GLOBAL_CONDITION_KEY" "A key of a condition or a variable that begins with `aws:` and is none of AWS's global keys.",

@@ -1,14 +1,14 @@
-//! Blocks of IP addresses, as `IpAddress` conditions name them.
+//! CIDR blocks for `IpAddress` conditions.
 
 use core::{fmt, net::IpAddr};
 
-/// Reads an address. The usual form, four numbers without leading zeros, is read here: it takes a third of the time that the standard
-/// library's parser does, which reads all others.
+/// Parses an IP address. Plain IPv4 takes a fast path that is about three times faster than the
+/// standard library's parser.
 pub(crate) fn parse_address(text: &str) -> Option<IpAddr> {
-    dotted(text.as_bytes()).or_else(|| text.parse().ok())
+    parse_ipv4_fast(text.as_bytes()).or_else(|| text.parse().ok())
 }
 
-fn dotted(text: &[u8]) -> Option<IpAddr> {
+fn parse_ipv4_fast(text: &[u8]) -> Option<IpAddr> {
     let (mut bits, mut number, mut digits, mut dots) = (0_u32, 0_u32, 0, 0);
     for byte in text {
         match byte {
@@ -26,21 +26,21 @@ fn dotted(text: &[u8]) -> Option<IpAddr> {
     (dots == 3 && digits > 0 && number < 256).then(|| IpAddr::V4((bits << 8 | number).into()))
 }
 
-/// Reads a block of IPv4 whose numbers have leading zeros: they are decimal, as for AWS.
-pub(crate) fn decimal(text: &str) -> Option<Network> {
+/// Parses an IPv4 block whose octets have leading zeros. Like AWS, treats them as decimal.
+pub(crate) fn parse_zero_padded(text: &str) -> Option<Network> {
     if text.contains(':') {
         return None;
     }
-    let plain = |number: &str| match number.trim_start_matches('0') {
+    let strip_zeros = |number: &str| match number.trim_start_matches('0') {
         "" if !number.is_empty() => "0".to_owned(),
         digits => digits.to_owned(),
     };
     let (address, prefix) = text.split_at(text.find('/').unwrap_or(text.len()));
-    let numbers: Vec<String> = address.split('.').map(plain).collect();
+    let numbers: Vec<String> = address.split('.').map(strip_zeros).collect();
     Network::parse(&format!("{}{prefix}", numbers.join(".")))
 }
 
-/// A CIDR block of IPv4 or IPv6; a bare address is a block of one.
+/// An IPv4 or IPv6 CIDR block. A bare address is a single-address block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
 pub enum Network {
@@ -48,7 +48,7 @@ pub enum Network {
     V6 { base: u128, mask: u128 },
 }
 
-/// As a policy names it; an IPv4 block in IPv6's clothes without them.
+/// Formats in CIDR notation. IPv4-mapped blocks are shown as IPv4.
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.base(), self.prefix())
@@ -56,7 +56,7 @@ impl fmt::Display for Network {
 }
 
 impl Network {
-    /// Reads `203.0.113.0/24`, `2001:db8::/32` or an address. Bits behind the prefix are ignored, as AWS does.
+    /// Parses `203.0.113.0/24`, `2001:db8::/32` or a bare address. Like AWS, ignores the host bits.
     pub fn parse(text: &str) -> Option<Self> {
         let (address, prefix) = match text.split_once('/') {
             Some((address, prefix)) => (address, Some(prefix.parse::<u32>().ok()?)),
@@ -64,24 +64,24 @@ impl Network {
         };
         match address.parse().ok()? {
             IpAddr::V4(address) => {
-                let behind = 32_u32.checked_sub(prefix.unwrap_or(32))?;
-                let mask = u32::MAX.checked_shl(behind).unwrap_or(0);
+                let host_bits = 32_u32.checked_sub(prefix.unwrap_or(32))?;
+                let mask = u32::MAX.checked_shl(host_bits).unwrap_or(0);
                 Some(Self::V4 { base: address.to_bits() & mask, mask })
             }
             IpAddr::V6(address) => {
                 let prefix = prefix.unwrap_or(128);
-                // An IPv4 address in IPv6's clothes is the IPv4 address.
+                // Treat IPv4-mapped addresses as IPv4.
                 if let (Some(address), 96..=128) = (address.to_ipv4_mapped(), prefix) {
                     return Self::parse(&format!("{address}/{}", prefix - 96));
                 }
-                let behind = 128_u32.checked_sub(prefix)?;
-                let mask = u128::MAX.checked_shl(behind).unwrap_or(0);
+                let host_bits = 128_u32.checked_sub(prefix)?;
+                let mask = u128::MAX.checked_shl(host_bits).unwrap_or(0);
                 Some(Self::V6 { base: address.to_bits() & mask, mask })
             }
         }
     }
 
-    /// The first address of the block.
+    /// Returns the first address of the block.
     pub fn base(self) -> IpAddr {
         match self {
             Self::V4 { base, .. } => IpAddr::V4(base.into()),
@@ -89,7 +89,7 @@ impl Network {
         }
     }
 
-    /// The bits that all addresses of the block share.
+    /// Returns the prefix length.
     fn prefix(self) -> u32 {
         match self {
             Self::V4 { mask, .. } => mask.leading_ones(),
@@ -97,16 +97,17 @@ impl Network {
         }
     }
 
-    /// Whether an address is of the same family as the block.
-    pub(crate) fn is_of_family(self, address: IpAddr) -> bool {
+    /// Returns `true` if `address` has the block's address family.
+    pub(crate) fn is_same_family(self, address: IpAddr) -> bool {
         matches!(
             (self, address.to_canonical()),
             (Self::V4 { .. }, IpAddr::V4(_)) | (Self::V6 { .. }, IpAddr::V6(_))
         )
     }
 
-    /// Whether an address lies in the block. An IPv4 block holds no IPv6 address, nor the other way round; but an address such as
-    /// `::ffff:203.0.113.7`, as a socket of both families reports it, is the IPv4 address.
+    /// Returns `true` if the block contains `address`. Address families never match each other,
+    /// except that an IPv4-mapped address such as `::ffff:203.0.113.7`, as reported by dual-stack
+    /// sockets, counts as IPv4.
     pub fn contains(self, address: IpAddr) -> bool {
         match (self, address.to_canonical()) {
             (Self::V4 { base, mask }, IpAddr::V4(address)) => address.to_bits() & mask == base,
@@ -121,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_hold_their_addresses() {
+    fn contains_addresses() {
         for (network, address, expected) in [
             ("203.0.113.0/24", "203.0.113.7", true),
             ("203.0.113.9/24", "203.0.113.7", true),
@@ -148,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_is_written_with_the_bits_that_count() {
+    fn displays_canonical_form() {
         for (text, expected) in [
             ("203.0.113.9/24", "203.0.113.0/24"),
             ("203.0.113.9", "203.0.113.9/32"),
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn leading_zeros_mean_nothing() {
+    fn ignores_leading_zeros() {
         for (text, expected) in [
             ("072.0.0.0/8", Some("72.0.0.0/8")),
             ("0110.0.00.0/8", Some("110.0.0.0/8")),
@@ -174,13 +175,17 @@ mod tests {
             ("10..0.0", None),
             ("::01.2.3.4", None),
         ] {
-            assert_eq!(decimal(text).map(|n| n.to_string()).as_deref(), expected, "{text}");
+            assert_eq!(
+                parse_zero_padded(text).map(|n| n.to_string()).as_deref(),
+                expected,
+                "{text}"
+            );
         }
     }
 
     proptest::proptest! {
         #[test]
-        fn addresses_are_read_as_the_standard_library_does(
+        fn address_parser_matches_std(
             text in "([0-9]{1,3}|25[0-9]|[.:]|[0-9.:a]{0,3})(\\.([0-9]{1,2}|2[0-9]{2})){2,3}[.]?",
         ) {
             proptest::prop_assert_eq!(parse_address(&text), text.parse().ok());
@@ -188,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_block_is_refused() {
+    fn rejects_invalid_blocks() {
         for text in [
             "",
             "203.0.113",

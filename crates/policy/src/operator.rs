@@ -1,8 +1,8 @@
-//! Condition operators: their names, and what each compares.
+//! Condition operators.
 
 use core::{cmp::Ordering, fmt};
 
-/// What an operator compares, and how.
+/// The kind of comparison that an operator performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
 pub enum Comparison {
@@ -18,7 +18,7 @@ pub enum Comparison {
     Null,
 }
 
-/// How two numbers or dates must stand to each other, the request's on the left.
+/// The required ordering of two numbers or dates, with the request's value on the left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
 pub enum Order {
@@ -30,7 +30,7 @@ pub enum Order {
 }
 
 impl Order {
-    /// Whether what was found is what is wanted; things that can't be compared never are.
+    /// Returns `true` if `found` satisfies this ordering. Incomparable values never do.
     pub(crate) fn allows(self, found: Option<Ordering>) -> bool {
         found.is_some_and(|found| match self {
             Self::Equals => found.is_eq(),
@@ -42,19 +42,19 @@ impl Order {
     }
 }
 
-/// How several values of a request are joined.
+/// A set operator, which determines how a multivalued key is matched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Qualifier {
-    /// No prefix: for keys of a single value.
+    /// No prefix, for single-valued keys.
     None,
-    /// `ForAllValues:`: every value must match; holds without any value.
+    /// `ForAllValues:`. Every request value must match. True if there are none.
     ForAllValues,
-    /// `ForAnyValue:`: one value must match.
+    /// `ForAnyValue:`. At least one request value must match.
     ForAnyValue,
 }
 
 impl Qualifier {
-    /// The text before an operator's name.
+    /// Returns the operator name prefix.
     fn prefix(self) -> &'static str {
         match self {
             Self::None => "",
@@ -75,14 +75,15 @@ pub struct Operator {
     pub negated: bool,
     /// Whether the operator has the `IfExists` suffix.
     pub if_exists: bool,
-    /// The name that was written, since `ArnEquals` and `ArnLike` are one comparison with two names.
+    /// The operator's name, kept because `ArnEquals` and `ArnLike` share one comparison.
     name: &'static str,
 }
 
 use Comparison as C;
 use Order as O;
 
-/// Name, comparison, whether negated (AWS, "IAM JSON policy elements: Condition operators").
+/// Each operator's name, comparison and negation (AWS, "IAM JSON policy elements: Condition
+/// operators").
 const OPERATORS: [(&str, Comparison, bool); 27] = [
     ("StringEquals", C::StringEquals, false),
     ("StringNotEquals", C::StringEquals, true),
@@ -114,8 +115,8 @@ const OPERATORS: [(&str, Comparison, bool); 27] = [
 ];
 
 impl Operator {
-    /// Reads an operator. Names are compared without regard to case; `Null` takes no suffix; a prefix of it is read and does nothing, as
-    /// AWS takes it.
+    /// Parses an operator, ignoring case. `NullIfExists` is invalid. As in AWS, a qualifier on
+    /// `Null` is accepted and has no effect.
     pub fn parse(text: &str) -> Option<Self> {
         let (qualifier, rest) = match text.split_once(':') {
             Some((q, rest)) if q.eq_ignore_ascii_case("ForAllValues") => {
@@ -144,7 +145,7 @@ impl Operator {
         })
     }
 
-    /// Reads an operator whose name has the right case, too.
+    /// Parses an operator case-sensitively.
     pub(crate) fn parse_exact(text: &str) -> Option<Self> {
         let operator = Self::parse(text)?;
         let suffix = if operator.if_exists { "IfExists" } else { "" };
@@ -152,12 +153,13 @@ impl Operator {
         (name == operator.name).then_some(operator)
     }
 
-    /// Whether it compares texts letter by letter, upper and lower case too.
-    pub(crate) fn minds_case(self) -> bool {
+    /// Returns `true` for case-sensitive string and ARN operators that are not negated.
+    pub(crate) fn is_case_sensitive(self) -> bool {
         matches!(self.comparison, C::StringEquals | C::StringLike | C::ArnLike) && !self.negated
     }
 
-    /// The same operator with wildcards; `None` where it has them, or where there is no such one.
+    /// Returns the wildcard equivalent of `StringEquals` or `StringNotEquals`, or `None` for other
+    /// operators.
     pub(crate) fn with_wildcards(self) -> Option<Self> {
         if self.comparison != C::StringEquals {
             return None;
@@ -166,9 +168,10 @@ impl Operator {
         Some(Self { comparison: C::StringLike, name, ..self })
     }
 
-    /// Whether values of this operator may hold policy variables: those on strings and ARNs. (AWS's page on operators adds `Bool`,
-    /// its page on variables does not; the latter is followed.)
-    pub fn takes_variables(self) -> bool {
+    /// Returns `true` for string and ARN operators, whose values may contain policy variables.
+    /// AWS's operator reference also lists `Bool`, but its variable reference does not; this
+    /// follows the latter.
+    pub fn supports_variables(self) -> bool {
         matches!(
             self.comparison,
             C::StringEquals | C::StringEqualsIgnoreCase | C::StringLike | C::ArnLike
@@ -189,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_operator_is_printed_as_it_is_read() {
+    fn operators_round_trip() {
         for (name, comparison, _) in OPERATORS {
             for prefix in ["", "ForAllValues:", "ForAnyValue:"] {
                 for suffix in ["", "IfExists"] {
@@ -204,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn case_does_not_matter_and_other_names_are_none() {
+    fn ignores_case_and_rejects_unknown_names() {
         assert_eq!(
             Operator::parse("foranyvalue:stringlikeifexists").unwrap().to_string(),
             "ForAnyValue:StringLikeIfExists"

@@ -1,4 +1,4 @@
-//! From text to a policy, by the grammar of its kind (AWS, "Grammar of the IAM JSON policy language").
+//! The policy parser (AWS, "Grammar of the IAM JSON policy language").
 
 use std::{borrow::Cow, collections::BTreeSet};
 
@@ -13,54 +13,55 @@ use crate::{
     json::{self, Children, Json, JsonError, Located},
 };
 
-/// Largest document that is read, in bytes. The API takes 131,072; AWS's own managed policies go past it.
+/// Maximum document size in bytes. The API limit is 131,072, but some AWS managed policies are
+/// larger.
 pub(crate) const DOCUMENT_MAX: usize = 1 << 20;
 
-/// As many names as are compared one by one, without a copy of each; the time for many grows no faster than they do.
-const FEW: usize = 32;
+/// Longest list that is checked for duplicates by linear scan. Longer lists use a set.
+const LINEAR_SCAN_MAX: usize = 32;
 
-/// More of what was found is not repeated in an error, in characters.
-const FOUND_MAX: usize = 120;
+/// Maximum number of characters of the offending value quoted in an error.
+const MAX_FOUND_CHARS: usize = 120;
 
-/// A mistake, and where it is.
+/// A syntax error and its location.
 #[derive(Debug)]
-pub(crate) struct Wrong {
+pub(crate) struct SyntaxError {
     pub(crate) code: LintCode,
     pub(crate) span: Span,
     pub(crate) expected: String,
     pub(crate) found: String,
 }
 
-impl Wrong {
-    /// The error of a policy with this mistake, under AWS's sentence.
-    pub(crate) fn told(
+impl SyntaxError {
+    /// Converts to a public error with AWS's message.
+    pub(crate) fn into_policy_error(
         self,
         text: &str,
         kind: PolicyKind,
-        sentence: Cow<'static, str>,
+        message: Cow<'static, str>,
     ) -> PolicyError {
         let (line, column) = line_and_column(text, self.span.start);
         PolicyError {
             kind,
-            sentence,
+            message,
             lint_code: self.code,
             span: self.span,
             line,
             column,
             expected: self.expected.into(),
-            found: self.found.chars().take(FOUND_MAX).collect(),
+            found: self.found.chars().take(MAX_FOUND_CHARS).collect(),
         }
     }
 }
 
-/// The grammar that a policy is read by.
+/// The policy kind and language version, which together determine the grammar.
 #[derive(Clone, Copy, Debug)]
 struct Grammar {
     kind: PolicyKind,
     version: Version,
 }
 
-impl From<JsonError> for Wrong {
+impl From<JsonError> for SyntaxError {
     fn from(e: JsonError) -> Self {
         let code =
             if e.duplicate_key { LintCode::DuplicateKeys } else { LintCode::JsonSyntaxError };
@@ -69,51 +70,52 @@ impl From<JsonError> for Wrong {
     }
 }
 
-pub(crate) fn wrong<T>(
+pub(crate) fn syntax_error<T>(
     code: LintCode,
     span: Span,
     expected: impl Into<String>,
     found: impl Into<String>,
-) -> Result<T, Wrong> {
-    Err(Wrong { code, span, expected: expected.into(), found: found.into() })
+) -> Result<T, SyntaxError> {
+    Err(SyntaxError { code, span, expected: expected.into(), found: found.into() })
 }
 
 /// Parses a policy.
 pub(crate) fn document(text: &str, kind: PolicyKind) -> Result<PolicyDocument, PolicyError> {
-    read(text, kind).map_err(|wrong| wrong.told(text, kind, aws::sentence(text, kind)))
+    read(text, kind)
+        .map_err(|error| error.into_policy_error(text, kind, aws::error_message(text, kind)))
 }
 
-fn read(text: &str, kind: PolicyKind) -> Result<PolicyDocument, Wrong> {
+fn read(text: &str, kind: PolicyKind) -> Result<PolicyDocument, SyntaxError> {
     if text.len() > DOCUMENT_MAX {
         let found = format!("{} bytes", text.len());
-        return wrong(
+        return syntax_error(
             LintCode::DocumentTooLarge,
             Span::default(),
             format!("at most {DOCUMENT_MAX} bytes"),
             found,
         );
     }
-    // AWS's API takes a text of these characters (`PolicyDocument`, pattern `[\u0009\u000A\u000D\u0020-\u00FF]+`). It says nothing
-    // of the strings in it, so that an escape may stand for any other character; it is printed as one, too.
+    // AWS's API restricts `PolicyDocument` to `[\u0009\u000A\u000D\u0020-\u00FF]+`. This applies to
+    // the raw text, so other characters are allowed as JSON escapes and are printed as such.
     let plain = |b: u8| matches!(b, b'\t' | b'\n' | b'\r' | 0x20..0x80);
-    // Without an early end this runs on many bytes at once.
-    let foreign = if text.bytes().fold(true, |all, b| all & plain(b)) {
+    // A fold without early exit can be vectorized.
+    let unsupported = if text.bytes().fold(true, |all, b| all & plain(b)) {
         None
     } else {
         text.char_indices().find(|(_, c)| !matches!(c, '\t' | '\n' | '\r' | '\u{20}'..='\u{ff}'))
     };
-    if let Some((offset, c)) = foreign {
+    if let Some((offset, c)) = unsupported {
         let span = Span { start: offset, end: offset };
-        return wrong(
+        return syntax_error(
             LintCode::UnsupportedCharacter,
             span,
             "characters up to U+00FF",
             format!("`{}`", c.escape_unicode()),
         );
     }
-    let read = json::read(text)?;
-    let Some(root) = read.root() else {
-        return wrong(
+    let parsed = json::parse(text)?;
+    let Some(root) = parsed.root() else {
+        return syntax_error(
             LintCode::DataTypeMismatch,
             Span::default(),
             "a policy as an object",
@@ -121,8 +123,8 @@ fn read(text: &str, kind: PolicyKind) -> Result<PolicyDocument, Wrong> {
         );
     };
     let members = object(root, "a policy as an object")?;
-    let stated = members.clone().find(|member| member.key() == "Version");
-    let version = stated.map_or(Ok(Version::V2008), version)?;
+    let version_member = members.clone().find(|member| member.key() == "Version");
+    let version = version_member.map_or(Ok(Version::V2008), version)?;
     let grammar = Grammar { kind, version };
     let mut document =
         PolicyDocument { source: text.into(), kind, version, id: None, statements: Vec::new() };
@@ -136,7 +138,7 @@ fn read(text: &str, kind: PolicyKind) -> Result<PolicyDocument, Wrong> {
                 document.statements = statements(member, grammar)?;
             }
             other => {
-                return wrong(
+                return syntax_error(
                     LintCode::InvalidPolicyElement,
                     member.key_span(),
                     "`Version`, `Id` or `Statement`",
@@ -146,66 +148,66 @@ fn read(text: &str, kind: PolicyKind) -> Result<PolicyDocument, Wrong> {
         }
     }
     if !seen_statement {
-        return wrong(LintCode::MissingStatement, root.span(), "a `Statement`", "none");
+        return syntax_error(LintCode::MissingStatement, root.span(), "a `Statement`", "none");
     }
     Ok(document)
 }
 
 pub(crate) fn object<'d, 't>(
-    at: Located<'d, 't>,
+    node: Located<'d, 't>,
     expected: &str,
-) -> Result<Children<'d, 't>, Wrong> {
-    match at.value() {
-        Json::Object => Ok(at.children()),
-        other => wrong(LintCode::DataTypeMismatch, at.span(), expected, other.kind()),
+) -> Result<Children<'d, 't>, SyntaxError> {
+    match node.value() {
+        Json::Object => Ok(node.children()),
+        other => syntax_error(LintCode::DataTypeMismatch, node.span(), expected, other.kind()),
     }
 }
 
-pub(crate) fn string<'d>(at: Located<'d, '_>, expected: &str) -> Result<&'d str, Wrong> {
-    match at.value() {
+pub(crate) fn string<'d>(node: Located<'d, '_>, expected: &str) -> Result<&'d str, SyntaxError> {
+    match node.value() {
         Json::String(text) => Ok(text),
-        other => wrong(LintCode::DataTypeMismatch, at.span(), expected, other.kind()),
+        other => syntax_error(LintCode::DataTypeMismatch, node.span(), expected, other.kind()),
     }
 }
 
-pub(crate) fn version(at: Located<'_, '_>) -> Result<Version, Wrong> {
-    match string(at, "`2012-10-17` or `2008-10-17`")? {
+pub(crate) fn version(node: Located<'_, '_>) -> Result<Version, SyntaxError> {
+    match string(node, "`2012-10-17` or `2008-10-17`")? {
         "2012-10-17" => Ok(Version::V2012),
         "2008-10-17" => Ok(Version::V2008),
-        other => wrong(
+        other => syntax_error(
             LintCode::InvalidVersion,
-            at.span(),
+            node.span(),
             "`2012-10-17` or `2008-10-17`",
             format!("`{other}`"),
         ),
     }
 }
 
-fn statements(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Statement>, Wrong> {
-    let items = at.one_or_many();
+fn statements(node: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Statement>, SyntaxError> {
+    let items = node.one_or_many();
     let count = items.clone().count();
     if count == 0 {
-        return wrong(
+        return syntax_error(
             LintCode::MissingStatement,
-            at.span(),
+            node.span(),
             "at least one statement",
             "an empty array",
         );
     }
     let mut sids = BTreeSet::new();
     let mut statements: Vec<Statement> = Vec::with_capacity(count);
-    // AWS lets statements share an empty name, and those of a resource's policy any.
+    // AWS allows duplicate empty `Sid`s, and any duplicate `Sid` in resource-based policies.
     let may_repeat = |sid: &str| sid.is_empty() || grammar.kind == PolicyKind::Resource;
     for item in items {
-        let read = statement(item, grammar)?;
-        if let Some(sid) = read.sid.as_ref().filter(|sid| !may_repeat(sid)) {
-            let repeated = if count <= FEW {
-                statements.iter().any(|earlier| earlier.sid == read.sid)
+        let parsed = statement(item, grammar)?;
+        if let Some(sid) = parsed.sid.as_ref().filter(|sid| !may_repeat(sid)) {
+            let repeated = if count <= LINEAR_SCAN_MAX {
+                statements.iter().any(|earlier| earlier.sid == parsed.sid)
             } else {
                 !sids.insert(sid.clone())
             };
             if repeated {
-                return wrong(
+                return syntax_error(
                     LintCode::UniqueSidsRequired,
                     item.span(),
                     "each `Sid` once",
@@ -213,12 +215,12 @@ fn statements(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Statement>, W
                 );
             }
         }
-        statements.push(read);
+        statements.push(parsed);
     }
     Ok(statements)
 }
 
-/// The elements of a statement as they are found; each at most once, and only one of `Action` and `NotAction` and the like.
+/// The elements of a statement parsed so far. An element and its `Not` form share a field.
 #[derive(Default)]
 struct Elements {
     sid: Option<Box<str>>,
@@ -229,55 +231,64 @@ struct Elements {
     conditions: Vec<ConditionEntry>,
 }
 
-fn statement(at: Located<'_, '_>, grammar: Grammar) -> Result<Statement, Wrong> {
+fn statement(node: Located<'_, '_>, grammar: Grammar) -> Result<Statement, SyntaxError> {
     let kind = grammar.kind;
     let mut found = Elements::default();
-    for member in object(at, "a statement as an object")? {
+    for member in object(node, "a statement as an object")? {
         element(&mut found, member, grammar)?;
     }
     let Elements { sid, effect, principals, actions, resources, conditions } = found;
     let Some(effect) = effect else {
-        return wrong(LintCode::MissingEffect, at.span(), "an `Effect` in the statement", "none");
+        return syntax_error(
+            LintCode::MissingEffect,
+            node.span(),
+            "an `Effect` in the statement",
+            "none",
+        );
     };
     let Some(actions) = actions else {
-        return wrong(
+        return syntax_error(
             LintCode::MissingAction,
-            at.span(),
+            node.span(),
             "an `Action` or `NotAction` in the statement",
             "none",
         );
     };
-    if kind.names_principals() && principals.is_none() {
-        return wrong(
+    if kind.has_principals() && principals.is_none() {
+        return syntax_error(
             LintCode::MissingPrincipal,
-            at.span(),
+            node.span(),
             "a `Principal` in the statement",
             "none",
         );
     }
     if resources.is_none() && !matches!(kind, PolicyKind::Trust | PolicyKind::Resource) {
-        return wrong(
+        return syntax_error(
             LintCode::MissingResource,
-            at.span(),
+            node.span(),
             "a `Resource` or `NotResource` in the statement",
             "none",
         );
     }
     let principals = principals.unwrap_or(PrincipalBlock::None);
     let mut resources = resources.unwrap_or(ResourceBlock::None);
-    resources::complete(&mut resources, effect);
-    let read =
-        Statement { sid, effect, principals, actions, resources, conditions, span: at.span() };
+    resources::pad_truncated_arns(&mut resources, effect);
+    let parsed =
+        Statement { sid, effect, principals, actions, resources, conditions, span: node.span() };
     if kind == PolicyKind::ResourceControl {
-        resource_control::check(&read)?;
+        resource_control::check(&parsed)?;
     }
-    Ok(read)
+    Ok(parsed)
 }
 
-fn element(found: &mut Elements, member: Located<'_, '_>, grammar: Grammar) -> Result<(), Wrong> {
+fn element(
+    found: &mut Elements,
+    member: Located<'_, '_>,
+    grammar: Grammar,
+) -> Result<(), SyntaxError> {
     let (key, value, kind) = (member.key(), member, grammar.kind);
     let misplaced = |code: LintCode, expected: &str| {
-        wrong(code, member.key_span(), expected, format!("`{key}`"))
+        syntax_error(code, member.key_span(), expected, format!("`{key}`"))
     };
     match key {
         "Sid" => found.sid = Some(sid(value, kind)?),
@@ -309,7 +320,7 @@ fn element(found: &mut Elements, member: Located<'_, '_>, grammar: Grammar) -> R
             let resources = resources::resources(value, grammar)?;
             found.resources = Some(ResourceBlock::NotResource(resources));
         }
-        "Principal" | "NotPrincipal" if !kind.names_principals() => {
+        "Principal" | "NotPrincipal" if !kind.has_principals() => {
             let code = match kind {
                 PolicyKind::ServiceControl => LintCode::ScpSyntaxErrorPrincipal,
                 _ => LintCode::UnsupportedPrincipal,
@@ -347,13 +358,13 @@ fn element(found: &mut Elements, member: Located<'_, '_>, grammar: Grammar) -> R
     Ok(())
 }
 
-fn sid(at: Located<'_, '_>, kind: PolicyKind) -> Result<Box<str>, Wrong> {
-    let text = string(at, "a string")?;
+fn sid(node: Located<'_, '_>, kind: PolicyKind) -> Result<Box<str>, SyntaxError> {
+    let text = string(node, "a string")?;
     let alphanumeric = text.bytes().all(|b| b.is_ascii_alphanumeric());
     if !alphanumeric && kind != PolicyKind::Resource {
-        return wrong(
+        return syntax_error(
             LintCode::UnsupportedSid,
-            at.span(),
+            node.span(),
             "a `Sid` of letters and digits",
             format!("`{text}`"),
         );
@@ -361,45 +372,54 @@ fn sid(at: Located<'_, '_>, kind: PolicyKind) -> Result<Box<str>, Wrong> {
     Ok(text.into())
 }
 
-fn effect(at: Located<'_, '_>, grammar: Grammar) -> Result<StatementEffect, Wrong> {
-    // AWS minds the case in the policies of identities alone.
+fn effect(node: Located<'_, '_>, grammar: Grammar) -> Result<StatementEffect, SyntaxError> {
+    // AWS ignores the case of `Effect` in trust and resource-based policies.
     let any_case = matches!(grammar.kind, PolicyKind::Trust | PolicyKind::Resource);
-    match string(at, "`Allow` or `Deny`")? {
+    match string(node, "`Allow` or `Deny`")? {
         "Allow" => Ok(StatementEffect::Allow),
         "Deny" => Ok(StatementEffect::Deny),
         text if any_case && text.eq_ignore_ascii_case("Allow") => Ok(StatementEffect::Allow),
         text if any_case && text.eq_ignore_ascii_case("Deny") => Ok(StatementEffect::Deny),
-        other => {
-            wrong(LintCode::InvalidEffect, at.span(), "`Allow` or `Deny`", format!("`{other}`"))
-        }
+        other => syntax_error(
+            LintCode::InvalidEffect,
+            node.span(),
+            "`Allow` or `Deny`",
+            format!("`{other}`"),
+        ),
     }
 }
 
-fn actions(at: Located<'_, '_>) -> Result<Vec<Box<str>>, Wrong> {
+fn actions(node: Located<'_, '_>) -> Result<Vec<Box<str>>, SyntaxError> {
     let expected = "an action as `service:Name`, or `*`";
-    let items = at.one_or_many();
+    let items = node.one_or_many();
     let mut actions = Vec::with_capacity(items.clone().count());
     for item in items {
         let text = string(item, expected)?;
-        // One colon with something on either side, and no white space. (Beyond ASCII, U+0085 and U+00A0 are white space.)
-        // AWS takes white space behind the colon; such an action never comes.
+        // Require one colon with text on both sides, and no whitespace in the service (U+0085 and
+        // U+00A0 count). AWS accepts whitespace after the colon, although such an action never
+        // matches.
         let service = text.split(':').next().unwrap_or_default();
         let colons = text.matches(':').count();
         let spaced = !service.is_ascii() && service.contains(char::is_whitespace)
             || service.bytes().any(|b| b.is_ascii_whitespace());
         let named = colons == 1 && !text.starts_with(':') && !text.ends_with(':') && !spaced;
         if text != "*" && !named {
-            return wrong(LintCode::InvalidAction, item.span(), expected, format!("`{text}`"));
+            return syntax_error(
+                LintCode::InvalidAction,
+                item.span(),
+                expected,
+                format!("`{text}`"),
+            );
         }
         actions.push(text.into());
     }
     Ok(actions)
 }
 
-fn conditions(at: Located<'_, '_>) -> Result<Vec<ConditionEntry>, Wrong> {
-    // There are few operators, so that few are ever listed.
+fn conditions(node: Located<'_, '_>) -> Result<Vec<ConditionEntry>, SyntaxError> {
+    // A linear scan suffices because there are few distinct operators.
     let mut operators: SmallVec<[Operator; 8]> = SmallVec::new();
-    let blocks = object(at, "conditions as an object of operators")?;
+    let blocks = object(node, "conditions as an object of operators")?;
     let mut entries = Vec::with_capacity(blocks.clone().count());
     for block in blocks {
         let Some(operator) = Operator::parse(block.key()) else {
@@ -408,12 +428,12 @@ fn conditions(at: Located<'_, '_>) -> Result<Vec<ConditionEntry>, Wrong> {
                 continue;
             }
             let (code, found) = (operator_code(block.key()), format!("`{}`", block.key()));
-            return wrong(code, block.key_span(), "a condition operator", found);
+            return syntax_error(code, block.key_span(), "a condition operator", found);
         };
         if operators.contains(&operator) {
             let code = LintCode::DuplicateKeysWithDifferentCase;
             let found = format!("`{operator}` again");
-            return wrong(code, block.key_span(), "each operator once", found);
+            return syntax_error(code, block.key_span(), "each operator once", found);
         }
         operators.push(operator);
         let keys = object(block, "an object of condition keys")?;
@@ -423,9 +443,9 @@ fn conditions(at: Located<'_, '_>) -> Result<Vec<ConditionEntry>, Wrong> {
             if !is_condition_key(key) {
                 let code = LintCode::InvalidConditionKeyFormat;
                 let expected = "a condition key as `service:key`";
-                return wrong(code, member.key_span(), expected, format!("`{key}`"));
+                return syntax_error(code, member.key_span(), expected, format!("`{key}`"));
             }
-            let repeated = if count <= FEW {
+            let repeated = if count <= LINEAR_SCAN_MAX {
                 keys.clone().take(number).any(|earlier| earlier.key().eq_ignore_ascii_case(key))
             } else {
                 !lower.insert(key.to_ascii_lowercase())
@@ -433,7 +453,7 @@ fn conditions(at: Located<'_, '_>) -> Result<Vec<ConditionEntry>, Wrong> {
             if repeated {
                 let code = LintCode::DuplicateKeysWithDifferentCase;
                 let expected = "each key once, whatever its case";
-                return wrong(code, member.key_span(), expected, format!("`{key}` again"));
+                return syntax_error(code, member.key_span(), expected, format!("`{key}` again"));
             }
             let mut values = Vec::with_capacity(member.one_or_many().count());
             for value in member.one_or_many() {
@@ -445,8 +465,8 @@ fn conditions(at: Located<'_, '_>) -> Result<Vec<ConditionEntry>, Wrong> {
     Ok(entries)
 }
 
-/// Whether a text is written `service:key`. Tag keys, which stand behind a slash, may hold spaces.
-/// AWS also takes a key without a colon, which no request has.
+/// Returns `true` if `text` has the form `service:key`. Tag keys after a slash may contain spaces.
+/// AWS also accepts a key without a colon, although it never matches.
 fn is_condition_key(text: &str) -> bool {
     let well_formed = match text.split_once(':') {
         Some((service, key)) => !service.is_empty() && !key.is_empty(),
@@ -455,7 +475,7 @@ fn is_condition_key(text: &str) -> bool {
     well_formed && (text.contains('/') || !text.contains(char::is_whitespace))
 }
 
-/// Why a text is no operator: `Null` takes no suffix.
+/// Returns the lint code for an invalid operator name.
 pub(crate) fn operator_code(text: &str) -> LintCode {
     let name = text.rsplit(':').next().unwrap_or_default();
     if name.eq_ignore_ascii_case("NullIfExists") {
@@ -465,14 +485,14 @@ pub(crate) fn operator_code(text: &str) -> LintCode {
     }
 }
 
-pub(crate) fn scalar<'d>(at: Located<'d, '_>) -> Result<&'d str, Wrong> {
-    match at.value() {
+pub(crate) fn scalar<'d>(node: Located<'d, '_>) -> Result<&'d str, SyntaxError> {
+    match node.value() {
         Json::String(text) => Ok(text),
         Json::Number(text) => Ok(text),
         Json::Bool(value) => Ok(if *value { "true" } else { "false" }),
-        other => wrong(
+        other => syntax_error(
             LintCode::DataTypeMismatch,
-            at.span(),
+            node.span(),
             "a string, number or boolean",
             other.kind(),
         ),

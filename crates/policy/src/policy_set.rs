@@ -1,27 +1,30 @@
-//! The policies that have a say in a decision, as plain lists.
+//! The set of policies that apply to a request.
 
 use std::sync::Arc;
 
 use crate::{
     CompiledPolicy, Request,
-    voices::{self, Hearing, Levels, Said, Voices},
+    type_results::{self, EvalContext, LevelResults, TypeResult, TypeResults},
 };
 
-/// Everything that speaks for or against a caller.
+/// All policies that apply to a request, by type.
 ///
 /// ```
 /// use tidegate_policy::*;
 ///
 /// # let compile = |text: &str, kind, source| -> Result<_, PolicyError> {
-/// #     Ok(std::sync::Arc::new(CompiledPolicy::compile(source, &PolicyDocument::parse(text, kind)?)))
+/// #     let document = PolicyDocument::parse(text, kind)?;
+/// #     Ok(std::sync::Arc::new(CompiledPolicy::compile(source, &document)))
 /// # };
-/// let everything = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
-/// let only_s3 = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}}"#;
-/// let level = |text, id: &str| compile(text, PolicyKind::ServiceControl, PolicySource::ServiceControl(id.into()));
+/// let all = r#"{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
+/// let only_s3 = r#"{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}}"#;
+/// let scp = |text, id: &str| {
+///     compile(text, PolicyKind::ServiceControl, PolicySource::ServiceControl(id.into()))
+/// };
 /// let set = PolicySet {
-///     identity: vec![compile(everything, PolicyKind::Identity, PolicySource::Session(0))?],
-///     // The root of the organization allows everything, the account only S3.
-///     service_control: vec![vec![level(everything, "p-FullAWSAccess")?], vec![level(only_s3, "p-onlys3")?]],
+///     identity: vec![compile(all, PolicyKind::Identity, PolicySource::Session(0))?],
+///     // The organization root allows everything, but the account allows only S3.
+///     service_control: vec![vec![scp(all, "p-FullAWSAccess")?], vec![scp(only_s3, "p-s3")?]],
 ///     ..PolicySet::default()
 /// };
 /// let ada = Principal::user("123456789012".parse()?, "/", "ada", "AIDA1234567890EXAMPLE");
@@ -36,24 +39,24 @@ pub struct PolicySet {
     pub identity: Vec<Arc<CompiledPolicy>>,
     /// The permissions boundary.
     pub boundary: Option<Arc<CompiledPolicy>>,
-    /// Session policies; `None` when the session was made without any.
+    /// Session policies, or `None` if the session has none.
     pub session: Option<Vec<Arc<CompiledPolicy>>>,
-    /// The policy of the resource, or the trust policy of the role that is to be assumed.
+    /// The resource-based policy, or the trust policy of the role being assumed.
     pub resource: Option<Arc<CompiledPolicy>>,
-    /// Service control policies of the caller's account, a list for each level: the root, each organizational unit, the account.
-    /// Each level must allow. Empty where they bind nobody: outside an organization and in its management account. More than 64
-    /// levels deny.
+    /// The SCPs of the caller's account, one list per level: the root, each organizational unit,
+    /// and the account. Every level must allow. Empty outside an organization and for its
+    /// management account. More than 64 levels always deny.
     pub service_control: Vec<Vec<Arc<CompiledPolicy>>>,
-    /// Resource control policies of the account that owns the resource, by level as above (with AWS's `RCPFullAWSAccess` at each).
-    /// Empty outside an organization and for its management account.
+    /// The RCPs of the resource's account, by level, each including `RCPFullAWSAccess`. Empty
+    /// outside an organization and for its management account.
     pub resource_control: Vec<Vec<Arc<CompiledPolicy>>>,
-    /// The policy of the VPC endpoint that the request came by. `None`: it came by none, or by one that lets everything pass.
+    /// The VPC endpoint policy. `None` if the request used no endpoint, or one with full access.
     pub endpoint: Option<Arc<CompiledPolicy>>,
 }
 
 impl PolicySet {
-    /// Indexes each policy now, for who asks them one by one ([`crate::authorize`]) and wants the first decision to be as fast as the
-    /// others. Composed policies need it not.
+    /// Builds each policy's index now, so that the first [`crate::authorize`] call does not pay for
+    /// it. Not needed for composed policies.
     pub fn prepare(&self) {
         self.all().for_each(|policy| policy.prepare());
     }
@@ -65,50 +68,52 @@ impl PolicySet {
         lists.flatten().chain(single)
     }
 
-    /// True where a policy has a condition or a variable. Else its decisions are the same in every context.
-    pub fn ask_for_context(&self) -> bool {
-        self.all().any(|policy| policy.asks_for_context())
+    /// Returns `true` if any policy has a condition or a variable. Otherwise, decisions do not
+    /// depend on the request context.
+    pub fn uses_context(&self) -> bool {
+        self.all().any(|policy| policy.uses_context())
     }
 
-    /// Indexes those that are asked by themselves also where the others are composed.
-    pub(crate) fn prepare_apart(&self) {
+    /// Indexes the policies that are evaluated separately even in a composed set.
+    pub(crate) fn prepare_standalone(&self) {
         let session = self.session.iter().flatten();
         session.chain(&self.resource).chain(&self.endpoint).for_each(|policy| policy.prepare());
     }
 
-    pub(crate) fn hearing<'a>(&self, request: &'a Request<'a>) -> Hearing<'a> {
-        Hearing { request, bounded: self.boundary.is_some() }
+    pub(crate) fn eval_context<'a>(&self, request: &'a Request<'a>) -> EvalContext<'a> {
+        EvalContext { request, has_boundary: self.boundary.is_some() }
     }
 
-    pub(crate) fn voices<'a>(&'a self, request: &'a Request<'a>) -> Voices<'a> {
-        let hearing = self.hearing(request);
-        let levels = |levels: &'a [Vec<_>], bound: bool| {
-            (bound && !levels.is_empty()).then(|| Levels::by_each(levels, hearing))
+    pub(crate) fn evaluate<'a>(&'a self, request: &'a Request<'a>) -> TypeResults<'a> {
+        let eval = self.eval_context(request);
+        let levels = |levels: &'a [Vec<_>], applies: bool| {
+            (applies && !levels.is_empty()).then(|| LevelResults::evaluate_each(levels, eval))
         };
-        let mut voices = Voices::silence(self.resource.as_ref());
-        voices.identity = Said::by_each(&self.identity, hearing);
-        voices.boundary = self.boundary.as_ref().map(|policy| one(policy, hearing));
-        let bound = voices::bound_by_service_control(request);
-        voices.service_control = levels(&self.service_control, bound);
-        let bound = voices::bound_by_resource_control(request);
-        voices.resource_control = levels(&self.resource_control, bound);
-        voices.session = self.session.as_ref().map(|policies| Said::by_each(policies, hearing));
-        self.hear_resource(&mut voices, self.resource.as_ref(), hearing);
-        voices
+        let mut results = TypeResults::new(self.resource.as_ref());
+        results.identity = TypeResult::evaluate_each(&self.identity, eval);
+        results.boundary = self.boundary.as_ref().map(|policy| evaluate_one(policy, eval));
+        let applies = type_results::scps_apply(request);
+        results.service_control = levels(&self.service_control, applies);
+        let applies = type_results::rcps_apply(request);
+        results.resource_control = levels(&self.resource_control, applies);
+        results.session =
+            self.session.as_ref().map(|policies| TypeResult::evaluate_each(policies, eval));
+        self.evaluate_resource(&mut results, self.resource.as_ref(), eval);
+        results
     }
 
-    /// Hears the endpoint and this resource.
-    pub(crate) fn hear_resource<'a>(
+    /// Evaluates the VPC endpoint policy and `resource`.
+    pub(crate) fn evaluate_resource<'a>(
         &'a self,
-        voices: &mut Voices<'a>,
+        results: &mut TypeResults<'a>,
         resource: Option<&'a Arc<CompiledPolicy>>,
-        hearing: Hearing<'a>,
+        eval: EvalContext<'a>,
     ) {
-        voices.endpoint = self.endpoint.as_ref().map(|policy| one(policy, hearing));
-        voices.resource = resource.map(|policy| one(policy, hearing));
+        results.endpoint = self.endpoint.as_ref().map(|policy| evaluate_one(policy, eval));
+        results.resource = resource.map(|policy| evaluate_one(policy, eval));
     }
 }
 
-fn one<'a>(policy: &'a Arc<CompiledPolicy>, hearing: Hearing<'a>) -> Said<'a> {
-    Said::by_each(core::slice::from_ref(policy), hearing)
+fn evaluate_one<'a>(policy: &'a Arc<CompiledPolicy>, eval: EvalContext<'a>) -> TypeResult<'a> {
+    TypeResult::evaluate_each(core::slice::from_ref(policy), eval)
 }

@@ -1,30 +1,30 @@
-//! Who asks: the identity and the condition keys that follow from it.
+//! Principals and the condition keys derived from them.
 
 use std::sync::Arc;
 
 use crate::{AccountId, Arn, Organization, SessionContext};
 
-/// What kind of identity this is.
+/// The type of a principal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PrincipalKind {
     /// The root user of an account.
     Root,
     /// An IAM user.
     User,
-    /// A session of a role.
+    /// An assumed-role session.
     AssumedRole,
-    /// A session of a federated user.
+    /// A federated user session from `GetFederationToken`.
     FederatedUser,
-    /// A service.
+    /// An AWS service principal.
     Service,
-    /// Somebody for whom an identity provider speaks and who has no session yet.
+    /// A user authenticated by an identity provider who has not assumed a role yet.
     Federated,
-    /// Nobody in particular.
+    /// An unauthenticated caller.
     Anonymous,
 }
 
 impl PrincipalKind {
-    /// The value of `aws:PrincipalType`.
+    /// Returns the value of `aws:PrincipalType`.
     pub fn type_name(self) -> &'static str {
         match self {
             Self::Root => "Account",
@@ -37,53 +37,58 @@ impl PrincipalKind {
         }
     }
 
-    /// Whether nothing is attached to it: it belongs to no account, and only resources can let it in.
-    pub fn is_homeless(self) -> bool {
+    /// Returns `true` if the principal has no account, so only resource-based policies can grant it
+    /// access.
+    pub fn is_accountless(self) -> bool {
         matches!(self, Self::Service | Self::Federated | Self::Anonymous)
     }
 
-    /// Whether it is a session with an ARN of its own, besides that of the user or role behind it.
+    /// Returns `true` for sessions that have an ARN distinct from that of their user or role.
     pub fn is_session(self) -> bool {
         matches!(self, Self::AssumedRole | Self::FederatedUser)
     }
 }
 
-/// An identity that asks. The condition keys that follow from it (`aws:PrincipalArn`, `aws:userid`, `aws:PrincipalTag/…`) are
-/// answered from here and can't be overridden by a request's context.
+/// The identity that makes a request. Condition keys derived from it, such as `aws:PrincipalArn`,
+/// `aws:userid` and `aws:PrincipalTag/*`, cannot be overridden by the request context.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal {
-    /// What it is.
     pub kind: PrincipalKind,
-    /// Its account; services, anonymous callers and those of an identity provider have none.
+    /// The account. `None` for services, identity provider users and anonymous callers.
     pub account: Option<AccountId>,
-    /// Its own ARN; for a session the session's. A service's name, or a provider's ARN or domain.
+    /// The principal's own ARN (the session ARN for a session), a service name, or an identity
+    /// provider's ARN or domain.
     pub arn: Arc<str>,
-    /// What `aws:PrincipalArn` holds: the role's ARN for a role session, else its own.
+    /// The value of `aws:PrincipalArn`: the role ARN for a role session, and `arn` otherwise.
     pub principal_arn: Arc<str>,
-    /// The ARN of the user or role behind it: of a role session the role, of a federated session the user who asked for it.
+    /// The ARN of the underlying user or role. For a federated user, the IAM user that created the
+    /// session.
     pub entity_arn: Arc<str>,
-    /// The unique id of the user or role behind it, `AIDA…` or `AROA…`; empty where there is none.
+    /// The unique ID (`AIDA...` or `AROA...`) of the underlying user or role. Empty if there is
+    /// none.
     pub entity_id: Arc<str>,
-    /// What `aws:userid` holds: `AIDA…`, `AROA…:session`, or the account of a root user.
+    /// The value of `aws:userid`: `AIDA...`, `AROA...:session`, or the account ID for the root
+    /// user.
     pub user_id: Arc<str>,
     /// The name of an IAM user.
     pub username: Option<Arc<str>>,
-    /// Tags of the principal, keys as typed; of a session those of role and session together.
+    /// The principal's tags, with keys in their original case. For a session, both role and session
+    /// tags.
     pub tags: Arc<[(Arc<str>, Arc<str>)]>,
-    /// Where its account stands in its organization.
+    /// The account's position in its organization.
     pub organization: Option<Arc<Organization>>,
-    /// What its temporary credentials know; `None` for long-term ones.
+    /// Session attributes. `None` for long-term credentials.
     pub session: Option<Arc<SessionContext>>,
-    /// All names of a service, the one that it comes by among them.
+    /// All names of a service principal, including the one in `arn`.
     pub service_names: Arc<[String]>,
-    /// Whether its role is linked to a service: no policy of an organization binds it.
+    /// Whether this is a service-linked role, which organization policies do not affect.
     pub service_linked: bool,
-    /// The canonical user id of its account, by which older policies name it.
+    /// The account's canonical user ID, used by older S3 policies.
     pub canonical_user_id: Option<Arc<str>>,
 }
 
 impl Principal {
-    /// One with a single name and nothing else.
+    /// Creates a principal with only a name.
     fn bare(kind: PrincipalKind, account: Option<AccountId>, arn: Arc<str>) -> Self {
         Self {
             kind,
@@ -103,7 +108,7 @@ impl Principal {
         }
     }
 
-    /// The root user of `account`.
+    /// Creates the root user of `account`.
     pub fn root(account: AccountId) -> Self {
         let arn = format!("arn:aws:iam::{account}:root").into();
         Self {
@@ -112,8 +117,8 @@ impl Principal {
         }
     }
 
-    /// A user with its path (`/` or `/team/`), name and unique id. With [`Principal::with_session`] it is a session of
-    /// `GetSessionToken`, which acts as the user.
+    /// Creates an IAM user. `path` has the form `/` or `/team/`. Add [`Principal::with_session`]
+    /// for a `GetSessionToken` session, which acts as the user.
     pub fn user(account: AccountId, path: &str, name: &str, unique_id: &str) -> Self {
         let arn = format!("arn:aws:iam::{account}:user{path}{name}").into();
         let id: Arc<str> = unique_id.into();
@@ -125,8 +130,8 @@ impl Principal {
         }
     }
 
-    /// A session of a role. The session's ARN has no path; the role's keeps it. A role below `/aws-service-role/` is linked to a
-    /// service.
+    /// Creates a role session. The session ARN omits the role's path. Roles under
+    /// `/aws-service-role/` are service-linked.
     pub fn role_session(
         account: AccountId,
         path: &str,
@@ -146,7 +151,8 @@ impl Principal {
         }
     }
 
-    /// A session of a federated user that the user `user` (with its path and unique id) asked for: `session` is its name.
+    /// Creates the federated user `session`, issued to the IAM user with the given path, name and
+    /// unique ID.
     pub fn federated_user(
         account: AccountId,
         path: &str,
@@ -163,7 +169,7 @@ impl Principal {
         }
     }
 
-    /// Whoever comes without credentials.
+    /// Creates an anonymous caller.
     pub fn anonymous() -> Self {
         Self {
             user_id: "anonymous".into(),
@@ -171,7 +177,7 @@ impl Principal {
         }
     }
 
-    /// A service, such as `ec2.amazonaws.com`.
+    /// Creates a service principal, such as `ec2.amazonaws.com`.
     pub fn service(name: &str) -> Self {
         Self {
             service_names: [name.to_owned()].into(),
@@ -179,13 +185,13 @@ impl Principal {
         }
     }
 
-    /// Somebody for whom an identity provider speaks, before a role's trust policy gives a session: the ARN of a SAML or OIDC
-    /// provider, or a domain such as `accounts.google.com`.
+    /// Creates an identity provider's user who has not assumed a role yet. `provider` is a SAML or
+    /// OIDC provider ARN, or a domain such as `accounts.google.com`.
     pub fn federated(provider: &str) -> Self {
         Self::bare(PrincipalKind::Federated, None, provider.into())
     }
 
-    /// The same in another partition than `aws`: what its ARNs begin with.
+    /// Moves the principal's ARNs from the `aws` partition to `partition`.
     #[must_use]
     pub fn in_partition(mut self, partition: &str) -> Self {
         if partition != "aws" {
@@ -198,33 +204,33 @@ impl Principal {
         self
     }
 
-    /// The same with these tags.
+    /// Sets the principal's tags.
     #[must_use]
     pub fn with_tags<'t>(mut self, tags: impl IntoIterator<Item = (&'t str, &'t str)>) -> Self {
         self.tags = tags.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
         self
     }
 
-    /// The same with temporary credentials that know this.
+    /// Sets the attributes of the principal's temporary credentials.
     #[must_use]
     pub fn with_session(mut self, session: SessionContext) -> Self {
         self.session = Some(Arc::new(session));
         self
     }
 
-    /// A service under all of its names, regional ones too: what `aws:PrincipalServiceNamesList` holds.
+    /// Sets all names of a service, including regional ones, for `aws:PrincipalServiceNamesList`.
     #[must_use]
     pub fn with_service_names(mut self, names: impl IntoIterator<Item = String>) -> Self {
         self.service_names = names.into_iter().collect();
         self
     }
 
-    /// Its ARN, where it has one.
+    /// Returns the parsed ARN, if the principal has one.
     pub fn parsed_arn(&self) -> Option<Arn> {
         Arn::parse(&self.arn).ok()
     }
 
-    /// The value of its tag `key`, compared without regard to case.
+    /// Returns the value of the tag `key`, ignoring the key's case.
     pub fn tag(&self, key: &str) -> Option<&str> {
         let found = self.tags.iter().find(|(k, _)| k.eq_ignore_ascii_case(key));
         found.map(|(_, value)| &**value)

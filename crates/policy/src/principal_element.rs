@@ -1,21 +1,22 @@
-//! The `Principal` element: how a statement of a resource or trust policy names the caller.
+//! Matching of the `Principal` element in resource-based and trust policies.
 
 use crate::{
     AccountId, Arn, Principal, PrincipalKind,
-    deliberate::{Bug, bug},
     document::{PrincipalPair, StatementEffect},
+    injected_bugs::{Bug, bug},
 };
 
-/// How a statement names the caller, from the least to the most direct. What a resource policy overrides depends on it.
+/// How a statement matches the caller, from least to most direct. This determines which other
+/// policy types a resource-based policy waives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Named {
-    /// Through its account: the account's own policies decide.
+pub enum PrincipalMatch {
+    /// By account, which delegates to the account's own policies.
     Account,
-    /// The IAM user or the role itself.
+    /// By IAM user or role.
     Identity,
-    /// The session itself.
+    /// By session.
     Session,
-    /// `*`, or everyone but some others.
+    /// By `*` or `NotPrincipal`.
     Anyone,
 }
 
@@ -31,13 +32,14 @@ enum PrincipalPattern {
     Anyone,
     Account(AccountId),
     Arn(Box<str>),
-    /// `AIDA…` or `AROA…`: what an ARN becomes when the policy is stored. Of a session `AROA…:NAME`.
+    /// The unique ID that replaces an ARN in a stored policy: `AIDA...`, `AROA...`, or
+    /// `AROA...:name` for a session.
     UniqueId(Box<str>),
     AnyService,
     Service(Box<str>),
     /// The ARN or the domain of an identity provider.
     Provider(Box<str>),
-    /// A canonical user id: an account by its older name.
+    /// An account's canonical user ID.
     CanonicalUser(Box<str>),
 }
 
@@ -52,42 +54,47 @@ impl PrincipalElement {
         }
     }
 
-    /// How this names the caller; `None` when it does not. `bounded`: whether the caller has a permissions boundary, which
-    /// `NotPrincipal` with `Deny` never spares (AWS, "`NotPrincipal`", key points).
-    pub(crate) fn names(
+    /// Returns how the element matches the caller, if it does. `NotPrincipal` with `Deny` never
+    /// exempts a caller that has a permissions boundary (AWS, "`NotPrincipal`", key points).
+    pub(crate) fn match_principal(
         &self,
         principal: &Principal,
         effect: StatementEffect,
-        bounded: bool,
-    ) -> Option<Named> {
-        let named = self.patterns.iter().filter_map(|p| p.names(principal));
+        has_boundary: bool,
+    ) -> Option<PrincipalMatch> {
+        let matched = self.patterns.iter().filter_map(|p| p.match_principal(principal));
         if !self.negated {
-            return named.max();
+            return matched.max();
         }
-        let spared = match effect {
-            StatementEffect::Allow => named.max().is_some(),
+        let is_exempt = match effect {
+            StatementEffect::Allow => matched.max().is_some(),
             StatementEffect::Deny if bug(Bug::NotPrincipalSparesWhoeverIsListed) => {
-                named.max().is_some()
+                matched.max().is_some()
             }
-            StatementEffect::Deny if bounded && !bug(Bug::NotPrincipalForgetsTheBoundary) => false,
+            StatementEffect::Deny if has_boundary && !bug(Bug::NotPrincipalForgetsTheBoundary) => {
+                false
+            }
             StatementEffect::Deny => self.lists_every_name(principal),
         };
-        if spared { None } else { Some(Named::Anyone) }
+        if is_exempt { None } else { Some(PrincipalMatch::Anyone) }
     }
 
-    /// Whether all that the caller is called by is listed. `NotPrincipal` with `Deny` spares nobody else: a user needs its own ARN
-    /// and its account's in the list, a role session also the role's (AWS, "`NotPrincipal` with `Deny`").
+    /// Returns `true` if every identifier of the caller is listed, as `NotPrincipal` with `Deny`
+    /// requires. A user needs its own ARN and its account, and a role session also needs its role
+    /// (AWS, "`NotPrincipal` with `Deny`").
     fn lists_every_name(&self, principal: &Principal) -> bool {
-        let listed = |named: Named| self.patterns.iter().any(|p| p.is(principal, named));
-        listed(Named::Anyone)
-            || (principal.account.is_none() || listed(Named::Account))
-                && (principal.kind == PrincipalKind::Root || listed(Named::Identity))
-                && (!principal.kind.is_session() || listed(Named::Session))
+        let listed = |matched: PrincipalMatch| {
+            self.patterns.iter().any(|p| p.matches_as(principal, matched))
+        };
+        listed(PrincipalMatch::Anyone)
+            || (principal.account.is_none() || listed(PrincipalMatch::Account))
+                && (principal.kind == PrincipalKind::Root || listed(PrincipalMatch::Identity))
+                && (!principal.kind.is_session() || listed(PrincipalMatch::Session))
     }
 }
 
 impl PrincipalPattern {
-    /// Reads a pair of the element; the parser has refused what has no meaning.
+    /// Compiles one entry, which the parser has already validated.
     fn new(kind: &str, value: &str) -> Self {
         match (kind, value) {
             ("*", _) | ("AWS", "*") => Self::Anyone,
@@ -106,42 +113,49 @@ impl PrincipalPattern {
         }
     }
 
-    fn names(&self, principal: &Principal) -> Option<Named> {
-        let names = [Named::Anyone, Named::Session, Named::Identity, Named::Account];
-        names.into_iter().find(|named| self.is(principal, *named))
+    fn match_principal(&self, principal: &Principal) -> Option<PrincipalMatch> {
+        let names = [
+            PrincipalMatch::Anyone,
+            PrincipalMatch::Session,
+            PrincipalMatch::Identity,
+            PrincipalMatch::Account,
+        ];
+        names.into_iter().find(|matched| self.matches_as(principal, *matched))
     }
 
-    /// Whether this pattern names the caller in just this way.
-    fn is(&self, principal: &Principal, named: Named) -> bool {
+    /// Returns `true` if this pattern matches the caller in exactly the given way.
+    fn matches_as(&self, principal: &Principal, matched: PrincipalMatch) -> bool {
         let kind = principal.kind;
-        match (self, named) {
-            (Self::Anyone, Named::Anyone) => true,
-            (Self::Account(account), Named::Account) => principal.account == Some(*account),
-            (Self::Arn(arn), Named::Account) => is_root_elsewhere(arn, principal),
-            (Self::CanonicalUser(id), Named::Account) => {
+        match (self, matched) {
+            (Self::Anyone, PrincipalMatch::Anyone) => true,
+            (Self::Account(account), PrincipalMatch::Account) => {
+                principal.account == Some(*account)
+            }
+            (Self::Arn(arn), PrincipalMatch::Account) => is_root_in_other_partition(arn, principal),
+            (Self::CanonicalUser(id), PrincipalMatch::Account) => {
                 principal.canonical_user_id.as_ref().is_some_and(|known| **known == **id)
             }
-            (Self::Arn(arn), Named::Identity) if bug(Bug::SessionArnIsTheRoles) => {
+            (Self::Arn(arn), PrincipalMatch::Identity) if bug(Bug::SessionArnIsTheRoles) => {
                 **arn == *principal.entity_arn || **arn == *principal.arn
             }
-            (Self::Arn(arn), Named::Session) => {
-                let named = kind.is_session() && **arn == *principal.arn;
-                named && !bug(Bug::SessionArnIsTheRoles)
+            (Self::Arn(arn), PrincipalMatch::Session) => {
+                let matched = kind.is_session() && **arn == *principal.arn;
+                matched && !bug(Bug::SessionArnIsTheRoles)
             }
-            (Self::Arn(arn), Named::Identity) => {
+            (Self::Arn(arn), PrincipalMatch::Identity) => {
                 principal.account.is_some() && **arn == *principal.entity_arn
             }
-            (Self::UniqueId(id), Named::Identity) => **id == *principal.entity_id,
-            (Self::UniqueId(id), Named::Session) => {
+            (Self::UniqueId(id), PrincipalMatch::Identity) => **id == *principal.entity_id,
+            (Self::UniqueId(id), PrincipalMatch::Session) => {
                 kind == PrincipalKind::AssumedRole && **id == *principal.user_id
             }
-            (Self::AnyService, Named::Identity) => kind == PrincipalKind::Service,
-            (Self::Service(name), Named::Identity) => {
+            (Self::AnyService, PrincipalMatch::Identity) => kind == PrincipalKind::Service,
+            (Self::Service(name), PrincipalMatch::Identity) => {
                 kind == PrincipalKind::Service
                     && (**name == *principal.arn
                         || principal.service_names.iter().any(|known| **name == **known))
             }
-            (Self::Provider(name), Named::Identity) => {
+            (Self::Provider(name), PrincipalMatch::Identity) => {
                 kind == PrincipalKind::Federated && **name == *principal.arn
             }
             _ => false,
@@ -149,8 +163,9 @@ impl PrincipalPattern {
     }
 }
 
-/// Whether an ARN stands for the account of a caller whose partition is another than `aws`, where [`Arn::root_account`] does not.
-fn is_root_elsewhere(arn: &str, principal: &Principal) -> bool {
+/// Returns `true` if `arn` is the caller's account root in a partition other than `aws`, which
+/// [`Arn::root_account`] does not handle.
+fn is_root_in_other_partition(arn: &str, principal: &Principal) -> bool {
     let Some(account) = principal.account else { return false };
     if principal.arn.starts_with("arn:aws:") {
         return false;

@@ -1,4 +1,5 @@
-//! Other names for the principals of a policy: unique ids to decide by, and ARNs to show.
+//! Rewrites a policy's principals, for example between ARNs (for display) and unique IDs (for
+//! evaluation).
 
 use crate::{
     PolicyDocument, PrincipalBlock,
@@ -7,21 +8,22 @@ use crate::{
 };
 
 impl PolicyDocument {
-    /// The accounts, users, roles and sessions that statements name, as written; a name that stands twice comes twice.
+    /// Iterates over the `AWS` principals of all statements as written, including duplicates.
     pub fn aws_principals(&self) -> impl Iterator<Item = &str> {
-        let of = |block| match block {
+        let entries = |block| match block {
             &PrincipalBlock::Principal(ref all) | &PrincipalBlock::NotPrincipal(ref all) => {
                 all.as_slice()
             }
             PrincipalBlock::None => &[],
         };
-        let all = self.statements.iter().flat_map(move |s| of(&s.principals));
+        let all = self.statements.iter().flat_map(move |s| entries(&s.principals));
         all.filter(|(kind, _)| **kind == *"AWS").map(|(_, name)| &**name)
     }
 
-    /// The policy with other names for those that `rename` knows. The text that it was parsed from stays.
+    /// Replaces each `AWS` principal for which `rename` returns a name. The source text is not
+    /// updated.
     #[must_use]
-    pub fn renaming_principals<'n>(mut self, rename: impl Fn(&str) -> Option<&'n str>) -> Self {
+    pub fn with_renamed_principals<'n>(mut self, rename: impl Fn(&str) -> Option<&'n str>) -> Self {
         for statement in &mut self.statements {
             let (PrincipalBlock::Principal(all) | PrincipalBlock::NotPrincipal(all)) =
                 &mut statement.principals
@@ -38,29 +40,29 @@ impl PolicyDocument {
     }
 }
 
-/// The text of a policy with other names for the accounts, users, roles and sessions that `rename` knows. Everything else stays as written,
-/// white space too, and names that stand in conditions.
+/// Returns the policy text with each `AWS` principal replaced if `rename` returns a name for it.
+/// Everything else, including whitespace and conditions, is preserved.
 pub fn rename_principals(text: &str, rename: impl Fn(&str) -> Option<String>) -> String {
-    let Ok(document) = json::read(text) else { return text.to_owned() };
+    let Ok(document) = json::parse(text) else { return text.to_owned() };
     let mut renamed = String::with_capacity(text.len());
-    let mut at = 0;
+    let mut offset = 0;
     for principal in principals(document.root()) {
         let Json::String(name) = principal.value() else { continue };
         let (span, other) = (principal.span(), rename(name));
-        if let (Some(other), Some(before)) = (other, text.get(at..span.start)) {
+        if let (Some(other), Some(before)) = (other, text.get(offset..span.start)) {
             renamed.push_str(before);
             renamed.push_str(&print::string(&other));
-            at = span.end;
+            offset = span.end;
         }
     }
-    renamed.push_str(text.get(at..).unwrap_or_default());
+    renamed.push_str(text.get(offset..).unwrap_or_default());
     renamed
 }
 
-/// The values of `AWS` of all statements, in the order of the text.
+/// Iterates over the `AWS` principal nodes in document order.
 fn principals<'d, 'a>(root: Option<Located<'d, 'a>>) -> impl Iterator<Item = Located<'d, 'a>> {
-    let members = |at: Located<'d, 'a>, keys: &'static [&'static str]| {
-        at.children().filter(move |member| keys.contains(&member.key()))
+    let members = |node: Located<'d, 'a>, keys: &'static [&'static str]| {
+        node.children().filter(move |member| keys.contains(&member.key()))
     };
     let statements = root.into_iter().flat_map(move |root| members(root, &["Statement"]));
     let statements = statements.flat_map(Located::one_or_many);
@@ -79,7 +81,7 @@ mod tests {
   {"Effect":"Deny", "Action":"sts:*", "Principal":{"AWS":"arn:aws:iam::000000000001:user/ada"}}]}"#;
 
     #[test]
-    fn names_of_principals_change_and_nothing_else_does() {
+    fn renames_only_principals() {
         let ada = "arn:aws:iam::000000000001:user/ada";
         let to = |name: &'static str| move |known: &str| (known == ada).then(|| name.to_owned());
         assert_eq!(rename_principals(TEXT, |_| None), TEXT);
@@ -97,7 +99,7 @@ mod tests {
 
         let document = PolicyDocument::parse(TEXT, PolicyKind::Trust).unwrap();
         assert_eq!(document.aws_principals().collect::<Vec<_>>(), [ada, "000000000002", ada]);
-        let renamed = document.renaming_principals(|n| (n == ada).then_some("AROAX:session"));
+        let renamed = document.with_renamed_principals(|n| (n == ada).then_some("AROAX:session"));
         let names: Vec<_> = renamed.aws_principals().collect();
         assert_eq!(names, ["AROAX:session", "000000000002", "AROAX:session"]);
     }

@@ -1,11 +1,12 @@
-//! A policy printed in one canonical form: elements in AWS's usual order, a single value bare, two spaces a level.
+//! Canonical policy formatting: AWS's usual element order, no arrays around single values, and
+//! two-space indentation.
 
 use crate::document::{
     ActionBlock, ConditionEntry, PolicyDocument, PrincipalBlock, PrincipalPair, ResourceBlock,
     Statement, StatementEffect, Version,
 };
 
-/// Prints a policy. Parsed again it says the same.
+/// Formats a policy. Parsing the result yields an equivalent policy.
 pub(crate) fn document(document: &PolicyDocument) -> String {
     let mut out = Printer::default();
     out.open('{');
@@ -28,7 +29,7 @@ pub(crate) fn document(document: &PolicyDocument) -> String {
     out.text
 }
 
-/// Prints one statement. In a policy's list it says the same.
+/// Formats a single statement.
 pub(crate) fn one_statement(s: &Statement) -> String {
     let mut out = Printer::default();
     statement(&mut out, s);
@@ -69,7 +70,7 @@ fn principals(out: &mut Printer, list: &[PrincipalPair]) {
         return out.string("*");
     }
     out.open('{');
-    // The parser reads all values of a kind from one list.
+    // Values of one type are adjacent, because they were parsed from one list.
     for run in list.chunk_by(|(a, _), (b, _)| a == b) {
         let values: Vec<&str> = run.iter().map(|(_, value)| &**value).collect();
         let kind = run.first().map(|(kind, _)| &**kind).unwrap_or_default();
@@ -80,7 +81,7 @@ fn principals(out: &mut Printer, list: &[PrincipalPair]) {
 
 fn conditions(out: &mut Printer, entries: &[ConditionEntry]) {
     out.open('{');
-    // The parser reads all keys of an operator from one block.
+    // Keys of one operator are adjacent, because they were parsed from one block.
     for run in entries.chunk_by(|a, b| a.operator == b.operator) {
         let operator = run.first().map(|entry| entry.operator.to_string()).unwrap_or_default();
         out.member(&operator, |out| {
@@ -94,7 +95,7 @@ fn conditions(out: &mut Printer, entries: &[ConditionEntry]) {
     out.close('}');
 }
 
-/// A text as JSON, its quotes among it.
+/// Formats `text` as a quoted JSON string.
 pub(crate) fn string(text: &str) -> String {
     let mut out = Printer::default();
     out.string(text);
@@ -164,14 +165,14 @@ impl Printer {
                 '\r' => self.text.push_str("\\r"),
                 '\t' => self.text.push_str("\\t"),
                 ' '..='\u{ff}' => self.text.push(c),
-                // What the parser takes only as an escape.
+                // The parser accepts other characters only as escapes.
                 c => self.escape(c),
             }
         }
         self.text.push('"');
     }
 
-    /// Writes a character as one `\uXXXX`, or as the two of a surrogate pair.
+    /// Writes a character as `\uXXXX`, or as a surrogate pair.
     fn escape(&mut self, c: char) {
         for unit in c.encode_utf16(&mut [0; 2]) {
             self.text.push_str("\\u");
@@ -188,7 +189,7 @@ mod tests {
 
     use crate::{PolicyDocument, PolicyKind};
 
-    /// A string as JSON with every character escaped.
+    /// Escapes every character of `text` for JSON.
     fn escaped(text: &str) -> String {
         let units: Vec<String> = text.encode_utf16().map(|u| format!("\\u{u:04X}")).collect();
         units.concat()
@@ -196,22 +197,22 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_written_with_escapes_is_printed_with_them(value in any::<String>()) {
+        fn escapes_round_trip(value in any::<String>()) {
             let text = format!(
                 r#"{{"Statement":{{"Effect":"Deny","Action":"*","Resource":"*","Condition":{{"StringLike":{{"a:b":"{}"}}}}}}}}"#,
                 escaped(&value),
             );
-            let read = PolicyDocument::parse(&text, PolicyKind::Identity).unwrap();
-            prop_assert_eq!(&*read.statements()[0].conditions[0].values[0], value.as_str());
-            let printed = read.to_json();
-            let again = PolicyDocument::parse(&printed, PolicyKind::Identity).unwrap();
-            prop_assert_eq!(&again.statements()[0].conditions, &read.statements()[0].conditions);
-            prop_assert_eq!(again.to_json(), printed);
+            let parsed = PolicyDocument::parse(&text, PolicyKind::Identity).unwrap();
+            prop_assert_eq!(&*parsed.statements()[0].conditions[0].values[0], value.as_str());
+            let printed = parsed.to_json();
+            let reparsed = PolicyDocument::parse(&printed, PolicyKind::Identity).unwrap();
+            prop_assert_eq!(&reparsed.statements()[0].conditions, &parsed.statements()[0].conditions);
+            prop_assert_eq!(reparsed.to_json(), printed);
         }
     }
 
     #[test]
-    fn the_canonical_form() {
+    fn prints_canonical_form() {
         let text = r#"{"Statement":{"Action":["s3:Get*"],"Effect":"Allow","Resource":["*","arn:aws:s3:::\"b\\"],"Condition":{"Bool":{"aws:SecureTransport":true},"stringlike":{"a:b":[]}}}}"#;
         let printed = PolicyDocument::parse(text, PolicyKind::Identity).unwrap().to_json();
         let expected = r#"{

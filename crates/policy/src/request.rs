@@ -1,47 +1,47 @@
-//! The question: who wants to do what to what, under which circumstances.
+//! Authorization requests.
 
 use std::sync::Arc;
 
 use crate::{AccountId, Action, Budget, Context, Organization, Principal};
 
-/// A request to be decided. Everything that the decision depends on besides the policies is in here.
+/// An authorization request: every input to a decision except the policies.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// Who.
     pub principal: &'a Principal,
-    /// What.
     pub action: &'a Action,
-    /// On what: an ARN, or `*` for actions that know no resource.
+    /// The resource ARN, or `*` for actions without a resource.
     pub resource: &'a str,
-    /// The account that owns the resource, where its own policy has a say across accounts; `None`: only the caller's side is asked.
+    /// The resource's account, if cross-account rules should apply. If `None`, the request is
+    /// evaluated as same-account.
     pub resource_account: Option<AccountId>,
-    /// Whose the resource is for conditions. `None`: it is of [`Request::resource_account`], else of the account in its ARN, else the caller's.
+    /// The resource's account for condition keys, used if [`Request::resource_account`] is unset.
+    /// Defaults to the account in the ARN, then to the caller's.
     pub owner: Option<AccountId>,
-    /// What else is known of the resource. `None`: only what the context says of it.
+    /// Resource attributes. If `None`, they are read from the context.
     pub resource_facts: Option<&'a ResourceFacts>,
-    /// Where the caller's account stands in its organization, unless the principal itself says it.
+    /// The caller's position in its organization, used if the principal does not specify one.
     pub organization: Option<&'a Organization>,
-    /// What else is known: condition keys that do not follow from the fields above.
+    /// Condition keys that cannot be derived from the other fields.
     pub context: &'a Context,
     /// The work that evaluation may do; unlimited by default.
     pub budget: Budget<'a>,
 }
 
-/// What is known of a resource besides its name and its owner. When it is given, the keys that follow from it (`aws:ResourceTag/…`,
-/// `aws:ResourceOrgID`, `aws:ResourceOrgPaths`) are answered from here alone.
+/// Attributes of a resource. When present, they are the only source of `aws:ResourceTag/*`,
+/// `aws:ResourceOrgID` and `aws:ResourceOrgPaths`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResourceFacts {
-    /// Where the resource's account stands in its organization.
+    /// The position of the resource's account in its organization.
     pub organization: Option<Arc<Organization>>,
-    /// The resource's tags, keys as typed.
+    /// The resource's tags, with keys in their original case.
     pub tags: Vec<(Arc<str>, Arc<str>)>,
-    /// Whether the resource's policy must allow whatever others do, as that of a KMS key must. (A role's trust policy is known by
-    /// its source.)
+    /// Whether access always requires an allow in the resource-based policy, as it does for KMS
+    /// keys. Trust policies are recognized by their source instead.
     pub policy_must_allow: bool,
 }
 
 impl ResourceFacts {
-    /// The value of the resource's tag `key`, compared without regard to case.
+    /// Returns the value of the tag `key`, ignoring the key's case.
     pub fn tag(&self, key: &str) -> Option<&str> {
         let found = self.tags.iter().find(|(k, _)| k.eq_ignore_ascii_case(key));
         found.map(|(_, value)| &**value)
@@ -49,7 +49,7 @@ impl ResourceFacts {
 }
 
 impl<'a> Request<'a> {
-    /// A request on a resource of the caller's own account, of which nothing is known but its name.
+    /// Creates a same-account request without resource attributes.
     pub fn new(
         principal: &'a Principal,
         action: &'a Action,
@@ -69,24 +69,26 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Where the caller's account stands in its organization.
+    /// Returns the caller's position in its organization.
     pub(crate) fn principal_organization(&self) -> Option<&'a Organization> {
         self.principal.organization.as_deref().or(self.organization)
     }
 
-    /// Whether the resource belongs to another account than the caller.
-    pub fn crosses_accounts(&self) -> bool {
+    /// Returns `true` if the resource and the caller are in different accounts.
+    pub fn is_cross_account(&self) -> bool {
         self.resource_account.is_some_and(|owner| self.principal.account != Some(owner))
     }
 
-    /// The number of the account that owns the resource.
+    /// Returns the ID of the account that owns the resource.
     pub(crate) fn owner(&self) -> Option<&str> {
-        let said = self.resource_account.as_ref().or(self.owner.as_ref()).map(AccountId::as_str);
-        said.or_else(|| AccountId::digits_in_arn(self.resource))
+        let explicit =
+            self.resource_account.as_ref().or(self.owner.as_ref()).map(AccountId::as_str);
+        explicit
+            .or_else(|| AccountId::digits_in_arn(self.resource))
             .or_else(|| self.principal.account.as_ref().map(AccountId::as_str))
     }
 
-    /// Where the resource's account stands in its organization, unless only the context can know.
+    /// Returns the resource's position in its organization, if it is known without the context.
     pub(crate) fn resource_organization(&self) -> Option<&'a Organization> {
         let is_own = || self.owner() == self.principal.account.as_ref().map(AccountId::as_str);
         match self.resource_facts {

@@ -1,21 +1,22 @@
-//! The two ways to compare the patterns of a policy with a request.
+//! The two sets of rules for matching policy patterns.
 
-/// The rules of a comparison. They differ in texts that few policies have.
+/// Pattern matching rules. The variants differ only for unusual input.
 ///
-/// A statement that allows follows [`Rules::Aws`]. One that denies applies where these or [`Rules::Strict`] say so: no measurement of a
-/// simulator alone takes a deny away.
+/// An allow follows [`Rules::Aws`]. A deny applies if it matches under either those or
+/// [`Rules::Strict`], so behavior observed only in AWS's simulator never weakens a deny.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rules {
-    /// As AWS was measured to compare.
+    /// The behavior measured on AWS.
     Aws,
-    /// The literal reading: `?` is one character, the first brace ends a variable, and a short ARN
-    /// or an address with leading zeros can't be compared.
+    /// The literal interpretation: `?` matches one character, the first `}` ends a variable, and
+    /// truncated ARNs and zero-padded addresses are invalid.
     Strict,
 }
 
 impl Rules {
-    /// Returns true where `?` stands for one UTF-16 unit, so that an emoji takes two. Else it stands for one character.
-    pub(crate) fn count_units(self) -> bool {
+    /// Returns `true` if `?` matches one UTF-16 code unit (half of an emoji) instead of one
+    /// character.
+    pub(crate) fn counts_utf16_units(self) -> bool {
         self == Self::Aws
     }
 }

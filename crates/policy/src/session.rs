@@ -1,21 +1,23 @@
-//! What temporary credentials know of how they were made: the session's condition keys.
+//! Condition keys of temporary credentials.
 
 use core::time::Duration;
 
 use crate::{Context, UnixMillis, Value};
 
-/// The condition keys of a session. Long-term credentials have none of them: `aws:MultiFactorAuthPresent` is then absent, not false.
+/// The condition keys of a session. Long-term credentials have none, so for them
+/// `aws:MultiFactorAuthPresent` is absent rather than false.
 ///
-/// A request's context never speaks for a session: who knows more of it than the setters here, such as a simulator, takes
-/// [`SessionContext::from_context`].
+/// The request context cannot supply these keys. To set keys that have no setter, as a simulator
+/// does, use [`SessionContext::from_context`].
 ///
 /// ```
 /// use core::time::Duration;
-/// use tidegate_policy::{SessionContext, UnixMillis};
+/// use tidegate_policy::{SessionContext, UnixMillis, Value};
 ///
-/// let session = SessionContext::new(UnixMillis(1_767_225_600_000)).with_mfa(Duration::from_secs(90));
-/// assert_eq!(session.get("aws:TokenIssueTime").map(|v| v.as_slice()), Some(&["2026-01-01T00:00:00Z".to_owned()][..]));
-/// assert_eq!(session.get("aws:MultiFactorAuthAge").map(|v| v.as_slice()), Some(&["90".to_owned()][..]));
+/// let issued = UnixMillis(1_767_225_600_000);
+/// let session = SessionContext::new(issued).with_mfa(Duration::from_secs(90));
+/// assert_eq!(session.get("aws:TokenIssueTime"), Some(&Value::from("2026-01-01T00:00:00Z")));
+/// assert_eq!(session.get("aws:MultiFactorAuthAge"), Some(&Value::from("90")));
 /// assert_eq!(session.get("s3:prefix"), None);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,7 +25,7 @@ pub struct SessionContext {
     keys: Context,
 }
 
-/// The keys that a session answers, in lower case (AWS, "Properties of the role session").
+/// The session keys, lowercased and sorted (AWS, "Properties of the role session").
 const KEYS: [&str; 17] = [
     "aws:assumedroot",
     "aws:chatbotsourcearn",
@@ -45,7 +47,7 @@ const KEYS: [&str; 17] = [
 ];
 
 impl SessionContext {
-    /// A session that was made at `issued`, without multi-factor authentication.
+    /// Creates a session issued at `issued`, without MFA.
     pub fn new(issued: UnixMillis) -> Self {
         let keys = Context::default()
             .with("aws:TokenIssueTime", issued.to_string())
@@ -53,17 +55,18 @@ impl SessionContext {
         Self { keys }
     }
 
-    /// Those keys of a context that a session answers; `None` when there are none, as for long-term credentials.
+    /// Extracts the session keys from `context`. Returns `None` if there are none, as for long-term
+    /// credentials.
     pub fn from_context(context: &Context) -> Option<Self> {
         let mut keys = Context::default();
-        for (key, value) in context.iter().filter(|(key, _)| Self::answers(key)) {
+        for (key, value) in context.iter().filter(|(key, _)| Self::is_session_key(key)) {
             keys.insert(key, value.clone());
         }
         keys.iter().next()?;
         Some(Self { keys })
     }
 
-    /// Made with multi-factor authentication, this long ago.
+    /// Marks the session as authenticated with MFA `age` ago.
     #[must_use]
     pub fn with_mfa(mut self, age: Duration) -> Self {
         self.keys.insert("aws:MultiFactorAuthPresent", true);
@@ -71,53 +74,53 @@ impl SessionContext {
         self
     }
 
-    /// With the name that sticks to a session and to those made from it.
+    /// Sets the source identity, which persists across role chaining.
     #[must_use]
     pub fn with_source_identity(mut self, name: &str) -> Self {
         self.keys.insert("aws:SourceIdentity", name);
         self
     }
 
-    /// Made from the word of an identity provider: its ARN or domain.
+    /// Sets the ARN or domain of the identity provider that authenticated the session.
     #[must_use]
     pub fn with_federated_provider(mut self, provider: &str) -> Self {
         self.keys.insert("aws:FederatedProvider", provider);
         self
     }
 
-    /// With what the identity provider said of its subject: `saml:sub`, `accounts.google.com:aud` and the like. Such a key is answered by the
-    /// session that has it; of one that has none, the context may speak, as it does where a role's trust policy is asked before there is a
-    /// session.
+    /// Adds an identity provider claim, such as `saml:sub` or `accounts.google.com:aud`. Claims
+    /// take precedence over the request context, which supplies such keys while a trust policy is
+    /// evaluated and no session exists yet.
     #[must_use]
     pub fn with_claim(mut self, key: &str, values: impl Into<Value>) -> Self {
         self.keys.insert(key, values);
         self
     }
 
-    /// A session of a member account's root user, made by `AssumeRoot`.
+    /// Marks the session as a member account's root session from `AssumeRoot`.
     #[must_use]
-    pub fn of_assumed_root(mut self) -> Self {
+    pub fn with_assumed_root(mut self) -> Self {
         self.keys.insert("aws:AssumedRoot", true);
         self
     }
 
-    /// The values of a key; `None` when the session has no such key.
+    /// Returns the values of `key`, or `None` if it is absent.
     pub fn get(&self, key: &str) -> Option<&Value> {
         self.keys.get(key)
     }
 
-    /// All keys in lower case with their values.
+    /// Iterates over the lowercase keys and their values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Value)> {
         self.keys.iter()
     }
 
-    /// The values of a key that is in lower case already.
+    /// Like `get`, for a key that is already lowercase.
     pub(crate) fn get_lower(&self, key: &str) -> Option<&Value> {
         self.keys.get_lower(key)
     }
 
-    /// Whether a key, in lower case, is answered by the session and by nothing else.
-    pub(crate) fn answers(key: &str) -> bool {
+    /// Returns `true` if the lowercase `key` can only come from a session.
+    pub(crate) fn is_session_key(key: &str) -> bool {
         KEYS.binary_search(&key).is_ok()
     }
 }
@@ -127,20 +130,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keys_are_in_order_and_lower_case() {
+    fn keys_are_sorted_and_lowercase() {
         assert!(KEYS.is_sorted());
         assert!(KEYS.iter().all(|key| key.to_ascii_lowercase() == *key));
     }
 
     #[test]
-    fn trap_a_session_without_mfa_says_so() {
+    fn mfa_present_is_false_without_mfa() {
         let session = SessionContext::new(UnixMillis(0));
         assert_eq!(session.get("AWS:multifactorauthpresent"), Some(&Value::from("false")));
         assert_eq!(session.get("aws:MultiFactorAuthAge"), None);
     }
 
     #[test]
-    fn of_a_context_only_the_keys_of_a_session_are_taken() {
+    fn from_context_keeps_only_session_keys() {
         let context = Context::default().with("aws:username", "bob").with("aws:SourceIp", "::1");
         assert_eq!(SessionContext::from_context(&context), None);
         let context = context.with("AWS:SourceIdentity", "ada");

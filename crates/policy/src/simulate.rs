@@ -1,119 +1,130 @@
-//! What policies would decide: the semantics of AWS's `SimulateCustomPolicy`, `SimulatePrincipalPolicy`, `GetContextKeysForCustomPolicy`
-//! and `GetContextKeysForPrincipalPolicy`.
+//! Policy simulation: AWS's `SimulateCustomPolicy`, `SimulatePrincipalPolicy`,
+//! `GetContextKeysForCustomPolicy` and `GetContextKeysForPrincipalPolicy`.
 //!
-//! [`SimulationRequest`] and [`SimulationAnswer`] have the members of AWS's shapes, and are serialized with AWS's names. Every decision
-//! is [`crate::authorize`]'s: a simulation only asks it for each action with each resource, and lists what was seen on the way.
+//! [`SimulationRequest`] and [`SimulationResponse`] mirror AWS's shapes and serialize with AWS's
+//! names. A simulation calls [`crate::authorize`] for each pair of action and resource, and
+//! collects the details.
 //!
-//! # What AWS's pages say, and where they leave a choice
+//! # Behavior
 //!
-//! - There is one result for each action, with one of its own for each resource that is an ARN. The upper one sums them up: the most
-//!   restrictive decision, the statements and details of those resources that decided so, every missing key. Its resource is the only
-//!   one, else the ARN of the one resource type of the action that all of them have, with placeholders, else `*`.
-//! - Listed are the statements that deny, if one does. Else those of identity and resource policies that allow, also where another
-//!   type of policy is silent. What a boundary or an organization allows is in its own detail.
-//! - A place begins where AWS's reader stood: behind the `[`, behind the statement before, or behind the `{` of an only statement that
-//!   is in no list. It ends behind the statement's `}`.
-//! - The type of a policy is printed as AWS's answers have it (`IAM Policy`, `Resource Policy`, `Permissions Boundary Policy`), not as
-//!   its model of the shape does. `Service Control Policy` and the others are ours.
-//! - A value of the context goes before whatever else is known of the caller and the resource. Without `CallerArn` nothing is known of
-//!   the caller, and every resource is of the caller's account.
-//! - A resource belongs to the account of its ARN, else to `ResourceOwner`, else to the caller's account. Of another account's resource
-//!   only a `ResourcePolicy` can speak: where there is none, only the caller's side is simulated.
-//! - A key is missing if the request does not have it, and a statement asks for it that speaks of the action, could speak of the
-//!   resource and the caller, and fails in no condition whose keys the request has.
-//! - Actions that no service lists are decided like all others: the list ages, and services of your own are not in it.
-//! - Whoever calls may be a user, a role or a group; none of its sessions, and no root user.
+//! - There is one result per action, with a nested result for each resource ARN. The outer result
+//!   has the most restrictive decision, the statements and details of the resources with that
+//!   decision, and all missing keys. Its resource name is the single resource, or else the ARN
+//!   format of the resource type that all resources share, or else `*`.
+//! - If any statement denies, only denies are listed. Otherwise, allows from identity-based and
+//!   resource-based policies are listed, even if another policy type implicitly denies. Boundary
+//!   and organization results have their own detail fields.
+//! - As in AWS, a statement's position starts after the `[`, after the previous statement, or after
+//!   the `{` of a statement that is not in a list. It ends after the statement's `}`.
+//! - Policy types are spelled as in AWS's responses (`IAM Policy`, `Resource Policy`,
+//!   `Permissions Boundary Policy`), not as in its API model. `Service Control Policy` and the
+//!   remaining names are Tidegate's.
+//! - Context entries override keys derived from the caller and the resource. Without `CallerArn`,
+//!   the caller has no keys and every resource is in the caller's account.
+//! - A resource's owner is the account in its ARN, then `ResourceOwner`, then the caller's account.
+//!   Cross-account rules apply only if there is a `ResourcePolicy`.
+//! - A key is reported as missing if the request lacks it and it is referenced by a statement that
+//!   matches the action, could match the resource and caller, and fails no condition whose keys are
+//!   present.
+//! - Unknown actions are evaluated like any other, because the catalog may be out of date and omits
+//!   custom services.
+//! - The caller can be a user, a role or a group, but not a session or the root user.
 //!
 //! ```
 //! use tidegate_policy::simulate::{self, EvalDecision, SimulationRequest};
 //!
-//! let policy = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::${aws:username}/*"}}"#;
+//! let policy = r#"{"Version": "2012-10-17", "Statement": {
+//!     "Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::${aws:username}/*"}}"#;
 //! let request = SimulationRequest {
 //!     policy_input_list: vec![policy.to_owned()],
 //!     action_names: vec!["s3:GetObject".to_owned()],
 //!     resource_arns: vec!["arn:aws:s3:::ada/cat.jpg".to_owned()],
 //!     ..SimulationRequest::default()
 //! };
-//! let answer = simulate::custom(&request)?;
-//! assert_eq!(answer.evaluation_results[0].eval_decision, EvalDecision::ImplicitDeny);
-//! assert_eq!(answer.evaluation_results[0].missing_context_values, ["aws:username"]);
+//! let response = simulate::custom(&request)?;
+//! let result = &response.evaluation_results[0];
+//! assert_eq!(result.eval_decision, EvalDecision::ImplicitDeny);
+//! assert_eq!(result.missing_context_values, ["aws:username"]);
 //!
 //! let caller_arn = Some("arn:aws:iam::123456789012:user/ada".to_owned());
-//! let answer = simulate::custom(&SimulationRequest { caller_arn, ..request })?;
-//! assert_eq!(answer.evaluation_results[0].eval_decision, EvalDecision::Allowed);
-//! assert_eq!(answer.evaluation_results[0].matched_statements[0].source_policy_id, "PolicyInputList.1");
+//! let response = simulate::custom(&SimulationRequest { caller_arn, ..request })?;
+//! let result = &response.evaluation_results[0];
+//! assert_eq!(result.eval_decision, EvalDecision::Allowed);
+//! assert_eq!(result.matched_statements[0].source_policy_id, "PolicyInputList.1");
 //! # Ok::<(), tidegate_policy::simulate::SimulationError>(())
 //! ```
 
-mod answer;
+mod aggregate;
 mod caller;
 mod entries;
 mod error;
+mod evaluate;
 mod exclusion;
 mod handling;
 mod input;
-mod judge;
 mod keys;
 mod page;
 mod position;
 mod request;
-mod scene;
-mod together;
+mod response;
+mod simulation;
 
-pub use answer::{
-    BoundaryDetail, EvalDecision, EvaluationResult, MatchedStatement, OrganizationsDetail,
-    Position, ResourceSpecificResult, SimulationAnswer,
-};
 pub use error::SimulationError;
 pub use keys::{context_keys, principal_context_keys};
 pub use request::{
     ContextEntry, InlinePolicyIdentifier, OrganizationLevel, PolicyExclusion, SimulationRequest,
     SimulationSource,
 };
+pub use response::{
+    BoundaryDetail, EvalDecision, EvaluationResult, MatchedStatement, OrganizationsDetail,
+    Position, ResourceSpecificResult, SimulationResponse,
+};
 
 use crate::Budget;
 
-/// Simulates the policies of the input: `SimulateCustomPolicy`.
+/// Simulates the policies in the request (`SimulateCustomPolicy`).
 ///
 /// # Errors
-/// See [`SimulationError`]; nothing was decided.
-pub fn custom(request: &SimulationRequest) -> Result<SimulationAnswer, SimulationError> {
+///
+/// Returns a [`SimulationError`] if the request or one of its policies is invalid.
+pub fn custom(request: &SimulationRequest) -> Result<SimulationResponse, SimulationError> {
     custom_within(request, Budget::UNLIMITED)
 }
 
-/// Like [`custom`], and fails with [`SimulationError::Exhausted`] if `budget` runs out.
+/// Like [`custom`], but fails with [`SimulationError::Exhausted`] if `budget` runs out.
 pub fn custom_within(
     request: &SimulationRequest,
     budget: Budget<'_>,
-) -> Result<SimulationAnswer, SimulationError> {
+) -> Result<SimulationResponse, SimulationError> {
     let policies = input::custom(request)?;
-    let caller = caller::of(request, None)?;
-    scene::Scene::new(request, policies, &caller)?.answer(budget)
+    let caller = caller::resolve(request, None)?;
+    simulation::Simulation::new(request, policies, &caller)?.run(budget)
 }
 
-/// Simulates the policies of a principal together with those of the input: `SimulatePrincipalPolicy`.
+/// Simulates a principal's policies together with those in the request (`SimulatePrincipalPolicy`).
 ///
-/// A boundary of the input takes the place of the principal's. Organizations' policies come with the principal; all of its policies
-/// can be left out one by one.
+/// A boundary in the request replaces the principal's. Organization policies come from `source`.
+/// Any of the principal's policies can be excluded.
 ///
 /// # Errors
-/// See [`SimulationError`]; nothing was decided.
+///
+/// Returns a [`SimulationError`] if the request or one of its policies is invalid.
 pub fn principal(
     request: &SimulationRequest,
     source: &SimulationSource,
-) -> Result<SimulationAnswer, SimulationError> {
+) -> Result<SimulationResponse, SimulationError> {
     principal_within(request, source, Budget::UNLIMITED)
 }
 
-/// Like [`principal`], and fails with [`SimulationError::Exhausted`] if `budget` runs out.
+/// Like [`principal`], but fails with [`SimulationError::Exhausted`] if `budget` runs out.
 pub fn principal_within(
     request: &SimulationRequest,
     source: &SimulationSource,
     budget: Budget<'_>,
-) -> Result<SimulationAnswer, SimulationError> {
+) -> Result<SimulationResponse, SimulationError> {
     let policies = input::principal(request, source)?;
-    let caller = caller::of(request, source.principal.as_ref())?;
-    scene::Scene::new(request, policies, &caller)?.answer(budget)
+    let caller = caller::resolve(request, source.principal.as_ref())?;
+    simulation::Simulation::new(request, policies, &caller)?.run(budget)
 }
 
 #[cfg(test)]

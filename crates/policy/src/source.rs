@@ -1,11 +1,11 @@
-//! Where a policy comes from, and what AWS calls its type.
+//! Policy origins and types.
 
 use core::fmt;
 use std::sync::Arc;
 
 use crate::Arn;
 
-/// Where a policy comes from. Printed, it names the policy for people: `user/ada/photos` or an ARN.
+/// The origin of a policy. Displays as an ARN or a path such as `user/ada/photos`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PolicySource {
     /// A managed policy, AWS's or the customer's.
@@ -45,7 +45,7 @@ pub enum PolicySource {
     ResourceControl(Arc<str>),
     /// The policy of a VPC endpoint, by the endpoint's id.
     VpcEndpoint(Arc<str>),
-    /// A policy of a simulation's input, by its place there: `PolicyInputList.1`.
+    /// A simulation input, by parameter name, such as `PolicyInputList.1`.
     Input(Arc<str>),
 }
 
@@ -62,12 +62,12 @@ impl fmt::Display for PolicySource {
             Self::ServiceControl(id) => write!(f, "service-control/{id}"),
             Self::ResourceControl(id) => write!(f, "resource-control/{id}"),
             Self::VpcEndpoint(id) => write!(f, "vpc-endpoint/{id}"),
-            Self::Input(place) => write!(f, "input/{place}"),
+            Self::Input(parameter) => write!(f, "input/{parameter}"),
         }
     }
 }
 
-/// The part that a policy plays in a decision. Printed as AWS's access-denied sentence names it.
+/// A policy's role in a decision. Displays as in AWS's access denied messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PolicyType {
     /// Attached to the caller or to one of its groups.
@@ -78,19 +78,19 @@ pub enum PolicyType {
     Boundary,
     /// The session's policy.
     Session,
-    /// A role's trust policy: a resource policy without whose word nothing is allowed.
+    /// A role trust policy, which must always allow.
     Trust,
     /// An organization's limit on the principals of its accounts.
     ServiceControl,
     /// An organization's limit on the resources of its accounts.
     ResourceControl,
-    /// What may pass through the VPC endpoint that the request came by.
+    /// The policy of the VPC endpoint that the request used.
     VpcEndpoint,
 }
 
 impl PolicyType {
-    /// The name of the check that it stands for in AWS's access troubleshooter, which counts a role's trust policy among those of
-    /// resources (IAM Toolbox API reference, `PolicyInfo`).
+    /// Returns the name used by AWS's access troubleshooter (IAM Toolbox API reference,
+    /// `PolicyInfo`).
     pub fn aws_name(self) -> &'static str {
         match self {
             Self::Identity => "IDENTITY_BASED_POLICY",
@@ -103,7 +103,7 @@ impl PolicyType {
         }
     }
 
-    /// The type with its article, as it stands in a sentence.
+    /// Returns the name with its indefinite article.
     pub(crate) fn with_article(self) -> &'static str {
         match self {
             Self::Identity => "an identity-based policy",

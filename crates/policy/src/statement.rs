@@ -1,16 +1,16 @@
-//! One statement as decisions run on it: lower-cased, variables and typed values found, elements in the order of their price.
+//! Compiled statements.
 
 use std::sync::OnceLock;
 
 use crate::{
     Principal, Request,
     condition::Condition,
-    deliberate::{Bug, bug},
     document::{
         ActionBlock, PolicyKind, PrincipalBlock, ResourceBlock, Span, Statement, StatementEffect,
         Version,
     },
-    principal_element::{Named, PrincipalElement},
+    injected_bugs::{Bug, bug},
+    principal_element::{PrincipalElement, PrincipalMatch},
     rules::Rules,
     template::Template,
     truth::Truth,
@@ -24,13 +24,13 @@ pub struct CompiledStatement {
     /// `Allow` or `Deny`.
     pub effect: StatementEffect,
     pub(crate) span: Span,
-    /// Line and column of where it starts, once somebody has asked.
+    /// Start line and column, computed lazily.
     pub(crate) start: OnceLock<(usize, usize)>,
-    /// `None` where the policy's kind names nobody: whoever it is attached to.
+    /// `None` for policy kinds without a `Principal` element.
     principals: Option<Box<PrincipalElement>>,
     /// The `Action` or `NotAction` patterns.
     pub actions: Element<Box<str>>,
-    /// `None` where the policy's kind names no resource: whatever it is attached to.
+    /// `None` if the statement applies to the attached resource.
     pub resources: Option<Element<Template>>,
     /// The same patterns under [`Rules::Strict`], if they differ.
     pub(crate) strict_resources: Option<Box<[Template]>>,
@@ -38,7 +38,7 @@ pub struct CompiledStatement {
     pub conditions: Box<[Condition]>,
 }
 
-/// A list that is either what is meant (`Action`) or what is not (`NotAction`).
+/// The patterns of an element or its `Not` form.
 #[derive(Clone, Debug)]
 pub struct Element<P> {
     /// Whether this is the `Not` form of the element.
@@ -74,7 +74,7 @@ impl CompiledStatement {
             span: statement.span,
             start: OnceLock::new(),
             principals: match &statement.principals {
-                _ if !kind.names_principals() => None,
+                _ if !kind.has_principals() => None,
                 PrincipalBlock::Principal(list) => {
                     Some(Box::new(PrincipalElement::new(false, list)))
                 }
@@ -88,7 +88,7 @@ impl CompiledStatement {
                 patterns: actions
                     .iter()
                     .map(|action| in_lower_case(action))
-                    .chain(never_by_exception(statement).map(Into::into))
+                    .chain(implicit_exclusion(statement).map(Into::into))
                     .collect(),
             },
             resources: resources.map(|(negated, list)| Element {
@@ -99,39 +99,43 @@ impl CompiledStatement {
         }
     }
 
-    /// True where it has a condition or a variable.
-    pub(crate) fn asks_for_context(&self) -> bool {
+    /// Returns `true` if the statement has a condition or variable.
+    pub(crate) fn uses_context(&self) -> bool {
         let mut resources = self.resources.iter().flat_map(|element| &element.patterns);
         !self.conditions.is_empty() || resources.any(|pattern| pattern.as_plain().is_none())
     }
 
-    /// Whether it says whom it speaks of.
-    pub fn names_principals(&self) -> bool {
+    /// Returns `true` if the statement has a principal element.
+    pub fn has_principals(&self) -> bool {
         self.principals.is_some()
     }
 
-    /// How the statement names the caller, who may have a permissions boundary; `None` when it does not.
-    pub fn names(&self, principal: &Principal, bounded: bool) -> Option<Named> {
+    /// Returns how the statement matches the caller, if it does.
+    pub fn match_principal(
+        &self,
+        principal: &Principal,
+        has_boundary: bool,
+    ) -> Option<PrincipalMatch> {
         match &self.principals {
-            None => Some(Named::Identity),
-            Some(element) => element.names(principal, self.effect, bounded),
+            None => Some(PrincipalMatch::Identity),
+            Some(element) => element.match_principal(principal, self.effect, has_boundary),
         }
     }
 
-    /// Whether it speaks of the request's action.
+    /// Returns `true` if the statement matches the request's action.
     pub fn covers_action(&self, request: &Request<'_>) -> bool {
         let (list, action) = (&self.actions, request.action.lower());
         list.patterns.iter().any(|pattern| matches_within(pattern, action, request.budget))
             != list.negated
     }
 
-    /// Whether it speaks of the request's resource. A variable without a value matches nothing. In `NotResource` nobody knows then
-    /// what is excluded: such a statement denies everything else and allows nothing.
+    /// Returns `true` if the statement matches the request's resource. An unresolved variable
+    /// matches nothing, and in `NotResource` it prevents an allow.
     pub fn covers_resource(&self, request: &Request<'_>) -> bool {
         self.by_rules(request, |statement, rules| statement.covers_by(rules, request))
     }
 
-    /// Whether the pattern of this number, which is no exclusion, covers the request's resource.
+    /// Matches the resource against one non-negated pattern.
     pub(crate) fn covers_by_pattern(&self, number: usize, request: &Request<'_>) -> bool {
         self.by_rules(request, |statement, rules| {
             let pattern = statement.patterns(rules).get(number);
@@ -141,7 +145,7 @@ impl CompiledStatement {
 
     /// Evaluates `covers` under AWS's rules and, for a deny, also under the strict rules.
     fn by_rules(&self, request: &Request<'_>, covers: impl Fn(&Self, Rules) -> bool) -> bool {
-        // Rules count the characters of other texts alike.
+        // The rules agree on ASCII text.
         let may_differ = || self.strict_resources.is_some() || !request.resource.is_ascii();
         covers(self, Rules::Aws)
             || self.effect == StatementEffect::Deny && may_differ() && covers(self, Rules::Strict)
@@ -166,20 +170,22 @@ impl CompiledStatement {
             || patterns.iter().all(|pattern| pattern.resolves(request))
     }
 
-    /// The first condition that keeps the statement from applying. One that can't be evaluated keeps an allow from it, but no deny.
+    /// Returns the first failing condition. An unknown result fails an allow, but not a deny.
     pub(crate) fn failing_condition(&self, request: &Request<'_>) -> Option<usize> {
-        let needed = self.needed();
-        self.conditions.iter().position(|condition| condition.holds(request) < needed)
+        let required_truth = self.required_truth();
+        self.conditions.iter().position(|condition| condition.evaluate(request) < required_truth)
     }
 
-    /// Whether the condition of this number, alone, lets the statement apply.
-    pub(crate) fn lets_apply(&self, number: usize, request: &Request<'_>) -> bool {
-        let needed = self.needed();
-        self.conditions.get(number).is_none_or(|condition| condition.holds(request) >= needed)
+    /// Returns `true` if the condition at `number` passes.
+    pub(crate) fn condition_passes(&self, number: usize, request: &Request<'_>) -> bool {
+        let required_truth = self.required_truth();
+        self.conditions
+            .get(number)
+            .is_none_or(|condition| condition.evaluate(request) >= required_truth)
     }
 
-    /// How true every condition must be.
-    fn needed(&self) -> Truth {
+    /// Returns the minimum result that each condition needs.
+    fn required_truth(&self) -> Truth {
         match self.effect {
             StatementEffect::Allow => Truth::True,
             StatementEffect::Deny => Truth::Unknown,
@@ -187,9 +193,9 @@ impl CompiledStatement {
     }
 }
 
-/// What an allow with `NotAction` leaves out besides its list. Such policies, AWS's `PowerUserAccess` among them, mean the
-/// services of applications: nobody becomes the cluster's operator by what a list forgets.
-fn never_by_exception(statement: &Statement) -> Option<&'static str> {
+/// Returns the implicit exclusion for an allow with `NotAction`, so that policies such as
+/// `PowerUserAccess` never grant cluster administration.
+fn implicit_exclusion(statement: &Statement) -> Option<&'static str> {
     let by_exception = matches!(statement.actions, ActionBlock::NotAction(_));
     (by_exception && statement.effect == StatementEffect::Allow).then_some("tidegate:*")
 }

@@ -1,4 +1,4 @@
-//! Policy variables: text in which `${aws:username}` stands for a value of the request.
+//! Strings with policy variables, such as `${aws:username}`.
 
 use std::borrow::Cow;
 
@@ -6,39 +6,39 @@ use smallvec::SmallVec;
 
 use crate::{
     Request,
-    deliberate::{Bug, bug},
+    injected_bugs::{Bug, bug},
     key::Key,
     rules::Rules,
     truth::Truth,
     wildcard::{self, Pattern, Token},
 };
 
-/// A text of a policy, with its variables found once, when the policy is compiled.
+/// A policy string with its variables parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Template {
-    /// No variable in it.
+    /// No variables.
     Plain(Box<str>),
-    /// Variables and the text between them. They are rare: twice boxed they leave the size of a template at that of a text.
-    Parts(Box<Box<[Part]>>),
+    /// Variables and text. Double-boxed to keep the enum small.
+    Parts(Box<Box<[TemplatePart]>>),
 }
 
 /// One segment of a template that contains variables.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
-pub enum Part {
+pub enum TemplatePart {
     /// Text whose `*` and `?` are wildcards where the element knows wildcards.
     Pattern(Box<str>),
     /// An escape, `${*}`, `${?}` or `${$}`: the character itself.
     Escape(Box<str>),
-    /// The value of a key, or the default when the request has none. `None`: a key of several values, which no variable stands for.
+    /// A key and its default. `key` is `None` for multivalued keys, which never resolve.
     Variable { key: Option<Key>, default: Option<Box<str>> },
 }
 
 impl Template {
-    /// Reads a text. Without `variables` (language version 2008-10-17) `${...}` is literal.
+    /// Parses `text`. Unless `variables` is set, `${...}` is literal.
     pub fn new(text: &str, variables: bool) -> Self {
-        Self::read(text, variables, |behind| {
-            Variable::read(behind).or_else(|| Variable::read_strict(behind))
+        Self::read(text, variables, |tail| {
+            Variable::read(tail).or_else(|| Variable::read_strict(tail))
         })
     }
 
@@ -61,48 +61,48 @@ impl Template {
         }
         let mut parts = Vec::new();
         let mut rest = text;
-        while let Some((before, behind)) = rest.split_once("${") {
+        while let Some((before, tail)) = rest.split_once("${") {
             // A brace that is never closed is text.
-            let Some((variable, after)) = read(behind) else { break };
+            let Some((variable, after)) = read(tail) else { break };
             if !before.is_empty() {
-                parts.push(Part::Pattern(before.into()));
+                parts.push(TemplatePart::Pattern(before.into()));
             }
-            parts.push(Part::new(variable));
+            parts.push(TemplatePart::new(variable));
             rest = after;
         }
         if !rest.is_empty() {
-            parts.push(Part::Pattern(rest.into()));
+            parts.push(TemplatePart::Pattern(rest.into()));
         }
         Self::Parts(Box::new(parts.into()))
     }
 
-    /// What every match begins with: the text before the first wildcard or variable.
+    /// Returns the text before the first wildcard or variable.
     pub(crate) fn head(&self) -> &str {
         match self {
             Self::Plain(text) => wildcard::literal_head(text),
             Self::Parts(parts) => match parts.first() {
-                Some(Part::Pattern(text)) => wildcard::literal_head(text),
+                Some(TemplatePart::Pattern(text)) => wildcard::literal_head(text),
                 _ => "",
             },
         }
     }
 
-    /// The texts between and behind the wildcards and variables: each stands in every match, behind the head.
+    /// Iterates over the literal fragments after the head.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = &str> {
-        let (plain, parts): (Option<&str>, &[Part]) = match self {
+        let (plain, parts): (Option<&str>, &[TemplatePart]) = match self {
             Self::Plain(text) => (Some(text), &[]),
             Self::Parts(parts) => (None, parts),
         };
         let texts = parts.iter().filter_map(|part| match part {
-            Part::Pattern(text) => Some(&**text),
-            Part::Escape(_) | Part::Variable { .. } => None,
+            TemplatePart::Pattern(text) => Some(&**text),
+            TemplatePart::Escape(_) | TemplatePart::Variable { .. } => None,
         });
         // The first is the head, where there is one.
         let head = usize::from(!self.head().is_empty());
         plain.into_iter().chain(texts).flat_map(|text| text.split(['*', '?'])).skip(head)
     }
 
-    /// The text, where it holds no variable.
+    /// Returns the text if it has no variables.
     pub(crate) fn as_plain(&self) -> Option<&str> {
         match self {
             Self::Plain(text) => Some(text),
@@ -110,7 +110,7 @@ impl Template {
         }
     }
 
-    /// Whether `text` matches, with wildcards. A variable without a value matches nothing.
+    /// Matches `text` with wildcards. An unresolved variable matches nothing.
     pub fn like(&self, text: &str, request: &Request<'_>, rules: Rules) -> bool {
         match self {
             Self::Plain(pattern) => {
@@ -122,7 +122,7 @@ impl Template {
         }
     }
 
-    /// The same without regard to the case of ASCII letters, but for those of variables' values.
+    /// Like `like`, but ignores ASCII case outside variable values.
     pub(crate) fn like_ignoring_case(
         &self,
         text: &str,
@@ -142,20 +142,20 @@ impl Template {
         }
     }
 
-    /// Whether `text` could match if every key that the request does not have had the right value.
+    /// Returns `true` if `text` could match once missing keys are supplied.
     pub(crate) fn may_be_like(&self, text: &str, request: &Request<'_>) -> bool {
         match self {
             Self::Plain(pattern) => wildcard::matches_within(pattern, text, request.budget),
-            Self::Parts(parts) => supplied(parts, request).is_some_and(|p| {
+            Self::Parts(parts) => resolve_with_wildcards(parts, request).is_some_and(|p| {
                 wildcard::matches(&p, 0..p.len(), text.as_bytes(), Rules::Aws, request.budget)
             }),
         }
     }
 
-    /// Whether the request has every key that its variables ask for.
+    /// Returns `true` if the request has every referenced key.
     pub(crate) fn is_known(&self, request: &Request<'_>) -> bool {
-        let known = |part: &Part| match part {
-            Part::Variable { key: Some(key), .. } => key.single(request).is_some(),
+        let known = |part: &TemplatePart| match part {
+            TemplatePart::Variable { key: Some(key), .. } => key.single(request).is_some(),
             _ => true,
         };
         match self {
@@ -164,7 +164,7 @@ impl Template {
         }
     }
 
-    /// Whether every variable in it has a value.
+    /// Returns `true` if every variable has a value or default.
     pub fn resolves(&self, request: &Request<'_>) -> bool {
         match self {
             Self::Plain(_) => true,
@@ -172,8 +172,8 @@ impl Template {
         }
     }
 
-    /// The text with the request's values in place; `None` where a variable has none.
-    pub(crate) fn filled(&self, request: &Request<'_>) -> Option<String> {
+    /// Substitutes the variables. Returns `None` if one is unresolved.
+    pub(crate) fn substitute(&self, request: &Request<'_>) -> Option<String> {
         match self {
             Self::Plain(text) => Some(text.to_string()),
             Self::Parts(parts) => {
@@ -183,7 +183,7 @@ impl Template {
         }
     }
 
-    /// Whether `arn` matches, part by part.
+    /// Matches `arn` field by field.
     pub(crate) fn arn_like(&self, arn: &str, request: &Request<'_>, rules: Rules) -> Truth {
         if bug(Bug::ArnWildcardsCrossColons) {
             return self.like(arn, request, rules).into();
@@ -198,25 +198,25 @@ impl Template {
         }
     }
 
-    /// True where [`Rules`] can differ in what this matches: it has a `?`, or as the pattern of an ARN it ends early.
+    /// Returns `true` if the result can depend on the [`Rules`].
     pub(crate) fn depends_on_rules(&self, is_arn: bool) -> bool {
         let has_wildcard = match self {
             Self::Plain(text) => text.contains('?'),
-            Self::Parts(parts) => {
-                parts.iter().any(|part| matches!(part, Part::Pattern(text) if text.contains('?')))
-            }
+            Self::Parts(parts) => parts
+                .iter()
+                .any(|part| matches!(part, TemplatePart::Pattern(text) if text.contains('?'))),
         };
         has_wildcard || is_arn && self.is_short_arn()
     }
 
-    /// True where it has fewer parts than an ARN.
+    /// Returns `true` if this has fewer than six ARN fields.
     pub fn is_short_arn(&self) -> bool {
         let colons = match self {
             Self::Plain(text) => text.matches(':').count(),
             Self::Parts(parts) => {
-                let colons = |part: &Part| match part {
-                    Part::Pattern(text) => text.matches(':').count(),
-                    Part::Escape(_) | Part::Variable { .. } => 0,
+                let colons = |part: &TemplatePart| match part {
+                    TemplatePart::Pattern(text) => text.matches(':').count(),
+                    TemplatePart::Escape(_) | TemplatePart::Variable { .. } => 0,
                 };
                 parts.iter().map(colons).sum()
             }
@@ -224,23 +224,23 @@ impl Template {
         colons < 5
     }
 
-    /// Whether `text` is equal, without wildcards.
+    /// Compares with `text`, without wildcards.
     pub(crate) fn equals(&self, text: &str, request: &Request<'_>) -> bool {
         match self {
-            Self::Plain(wanted) => **wanted == *text,
+            Self::Plain(expected) => **expected == *text,
             Self::Parts(parts) => {
                 resolve(parts, request).is_some_and(|p| p.chars().eq(text.chars()))
             }
         }
     }
 
-    /// Whether `text` is equal without regard to case.
+    /// Compares with `text`, ignoring case.
     pub(crate) fn equals_ignoring_case(&self, text: &str, request: &Request<'_>) -> bool {
         let lower = || text.chars().flat_map(char::to_lowercase);
         match self {
-            Self::Plain(wanted) => {
-                request.budget.spend(4 * wanted.len().min(text.len()))
-                    && wanted.chars().flat_map(char::to_lowercase).eq(lower())
+            Self::Plain(expected) => {
+                request.budget.spend(4 * expected.len().min(text.len()))
+                    && expected.chars().flat_map(char::to_lowercase).eq(lower())
             }
             Self::Parts(parts) => resolve(parts, request)
                 .is_some_and(|p| p.chars().flat_map(char::to_lowercase).eq(lower())),
@@ -267,7 +267,7 @@ fn is_blank(c: char) -> bool {
 }
 
 impl<'t> Variable<'t> {
-    /// Reads a variable behind its `${`, and returns the text behind it. `None`: AWS could not read it.
+    /// Parses a variable after its `${` as AWS does. Also returns the remaining text.
     fn read(text: &'t str) -> Option<(Self, &'t str)> {
         let (name, rest) = text.split_at_checked(text.find(['}', ','])?)?;
         let name = name.trim_matches(is_blank);
@@ -276,7 +276,7 @@ impl<'t> Variable<'t> {
             return Some((Self { name, is_escape, default: None }, after));
         }
         let quoted = rest.strip_prefix(',')?.trim_start_matches(is_blank).strip_prefix('\'')?;
-        // Two quotes in a default are one.
+        // A doubled quote is an escape.
         let mut end = quoted.find('\'')?;
         while quoted.get(end + 1..)?.starts_with('\'') {
             end += 2 + quoted.get(end + 2..)?.find('\'')?;
@@ -288,7 +288,7 @@ impl<'t> Variable<'t> {
         Some((Self { name, is_escape, default: Some(default) }, after))
     }
 
-    /// The same under [`Rules::Strict`]: the first brace ends a variable.
+    /// Parses a variable under [`Rules::Strict`], where the first `}` ends it.
     fn read_strict(text: &'t str) -> Option<(Self, &'t str)> {
         let (inner, after) = text.split_once('}')?;
         let unquoted = |text: &'t str| {
@@ -302,7 +302,7 @@ impl<'t> Variable<'t> {
     }
 }
 
-impl Part {
+impl TemplatePart {
     fn new(variable: Variable<'_>) -> Self {
         if variable.is_escape {
             return Self::Escape(variable.name.into());
@@ -314,23 +314,23 @@ impl Part {
     }
 }
 
-/// A template with the request's values in place. Eight pieces are more than policies have in one text.
+/// A template with its variables substituted.
 struct Resolved<'a>(SmallVec<[(Kind, &'a str); 8]>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     /// Written in the policy.
     Pattern,
-    /// A value: never a wildcard, so that nobody widens a policy through his own name.
+    /// A substituted value. Never a wildcard, so a crafted name cannot widen a policy.
     Literal,
 }
 
-fn resolve<'a>(parts: &'a [Part], request: &'a Request<'a>) -> Option<Resolved<'a>> {
+fn resolve<'a>(parts: &'a [TemplatePart], request: &'a Request<'a>) -> Option<Resolved<'a>> {
     request.budget.spend(parts.len() * request.context.lookup_cost()).then_some(())?;
     let pieces = parts.iter().map(|part| match part {
-        Part::Pattern(text) => Some((Kind::Pattern, &**text)),
-        Part::Escape(text) => Some((Kind::Literal, &**text)),
-        Part::Variable { key, default } => {
+        TemplatePart::Pattern(text) => Some((Kind::Pattern, &**text)),
+        TemplatePart::Escape(text) => Some((Kind::Literal, &**text)),
+        TemplatePart::Variable { key, default } => {
             let value = key.as_ref().and_then(|key| key.single(request));
             let kind = if bug(Bug::ValuesAreWildcards) { Kind::Pattern } else { Kind::Literal };
             Some((kind, value.or(default.as_deref())?))
@@ -341,25 +341,28 @@ fn resolve<'a>(parts: &'a [Part], request: &'a Request<'a>) -> Option<Resolved<'
     request.budget.spend(resolved.len().saturating_mul(resolved.token_cost())).then_some(resolved)
 }
 
-/// The same with any text where the request does not have a key. A key of several values never gets one.
-fn supplied<'a>(parts: &'a [Part], request: &'a Request<'a>) -> Option<Resolved<'a>> {
+/// Like `resolve`, but substitutes `*` for missing keys.
+fn resolve_with_wildcards<'a>(
+    parts: &'a [TemplatePart],
+    request: &'a Request<'a>,
+) -> Option<Resolved<'a>> {
     let pieces = parts.iter().map(|part| match part {
-        Part::Variable { key: Some(key), .. } => {
+        TemplatePart::Variable { key: Some(key), .. } => {
             Some(key.single(request).map_or((Kind::Pattern, "*"), |value| (Kind::Literal, value)))
         }
-        Part::Variable { key: None, default } => Some((Kind::Literal, default.as_deref()?)),
-        Part::Pattern(text) => Some((Kind::Pattern, &**text)),
-        Part::Escape(text) => Some((Kind::Literal, &**text)),
+        TemplatePart::Variable { key: None, default } => Some((Kind::Literal, default.as_deref()?)),
+        TemplatePart::Pattern(text) => Some((Kind::Pattern, &**text)),
+        TemplatePart::Escape(text) => Some((Kind::Literal, &**text)),
     });
     pieces.collect::<Option<_>>().map(Resolved)
 }
 
-/// The condition keys that the variables of a text stand for, as they are written there, and whether each has a default of its own.
+/// Iterates over each variable's key and whether it has a default.
 fn variables(text: &str) -> impl Iterator<Item = (&str, bool)> {
     let mut rest = text;
     let next = move || {
-        let (_, behind) = rest.split_once("${")?;
-        let (variable, after) = Variable::read(behind).or_else(|| Variable::read_strict(behind))?;
+        let (_, tail) = rest.split_once("${")?;
+        let (variable, after) = Variable::read(tail).or_else(|| Variable::read_strict(tail))?;
         rest = after;
         Some(variable)
     };
@@ -368,22 +371,22 @@ fn variables(text: &str) -> impl Iterator<Item = (&str, bool)> {
         .map(|variable| (variable.name, variable.default.is_some()))
 }
 
-/// The names of the condition keys that the variables of a text stand for, as they are written there.
+/// Iterates over the keys of the variables in `text`.
 pub(crate) fn variable_names(text: &str) -> impl Iterator<Item = &str> {
     variables(text).map(|(name, _)| name)
 }
 
-/// Those of them that a text can't do without: a variable with a default of its own is left out.
-pub(crate) fn needed_variables(text: &str) -> impl Iterator<Item = &str> {
+/// Iterates over the keys of variables without a default.
+pub(crate) fn required_variables(text: &str) -> impl Iterator<Item = &str> {
     variables(text).filter(|(_, has_default)| !has_default).map(|(name, _)| name)
 }
 
-/// The text with `*` in the place of each variable: variables hold colons of their own.
+/// Replaces each variable with `*`.
 pub fn without_variables(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some((before, behind)) = rest.split_once("${") {
-        let variable = Variable::read(behind).or_else(|| Variable::read_strict(behind));
+    while let Some((before, tail)) = rest.split_once("${") {
+        let variable = Variable::read(tail).or_else(|| Variable::read_strict(tail));
         let Some((_, after)) = variable else { break };
         plain.push_str(before);
         plain.push('*');
@@ -408,12 +411,12 @@ impl Pattern for Resolved<'_> {
         self.0.len() + 2
     }
 
-    fn token(&self, mut at: usize) -> Option<Token> {
+    fn token(&self, mut offset: usize) -> Option<Token> {
         for (kind, text) in &self.0 {
-            match text.as_bytes().get(at) {
+            match text.as_bytes().get(offset) {
                 Some(byte) if *kind == Kind::Literal => return Some(Token::Byte(*byte)),
                 Some(byte) => return Some(Token::from(*byte)),
-                None => at -= text.len(),
+                None => offset -= text.len(),
             }
         }
         None

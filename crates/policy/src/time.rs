@@ -1,10 +1,11 @@
-//! Points in time as policies write them.
+//! Date parsing and formatting for policies.
 
 /// Milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UnixMillis(pub u64);
 
-/// Days from 1970-01-01 to a date of the proleptic Gregorian calendar (H. Hinnant, "chrono-compatible low-level date algorithms").
+/// Days from 1970-01-01 to a date of the proleptic Gregorian calendar (H. Hinnant,
+/// "chrono-compatible low-level date algorithms").
 fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
     let y = if month <= 2 { year - 1 } else { year };
     let era = y.div_euclid(400);
@@ -43,9 +44,10 @@ impl core::fmt::Display for UnixMillis {
     }
 }
 
-/// Reads a date of a policy: epoch seconds, or ISO 8601 in the W3C profile (`2026`, `2026-11`, `2026-11-23`, `2026-11-23T21:00Z`,
-/// `2026-11-23T21:00:00.5+01:00`). The result is milliseconds since the epoch and may be negative; without a time of day it is
-/// midnight UTC. Four digits are a year, more are seconds.
+/// Reads a date of a policy: epoch seconds, or ISO 8601 in the W3C profile (`2026`, `2026-11`,
+/// `2026-11-23`, `2026-11-23T21:00Z`, `2026-11-23T21:00:00.5+01:00`). The result is milliseconds
+/// since the epoch and may be negative; without a time of day it is midnight UTC. Four digits are a
+/// year, more are seconds.
 pub fn parse_date(text: &str) -> Option<i64> {
     if text.len() > 4 && text.bytes().all(|b| b.is_ascii_digit()) {
         return text.parse::<i64>().ok()?.checked_mul(1000);
@@ -59,7 +61,7 @@ pub fn parse_date(text: &str) -> Option<i64> {
     let month = parts.next().map_or(Some(1), |month| digits(month, 2))?;
     let day = parts.next().map_or(Some(1), |day| digits(day, 2))?;
     let days = days_from_civil(year, month, day);
-    // A day that does not exist comes back as another one.
+    // An invalid date does not round-trip.
     if civil_from_days(days) != (year, month, day) || time.is_some() && date.len() < 10 {
         return None;
     }
@@ -89,13 +91,13 @@ fn time_of_day(text: &str) -> Option<i64> {
     Some(((hours * 60 + minutes - offset) * 60 + seconds) * 1000 + milliseconds)
 }
 
-/// A number of just so many digits.
+/// Parses a number with exactly `count` digits.
 fn digits(text: &str, count: usize) -> Option<i64> {
     let only_digits = text.len() == count && text.bytes().all(|b| b.is_ascii_digit());
     if only_digits { text.parse().ok() } else { None }
 }
 
-/// The first three digits behind a decimal point.
+/// Parses a decimal fraction as milliseconds.
 fn thousandths(fraction: &str) -> Option<i64> {
     if fraction.is_empty() || !fraction.bytes().all(|b| b.is_ascii_digit()) {
         return None;
@@ -109,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_read() {
+    fn parses_dates() {
         for (text, millis) in [
             ("1970-01-01T00:00:00Z", Some(0)),
             ("1969-12-31T23:59:59Z", Some(-1000)),
@@ -129,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_date_is_refused() {
+    fn rejects_invalid_dates() {
         for text in [
             "",
             "tomorrow",

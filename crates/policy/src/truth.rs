@@ -1,10 +1,10 @@
-//! What is known of a comparison: a value that can't be read makes it neither true nor false.
+//! Three-valued logic for comparisons with unparsable values.
 
-/// Three-valued truth (Kleene's strong logic). Or is the greatest, and the least.
+/// A truth value in Kleene's strong logic. OR is `max` and AND is `min`.
 ///
-/// A comparison with a value that can't be read as what its operator compares, on either side, is unknown. A statement that allows
-/// applies only if its conditions are known to hold, one that denies unless one of them is known to fail: so an error never allows
-/// (AWS, "Policy evaluation logic": "if the code finds an error at any point, it generates an exception and closes").
+/// A comparison with an unparsable value is unknown. An allow applies only if all its conditions
+/// are true, and a deny applies unless one is false, so errors fail closed (AWS, "Policy evaluation
+/// logic").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
 pub enum Truth {
@@ -14,7 +14,7 @@ pub enum Truth {
 }
 
 impl Truth {
-    /// Or over many, which ends with the first that is true.
+    /// Short-circuiting OR.
     pub(crate) fn any(truths: impl IntoIterator<Item = Self>) -> Self {
         let mut any = Self::False;
         for truth in truths {
@@ -26,7 +26,7 @@ impl Truth {
         any
     }
 
-    /// And over many, which ends with the first that is false.
+    /// Short-circuiting AND.
     pub(crate) fn all(truths: impl IntoIterator<Item = Self>) -> Self {
         let mut all = Self::True;
         for truth in truths {
@@ -38,7 +38,7 @@ impl Truth {
         all
     }
 
-    /// The opposite where `negated`; what is unknown stays so.
+    /// Negates the value if `negated` is set.
     pub(crate) fn not_if(self, negated: bool) -> Self {
         match (self, negated) {
             (Self::False, true) => Self::True,
@@ -59,7 +59,7 @@ mod tests {
     use super::Truth::{self, False, True, Unknown};
 
     #[test]
-    fn what_is_unknown_decides_nothing_alone() {
+    fn follows_kleene_logic() {
         assert_eq!(Truth::any([False, Unknown]), Unknown);
         assert_eq!(Truth::any([Unknown, True, False]), True);
         assert_eq!(Truth::any([]), False);

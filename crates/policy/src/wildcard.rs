@@ -1,7 +1,7 @@
-//! Matching with `*` (any run of characters) and `?` (one UTF-16 unit: a character, or half of an emoji).
+//! Wildcard matching with `*` (any characters) and `?` (one UTF-16 code unit).
 //!
-//! One algorithm serves all patterns, those with policy variables in them too: it sees them as a row of [`Token`]s. Patterns whose only
-//! wildcards are stars, nearly all there are, have a faster one: the text between the stars is searched for.
+//! The general algorithm works on [`Token`]s and supports policy variables. Patterns with only `*`
+//! use a faster substring search.
 
 use crate::{Budget, rules::Rules, truth::Truth};
 
@@ -10,7 +10,7 @@ const SHORT_TEXT_BYTES: usize = 256;
 /// The fixed cost of matching one pattern, in steps.
 const MATCH_STEPS: usize = 16;
 
-/// Whether `text` matches `pattern` from end to end. Case is significant.
+/// Returns `true` if all of `text` matches `pattern`. Case-sensitive.
 pub fn wildcard_matches(pattern: &str, text: &str) -> bool {
     matches_within(pattern, text, Budget::UNLIMITED)
 }
@@ -20,49 +20,49 @@ pub(crate) fn matches_within(pattern: &str, text: &str, budget: Budget<'_>) -> b
     bytes_match(pattern.as_bytes(), text.as_bytes(), Rules::Aws, budget)
 }
 
-/// The same for the bytes of texts in UTF-8, or of what stands behind the first characters of such texts.
+/// Matches UTF-8 bytes.
 pub(crate) fn bytes_match(pattern: &[u8], text: &[u8], rules: Rules, budget: Budget<'_>) -> bool {
     if !budget.spend(MATCH_STEPS + pattern.len()) {
         return false;
     }
     let Some(first) = memchr::memchr2(b'*', b'?', pattern) else { return pattern == text };
     let (head, wild) = pattern.split_at(first);
-    let Some(behind) = text.strip_prefix(head) else { return false };
+    let Some(after) = text.strip_prefix(head) else { return false };
     if memchr::memchr(b'?', wild).is_some() {
-        return matches(wild, 0..wild.len(), behind, rules, budget);
+        return matches(wild, 0..wild.len(), after, rules, budget);
     }
-    // The first and the last star cut off what must stand at both ends.
+    // The text before the first `*` and after the last must match exactly.
     let (middle, tail) = wild.split_at(memchr::memrchr(b'*', wild).unwrap_or_default());
     let tail = tail.strip_prefix(b"*").unwrap_or_default();
-    let Some(between) = behind.strip_suffix(tail) else { return false };
+    let Some(between) = after.strip_suffix(tail) else { return false };
     let mut pieces = middle.split(|byte| *byte == b'*');
-    pieces.try_fold(between, |rest, piece| behind_first(rest, piece, budget)).is_some()
+    pieces.try_fold(between, |rest, piece| after_first(rest, piece, budget)).is_some()
 }
 
-/// A pattern that starts with a wildcard, cut at its stars once.
+/// A precompiled pattern that starts with a wildcard.
 #[derive(Clone, Debug)]
-pub(crate) enum Cut {
-    /// What stands between the stars, and behind the last one.
-    Stars { between: Box<[Piece]>, end: Box<[u8]> },
-    /// There is another wildcard in it.
+pub(crate) enum TailMatcher {
+    /// The literals between the stars and after the last one.
+    Stars { between: Box<[LiteralFinder]>, end: Box<[u8]> },
+    /// Any other pattern.
     Any(Box<[u8]>),
 }
 
-/// A text to be searched for.
+/// A literal to search for.
 #[derive(Clone, Debug)]
-pub(crate) struct Piece {
+pub(crate) struct LiteralFinder {
     text: Box<[u8]>,
-    /// Where one of its bytes stands that are rare in names.
+    /// Offset of a byte that is rare in names.
     rare: usize,
 }
 
-impl Cut {
+impl TailMatcher {
     pub(crate) fn new(pattern: &str) -> Self {
         match pattern.rsplit_once('*') {
             Some((before, end)) if pattern.starts_with('*') && !pattern.contains('?') => {
                 let pieces = before.split('*').filter(|piece| !piece.is_empty());
                 Self::Stars {
-                    between: pieces.map(|piece| Piece::new(piece.as_bytes())).collect(),
+                    between: pieces.map(|piece| LiteralFinder::new(piece.as_bytes())).collect(),
                     end: end.as_bytes().into(),
                 }
             }
@@ -70,11 +70,11 @@ impl Cut {
         }
     }
 
-    /// Whether a text matches, or what stands behind the first characters of one.
+    /// Returns `true` if `text` matches.
     pub(crate) fn matches(&self, text: &[u8], budget: Budget<'_>) -> bool {
         match self {
             Self::Stars { between, end } => text.strip_suffix(&**end).is_some_and(|rest| {
-                let skip = |rest, piece: &Piece| piece.behind_first(rest, budget);
+                let skip = |rest, piece: &LiteralFinder| piece.after_first(rest, budget);
                 between.iter().try_fold(rest, skip).is_some()
             }),
             Self::Any(pattern) => bytes_match(pattern, text, Rules::Aws, budget),
@@ -82,16 +82,16 @@ impl Cut {
     }
 }
 
-impl Piece {
-    /// A text of at least one byte.
+impl LiteralFinder {
+    /// `text` must not be empty.
     fn new(text: &[u8]) -> Self {
         let frequent = |byte: &u8| b"/:-_.aeinorst0123456789".contains(byte);
         let rare = text.iter().position(|byte| !frequent(byte)).unwrap_or_default();
         Self { text: text.into(), rare }
     }
 
-    /// The part of a text behind the first place at which this one stands in it.
-    fn behind_first<'t>(&self, text: &'t [u8], budget: Budget<'_>) -> Option<&'t [u8]> {
+    /// Returns the text after the first occurrence of this literal.
+    fn after_first<'t>(&self, text: &'t [u8], budget: Budget<'_>) -> Option<&'t [u8]> {
         if text.len() > SHORT_TEXT_BYTES {
             return search_long(text, &self.text, budget);
         }
@@ -100,16 +100,16 @@ impl Piece {
         let mut start = 0;
         loop {
             start += memchr::memchr(rare, text.get(start + self.rare..)?)?;
-            if let Some(behind) = text.get(start..)?.strip_prefix(&*self.text) {
-                return Some(behind);
+            if let Some(after) = text.get(start..)?.strip_prefix(&*self.text) {
+                return Some(after);
             }
             start += 1;
         }
     }
 }
 
-/// The part of a text behind the first place at which a piece of it stands.
-fn behind_first<'t>(text: &'t [u8], piece: &[u8], budget: Budget<'_>) -> Option<&'t [u8]> {
+/// Returns the text after the first occurrence of `piece`.
+fn after_first<'t>(text: &'t [u8], piece: &[u8], budget: Budget<'_>) -> Option<&'t [u8]> {
     let Some((first, others)) = piece.split_first() else { return Some(text) };
     if text.len() > SHORT_TEXT_BYTES {
         return search_long(text, piece, budget);
@@ -118,8 +118,8 @@ fn behind_first<'t>(text: &'t [u8], piece: &[u8], budget: Budget<'_>) -> Option<
     let mut rest = text;
     loop {
         rest = rest.get(memchr::memchr(*first, rest)? + 1..)?;
-        if let Some(behind) = rest.strip_prefix(others) {
-            return Some(behind);
+        if let Some(after) = rest.strip_prefix(others) {
+            return Some(after);
         }
     }
 }
@@ -133,40 +133,40 @@ fn search_long<'t>(text: &'t [u8], piece: &[u8], budget: Budget<'_>) -> Option<&
     text.get(end?..)
 }
 
-/// Whether every text that matches `other` matches `pattern`, as far as the stars of `other` can be told apart from characters: only a
-/// star takes a star. What is said to be covered is.
+/// Returns `true` if `pattern` matches everything that `other` matches. May return false negatives.
 pub fn wildcard_covers(pattern: &str, other: &str) -> bool {
     let (pattern, other): (Vec<char>, Vec<char>) =
         (pattern.chars().collect(), other.chars().collect());
-    let (mut at, mut read) = (0, 0);
+    let (mut index, mut read) = (0, 0);
     let mut retry: Option<(usize, usize)> = None;
     while let Some(&c) = other.get(read) {
-        match pattern.get(at) {
+        match pattern.get(index) {
             Some('*') => {
-                at += 1;
-                retry = Some((at, read));
+                index += 1;
+                retry = Some((index, read));
             }
-            Some(&wanted) if c != '*' && (wanted == '?' || wanted == c) => {
-                at += 1;
+            Some(&expected) if c != '*' && (expected == '?' || expected == c) => {
+                index += 1;
                 read += 1;
             }
             _ => {
-                let Some((behind_star, from)) = retry else { return false };
-                at = behind_star;
+                let Some((after_star, from)) = retry else { return false };
+                index = after_star;
                 read = from + 1;
-                retry = Some((at, read));
+                retry = Some((index, read));
             }
         }
     }
-    pattern.get(at..).unwrap_or_default().iter().all(|c| *c == '*')
+    pattern.get(index..).unwrap_or_default().iter().all(|c| *c == '*')
 }
 
-/// What every match of a pattern begins with: the text before its first wildcard.
+/// Returns the text before the first wildcard.
 pub(crate) fn literal_head(pattern: &str) -> &str {
     pattern.get(..pattern.find(['*', '?']).unwrap_or(pattern.len())).unwrap_or_default()
 }
 
-/// One step of a pattern. A character that came from a variable or an escape is a [`Token::Byte`], whatever it looks like.
+/// One step of a pattern. A character that came from a variable or an escape is a [`Token::Byte`],
+/// whatever it looks like.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Token {
     /// Any run of characters.
@@ -187,10 +187,10 @@ impl From<u8> for Token {
     }
 }
 
-/// A row of tokens.
+/// A sequence of tokens.
 pub(crate) trait Pattern {
-    /// The token at a place; `None` behind the end.
-    fn token(&self, at: usize) -> Option<Token>;
+    /// Returns the token at an index, or `None` past the end.
+    fn token(&self, index: usize) -> Option<Token>;
 
     /// Returns the steps that one call of [`Self::token`] takes.
     fn token_cost(&self) -> usize {
@@ -199,13 +199,13 @@ pub(crate) trait Pattern {
 }
 
 impl Pattern for [u8] {
-    fn token(&self, at: usize) -> Option<Token> {
-        self.get(at).copied().map(Token::from)
+    fn token(&self, index: usize) -> Option<Token> {
+        self.get(index).copied().map(Token::from)
     }
 }
 
-/// Whether a text in UTF-8 matches the part of `pattern` in `range`. At most one star is ever retried, so that time is bounded by the
-/// product of both lengths and is their sum in practice.
+/// Matches UTF-8 text against `range` of `pattern`. Backtracks only to the last star, so the worst
+/// case is O(n * m).
 pub(crate) fn matches<P: Pattern + ?Sized>(
     pattern: &P,
     range: core::ops::Range<usize>,
@@ -218,41 +218,41 @@ pub(crate) fn matches<P: Pattern + ?Sized>(
     if !spend(range.len()) {
         return false;
     }
-    let (mut at, mut read) = (range.start, 0);
-    let token = |at: usize| if at < range.end { pattern.token(at) } else { None };
+    let (mut index, mut read) = (range.start, 0);
+    let token = |index: usize| if index < range.end { pattern.token(index) } else { None };
     let mut retry: Option<(usize, usize)> = None;
     while let Some(&byte) = bytes.get(read) {
-        match token(at) {
+        match token(index) {
             Some(Token::Star) => {
-                at += 1;
-                retry = Some((at, read));
+                index += 1;
+                retry = Some((index, read));
             }
             Some(Token::Any) => {
-                at += 1;
+                index += 1;
                 read += width(byte, rules);
             }
-            Some(Token::Byte(wanted)) if wanted == byte => {
-                at += 1;
+            Some(Token::Byte(expected)) if expected == byte => {
+                index += 1;
                 read += 1;
             }
             _ => {
-                let Some((behind_star, from)) = retry else { return false };
+                let Some((after_star, from)) = retry else { return false };
                 if !spend(read - from + 1) {
                     return false;
                 }
-                at = behind_star;
+                index = after_star;
                 read = from + bytes.get(from).map_or(1, |b| width(*b, rules));
-                retry = Some((at, read));
+                retry = Some((index, read));
             }
         }
     }
-    (at..range.end).all(|at| token(at) == Some(Token::Star))
+    (index..range.end).all(|index| token(index) == Some(Token::Star))
 }
 
-/// The bytes that one `?` takes from `first` on. A character of four bytes has two UTF-16 units; the second one begins in its middle.
+/// Returns the number of bytes that `?` consumes. A four-byte character counts as two UTF-16 units.
 fn width(first: u8, rules: Rules) -> usize {
     match first {
-        0x80..=0xBF | 0xF0..=0xFF if rules.count_units() => 2,
+        0x80..=0xBF | 0xF0..=0xFF if rules.counts_utf16_units() => 2,
         0xC0..=0xDF => 2,
         0xE0..=0xEF => 3,
         0xF0..=0xFF => 4,
@@ -260,19 +260,18 @@ fn width(first: u8, rules: Rules) -> usize {
     }
 }
 
-/// The parts of an ARN; the last may hold more colons.
+/// Number of fields in an ARN.
 const ARN_PARTS: usize = 6;
 
-/// Whether a text has the six parts of an ARN.
+/// Returns `true` if `text` has six ARN fields.
 pub(crate) fn is_arn(text: &str) -> bool {
     text.bytes().filter(|b| *b == b':').take(ARN_PARTS - 1).count() == ARN_PARTS - 1
 }
 
-/// Whether an ARN matches, its six parts one by one: a wildcard never crosses one of the first five colons
-/// (AWS, "ARN condition operators"). What has fewer than six parts is no ARN, so that the answer is unknown.
+/// Matches an ARN field by field (AWS, "ARN condition operators"). The result is unknown if `arn`
+/// has fewer than six fields.
 ///
-/// A pattern may end early: `arn:aws:iam` matches whatever its parts match. Under
-/// [`Rules::Strict`] the result for such a pattern is unknown.
+/// A truncated pattern matches on the fields that it has, or is unknown under [`Rules::Strict`].
 pub(crate) fn arn_matches<P: Pattern + ?Sized>(
     pattern: &P,
     arn: &str,
@@ -282,11 +281,11 @@ pub(crate) fn arn_matches<P: Pattern + ?Sized>(
     if !budget.spend(MATCH_STEPS + arn.len()) {
         return Truth::Unknown;
     }
-    let colons = |at: &usize| match pattern.token(*at) {
+    let colons = |index: &usize| match pattern.token(*index) {
         None => Some(false),
         Some(token) => (token == Token::Byte(b':')).then_some(true),
     };
-    let colons = (0..).filter_map(|at| colons(&at)).take_while(|colon| *colon);
+    let colons = (0..).filter_map(|index| colons(&index)).take_while(|colon| *colon);
     let parts = colons.take(ARN_PARTS - 1).count() + 1;
     let is_short = parts < ARN_PARTS;
     if !is_arn(arn) || is_short && rules != Rules::Aws {
@@ -297,7 +296,7 @@ pub(crate) fn arn_matches<P: Pattern + ?Sized>(
             && b"arn:"
                 .iter()
                 .enumerate()
-                .all(|(at, byte)| pattern.token(at) == Some(Token::Byte(*byte))))
+                .all(|(index, byte)| pattern.token(index) == Some(Token::Byte(*byte))))
     {
         return Truth::False;
     }
@@ -364,7 +363,7 @@ mod tests {
             let step_by_step =
                 matches(pattern.as_bytes(), 0..pattern.len(), text.as_bytes(), Rules::Aws, Budget::UNLIMITED);
             prop_assert_eq!(wildcard_matches(&pattern, &text), step_by_step);
-            let cut = Cut::new(&pattern).matches(text.as_bytes(), Budget::UNLIMITED);
+            let cut = TailMatcher::new(&pattern).matches(text.as_bytes(), Budget::UNLIMITED);
             prop_assert_eq!(cut, step_by_step);
         }
     }
@@ -392,7 +391,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn theorem_what_a_covered_pattern_matches_its_cover_matches(
+        fn covers_is_sound(
             pattern in "[ab?*]{0,5}", other in "[ab?*]{0,5}", text in "[ab]{0,6}",
         ) {
             if wildcard_covers(&pattern, &other) && wildcard_matches(&other, &text) {

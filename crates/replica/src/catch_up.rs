@@ -1,33 +1,36 @@
-//! Catching up: one pull an origin at a time, its pages held back until the sender's cut is reached, so that no half-way state is
-//! ever decided on.
+//! Catch-up by pulling. Each origin has at most one pull, whose pages are staged until the sender's
+//! cut is reached, so that a partial state is never published.
 //!
-//! A page is complete for (after, upto] *together with all later ones up to the cut*: a key that was written again behind the page is
-//! left out of it. Hence nothing of a pull is published, and the clock does not move, before its last page. A source that is silent is
-//! asked again for the page that did not come; with another source the pull begins anew, since that one may not know what was left out.
+//! A page is complete for `(after, upto]` only together with all later pages up to the cut, because
+//! it omits keys that were overwritten later. Nothing is published, and the clock does not advance,
+//! before the last page. On a timeout, the missing page is requested again. Switching sources
+//! restarts the pull, because the new source may not have the omitted writes.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::{Continuation, Frame, NodeId, Origin, Record, message::PAGES_AT_ONCE};
+use crate::{Continuation, Frame, NodeId, Origin, Record, message::PAGES_PER_RESPONSE};
 
-/// A source that is silent for this long is asked again: more than two round trips on earth.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
-/// How often a source is asked again before the pull begins anew with another.
+/// The time after which a request is retried: more than two round trips on Earth.
+pub(crate) const PULL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Retries per source before the pull restarts with another.
 pub(crate) const RETRIES: u32 = 2;
-/// Each time that it begins anew it asks twice as often, up to this: a link that is only slow must not be given up for ever.
+/// The retry count doubles with each restart up to this limit, so that a slow link eventually
+/// succeeds.
 const RETRIES_MAX: u32 = 16;
-/// Pages of one pull that may wait for their turn: as many as one question brings, twice.
-const EARLY_MAX: usize = 2 * PAGES_AT_ONCE;
-/// Pulls of groups under way at once: repair must not crowd out what is new. As many again of nodes: what they write waits for no group.
+/// Maximum out-of-order pages per pull: twice the pages of one response.
+const EARLY_MAX: usize = 2 * PAGES_PER_RESPONSE;
+/// Maximum concurrent pulls of groups, so that repair does not starve new changes. Node-local logs
+/// have a separate limit of the same size.
 const PULLS_MAX: usize = 16;
-/// Bytes of pages that are held back, over all pulls. Past it they are written ahead of the clock, unpublished.
+/// Maximum staged bytes across all pulls. Beyond it, records spill to the store unpublished.
 const STAGED_MAX: usize = 256 << 20;
 
-/// A question for a source.
+/// A request for pages from a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Question {
+pub(crate) struct PullRequest {
     pub(crate) to: NodeId,
     pub(crate) origin: Origin,
     pub(crate) after: u64,
@@ -35,96 +38,99 @@ pub(crate) struct Question {
     pub(crate) nonce: u64,
 }
 
-/// One page, as a source sent it.
+/// One page of a response.
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) nonce: u64,
-    pub(crate) answer: u64,
+    pub(crate) response_id: u64,
     pub(crate) frame: Frame,
     pub(crate) cut: u64,
     pub(crate) next: Continuation,
     pub(crate) replaces: bool,
 }
 
-/// A source that owes an answer.
+/// A pull whose source has timed out.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Silence {
+pub(crate) struct PullTimeout {
     pub(crate) origin: Origin,
     pub(crate) source: NodeId,
-    /// It was asked often enough.
-    pub(crate) hopeless: bool,
-    /// How often to ask the next one again.
+    /// True if the retries are used up.
+    pub(crate) is_exhausted: bool,
+    /// The number of retries for the next source.
     pub(crate) retries: u32,
 }
 
-/// What a page leads to.
+/// The action to take after receiving a page.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Step {
-    /// Nothing: the page was not expected, or more of it is under way.
+pub(crate) enum PullStep {
+    /// Nothing: the page was unexpected, or more are coming.
     Wait,
-    /// The source must be asked for more.
-    Ask(Question),
-    /// Too much is held back: these records go to the store ahead of the clock.
-    Spill(Staged, Option<Question>),
-    /// The cut is reached: these records, then the clock at `upto`.
+    /// Request more pages.
+    Ask(PullRequest),
+    /// Too much is staged: store these records without advancing the clock.
+    Spill(Staged, Option<PullRequest>),
+    /// The cut is reached: store these records, then advance the clock to the position.
     Done(Staged, u64),
 }
 
-/// Records that were held back.
+/// The staged records of a pull.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Staged {
     pub(crate) records: Vec<Record>,
-    /// They end a whole state: of the origin everything is void but them and these keys, which came with it earlier.
+    /// Set at the end of a full state transfer. The origin's records are deleted except for
+    /// `records` and these keys, which were spilled earlier.
     pub(crate) replaces: Option<BTreeSet<Bytes>>,
-    /// What vouches for the state at the end, where this is the end and the source gave it.
+    /// The proof of the final state, if this is the end and the source sent one.
     pub(crate) proof: Option<Bytes>,
-    /// Whether others of the same pull went to the store before.
+    /// True if earlier records of this pull were spilled to the store.
     pub(crate) spilled: bool,
 }
 
 #[derive(Debug)]
 struct Pull {
     from: NodeId,
-    /// Names the last question: pages of an earlier one were made of an older state and don't fit to those of this one.
+    /// Identifies the latest request. Pages for earlier ones come from an older state.
     nonce: u64,
-    /// The answer to it whose pages are taken: where the question came twice, another was made of another state.
-    answer: Option<u64>,
-    heard: Duration,
-    /// How often it may be asked again until it is heard.
+    /// The response whose pages are accepted. A duplicated request gets two responses, from
+    /// different states.
+    response_id: Option<u64>,
+    last_activity: Duration,
+    /// The maximum number of consecutive retries.
     retries: u32,
-    /// How often it was.
+    /// The number of consecutive retries so far.
     retried: u32,
     /// Where the next page must begin.
     next: u64,
-    /// Tombstones collected up to here are not missed: the position that the pull began from, or the cut at which a whole state began.
+    /// Tombstones collected up to here are not needed. This is the pull's start position, or the
+    /// cut at which a full state transfer began.
     base: u64,
     staged: Vec<Record>,
-    /// How far a source of these pages was: what is staged is complete only together with everything up to here.
+    /// The highest cut of any page. The staged records are complete only once it is reached.
     cut: u64,
-    /// Pages that came before their turn, by what they begin behind.
+    /// Out-of-order pages, by start position.
     early: BTreeMap<u64, Page>,
     bytes: usize,
-    /// A whole state is under way: the keys of it that were written already. What was there before is void only at its end, so that a
-    /// pull that is given up, or a node that restarts, has lost nothing.
+    /// During a full state transfer, the keys spilled so far. Old records are deleted only at the
+    /// end, so an abandoned pull or a restart loses nothing.
     written: Option<BTreeSet<Bytes>>,
-    /// The question that a whole state answered.
+    /// The nonce of the request that started a full state transfer.
     replaced_by: Option<u64>,
-    /// What vouches for the state at the end of the last page.
+    /// The proof of the state at the end of the last page.
     proof: Option<Bytes>,
-    /// Whether records went to the store before the end.
+    /// True if records were spilled to the store.
     spilled: bool,
 }
 
 impl Pull {
-    fn ask(&mut self, origin: Origin, nonce: u64) -> Question {
+    fn next_request(&mut self, origin: Origin, nonce: u64) -> PullRequest {
         self.nonce = nonce;
-        self.answer = None;
+        self.response_id = None;
         self.early.clear();
         let base = self.base.max(self.next);
-        Question { to: self.from, origin, after: self.next, base, nonce }
+        PullRequest { to: self.from, origin, after: self.next, base, nonce }
     }
 
-    /// Holds a page back whose turn has come.
+    /// Stages the next in-order page.
     fn stage(&mut self, page: Page) -> Continuation {
         self.next = page.frame.upto;
         self.cut = self.cut.max(page.cut);
@@ -134,7 +140,7 @@ impl Pull {
         page.next
     }
 
-    /// Records that go to the store before the end.
+    /// Takes the staged records, to be stored before the pull ends.
     fn spill(&mut self) -> Staged {
         self.bytes = 0;
         let records = core::mem::take(&mut self.staged);
@@ -155,20 +161,21 @@ impl Pull {
     }
 }
 
-/// The pulls under way.
+/// The pulls in progress.
 #[derive(Debug)]
 pub(crate) struct Pulls {
-    under_way: BTreeMap<Origin, Pull>,
+    active: BTreeMap<Origin, Pull>,
     nonce: u64,
 }
 
 impl Pulls {
-    /// No pull is under way. Nonces begin with `nonce`, which no earlier life of this node may have come near.
+    /// Nonces start at `nonce`, which must be far from any that an earlier run of this node used.
     pub(crate) fn new(nonce: u64) -> Self {
-        Self { under_way: BTreeMap::new(), nonce }
+        Self { active: BTreeMap::new(), nonce }
     }
 
-    /// Begins a pull of what `origin` wrote behind `after`, unless one is under way or too many are.
+    /// Starts pulling the writes of `origin` after `after`, unless it is already being pulled or
+    /// the limit is reached.
     pub(crate) fn begin(
         &mut self,
         now: Duration,
@@ -176,24 +183,25 @@ impl Pulls {
         from: NodeId,
         after: u64,
         retries: u32,
-    ) -> Option<Question> {
-        let alike = |other: &&Origin| other.group().is_some() == origin.group().is_some();
-        let count = self.under_way.keys().filter(alike).count();
-        if self.under_way.contains_key(&origin) || count >= PULLS_MAX {
+    ) -> Option<PullRequest> {
+        let is_same_kind = |other: &&Origin| other.group().is_some() == origin.group().is_some();
+        let count = self.active.keys().filter(is_same_kind).count();
+        if self.active.contains_key(&origin) || count >= PULLS_MAX {
             return None;
         }
         Some(self.start(now, origin, from, after, retries))
     }
 
-    /// Begins a pull in the place of the one under way. Other sources can't use up the places of this one.
+    /// Starts a pull that replaces the current one. The limit is per source, so other sources
+    /// cannot exhaust it.
     pub(crate) fn take_over(
         &mut self,
         now: Duration,
         origin: Origin,
         from: NodeId,
         after: u64,
-    ) -> Option<Question> {
-        let count = self.under_way.values().filter(|pull| pull.from == from).count();
+    ) -> Option<PullRequest> {
+        let count = self.active.values().filter(|pull| pull.from == from).count();
         (count < PULLS_MAX).then(|| self.start(now, origin, from, after, RETRIES))
     }
 
@@ -204,12 +212,12 @@ impl Pulls {
         from: NodeId,
         after: u64,
         retries: u32,
-    ) -> Question {
+    ) -> PullRequest {
         let mut pull = Pull {
             from,
             nonce: 0,
-            answer: None,
-            heard: now,
+            response_id: None,
+            last_activity: now,
             retries,
             retried: 0,
             next: after,
@@ -224,99 +232,102 @@ impl Pulls {
             spilled: false,
         };
         self.nonce += 1;
-        let question = pull.ask(origin, self.nonce);
-        self.under_way.insert(origin, pull);
-        question
+        let request = pull.next_request(origin, self.nonce);
+        self.active.insert(origin, pull);
+        request
     }
 
-    /// Takes a page. Pages that nobody asked for or that come twice change nothing; those that come early wait for their turn.
-    pub(crate) fn page(&mut self, now: Duration, from: NodeId, page: Page) -> Step {
-        let held_back: usize = self.under_way.values().map(|p| p.bytes).sum();
+    /// Handles a page. Ignores unsolicited and duplicate pages, and buffers out-of-order ones.
+    pub(crate) fn receive_page(&mut self, now: Duration, from: NodeId, page: Page) -> PullStep {
+        let staged_bytes: usize = self.active.values().map(|p| p.bytes).sum();
         let origin = page.frame.origin;
         self.nonce += 1;
-        let asked = |p: &&mut Pull| {
-            p.from == from && p.nonce == page.nonce && p.answer.is_none_or(|a| a == page.answer)
+        let is_expected = |p: &&mut Pull| {
+            p.from == from
+                && p.nonce == page.nonce
+                && p.response_id.is_none_or(|a| a == page.response_id)
         };
-        let Some(pull) = self.under_way.get_mut(&origin).filter(asked) else {
-            return Step::Wait;
+        let Some(pull) = self.active.get_mut(&origin).filter(is_expected) else {
+            return PullStep::Wait;
         };
         if page.replaces && pull.replaced_by != Some(page.nonce) {
             if page.cut <= pull.base {
-                return Step::Wait;
+                return PullStep::Wait;
             }
-            // What came before this answer is void too: tombstones among it were collected meanwhile.
+            // Discard earlier pages too, because tombstones in their range have since been
+            // collected.
             (pull.bytes, pull.next, pull.base, pull.cut) = (0, 0, page.cut, 0);
             pull.staged.clear();
             pull.written = Some(BTreeSet::new());
             pull.replaced_by = Some(page.nonce);
         }
         if page.frame.after < pull.next || page.frame.upto < page.frame.after {
-            return Step::Wait;
+            return PullStep::Wait;
         }
-        (pull.heard, pull.retried) = (now, 0);
-        pull.answer = Some(page.answer);
+        (pull.last_activity, pull.retried) = (now, 0);
+        pull.response_id = Some(page.response_id);
         pull.early.insert(page.frame.after, page);
         if pull.early.len() > EARLY_MAX {
             pull.early.pop_last();
         }
-        let mut step = Step::Wait;
+        let mut step = PullStep::Wait;
         while let Some(page) = pull.early.remove(&pull.next) {
             match pull.stage(page) {
-                // The source has lost its store since it began to answer.
+                // The source has lost its store since its first page.
                 Continuation::Done if pull.next < pull.cut => {
-                    self.under_way.remove(&origin);
-                    return Step::Wait;
+                    self.active.remove(&origin);
+                    return PullStep::Wait;
                 }
                 Continuation::Done => {
                     let (staged, upto) = (pull.finish(), pull.next);
-                    self.under_way.remove(&origin);
-                    return Step::Done(staged, upto);
+                    self.active.remove(&origin);
+                    return PullStep::Done(staged, upto);
                 }
-                Continuation::Ask => step = Step::Ask(pull.ask(origin, self.nonce)),
+                Continuation::Ask => step = PullStep::Ask(pull.next_request(origin, self.nonce)),
                 Continuation::Follows => {}
             }
         }
-        if held_back.max(pull.bytes) > STAGED_MAX {
-            let question = if let Step::Ask(question) = step { Some(question) } else { None };
-            return Step::Spill(pull.spill(), question);
+        if staged_bytes.max(pull.bytes) > STAGED_MAX {
+            let request = if let PullStep::Ask(request) = step { Some(request) } else { None };
+            return PullStep::Spill(pull.spill(), request);
         }
         step
     }
 
-    /// The sources that owe an answer.
-    pub(crate) fn silent(&self, now: Duration) -> Vec<Silence> {
-        let silent = self.under_way.iter().filter(|(_, p)| now >= p.heard + PATIENCE);
-        let silence = |(origin, pull): (&Origin, &Pull)| Silence {
+    /// Returns the pulls that have timed out.
+    pub(crate) fn timed_out(&self, now: Duration) -> Vec<PullTimeout> {
+        let timed_out = self.active.iter().filter(|(_, p)| now >= p.last_activity + PULL_TIMEOUT);
+        let to_timeout = |(origin, pull): (&Origin, &Pull)| PullTimeout {
             origin: *origin,
             source: pull.from,
-            hopeless: pull.retried >= pull.retries,
+            is_exhausted: pull.retried >= pull.retries,
             retries: RETRIES_MAX.min(2 * pull.retries),
         };
-        silent.map(silence).collect()
+        timed_out.map(to_timeout).collect()
     }
 
-    /// The question for the page that has not come.
-    pub(crate) fn ask_again(&mut self, now: Duration, origin: Origin) -> Option<Question> {
-        let pull = self.under_way.get_mut(&origin)?;
-        pull.heard = now;
+    /// Returns a new request for the missing page.
+    pub(crate) fn retry(&mut self, now: Duration, origin: Origin) -> Option<PullRequest> {
+        let pull = self.active.get_mut(&origin)?;
+        pull.last_activity = now;
         pull.retried += 1;
         self.nonce += 1;
-        Some(pull.ask(origin, self.nonce))
+        Some(pull.next_request(origin, self.nonce))
     }
 
-    /// Gives up the pulls of other origins than these.
+    /// Abandons the pulls of origins for which `keep` returns false.
     pub(crate) fn retain(&mut self, keep: impl Fn(&Origin) -> bool) {
-        self.under_way.retain(|origin, _| keep(origin));
+        self.active.retain(|origin, _| keep(origin));
     }
 
-    /// Who is being asked for what `origin` wrote.
+    /// Returns the node from which `origin` is being pulled.
     pub(crate) fn source(&self, origin: Origin) -> Option<NodeId> {
-        self.under_way.get(&origin).map(|pull| pull.from)
+        self.active.get(&origin).map(|pull| pull.from)
     }
 
-    /// Gives a pull up; whatever it held back is forgotten.
+    /// Abandons a pull and discards its staged records.
     pub(crate) fn abandon(&mut self, origin: Origin) {
-        self.under_way.remove(&origin);
+        self.active.remove(&origin);
     }
 }
 

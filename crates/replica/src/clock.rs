@@ -1,59 +1,64 @@
-//! Version vectors: up to which sequence of each origin a node has everything.
+//! Version vectors: the sequence up to which a node has everything from each origin.
 
 use core::cmp::{Ordering, Reverse};
 
 use crate::{Dot, GroupId, Origin, lattice::Lattice};
 
-/// Incarnations of one node that a clock holds. The writes of a lost store may still be on their way,
-/// so its successor does not displace it at once.
+/// The number of incarnations per node that a clock keeps. Writes of a lost store may still be in
+/// flight, so its successor does not displace it immediately.
 pub const INCARNATIONS_MAX: usize = 4;
 
-/// For each origin the sequence up to which everything is there, without gaps. Joins form a lattice.
+/// A version vector: for each origin, the sequence up to which there are no gaps. Clocks form a
+/// lattice under [`Clock::join`].
 ///
-/// Every node keeps one of every other, so that it is as small as can be: positions that are not 0, ordered by origin, and no room for more.
+/// Every node keeps a clock for every peer, so the representation is compact: nonzero positions,
+/// sorted by origin, without spare capacity.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Clock(Vec<(Origin, u64)>);
 
 impl Clock {
-    fn place(&self, origin: Origin) -> Result<usize, usize> {
+    fn search(&self, origin: Origin) -> Result<usize, usize> {
         self.0.binary_search_by_key(&origin, |(origin, _)| *origin)
     }
 
-    /// The sequence up to which everything of `origin` is there; 0 when nothing is.
+    /// Returns the position of `origin`, or 0 if it is absent.
     pub fn get(&self, origin: Origin) -> u64 {
-        self.place(origin).ok().and_then(|at| self.0.get(at)).map_or(0, |(_, sequence)| *sequence)
+        self.search(origin)
+            .ok()
+            .and_then(|index| self.0.get(index))
+            .map_or(0, |(_, sequence)| *sequence)
     }
 
-    /// Whether `dot` is there.
+    /// Returns true if the clock includes `dot`.
     pub fn covers(&self, dot: Dot) -> bool {
         self.get(dot.origin) >= dot.sequence
     }
 
-    /// Whether everything is there that `other` has.
+    /// Returns true if the clock includes everything in `other`.
     pub fn covers_clock(&self, other: &Self) -> bool {
         other.iter().all(|(origin, sequence)| self.get(origin) >= sequence)
     }
 
-    /// Moves `origin` forward to `sequence`. Never back.
+    /// Advances `origin` to `sequence`, unless it is already further.
     pub fn advance(&mut self, origin: Origin, sequence: u64) {
-        match self.place(origin) {
-            Ok(at) => {
-                if let Some((_, stands)) = self.0.get_mut(at) {
-                    *stands = sequence.max(*stands);
+        match self.search(origin) {
+            Ok(index) => {
+                if let Some((_, current)) = self.0.get_mut(index) {
+                    *current = sequence.max(*current);
                 }
             }
-            Err(at) if sequence > 0 => {
+            Err(index) if sequence > 0 => {
                 self.0.reserve_exact(1);
-                self.0.insert(at, (origin, sequence));
+                self.0.insert(index, (origin, sequence));
             }
             Err(_) => {}
         }
     }
 
-    /// The least clock that covers both.
+    /// Advances to the least upper bound of both clocks.
     pub fn join(&mut self, other: &Self) {
-        if other.0.iter().any(|(origin, _)| self.place(*origin).is_err()) {
-            self.0 = united(&self.0, &other.0);
+        if other.0.iter().any(|(origin, _)| self.search(*origin).is_err()) {
+            self.0 = merge_sorted(&self.0, &other.0);
             return;
         }
         for (origin, sequence) in &other.0 {
@@ -61,23 +66,23 @@ impl Clock {
         }
     }
 
-    /// All positions, ordered by origin.
+    /// Returns all positions, ordered by origin.
     pub fn iter(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.0.iter().copied()
     }
 
-    /// Whether nothing is there at all.
+    /// Returns true if the clock has no positions.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Keeps only these origins.
+    /// Removes the origins for which `keep` returns false.
     pub fn retain(&mut self, keep: impl Fn(Origin) -> bool) {
         self.0.retain(|(origin, _)| keep(*origin));
         self.0.shrink_to_fit();
     }
 
-    /// True if the clock has [`INCARNATIONS_MAX`] later incarnations of the origin's node.
+    /// Returns true if the clock has [`INCARNATIONS_MAX`] later incarnations of the origin's node.
     pub fn supersedes(&self, origin: Origin) -> bool {
         let Some(node) = origin.node() else { return false };
         let later = self.0.partition_point(|(other, _)| *other <= origin);
@@ -93,34 +98,34 @@ impl Clock {
         }
     }
 
-    /// Forgets what `other` covers.
+    /// Removes the positions that `other` covers.
     pub(crate) fn retain_ahead_of(&mut self, other: &Self) {
         self.0.retain(|(origin, sequence)| *sequence > other.get(*origin));
         self.0.shrink_to_fit();
     }
 
-    /// The newest position of a group, over its generations.
-    pub fn of_group(&self, group: GroupId) -> Option<(Origin, u64)> {
+    /// Returns the position of a group's newest generation.
+    pub fn latest_of_group(&self, group: GroupId) -> Option<(Origin, u64)> {
         let last = Origin::Group { group, generation: u32::MAX };
-        let behind = self.0.partition_point(|(origin, _)| *origin <= last);
-        let newest = self.0.get(behind.checked_sub(1)?).copied();
+        let end = self.0.partition_point(|(origin, _)| *origin <= last);
+        let newest = self.0.get(end.checked_sub(1)?).copied();
         newest.filter(|(origin, _)| origin.group() == Some(group))
     }
 }
 
-/// The positions of both, in one pass.
-fn united(a: &[(Origin, u64)], b: &[(Origin, u64)]) -> Vec<(Origin, u64)> {
+/// Merges two sorted lists, keeping the higher position of each origin.
+fn merge_sorted(a: &[(Origin, u64)], b: &[(Origin, u64)]) -> Vec<(Origin, u64)> {
     let (mut a, mut b) = (a.iter().copied().peekable(), b.iter().copied().peekable());
     let mut all = Vec::new();
-    while let (Some((of_a, _)), Some((of_b, _))) = (a.peek(), b.peek()) {
-        match of_a.cmp(of_b) {
+    while let (Some((left, _)), Some((right, _))) = (a.peek(), b.peek()) {
+        match left.cmp(right) {
             Ordering::Less => all.extend(a.next()),
             Ordering::Greater => all.extend(b.next()),
             Ordering::Equal => all.extend(
                 a.next()
                     .into_iter()
                     .zip(b.next())
-                    .map(|((origin, of_a), (_, of_b))| (origin, of_a.max(of_b))),
+                    .map(|((origin, left), (_, right))| (origin, left.max(right))),
             ),
         }
     }
@@ -155,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_go_forward_only() {
+    fn positions_only_advance() {
         let mut clock = Clock::from_iter([(origin(1, 0), 5)]);
         clock.advance(origin(1, 0), 3);
         assert_eq!(clock.get(origin(1, 0)), 5);
@@ -168,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_are_ordered_in_part() {
+    fn clocks_are_partially_ordered() {
         let (a, b) = (Clock::from_iter([(origin(1, 0), 5)]), Clock::from_iter([(origin(2, 0), 5)]));
         assert!(!a.covers_clock(&b) && !b.covers_clock(&a));
         let mut both = a.clone();
@@ -178,9 +183,9 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_generation_stands_for_the_group() {
+    fn latest_of_group_picks_newest_generation() {
         let clock = Clock::from_iter([(origin(1, 0), 900), (origin(1, 2), 3), (origin(2, 0), 7)]);
-        assert_eq!(clock.of_group(GroupId(1)), Some((origin(1, 2), 3)));
-        assert_eq!(clock.of_group(GroupId(3)), None);
+        assert_eq!(clock.latest_of_group(GroupId(1)), Some((origin(1, 2), 3)));
+        assert_eq!(clock.latest_of_group(GroupId(3)), None);
     }
 }

@@ -1,12 +1,12 @@
-//! Who has arrived: the question that `WaitForPropagation` asks.
+//! Computes which nodes have published a change, for `WaitForPropagation`.
 
 use std::collections::BTreeMap;
 
 use crate::{Clock, NodeId, RegionName};
 
-/// Which nodes must have arrived.
+/// The nodes that must have published a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum CoverageScope {
     /// Every member.
     All,
     /// Every member of one region.
@@ -17,12 +17,12 @@ pub enum Scope {
     Nodes(Vec<NodeId>),
 }
 
-/// Who has arrived and who has not.
+/// The nodes that have and have not published a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
-    /// Nodes of the scope whose published view covers the positions.
+    /// Nodes in the scope whose published view covers the positions.
     pub reached: Vec<NodeId>,
-    /// Nodes of the scope whose published view does not, or that are not known.
+    /// Nodes in the scope that are behind or unknown.
     pub missing: Vec<NodeId>,
     /// Whether the scope is satisfied.
     pub covered: bool,
@@ -33,26 +33,26 @@ pub(crate) fn coverage<'a>(
     members: &BTreeMap<NodeId, RegionName>,
     published: impl Fn(NodeId) -> Option<&'a Clock>,
     positions: &Clock,
-    scope: &Scope,
+    scope: &CoverageScope,
 ) -> Coverage {
-    let asked: Vec<NodeId> = match scope {
-        Scope::All | Scope::QuorumOfEachRegion => members.keys().copied().collect(),
-        Scope::Region(region) => {
+    let in_scope: Vec<NodeId> = match scope {
+        CoverageScope::All | CoverageScope::QuorumOfEachRegion => members.keys().copied().collect(),
+        CoverageScope::Region(region) => {
             members.iter().filter(|(_, r)| *r == region).map(|(n, _)| *n).collect()
         }
-        Scope::Nodes(nodes) => nodes.clone(),
+        CoverageScope::Nodes(nodes) => nodes.clone(),
     };
-    let arrived = |node: &NodeId| published(*node).is_some_and(|p| p.covers_clock(positions));
-    let (reached, missing): (Vec<_>, Vec<_>) = asked.into_iter().partition(arrived);
+    let has_reached = |node: &NodeId| published(*node).is_some_and(|p| p.covers_clock(positions));
+    let (reached, missing): (Vec<_>, Vec<_>) = in_scope.into_iter().partition(has_reached);
     let covered = match scope {
-        Scope::QuorumOfEachRegion => {
+        CoverageScope::QuorumOfEachRegion => {
             let mut regions: BTreeMap<&RegionName, (usize, usize)> = BTreeMap::new();
             for (node, region) in members {
-                let (all, there) = regions.entry(region).or_default();
-                *all += 1;
-                *there += usize::from(reached.contains(node));
+                let (total, count) = regions.entry(region).or_default();
+                *total += 1;
+                *count += usize::from(reached.contains(node));
             }
-            regions.values().all(|(all, there)| 2 * there > *all)
+            regions.values().all(|(total, count)| 2 * count > *total)
         }
         _ => missing.is_empty() && !reached.is_empty(),
     };
@@ -65,7 +65,7 @@ mod tests {
     use crate::{GroupId, Origin};
 
     #[test]
-    fn scopes() {
+    fn evaluates_each_scope() {
         let region = |r: &str| RegionName::new(r).unwrap();
         let members: BTreeMap<_, _> = [(1, "a"), (2, "a"), (3, "a"), (4, "b")]
             .into_iter()
@@ -73,15 +73,15 @@ mod tests {
             .collect();
         let origin = Origin::Group { group: GroupId(1), generation: 0 };
         let at = |n: u64| Clock::from_iter([(origin, n)]);
-        let (behind, there) = (at(4), at(5));
-        let published = |node: NodeId| Some(if node.0 == 3 { &behind } else { &there });
-        let ask = |scope| coverage(&members, published, &at(5), &scope);
-        assert_eq!(ask(Scope::All).missing, [NodeId(3)]);
-        assert!(!ask(Scope::All).covered);
-        assert!(ask(Scope::QuorumOfEachRegion).covered);
-        assert!(ask(Scope::Region(region("b"))).covered);
-        assert!(!ask(Scope::Region(region("c"))).covered, "nobody is not everybody");
-        assert!(ask(Scope::Nodes(vec![NodeId(4)])).covered);
-        assert!(!ask(Scope::Region(region("zz"))).covered);
+        let (behind, current) = (at(4), at(5));
+        let published = |node: NodeId| Some(if node.0 == 3 { &behind } else { &current });
+        let check = |scope| coverage(&members, published, &at(5), &scope);
+        assert_eq!(check(CoverageScope::All).missing, [NodeId(3)]);
+        assert!(!check(CoverageScope::All).covered);
+        assert!(check(CoverageScope::QuorumOfEachRegion).covered);
+        assert!(check(CoverageScope::Region(region("b"))).covered);
+        assert!(!check(CoverageScope::Region(region("c"))).covered, "nobody is not everybody");
+        assert!(check(CoverageScope::Nodes(vec![NodeId(4)])).covered);
+        assert!(!check(CoverageScope::Region(region("zz"))).covered);
     }
 }

@@ -1,16 +1,17 @@
-//! State digests: a sum of keyed hashes that changes with every record and does not care for order.
+//! Order-independent state digests: the sum of a keyed hash of each record.
 //!
-//! A bare sum of hashes can be forged by whoever chooses many values (the generalized birthday attack); with a key that tenants do not
-//! know it can't. Tombstones are left out, since nodes collect them at different times.
+//! An unkeyed sum can be forged by anyone who chooses many values (the generalized birthday
+//! attack), so the key is kept from tenants. Tombstones are excluded, because nodes collect them at
+//! different times.
 
 use sha2::{Digest, Sha256};
 
 use crate::{Record, Stamp};
 
-/// The sum, modulo 2^256, of a keyed hash of each live record. Adding and removing are inverse, so it is kept as records come and go.
+/// The sum, modulo 2^256, of a keyed hash of each live record. It is updated incrementally.
 ///
-/// Equal positions of an origin give equal digests at all nodes that share the key: the best oracle there is, in tests and outside.
-/// Two digests are equal only if their keys are, too; the default key is all zeros.
+/// Nodes that share the key have equal digests at equal positions of an origin. Digests with
+/// different keys never compare equal. The default key is all zeros.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct StateDigest {
     secret: [u8; 32],
@@ -23,8 +24,8 @@ impl core::fmt::Debug for StateDigest {
     }
 }
 
-/// SHA-256 of the key, the record's key with its length, its stamp and its value. The sums never leave the cluster and single hashes
-/// never leave this function, so a prefixed key is enough: nothing is there to be extended.
+/// SHA-256 of the secret, the length-prefixed record key, the stamp and the value. A prefixed
+/// secret is safe from length extension, because individual hashes are never exposed.
 fn hash(secret: &[u8; 32], key: &[u8], value: &[u8], stamp: Stamp) -> [u64; 4] {
     let mut hasher = Sha256::new();
     hasher.update(secret);
@@ -41,13 +42,13 @@ fn hash(secret: &[u8; 32], key: &[u8], value: &[u8], stamp: Stamp) -> [u64; 4] {
 }
 
 impl StateDigest {
-    /// The digest of nothing, under a cluster's key.
+    /// Returns the digest of an empty state under a cluster's key.
     pub fn keyed(secret: [u8; 32]) -> Self {
         Self { secret, sum: [0; 4] }
     }
 
-    fn change(&mut self, words: [u64; 4], negate: bool) {
-        // Subtraction is addition of the two's complement: invert and carry one in.
+    fn accumulate(&mut self, words: [u64; 4], negate: bool) {
+        // Subtract by adding the two's complement: invert the words and start with a carry.
         let mut carry = negate;
         for (sum, word) in self.sum.iter_mut().zip(words).rev() {
             let word = if negate { !word } else { word };
@@ -58,21 +59,21 @@ impl StateDigest {
         }
     }
 
-    /// Adds a record. Tombstones are left out: nodes collect them at different times.
+    /// Adds a record. Tombstones are ignored.
     pub fn add(&mut self, record: &Record) {
         if let Some(value) = &record.value {
-            self.change(hash(&self.secret, &record.key, value, record.stamp), false);
+            self.accumulate(hash(&self.secret, &record.key, value, record.stamp), false);
         }
     }
 
-    /// Takes a record out that was added before.
+    /// Removes a previously added record.
     pub fn remove(&mut self, record: &Record) {
         if let Some(value) = &record.value {
-            self.change(hash(&self.secret, &record.key, value, record.stamp), true);
+            self.accumulate(hash(&self.secret, &record.key, value, record.stamp), true);
         }
     }
 
-    /// The sum, most significant byte first.
+    /// Returns the sum as big-endian bytes.
     pub fn to_bytes(self) -> [u8; 32] {
         let mut bytes = [0; 32];
         for (out, word) in bytes.chunks_exact_mut(8).zip(self.sum) {
@@ -102,27 +103,27 @@ mod tests {
 
     proptest! {
         #[test]
-        fn order_does_not_matter_and_removing_undoes_adding(
+        fn is_order_independent_and_invertible(
             records in prop::collection::vec((any::<u8>(), prop::collection::vec(any::<u8>(), 0..4), 0..9u64), 1..20),
         ) {
             let records: Vec<_> = records.into_iter().map(|(k, v, r)| record(k, v, r)).collect();
-            let (mut forth, mut back) = (StateDigest::default(), StateDigest::default());
+            let (mut forward, mut backward) = (StateDigest::default(), StateDigest::default());
             for record in &records {
-                forth.add(record);
+                forward.add(record);
             }
             for record in records.iter().rev() {
-                back.add(record);
+                backward.add(record);
             }
-            prop_assert_eq!(forth, back);
+            prop_assert_eq!(forward, backward);
             for record in &records {
-                forth.remove(record);
+                forward.remove(record);
             }
-            prop_assert_eq!(forth, StateDigest::default());
+            prop_assert_eq!(forward, StateDigest::default());
         }
     }
 
     #[test]
-    fn another_value_or_revision_gives_another_digest() {
+    fn depends_on_value_revision_and_key() {
         let digest = |r: Record| {
             let mut d = StateDigest::default();
             d.add(&r);

@@ -1,15 +1,15 @@
-//! Golden bytes of what replicas say to each other.
+//! Golden bytes of the gossip protocol.
 
 use std::path::Path;
 
 use prost::Message as _;
-use tidegate_golden::{Form, check, unlisted};
+use tidegate_golden::{Format, check, unlisted_messages};
 
 use crate::{GroupId, Message, Origin, message::wire};
 
 #[test]
-fn golden_messages_are_read_and_written_unchanged() {
-    // A message of each kind that can be read, made of one that has what every kind needs.
+fn golden_messages_round_trip() {
+    // Derive a message of each valid kind from one that has every field set.
     let origin = Origin::Group { group: GroupId(3), generation: 1 };
     let position = wire::Position { origin: origin.to_bytes().to_vec().into(), sequence: 9 };
     let digest = wire::GroupDigest { group: 3, digest: vec![7; 32].into() };
@@ -42,7 +42,7 @@ fn golden_messages_are_read_and_written_unchanged() {
             groups: vec![3, 0],
             packet: "packet".into(),
             base: 5,
-            answer: 6,
+            response_id: 6,
         };
         let message = Message::decode(message.encode_to_vec().into()).ok()?;
         Some(message.encode().into())
@@ -52,14 +52,14 @@ fn golden_messages_are_read_and_written_unchanged() {
         Some(message.encode().into())
     };
     let forms = [
-        Form::bytes("Kind", kinds, rewrite),
-        Form::message::<wire::Position>(),
-        Form::message::<wire::GroupDigest>(),
-        Form::message::<wire::Record>(),
-        Form::message::<wire::Frame>(),
-        Form::message::<wire::Message>(),
+        Format::bytes("Kind", kinds, rewrite),
+        Format::message::<wire::Position>(),
+        Format::message::<wire::GroupDigest>(),
+        Format::message::<wire::Record>(),
+        Format::message::<wire::Frame>(),
+        Format::message::<wire::Message>(),
     ];
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(unlisted(&folder.join("src"), &forms), [""; 0]);
+    assert_eq!(unlisted_messages(&folder.join("src"), &forms), [""; 0]);
     assert_eq!(check(&folder.join("testdata/golden/gossip.txt"), &forms), [""; 0]);
 }

@@ -1,9 +1,9 @@
-//! Names of nodes, regions, groups, origins and dots.
+//! Identifiers of nodes, regions, Raft groups, origins and writes.
 
 use core::fmt;
 use std::sync::Arc;
 
-/// A node's number, unique in its cluster for ever.
+/// A node's ID, which is never reused within a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
@@ -13,12 +13,12 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// A Raft group. Group 0 is the directory.
+/// A Raft group's ID. Group 0 is the directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u32);
 
 impl GroupId {
-    /// The directory of the cluster.
+    /// The Raft group that stores the cluster's directory.
     pub const DIRECTORY: Self = Self(0);
 }
 
@@ -32,13 +32,13 @@ impl fmt::Display for GroupId {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RegionName(Arc<str>);
 
-/// A text that is no region name.
+/// The error for an invalid region name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a region: 1 to 64 letters, digits and hyphens are needed")]
 pub struct RegionNameError(String);
 
 impl RegionName {
-    /// Reads a name.
+    /// Validates a region name.
     pub fn new(text: &str) -> Result<Self, RegionNameError> {
         let well_formed = (1..=64).contains(&text.len())
             && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
@@ -49,7 +49,7 @@ impl RegionName {
         }
     }
 
-    /// The name.
+    /// Returns the name as a string slice.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -61,27 +61,27 @@ impl fmt::Display for RegionName {
     }
 }
 
-/// Who numbers writes: a group in one generation, or a node in one incarnation.
+/// A source of sequenced writes: one generation of a Raft group, or one incarnation of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Origin {
-    /// A group. Its sequence is the log index. The generation changes only when the group is recovered or restored.
+    /// A Raft group, whose sequence is the log index.
     Group {
-        /// Which.
+        /// The Raft group.
         group: GroupId,
-        /// Since which recovery.
+        /// Changes only when the group is recovered or restored.
         generation: u32,
     },
-    /// A node, for what needs no order. The incarnation changes when it may have lost what it wrote.
+    /// A node's local log, for writes that need no consensus.
     Node {
-        /// Which.
+        /// The node.
         node: NodeId,
-        /// Since which loss.
+        /// Changes whenever the node may have lost its own writes.
         incarnation: u32,
     },
 }
 
 impl Origin {
-    /// The node that writes, unless a group does.
+    /// Returns the node, if this is a node-local log.
     pub fn node(self) -> Option<NodeId> {
         match self {
             Self::Node { node, .. } => Some(node),
@@ -89,7 +89,7 @@ impl Origin {
         }
     }
 
-    /// The group, where a group writes.
+    /// Returns the Raft group, if this is one.
     pub fn group(self) -> Option<GroupId> {
         match self {
             Self::Group { group, .. } => Some(group),
@@ -97,29 +97,29 @@ impl Origin {
         }
     }
 
-    /// Thirteen bytes that order as origins do.
+    /// Encodes the origin as 13 bytes that sort in the same order as origins.
     pub fn to_bytes(self) -> [u8; 13] {
-        let (kind, number, since) = match self {
+        let (kind, number, epoch) = match self {
             Self::Group { group, generation } => (0, u64::from(group.0), generation),
             Self::Node { node, incarnation } => (1, node.0, incarnation),
         };
         let mut bytes = [kind; 13];
         let (_, rest) = bytes.split_at_mut(1);
-        let (number_bytes, since_bytes) = rest.split_at_mut(8);
+        let (number_bytes, epoch_bytes) = rest.split_at_mut(8);
         number_bytes.copy_from_slice(&number.to_be_bytes());
-        since_bytes.copy_from_slice(&since.to_be_bytes());
+        epoch_bytes.copy_from_slice(&epoch.to_be_bytes());
         bytes
     }
 
-    /// The origin that [`Origin::to_bytes`] wrote.
+    /// Decodes the output of [`Origin::to_bytes`].
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (kind, rest) = bytes.split_first()?;
-        let (number, since) = rest.split_at_checked(8)?;
+        let (number, epoch) = rest.split_at_checked(8)?;
         let number = u64::from_be_bytes(number.try_into().ok()?);
-        let since = u32::from_be_bytes(since.try_into().ok()?);
+        let epoch = u32::from_be_bytes(epoch.try_into().ok()?);
         match kind {
-            0 => Some(Self::Group { group: GroupId(number.try_into().ok()?), generation: since }),
-            1 => Some(Self::Node { node: NodeId(number), incarnation: since }),
+            0 => Some(Self::Group { group: GroupId(number.try_into().ok()?), generation: epoch }),
+            1 => Some(Self::Node { node: NodeId(number), incarnation: epoch }),
             _ => None,
         }
     }
@@ -134,12 +134,12 @@ impl fmt::Display for Origin {
     }
 }
 
-/// One write of one origin.
+/// The unique ID of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
-    /// Who wrote.
+    /// The writer.
     pub origin: Origin,
-    /// Its how-manieth write.
+    /// The write's sequence number within its origin.
     pub sequence: u64,
 }
 
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn origins_survive_their_bytes_and_keep_their_order() {
+    fn origin_encoding_round_trips_and_preserves_order() {
         let all = [
             Origin::Group { group: GroupId(0), generation: 0 },
             Origin::Group { group: GroupId(300), generation: 2 },
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn region_names_are_checked() {
+    fn validates_region_names() {
         assert!(RegionName::new("eu-central-1").is_ok());
         for bad in ["", "eu central", &"x".repeat(65)] {
             assert!(RegionName::new(bad).is_err());

@@ -1,4 +1,5 @@
-//! Who is alive: foca's SWIM over the urgent lane. Who is a *member* is the directory's word alone.
+//! Failure detection with foca's SWIM implementation, over the urgent channel. Membership itself
+//! comes only from the directory.
 
 use core::{num::NonZeroUsize, ops::Bound, time::Duration};
 use std::{
@@ -16,14 +17,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Members, NodeId};
 
-/// A node as foca sees it. The round changes when a node that was thought dead speaks again.
+/// A node's SWIM identity. The round increases when a node that was declared dead rejoins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct Identified {
+struct SwimIdentity {
     node: u64,
     round: u32,
 }
 
-impl Identity for Identified {
+impl Identity for SwimIdentity {
     type Addr = u64;
 
     fn renew(&self) -> Option<Self> {
@@ -39,17 +40,17 @@ impl Identity for Identified {
     }
 }
 
-/// What foca wants done.
+/// The side effects that foca requests.
 #[derive(Default)]
 struct Effects {
     packets: Vec<(NodeId, Bytes)>,
-    timers: Vec<(Duration, Timer<Identified>)>,
-    /// In the order of their happening: who is alive now, or not.
+    timers: Vec<(Duration, Timer<SwimIdentity>)>,
+    /// Liveness changes, in order.
     changes: Vec<(NodeId, bool)>,
 }
 
-impl Runtime<Identified> for &mut Effects {
-    fn notify(&mut self, notification: Notification<'_, Identified>) {
+impl Runtime<SwimIdentity> for &mut Effects {
+    fn notify(&mut self, notification: Notification<'_, SwimIdentity>) {
         match notification {
             Notification::MemberUp(id) => self.changes.push((NodeId(id.node), true)),
             Notification::MemberDown(id) => self.changes.push((NodeId(id.node), false)),
@@ -57,30 +58,30 @@ impl Runtime<Identified> for &mut Effects {
         }
     }
 
-    fn send_to(&mut self, to: Identified, data: &[u8]) {
+    fn send_to(&mut self, to: SwimIdentity, data: &[u8]) {
         self.packets.push((NodeId(to.node), Bytes::copy_from_slice(data)));
     }
 
-    fn submit_after(&mut self, event: Timer<Identified>, after: Duration) {
+    fn submit_after(&mut self, event: Timer<SwimIdentity>, after: Duration) {
         self.timers.push((after, event));
     }
 }
 
-/// The liveness of all members.
+/// The failure detector's view of all members.
 pub(crate) struct Liveness {
-    foca: Foca<Identified, PostcardCodec, StdRng, foca::NoCustomBroadcast>,
-    timers: BTreeMap<(Duration, u64), Timer<Identified>>,
+    foca: Foca<SwimIdentity, PostcardCodec, StdRng, foca::NoCustomBroadcast>,
+    timers: BTreeMap<(Duration, u64), Timer<SwimIdentity>>,
     submitted: u64,
     alive: BTreeSet<NodeId>,
-    /// The members that answered a ping lately, and when. No rumour of a third node outweighs that.
-    answered: BTreeMap<NodeId, Duration>,
+    /// When each member last responded to a ping. A recent response overrides third-party reports.
+    last_pong: BTreeMap<NodeId, Duration>,
     announced: BTreeMap<NodeId, Duration>,
     me: NodeId,
     members: Arc<Members>,
-    /// Members that are not alive.
+    /// Members that are considered dead.
     missing: BTreeSet<NodeId>,
-    /// Since when calls are counted, how many there were, and who was called last.
-    calls: (Duration, usize, NodeId),
+    /// The start of the rate limit window, the announcements in it, and the last target.
+    announce_window: (Duration, usize, NodeId),
 }
 
 impl core::fmt::Debug for Liveness {
@@ -89,23 +90,24 @@ impl core::fmt::Debug for Liveness {
     }
 }
 
-/// How often a member that is not alive is called again.
-const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
-/// Members that are called in that time: whoever answers names others, so that few calls make all known. A cluster of thousands that starts
-/// at once would else begin with millions of them.
+/// How often this node announces itself to a dead member.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum announcements per interval. Each response lists other members, so a few suffice. Without
+/// a limit, thousands of nodes starting together would send millions.
 const ANNOUNCES_MAX: usize = 32;
 
-/// A member that answered a ping is alive for this long.
-const ANSWER_LASTS: Duration = Duration::from_millis(1_500);
+/// How long a ping response keeps a member alive.
+const PONG_TTL: Duration = Duration::from_millis(1_500);
 
 fn config() -> Config {
     let mut config = Config::simple();
-    // Round trips on earth stay below 400 ms; a probe may take one and its indirect form another.
+    // Round trips on Earth stay below 400 ms. The period covers a direct and an indirect probe.
     config.probe_period = Duration::from_secs(1);
     config.probe_rtt = Duration::from_millis(450);
     config.suspect_to_down_after = Duration::from_secs(3);
     config.remove_down_after = Some(Duration::from_secs(10));
-    // A node that was wrongly thought dead learns of it from anybody, takes a new round and is back.
+    // A node that was wrongly declared dead learns of it from any peer and rejoins with a new
+    // round.
     config.notify_down_members = true;
     config.periodic_announce_to_down_members =
         Some(PeriodicParams { frequency: Duration::from_secs(1), num_members: NonZeroUsize::MIN });
@@ -117,52 +119,51 @@ fn config() -> Config {
 }
 
 impl Liveness {
-    /// Knows nobody yet.
     pub(crate) fn new(me: NodeId, seed: u64) -> Self {
-        let identity = Identified { node: me.0, round: 0 };
+        let identity = SwimIdentity { node: me.0, round: 0 };
         Self {
             foca: Foca::new(identity, config(), StdRng::seed_from_u64(seed), PostcardCodec),
             timers: BTreeMap::new(),
             submitted: 0,
             alive: BTreeSet::new(),
-            answered: BTreeMap::new(),
+            last_pong: BTreeMap::new(),
             announced: BTreeMap::new(),
             me,
             members: Arc::default(),
             missing: BTreeSet::new(),
-            calls: (Duration::ZERO, 0, me),
+            announce_window: (Duration::ZERO, 0, me),
         }
     }
 
-    /// Whether a node was heard of and is not thought dead.
+    /// Returns true if a node has been seen and is not considered dead.
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
-        self.alive.contains(&node) || self.answered.contains_key(&node)
+        self.alive.contains(&node) || self.last_pong.contains_key(&node)
     }
 
-    /// Notes that a member has answered a ping.
-    pub(crate) fn answered(&mut self, now: Duration, node: NodeId) {
-        self.answered.insert(node, now);
+    /// Records a ping response from a member.
+    pub(crate) fn record_pong(&mut self, now: Duration, node: NodeId) {
+        self.last_pong.insert(node, now);
     }
 
-    /// A packet without its rumours of strangers, whom foca would remember and probe. `None`: it can't
-    /// be read, or names another sender.
-    fn cleaned(&self, from: NodeId, packet: &[u8]) -> Option<Vec<u8>> {
+    /// Strips updates about non-members, which foca would otherwise track and probe. Returns `None`
+    /// if the packet is malformed or names another sender.
+    fn sanitize(&self, from: NodeId, packet: &[u8]) -> Option<Vec<u8>> {
         let mut rest = packet;
-        let header: Header<Identified> = PostcardCodec.decode_header(&mut rest).ok()?;
+        let header: Header<SwimIdentity> = PostcardCodec.decode_header(&mut rest).ok()?;
         let mut clean = packet.get(..packet.len() - rest.len())?.to_vec();
         if let Ok(count) = rest.try_get_u16() {
-            let rumours = (0..count).map(|_| PostcardCodec.decode_member(&mut rest).ok());
-            let mut rumours: Vec<Member<Identified>> = rumours.collect::<Option<_>>()?;
-            rumours.retain(|member| self.members.contains(NodeId(member.id().node)));
-            clean.put_u16(u16::try_from(rumours.len()).ok()?);
-            for member in &rumours {
+            let updates = (0..count).map(|_| PostcardCodec.decode_member(&mut rest).ok());
+            let mut updates: Vec<Member<SwimIdentity>> = updates.collect::<Option<_>>()?;
+            updates.retain(|member| self.members.contains(NodeId(member.id().node)));
+            clean.put_u16(u16::try_from(updates.len()).ok()?);
+            for member in &updates {
                 PostcardCodec.encode_member(member, &mut clean).ok()?;
             }
         }
         (header.src.node == from.0).then_some(clean)
     }
 
-    fn settle(&mut self, now: Duration, effects: Effects) -> Vec<(NodeId, Bytes)> {
+    fn apply_effects(&mut self, now: Duration, effects: Effects) -> Vec<(NodeId, Bytes)> {
         for (after, timer) in effects.timers {
             self.submitted += 1;
             self.timers.insert((now + after, self.submitted), timer);
@@ -181,22 +182,22 @@ impl Liveness {
         effects.packets
     }
 
-    /// Takes a packet. A packet that can't be read is dropped.
+    /// Handles a packet and returns the packets to send. Malformed packets are dropped.
     pub(crate) fn receive(
         &mut self,
         now: Duration,
         from: NodeId,
         packet: &[u8],
     ) -> Vec<(NodeId, Bytes)> {
-        let Some(packet) = self.cleaned(from, packet) else { return Vec::new() };
+        let Some(packet) = self.sanitize(from, packet) else { return Vec::new() };
         let mut effects = Effects::default();
-        let _unreadable = self.foca.handle_data(&packet, &mut effects).is_err();
-        self.settle(now, effects)
+        let _malformed = self.foca.handle_data(&packet, &mut effects).is_err();
+        self.apply_effects(now, effects)
     }
 
-    /// Lets time pass.
+    /// Runs due timers and returns the packets to send.
     pub(crate) fn tick(&mut self, now: Duration) -> Vec<(NodeId, Bytes)> {
-        self.answered.retain(|_, at| now < *at + ANSWER_LASTS);
+        self.last_pong.retain(|_, at| now < *at + PONG_TTL);
         let mut packets = Vec::new();
         while let Some(entry) = self.timers.first_entry() {
             if entry.key().0 > now {
@@ -205,34 +206,36 @@ impl Liveness {
             let timer = entry.remove();
             let mut effects = Effects::default();
             let _stale = self.foca.handle_timer(timer, &mut effects).is_err();
-            packets.extend(self.settle(now, effects));
+            packets.extend(self.apply_effects(now, effects));
         }
-        for node in self.whom_to_call(now) {
+        for node in self.announce_targets(now) {
             self.announced.insert(node, now);
             let mut effects = Effects::default();
-            let id = Identified { node: node.0, round: 0 };
+            let id = SwimIdentity { node: node.0, round: 0 };
             let _late = self.foca.announce(id, &mut effects).is_err();
-            packets.extend(self.settle(now, effects));
+            packets.extend(self.apply_effects(now, effects));
         }
         packets
     }
 
-    /// The members that are called now, each once a second at most, in turn.
-    fn whom_to_call(&mut self, now: Duration) -> Vec<NodeId> {
-        let (since, count, last) = self.calls;
-        let (since, count) = if now >= since + ANNOUNCE_EVERY { (now, 0) } else { (since, count) };
+    /// Picks the dead members to announce to, round-robin and each at most once per interval.
+    fn announce_targets(&mut self, now: Duration) -> Vec<NodeId> {
+        let (since, count, last) = self.announce_window;
+        let (since, count) =
+            if now >= since + ANNOUNCE_INTERVAL { (now, 0) } else { (since, count) };
         let due = |node: &&NodeId| {
-            self.announced.get(node).is_none_or(|last| now >= *last + ANNOUNCE_EVERY)
+            self.announced.get(node).is_none_or(|last| now >= *last + ANNOUNCE_INTERVAL)
         };
-        let behind = self.missing.range((Bound::Excluded(last), Bound::Unbounded));
-        let turn = behind.chain(self.missing.range(..=last));
-        let called: Vec<NodeId> = turn.filter(due).take(ANNOUNCES_MAX - count).copied().collect();
-        let last = called.last().copied().unwrap_or(last);
-        self.calls = (since, count + called.len(), last);
-        called
+        let after_last = self.missing.range((Bound::Excluded(last), Bound::Unbounded));
+        let rotation = after_last.chain(self.missing.range(..=last));
+        let targets: Vec<NodeId> =
+            rotation.filter(due).take(ANNOUNCES_MAX - count).copied().collect();
+        let last = targets.last().copied().unwrap_or(last);
+        self.announce_window = (since, count + targets.len(), last);
+        targets
     }
 
-    /// Who belongs to the cluster.
+    /// Sets the cluster's members.
     pub(crate) fn set_members(&mut self, members: Arc<Members>) {
         let missing = members.nodes().iter().filter(|n| **n != self.me && !self.alive.contains(n));
         self.missing = missing.copied().collect();

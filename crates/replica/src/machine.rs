@@ -1,16 +1,16 @@
-//! The machine that makes one node converge with all others.
+//! The replication state machine of one node.
 
-mod catching_up;
+mod acks;
 mod config;
 mod generations;
 mod incarnations;
-mod losing;
 mod merging;
 mod output;
+mod pull;
 mod queries;
-mod telling;
-mod ticking;
-mod vouching;
+mod rewind;
+mod timers;
+mod trust;
 
 use core::{fmt, time::Duration};
 use std::{
@@ -22,46 +22,47 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 pub use config::ReplicaConfig;
 pub use output::{
-    Alarm, Answer, CaughtUp, ConfirmId, Counters, Lane, MergeBatch, MergeId, Output, Replaced,
+    Alarm, CaughtUp, Channel, ConfirmId, MergeBatch, MergeId, Output, PullResponse, Replacement,
+    ReplicaCounters,
 };
 
 use crate::{
     Clock, Dot, Frame, GroupId, Member, Members, Message, NodeId, Origin, Record, Records,
     RegionName,
-    catch_up::{Page, Pulls, Question},
-    early::Early,
+    catch_up::{Page, PullRequest, Pulls},
     liveness::Liveness,
     propagation::Propagation,
     push,
+    reorder_buffer::ReorderBuffer,
     round_trips::RoundTrips,
     staleness::Staleness,
 };
 
-/// Pings and confirmations that may be under way, past which the oldest are forgotten; and merges that may wait to be durable, past
-/// which the oldest count as durable with the next.
-const UNDER_WAY_MAX: usize = 4_096;
+/// The limit on outstanding pings, confirmations and unpersisted merges. Beyond it, the oldest ping
+/// or confirmation is dropped, and the oldest merge is coalesced with the next.
+const IN_FLIGHT_MAX: usize = 4_096;
 
-/// Bytes of a frame that is pushed. A larger one is announced, and pulled in pages.
+/// The maximum size of a pushed frame. Larger ones are announced with a digest and pulled in pages.
 const PUSH_BYTES_MAX: usize = 1 << 20;
 
-/// What is known of a member.
+/// What this node knows about a peer.
 #[derive(Debug, Default)]
 struct PeerState {
-    /// What it said to have merged and does not decide on: who can be pulled from.
+    /// Positions that the peer has merged but not published. They can already be pulled.
     ahead: Clock,
-    /// What it said to decide on.
+    /// Positions that the peer has published.
     published: Clock,
-    /// The positions of its own writing and groups that this node lacked at a time.
+    /// Positions of the peer's own origins that this node lacked, and when that was seen.
     offered: Option<Box<(Duration, Clock)>>,
-    trips: RoundTrips,
-    heard: Option<Duration>,
-    /// The position of each group at which its digest was last found to differ.
-    differed: BTreeMap<GroupId, (Origin, u64)>,
+    round_trips: RoundTrips,
+    last_seen: Option<Duration>,
+    /// The position of each group at its last digest mismatch.
+    last_mismatch: BTreeMap<GroupId, (Origin, u64)>,
 }
 
-/// When what repeats is due.
+/// The next deadline of each periodic task.
 #[derive(Debug, Default)]
-struct Due {
+struct Timers {
     digest: Duration,
     antientropy: Duration,
     probe: Duration,
@@ -69,28 +70,28 @@ struct Due {
 }
 
 impl PeerState {
-    /// Up to where it said to have merged an origin.
+    /// Returns the position up to which the peer has merged an origin.
     fn merged(&self, origin: Origin) -> u64 {
         self.ahead.get(origin).max(self.published.get(origin))
     }
 
-    fn has_merged(&mut self, merged: &Clock) {
+    fn record_merged(&mut self, merged: &Clock) {
         self.ahead.join(merged);
         self.ahead.trim();
         self.ahead.retain_ahead_of(&self.published);
     }
 
-    fn has_published(&mut self, published: &Clock) {
+    fn record_published(&mut self, published: &Clock) {
         self.published.join(published);
         self.published.trim();
         self.ahead.retain_ahead_of(&self.published);
     }
 }
 
-type Verdict = Result<(), String>;
+type ValidationResult = Result<(), String>;
 
-/// Says why a record can't be decided on.
-struct Validator(Box<dyn Fn(&Record) -> Verdict + Send + Sync>);
+/// Returns the reason why a record must not be published, if any.
+struct Validator(Box<dyn Fn(&Record) -> ValidationResult + Send + Sync>);
 
 impl fmt::Debug for Validator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -98,167 +99,191 @@ impl fmt::Debug for Validator {
     }
 }
 
-/// The convergence machine of one node.
+/// The replication state machine of one node.
 ///
-/// # Driving it
-/// One task owns the machine. It calls [`receive`](Self::receive), [`committed`](Self::committed) and [`confirmed`](Self::confirmed)
-/// as things happen and [`tick`](Self::tick) at least every 20 ms, each with the same monotonic clock, and after each call empties
-/// [`poll`](Self::poll):
+/// # Driver contract
 ///
-/// | output | what the driver does | what may go wrong |
-/// |---|---|---|
-/// | `Send` | hands the message to the lane's connection | may be lost, delayed, doubled or overtaken: it is repaired |
-/// | `Merge` | stores the batch, atomically and in the order given; then [`persisted`](Self::persisted), then publishes the view, then [`published`](Self::published) | must not be skipped or reordered: its clock is already counted on. A store that fails stops the node; at restart the machine begins from the stored clock |
-/// | `Check` | compares the state with what vouches for it, then [`checked`](Self::checked) | must be done when every `Merge` that the machine has given out is stored, also later ones, and before the next input: else the state that is checked is not the one that the records join |
-/// | `Confirm` | begins a `ReadIndex` now, then [`confirmed`](Self::confirmed), with no position where it leads no group | may never answer |
-/// | `Propagated`, `Alarm` | tells whoever listens | |
+/// A single task owns the machine. It calls [`receive`](Self::receive),
+/// [`committed`](Self::committed) and [`confirmed`](Self::confirmed) as events occur, and
+/// [`tick`](Self::tick) at least every 20 ms, always with the same monotonic clock. After each call
+/// it drains [`poll`](Self::poll) and handles each output:
 ///
-/// Several batches may share one durable commit and one publication; `persisted` of the last stands for all before it. While a commit
-/// runs the driver goes on calling: nothing waits for it but `published`. Work and outputs of one call are bounded by the message that
-/// was given and by the members, so the outputs need no bound of their own.
+/// - `Send`: send the message on the given channel. It may be lost, delayed, duplicated or
+///   reordered.
+/// - `Merge`: store the batch atomically, call [`persisted`](Self::persisted), publish the view,
+///   then call [`published`](Self::published). Batches must not be skipped or reordered, because
+///   the machine already counts them as merged. If the store fails, stop the node; it restarts from
+///   the stored clock.
+/// - `Check`: verify the state against its proof, then call [`checked`](Self::checked). Do this
+///   after storing every `Merge` emitted so far, including later ones, and before the next input.
+///   Otherwise the records would be merged into a different state than the one verified.
+/// - `PullResponse`: call [`send_next_page`](Self::send_next_page) soon.
+/// - `Confirm`: start a `ReadIndex`, then call [`confirmed`](Self::confirmed) with the positions of
+///   the groups that this node leads. It is safe to never respond.
+/// - `Propagated` and `Alarm`: report the event.
 ///
-/// A group that this node votes in is fed by `committed` alone: gossip of it is ignored, so that its state follows its log. What the
-/// node writes itself is fed by [`appended`](Self::appended) alone, under the incarnation that [`write_as`](Self::write_as) named.
+/// Several batches may share one durable commit and one publication; `persisted` for the last
+/// covers all earlier ones. The driver may keep feeding the machine during a commit, and only
+/// `published` has to wait. The outputs of one call are bounded by the message size and the number
+/// of members.
+///
+/// Raft groups in which this node votes are fed only by `committed`. Gossip about them is ignored,
+/// so their state follows their log. The node-local log is fed only by
+/// [`appended`](Self::appended), under the incarnation given to
+/// [`set_incarnation`](Self::set_incarnation).
 ///
 /// # Errors
-/// There are none: what can't be used is counted ([`counters`](Self::counters)) and, where a person must look, told as [`Alarm`].
+///
+/// No method fails. Unusable input is counted in [`counters`](Self::counters), and raises an
+/// [`Alarm`] if it needs an operator's attention.
 #[derive(Debug)]
 pub struct Replica {
     config: ReplicaConfig,
     members: Arc<Members>,
-    own: BTreeSet<GroupId>,
-    /// Where past generations of groups ended.
+    own_groups: BTreeSet<GroupId>,
+    /// The last position of each ended generation, by group.
     ended: BTreeMap<GroupId, Vec<u64>>,
-    /// Under which incarnation this node writes.
-    own_node: Option<Origin>,
+    /// The origin under which this node writes.
+    own_origin: Option<Origin>,
     validator: Option<Validator>,
-    /// Whether only its writer and voters are believed that what a node wrote is complete.
+    /// If set, only the writer and voters are trusted to declare a node-local log complete.
     strict: bool,
-    /// Up to where others told what a node wrote: its records are merged, and its clock stands.
-    hearsay: BTreeMap<(Origin, NodeId), u64>,
+    /// How far untrusted peers have relayed a node-local log. Such records are merged without
+    /// advancing the clock.
+    relayed: BTreeMap<(Origin, NodeId), u64>,
     incarnations: BTreeMap<NodeId, incarnations::Incarnations>,
     /// The time of the last tick.
     now: Duration,
-    /// Origins of which an unverified state is half in the store: nothing of them is taken until the node starts anew.
+    /// Origins with a partly stored state that failed verification. They are blocked until a
+    /// restart.
     stuck: BTreeSet<Origin>,
-    /// Origins of groups of which a catch-up has stored records ahead of the clock. A push would publish those, so pushes wait.
+    /// Group origins for which a catch-up has stored records ahead of the clock. Pushes are
+    /// buffered, because they would publish those records.
     spilled: BTreeSet<Origin>,
-    /// Sources whose answer about an origin was refused a moment ago, and when.
-    failed: BTreeMap<(Origin, NodeId), Duration>,
+    /// When each source's response for an origin was last rejected.
+    failed_sources: BTreeMap<(Origin, NodeId), Duration>,
     /// Everything merged, durable or not.
     merged: Clock,
-    /// What of it the driver reported as durable.
+    /// The part of `merged` that the driver has reported as durable.
     durable: Clock,
     unsaved: VecDeque<(MergeId, Clock)>,
     published: Clock,
     digests: BTreeMap<GroupId, [u8; 32]>,
     peers: BTreeMap<NodeId, PeerState>,
-    /// The recent round trips to each region, whoever answered.
-    region_trips: BTreeMap<RegionName, RoundTrips>,
+    /// Recent round trips to any node of each region.
+    region_round_trips: BTreeMap<RegionName, RoundTrips>,
     pulls: Pulls,
-    early: Early,
+    reorder_buffer: ReorderBuffer,
     liveness: Liveness,
     propagation: Propagation,
     staleness: Staleness,
     pings: BTreeMap<u64, (NodeId, Duration)>,
     confirms: BTreeMap<ConfirmId, (NodeId, u64)>,
     rng: StdRng,
-    number: u64,
-    due: Due,
-    turn: usize,
-    ping_turn: usize,
-    counters: Counters,
+    last_id: u64,
+    timers: Timers,
+    digest_cursor: usize,
+    ping_cursor: usize,
+    counters: ReplicaCounters,
     outputs: VecDeque<Output>,
 }
 
 impl Replica {
-    /// A machine that starts from the clock that its store had. `seed` must differ from start to start: nonces come from it, and an
-    /// echo of an earlier life must not answer a question of this one.
+    /// Creates a machine that starts from the stored clock.
+    ///
+    /// `seed` must differ on every start. Nonces derive from it, and a response to an earlier run
+    /// must not match a request of this one.
     pub fn new(config: ReplicaConfig, mut clock: Clock, seed: u64) -> Self {
         clock.trim();
         let mut rng = StdRng::seed_from_u64(seed);
         let number = rng.random_range(0..u64::MAX / 2);
         Self {
             members: Arc::default(),
-            own: BTreeSet::new(),
+            own_groups: BTreeSet::new(),
             ended: BTreeMap::new(),
-            own_node: None,
+            own_origin: None,
             validator: None,
             strict: false,
-            hearsay: BTreeMap::new(),
-            incarnations: incarnations::of_clock(&clock),
+            relayed: BTreeMap::new(),
+            incarnations: incarnations::from_clock(&clock),
             now: Duration::ZERO,
             stuck: BTreeSet::new(),
             spilled: BTreeSet::new(),
-            failed: BTreeMap::new(),
+            failed_sources: BTreeMap::new(),
             merged: clock.clone(),
             durable: clock.clone(),
             unsaved: VecDeque::new(),
             published: clock,
             digests: BTreeMap::new(),
             peers: BTreeMap::new(),
-            region_trips: BTreeMap::new(),
+            region_round_trips: BTreeMap::new(),
             pulls: Pulls::new(number),
-            early: Early::default(),
+            reorder_buffer: ReorderBuffer::default(),
             liveness: Liveness::new(config.me, rng.random()),
             propagation: Propagation::default(),
             staleness: Staleness::default(),
             pings: BTreeMap::new(),
             confirms: BTreeMap::new(),
-            number,
+            last_id: number,
             rng,
-            due: Due::default(),
-            turn: 0,
-            ping_turn: 0,
-            counters: Counters::default(),
+            timers: Timers::default(),
+            digest_cursor: 0,
+            ping_cursor: 0,
+            counters: ReplicaCounters::default(),
             outputs: VecDeque::new(),
             config,
         }
     }
 
-    /// Who belongs to the cluster. Strangers are not answered. As long as nobody is named, everybody that the transport lets in is
-    /// heard: so a new node learns of the directory.
+    /// Sets the cluster's members. Messages from other nodes are dropped.
+    ///
+    /// While the list is empty, every node that the transport admits is accepted, so that a new
+    /// node can fetch the directory.
     pub fn set_members(&mut self, members: impl IntoIterator<Item = Member>) {
         self.share_members(Arc::new(members.into_iter().collect()));
     }
 
-    /// The same with a value that many machines may share: of a large cluster it is the largest thing that a machine holds.
+    /// Like [`set_members`](Self::set_members), but lets many machines share one list, which
+    /// dominates memory use in a large cluster.
     pub fn share_members(&mut self, members: Arc<Members>) {
         self.peers.retain(|node, _| members.contains(*node));
         self.liveness.set_members(Arc::clone(&members));
         self.members = members;
     }
 
-    /// The groups that this node votes in. What was being pulled of them is dropped.
+    /// Sets the Raft groups in which this node votes, and abandons any pulls of them.
     pub fn set_own_groups(&mut self, groups: impl IntoIterator<Item = GroupId>) {
-        self.own = groups.into_iter().collect();
-        self.drop_own();
+        self.own_groups = groups.into_iter().collect();
+        self.drop_pending_for_own_origins();
     }
 
-    /// The incarnation under which this node writes from now on: a fresh one where its store may lack what it wrote before.
-    pub fn write_as(&mut self, incarnation: u32) {
-        self.own_node = Some(Origin::Node { node: self.config.me, incarnation });
-        self.drop_own();
+    /// Sets the incarnation under which this node writes. Use a new one if the store may have lost
+    /// earlier writes.
+    pub fn set_incarnation(&mut self, incarnation: u32) {
+        self.own_origin = Some(Origin::Node { node: self.config.me, incarnation });
+        self.drop_pending_for_own_origins();
     }
 
-    fn drop_own(&mut self) {
-        let (own, own_node) = (&self.own, self.own_node);
-        let foreign = |origin: &Origin| match origin.group() {
+    fn drop_pending_for_own_origins(&mut self) {
+        let (own, own_origin) = (&self.own_groups, self.own_origin);
+        let is_foreign = |origin: &Origin| match origin.group() {
             Some(group) => !own.contains(&group),
-            None => own_node != Some(*origin),
+            None => own_origin != Some(*origin),
         };
-        self.pulls.retain(foreign);
-        self.early.retain(foreign);
-        self.spilled.retain(foreign);
+        self.pulls.retain(is_foreign);
+        self.reorder_buffer.retain(is_foreign);
+        self.spilled.retain(is_foreign);
     }
 
-    /// The digests of the state that the store had at the start: so that peers can be told from the first moment whether theirs is the same.
-    pub fn begin_with(&mut self, digests: &[(GroupId, [u8; 32])]) {
+    /// Sets the digests of the stored state, so that peers can compare states from the start.
+    pub fn set_initial_digests(&mut self, digests: &[(GroupId, [u8; 32])]) {
         self.digests.extend(digests.iter().copied());
     }
 
-    /// Judges each record before it is merged. One that it refuses, with the reason, is [set aside](MergeBatch::aside), alarmed and
-    /// counted. It must be a function of the record alone: all nodes of one build must judge alike.
+    /// Sets a check that runs on each record before it is merged. A rejected record is [set
+    /// aside](MergeBatch::aside), counted and raises an alarm.
+    ///
+    /// The result must depend only on the record, so that all nodes of one build agree.
     pub fn set_validator(
         &mut self,
         validator: impl Fn(&Record) -> Result<(), String> + Send + Sync + 'static,
@@ -266,9 +291,9 @@ impl Replica {
         self.validator = Some(Validator(Box::new(validator)));
     }
 
-    /// A group of this node committed a frame at the time `at`, and it is durable here. `push`: this node leads the group and sends it
-    /// out. The propagation of each change in it is measured from `at`.
-    pub fn committed(&mut self, at: Duration, frame: Frame, push: bool) {
+    /// Reports a durable frame from a Raft group in which this node votes. If `push` is set, this
+    /// node is the leader: it sends the frame out and measures propagation from `started_at`.
+    pub fn committed(&mut self, started_at: Duration, frame: Frame, push: bool) {
         let dot = Dot { origin: frame.origin, sequence: frame.upto };
         self.merged.advance(dot.origin, dot.sequence);
         self.durable.advance(dot.origin, dot.sequence);
@@ -278,11 +303,11 @@ impl Replica {
         let mut last = None;
         for change in frame.records.iter().map(|r| r.dot) {
             if last.replace(change) != Some(change) {
-                self.propagation.committed(at, change);
+                self.propagation.record_commit(started_at, change);
             }
         }
         let alive = |node| self.liveness.is_alive(node);
-        let targets = push::from_home(dot, &self.config.region, self.members.by_node(), alive);
+        let targets = push::home_targets(dot, &self.config.region, self.members.by_node(), alive);
         if frame.size() > PUSH_BYTES_MAX {
             for (to, _) in targets {
                 self.send_digest(to, false);
@@ -293,34 +318,34 @@ impl Replica {
         let to_last = Message::Push { frame, hops: 1 };
         for (to, hops) in targets {
             let push = if hops == 0 { &to_relay } else { &to_last };
-            self.send(to, Lane::Bulk, push.clone());
+            self.send(to, Channel::Bulk, push.clone());
         }
     }
 
-    /// This node wrote a frame of its own at the time `at`; it is durable here. It goes to every member at once, ahead of what groups
-    /// write, and its propagation is measured from `at`.
-    pub fn appended(&mut self, at: Duration, frame: &Frame) {
+    /// Reports a durable frame of the node-local log. It is sent directly to every member on the
+    /// urgent channel, and its propagation is measured from `started_at`.
+    pub fn appended(&mut self, started_at: Duration, frame: &Frame) {
         let dot = Dot { origin: frame.origin, sequence: frame.upto };
-        // Of an incarnation that was given up peers may know another write under the same dot.
-        if self.own_node != Some(dot.origin) {
+        // For an abandoned incarnation, peers may have a different write under the same dot.
+        if self.own_origin != Some(dot.origin) {
             return;
         }
         self.merged.advance(dot.origin, dot.sequence);
         self.durable.advance(dot.origin, dot.sequence);
-        self.place(dot.origin);
-        self.propagation.committed(at, dot);
-        let whole = frame.size() <= PUSH_BYTES_MAX;
-        for to in self.others() {
-            if whole {
+        self.track(dot.origin);
+        self.propagation.record_commit(started_at, dot);
+        let fits_in_push = frame.size() <= PUSH_BYTES_MAX;
+        for to in self.peer_ids() {
+            if fits_in_push {
                 let frame = frame.clone();
-                self.send(to, Lane::Urgent, Message::Push { frame, hops: 1 });
+                self.send(to, Channel::Urgent, Message::Push { frame, hops: 1 });
             } else {
                 self.send_digest(to, false);
             }
         }
     }
 
-    /// A peer's message has arrived. The transport vouches for `from`.
+    /// Handles a peer's message. The transport must have authenticated `from`.
     pub fn receive(
         &mut self,
         now: Duration,
@@ -329,70 +354,75 @@ impl Replica {
         records: &dyn Records,
     ) {
         if self.members.contains(from) {
-            self.peers.entry(from).or_default().heard = Some(now);
+            self.peers.entry(from).or_default().last_seen = Some(now);
         } else if !self.members.is_empty() {
-            self.counters.strangers += 1;
+            self.counters.from_non_members += 1;
             return;
         }
         match message {
-            Message::Push { frame, hops } => self.pushed(now, from, frame, hops, records),
+            Message::Push { frame, hops } => self.handle_push(now, from, frame, hops, records),
             Message::Digest { merged, published, digests } => {
-                self.acknowledged(now, from, &published, &digests);
-                self.compare(now, from, &merged);
+                self.handle_ack(now, from, &published, &digests);
+                self.handle_peer_clock(now, from, &merged);
             }
             Message::Pull { origin, after, base, nonce } => {
-                let question = Question { to: self.config.me, origin, after, base, nonce };
-                self.answer(from, question, records);
+                let request = PullRequest { to: self.config.me, origin, after, base, nonce };
+                self.handle_pull(from, request, records);
             }
-            Message::PullReply { nonce, answer, frame, cut, next, replaces } => {
-                self.page(now, from, Page { nonce, answer, frame, cut, next, replaces }, records);
+            Message::PullReply { nonce, response_id, frame, cut, next, replaces } => {
+                self.handle_page(
+                    now,
+                    from,
+                    Page { nonce, response_id, frame, cut, next, replaces },
+                    records,
+                );
             }
             Message::Ack { published, digests } => {
-                self.acknowledged(now, from, &published, &digests);
+                self.handle_ack(now, from, &published, &digests);
             }
-            Message::Ping { nonce } => self.send(from, Lane::Urgent, Message::Pong { nonce }),
-            Message::Pong { nonce } => self.ponged(now, from, nonce),
+            Message::Ping { nonce } => self.send(from, Channel::Urgent, Message::Pong { nonce }),
+            Message::Pong { nonce } => self.handle_pong(now, from, nonce),
             Message::Probe { nonce, groups } => self.confirm(from, nonce, groups),
             Message::Echo { nonce, positions } => {
-                self.staleness.echoed(from, nonce, &positions, &self.published);
+                self.staleness.record_echo(from, nonce, &positions, &self.published);
             }
             Message::Swim(packet) => {
                 let packets = self.liveness.receive(now, from, &packet);
-                self.swim(packets);
+                self.send_swim_packets(packets);
             }
         }
     }
 
-    /// A `ReadIndex` answered for those groups that this node leads: the position of each.
+    /// Completes a confirmation with the `ReadIndex` position of each group that this node leads.
     pub fn confirmed(&mut self, _now: Duration, id: ConfirmId, positions: Vec<(Origin, u64)>) {
         let Some((from, nonce)) = self.confirms.remove(&id) else { return };
         if from == self.config.me {
-            self.staleness.echoed(from, nonce, &positions, &self.published);
+            self.staleness.record_echo(from, nonce, &positions, &self.published);
         } else {
-            self.send(from, Lane::Urgent, Message::Echo { nonce, positions });
+            self.send(from, Channel::Urgent, Message::Echo { nonce, positions });
         }
     }
 
-    /// What to do next.
+    /// Returns the next output for the driver.
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// A number that this machine has not used before, greater than all that it has.
-    fn next_number(&mut self) -> u64 {
-        self.number += 1;
-        self.number
+    /// Returns a unique, increasing ID.
+    fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
     }
 
-    fn send(&mut self, to: NodeId, lane: Lane, message: Message) {
+    fn send(&mut self, to: NodeId, channel: Channel, message: Message) {
         if to != self.config.me {
-            self.outputs.push_back(Output::Send { to, lane, message });
+            self.outputs.push_back(Output::Send { to, channel, message });
         }
     }
 
-    fn swim(&mut self, packets: Vec<(NodeId, bytes::Bytes)>) {
+    fn send_swim_packets(&mut self, packets: Vec<(NodeId, bytes::Bytes)>) {
         for (to, packet) in packets {
-            self.send(to, Lane::Urgent, Message::Swim(packet));
+            self.send(to, Channel::Urgent, Message::Swim(packet));
         }
     }
 
@@ -400,11 +430,11 @@ impl Replica {
         self.outputs.push_back(Output::Alarm(alarm));
     }
 
-    /// Asks the driver how far `groups` are, on behalf of `from`.
+    /// Requests the current positions of `groups` from the driver, on behalf of `from`.
     fn confirm(&mut self, from: NodeId, nonce: u64, groups: Vec<GroupId>) {
-        let id = self.next_number();
+        let id = self.next_id();
         self.confirms.insert(id, (from, nonce));
-        while self.confirms.len() > UNDER_WAY_MAX {
+        while self.confirms.len() > IN_FLIGHT_MAX {
             self.confirms.pop_first();
         }
         self.outputs.push_back(Output::Confirm { id, groups });
@@ -412,12 +442,12 @@ impl Replica {
 
     fn is_own(&self, origin: Origin) -> bool {
         match origin.group() {
-            Some(group) => self.own.contains(&group),
-            None => self.own_node == Some(origin),
+            Some(group) => self.own_groups.contains(&group),
+            None => self.own_origin == Some(origin),
         }
     }
 
-    fn others(&self) -> Vec<NodeId> {
+    fn peer_ids(&self) -> Vec<NodeId> {
         self.members.nodes().iter().copied().filter(|n| *n != self.config.me).collect()
     }
 }

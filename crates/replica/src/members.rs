@@ -1,21 +1,21 @@
-//! Who belongs to the cluster, with what a machine looks up of it all the time. A value that never changes, so that many may share it.
+//! An immutable, indexed list of the cluster's members, which many replicas can share.
 
 use std::collections::BTreeMap;
 
 use crate::{GroupId, NodeId, RegionName};
 
-/// A member of the cluster, as the directory has it.
+/// A member of the cluster, as listed in the directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its number.
+    /// The node's ID.
     pub node: NodeId,
-    /// Its region.
+    /// The node's region.
     pub region: RegionName,
-    /// The groups that it votes in.
+    /// The Raft groups in which the node votes.
     pub voter_of: Vec<GroupId>,
 }
 
-/// The members of a cluster, as the directory has them.
+/// The members of a cluster, as listed in the directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     by_node: BTreeMap<NodeId, Member>,
@@ -37,32 +37,32 @@ impl FromIterator<Member> for Members {
 }
 
 impl Members {
-    /// Whether nobody is named yet.
+    /// Returns true if no members are known yet.
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
 
-    /// A member.
+    /// Looks up a member by ID.
     pub fn get(&self, node: NodeId) -> Option<&Member> {
         self.by_node.get(&node)
     }
 
-    /// Whether a node is a member.
+    /// Returns true if `node` is a member.
     pub fn contains(&self, node: NodeId) -> bool {
         self.by_node.contains_key(&node)
     }
 
-    /// All members, ordered by number.
+    /// Returns all members, ordered by ID.
     pub fn iter(&self) -> impl Iterator<Item = &Member> {
         self.by_node.values()
     }
 
-    /// Their numbers, in order.
+    /// Returns the IDs of all members, in order.
     pub fn nodes(&self) -> &[NodeId] {
         &self.nodes
     }
 
-    /// Each group with those who vote in it, both in order.
+    /// Returns the voters of each group, in order.
     pub(crate) fn voters(&self) -> &BTreeMap<GroupId, Vec<NodeId>> {
         &self.voters
     }
@@ -78,7 +78,7 @@ mod tests {
     use crate::RegionName;
 
     #[test]
-    fn voters_are_found_by_group() {
+    fn indexes_voters_by_group() {
         let member = |node, voter_of: &[u32]| Member {
             node: NodeId(node),
             region: RegionName::new("a").unwrap(),

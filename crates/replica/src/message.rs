@@ -1,115 +1,117 @@
-//! What nodes say to each other, and its bytes.
+//! The gossip protocol's messages and their encoding.
 
 use bytes::Bytes;
 use prost::Message as _;
 
 use crate::{Clock, Frame, GroupId, Origin, Weight};
 
-/// Bytes of one page: small enough that nothing on its connection waits long behind it.
+/// The size of a page. Kept small so that it does not delay other traffic on its connection.
 pub(crate) const PAGE_BYTES: usize = 256 << 10;
-/// Pages that one question brings: with one, a catch-up would move a page a round trip.
-pub(crate) const PAGES_AT_ONCE: usize = 4;
-/// Bytes that one question brings.
-pub(crate) const ANSWER_BYTES: usize = PAGES_AT_ONCE * PAGE_BYTES;
+/// Pages sent per request. With only one, a catch-up would advance one page per round trip.
+pub(crate) const PAGES_PER_RESPONSE: usize = 4;
+pub(crate) const RESPONSE_BYTES: usize = PAGES_PER_RESPONSE * PAGE_BYTES;
 
 mod convert;
 pub(crate) mod wire;
 
 use convert::{digests, frame, positions, read_digests, read_frame, read_positions};
 
-/// One message between two replicas.
+/// A message between two replicas.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
-    /// A fresh frame. `hops` says whether it is to be passed on.
+    /// A newly committed frame.
     Push {
         /// The frame.
         frame: Frame,
-        /// 0 to a relay, which passes it on in its region; 1 to all others.
+        /// 0 if the receiver should relay the frame within its region, otherwise 1.
         hops: u32,
     },
-    /// How far I am.
+    /// The sender's replication progress.
     Digest {
-        /// What I have merged.
+        /// The sender's merged positions.
         merged: Clock,
-        /// What I decide on.
+        /// The sender's published positions.
         published: Clock,
-        /// Digest of my state of each group at its published position.
+        /// The sender's state digest of each group at its published position.
         digests: Vec<(GroupId, [u8; 32])>,
     },
-    /// Give me what `origin` wrote behind `after`.
+    /// A request for the writes of `origin` after `after`.
     Pull {
-        /// Who wrote.
+        /// The requested origin.
         origin: Origin,
-        /// I have everything up to here, or have been sent it.
+        /// The sender has, or has been sent, everything up to this position.
         after: u64,
-        /// Tombstones collected up to here are not missed. Below the receiver's floor only a whole state will do.
+        /// The sender does not need tombstones collected up to here. If this is below the
+        /// receiver's floor, it must send a full state.
         base: u64,
-        /// Comes back in the replies.
+        /// Echoed in the replies.
         nonce: u64,
     },
-    /// A page of what was asked for: complete together with all later ones.
+    /// One page of a pull. It is complete only together with all later pages.
     PullReply {
-        /// From the pull: pages fit together only if they answer one question, or questions that followed each other.
+        /// The nonce of the request. Pages combine only within one request or consecutive ones.
         nonce: u64,
-        /// Names the answer: a question that comes twice is answered twice, of different states, whose pages do not fit together.
-        answer: u64,
+        /// Identifies the response. A duplicated request gets two responses from different states,
+        /// whose pages must not be mixed.
+        response_id: u64,
         /// The page.
         frame: Frame,
-        /// What the sender's store held when the page was made, durable or not: a key that was written again up to here may be left out of
-        /// the page. The base of a whole state that begins with it.
+        /// The sender's stored position, durable or not, when the page was built. The page may omit
+        /// keys overwritten up to here. Also the base of a full state that starts with this page.
         cut: u64,
-        /// What comes behind it.
+        /// What follows this page.
         next: Continuation,
-        /// The answer that the page belongs to begins a whole state: what the receiver had of this origin is void.
+        /// True if this response starts a full state, which replaces the receiver's copy of the
+        /// origin.
         replaces: bool,
     },
-    /// My published view has come to here.
+    /// Acknowledges that the sender has published new positions.
     Ack {
-        /// The positions that moved.
+        /// The positions that advanced.
         published: Clock,
-        /// Digest of my state of each group that moved.
+        /// The sender's state digest of each group that advanced.
         digests: Vec<(GroupId, [u8; 32])>,
     },
-    /// Are you there?
+    /// A liveness and round-trip time check.
     Ping {
-        /// Comes back in the pong.
+        /// Echoed in the pong.
         nonce: u64,
     },
-    /// I am.
+    /// The response to a ping.
     Pong {
-        /// From the ping.
+        /// The nonce of the ping.
         nonce: u64,
     },
-    /// How far are these groups now?
+    /// A request for the current positions of Raft groups.
     Probe {
-        /// Comes back in the echo.
+        /// Echoed in the response.
         nonce: u64,
-        /// Groups that the receiver votes in.
+        /// Groups in which the receiver votes.
         groups: Vec<GroupId>,
     },
-    /// A quorum confirmed these positions after the probe had arrived.
+    /// The response to a probe: positions that a quorum confirmed after the probe arrived.
     Echo {
-        /// From the probe.
+        /// The nonce of the probe.
         nonce: u64,
-        /// Position of each group that could be confirmed.
+        /// The position of each group that could be confirmed.
         positions: Vec<(Origin, u64)>,
     },
-    /// A packet of the liveness protocol.
+    /// A packet of the SWIM failure detector.
     Swim(Bytes),
 }
 
-/// What comes behind a page.
+/// Indicates what follows a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Continuation {
-    /// Nothing: here is the sender's cut.
+    /// Nothing: the page reaches the sender's cut.
     Done,
-    /// Another page, unasked.
+    /// Another page, without a further request.
     Follows,
-    /// Another page, once it is asked for.
+    /// Another page, once it is requested.
     Ask,
 }
 
-/// Bytes that are no message. Nothing was changed.
+/// The error for a malformed message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a message of a peer can't be read: {0}")]
 pub struct DecodeError(pub(crate) String);
@@ -140,7 +142,8 @@ impl Continuation {
 }
 
 impl Message {
-    /// Whether it is about what nodes write: a driver lets it wait behind nothing that groups do.
+    /// Returns true if the message concerns a node-local log. Drivers handle those before any group
+    /// traffic.
     pub fn is_urgent(&self) -> bool {
         match self {
             Self::Push { frame, .. } | Self::PullReply { frame, .. } => {
@@ -152,80 +155,90 @@ impl Message {
         }
     }
 
-    /// How much it brings to a driver's turn. A question asks for as much as one turn may bring, so that it has one of its own.
+    /// Returns how much of a driver turn's budget the message uses. A pull uses a whole turn.
     pub fn weight(&self) -> Weight {
         match self {
             Self::Push { frame, .. } | Self::PullReply { frame, .. } => frame.weight(),
-            Self::Pull { .. } => Weight { records: 0, bytes: ANSWER_BYTES },
+            Self::Pull { .. } => Weight { records: 0, bytes: RESPONSE_BYTES },
             _ => Weight::default(),
         }
     }
 
-    /// The message as bytes, always the same for equal messages.
+    /// Encodes the message deterministically.
     pub fn encode(&self) -> Bytes {
-        let mut w = wire::Message::default();
+        let mut proto = wire::Message::default();
         match self {
-            Self::Push { frame: f, hops } => (w.kind, w.frame, w.hops) = (1, Some(frame(f)), *hops),
+            Self::Push { frame: f, hops } => {
+                (proto.kind, proto.frame, proto.hops) = (1, Some(frame(f)), *hops);
+            }
             Self::Digest { merged, published, digests: d } => {
-                (w.kind, w.merged, w.published, w.digests) =
+                (proto.kind, proto.merged, proto.published, proto.digests) =
                     (2, positions(merged.iter()), positions(published.iter()), digests(d));
             }
             Self::Pull { origin, after, base, nonce } => {
-                (w.kind, w.base, w.nonce) = (3, *base, *nonce);
-                w.merged = positions(core::iter::once((*origin, *after)));
+                (proto.kind, proto.base, proto.nonce) = (3, *base, *nonce);
+                proto.merged = positions(core::iter::once((*origin, *after)));
             }
-            Self::PullReply { nonce, answer, frame: f, cut, next, replaces } => {
-                w.answer = *answer;
-                (w.kind, w.nonce, w.frame, w.base) = (4, *nonce, Some(frame(f)), *cut);
-                (w.next, w.replaces) = (next.to_wire(), *replaces);
+            Self::PullReply { nonce, response_id, frame: f, cut, next, replaces } => {
+                proto.response_id = *response_id;
+                (proto.kind, proto.nonce, proto.frame, proto.base) =
+                    (4, *nonce, Some(frame(f)), *cut);
+                (proto.next, proto.replaces) = (next.to_wire(), *replaces);
             }
             Self::Ack { published, digests: d } => {
-                (w.kind, w.published, w.digests) = (5, positions(published.iter()), digests(d));
+                (proto.kind, proto.published, proto.digests) =
+                    (5, positions(published.iter()), digests(d));
             }
-            Self::Ping { nonce } => (w.kind, w.nonce) = (6, *nonce),
-            Self::Pong { nonce } => (w.kind, w.nonce) = (7, *nonce),
+            Self::Ping { nonce } => (proto.kind, proto.nonce) = (6, *nonce),
+            Self::Pong { nonce } => (proto.kind, proto.nonce) = (7, *nonce),
             Self::Probe { nonce, groups } => {
-                (w.kind, w.nonce, w.groups) = (8, *nonce, groups.iter().map(|g| g.0).collect());
+                (proto.kind, proto.nonce, proto.groups) =
+                    (8, *nonce, groups.iter().map(|g| g.0).collect());
             }
             Self::Echo { nonce, positions: p } => {
-                (w.kind, w.nonce, w.merged) = (9, *nonce, positions(p.iter().copied()));
+                (proto.kind, proto.nonce, proto.merged) = (9, *nonce, positions(p.iter().copied()));
             }
-            Self::Swim(packet) => (w.kind, w.packet) = (10, packet.clone()),
+            Self::Swim(packet) => (proto.kind, proto.packet) = (10, packet.clone()),
         }
-        w.encode_to_vec().into()
+        proto.encode_to_vec().into()
     }
 
-    /// Reads a message from hostile bytes. What it holds is bounded by the bytes themselves; the transport bounds those.
+    /// Decodes an untrusted message. Its memory use is bounded by the input size, which the
+    /// transport limits.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let w = wire::Message::decode(bytes)?;
-        let merged = read_positions(&w.merged)?;
-        let published = read_positions(&w.published)?.into_iter().collect();
-        let digests = read_digests(&w.digests)?;
-        Ok(match w.kind {
-            1 => Self::Push { frame: read_frame(w.frame)?, hops: w.hops },
+        let proto = wire::Message::decode(bytes)?;
+        let merged = read_positions(&proto.merged)?;
+        let published = read_positions(&proto.published)?.into_iter().collect();
+        let digests = read_digests(&proto.digests)?;
+        Ok(match proto.kind {
+            1 => Self::Push { frame: read_frame(proto.frame)?, hops: proto.hops },
             2 => Self::Digest { merged: merged.into_iter().collect(), published, digests },
             3 => match merged.as_slice() {
-                [(origin, after)] => {
-                    Self::Pull { origin: *origin, after: *after, base: w.base, nonce: w.nonce }
-                }
+                [(origin, after)] => Self::Pull {
+                    origin: *origin,
+                    after: *after,
+                    base: proto.base,
+                    nonce: proto.nonce,
+                },
                 _ => return Err(DecodeError("a pull of not one origin".to_owned())),
             },
             4 => Self::PullReply {
-                nonce: w.nonce,
-                answer: w.answer,
-                frame: read_frame(w.frame)?,
-                cut: w.base,
-                next: Continuation::from_wire(w.next)?,
-                replaces: w.replaces,
+                nonce: proto.nonce,
+                response_id: proto.response_id,
+                frame: read_frame(proto.frame)?,
+                cut: proto.base,
+                next: Continuation::from_wire(proto.next)?,
+                replaces: proto.replaces,
             },
             5 => Self::Ack { published, digests },
-            6 => Self::Ping { nonce: w.nonce },
-            7 => Self::Pong { nonce: w.nonce },
-            8 => {
-                Self::Probe { nonce: w.nonce, groups: w.groups.into_iter().map(GroupId).collect() }
-            }
-            9 => Self::Echo { nonce: w.nonce, positions: merged },
-            10 => Self::Swim(w.packet),
+            6 => Self::Ping { nonce: proto.nonce },
+            7 => Self::Pong { nonce: proto.nonce },
+            8 => Self::Probe {
+                nonce: proto.nonce,
+                groups: proto.groups.into_iter().map(GroupId).collect(),
+            },
+            9 => Self::Echo { nonce: proto.nonce, positions: merged },
+            10 => Self::Swim(proto.packet),
             other => return Err(DecodeError(format!("unknown kind {other}"))),
         })
     }

@@ -1,57 +1,57 @@
-//! How long a change takes to each node, on the home's clock alone.
+//! Measures how long a change takes to reach each node, using only the home node's clock.
 //!
-//! The commit is stamped here, and the acknowledgement arrives here: their difference bounds the propagation time from above.
-//! Half the smallest round trip taken off it is the estimate.
+//! The commit and its acknowledgment are both timestamped locally, so their difference is an upper
+//! bound on the propagation time. Subtracting half the minimum round-trip time gives the estimate.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::{Clock, Dot, NodeId, Origin, RegionName};
 
-/// Commits of one origin that are remembered while they travel: sixteen seconds of a thousand a second. Older ones are measured no more.
+/// Maximum in-flight commits tracked per origin: 16 seconds at 1,000 commits per second. Older
+/// commits are not measured.
 const COMMITS_MAX: usize = 16_384;
 
-/// A change has arrived at a node.
+/// A measurement of one change reaching one node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PropagationEvent {
-    /// The change.
     pub dot: Dot,
-    /// Where it has arrived.
+    /// The node that acknowledged the change.
     pub node: NodeId,
-    /// That node's region.
     pub region: RegionName,
-    /// Commit to acknowledgement: never below the truth.
+    /// Time from commit to acknowledgment, an upper bound on the propagation time.
     pub upper: Duration,
-    /// The upper bound less half the smallest round trip.
+    /// The upper bound minus half the minimum round-trip time.
     pub estimate: Duration,
 }
 
 #[derive(Debug, Default)]
-struct Travelling {
-    /// (sequence, time of commit), ascending.
+struct InFlight {
+    /// `(sequence, commit time)` pairs in ascending order.
     commits: VecDeque<(u64, Duration)>,
-    /// What each node has acknowledged.
-    arrived: BTreeMap<NodeId, u64>,
+    /// Highest sequence acknowledged by each node.
+    acked: BTreeMap<NodeId, u64>,
 }
 
-/// The commits of this node's groups under way.
+/// Tracks in-flight commits of this node's Raft groups.
 #[derive(Debug, Default)]
 pub(crate) struct Propagation {
-    origins: BTreeMap<Origin, Travelling>,
+    origins: BTreeMap<Origin, InFlight>,
 }
 
 impl Propagation {
-    /// A change leaves now. Sequences of an origin ascend.
-    pub(crate) fn committed(&mut self, now: Duration, dot: Dot) {
-        let travelling = self.origins.entry(dot.origin).or_default();
-        if travelling.commits.len() >= COMMITS_MAX {
-            travelling.commits.pop_front();
+    /// Records that a change was sent at `now`. Sequences must increase within an origin.
+    pub(crate) fn record_commit(&mut self, now: Duration, dot: Dot) {
+        let in_flight = self.origins.entry(dot.origin).or_default();
+        if in_flight.commits.len() >= COMMITS_MAX {
+            in_flight.commits.pop_front();
         }
-        travelling.commits.push_back((dot.sequence, now));
+        in_flight.commits.push_back((dot.sequence, now));
     }
 
-    /// A node acknowledged positions: one event for each commit that was not yet known to have arrived there.
-    pub(crate) fn arrived(
+    /// Records the positions that `node` acknowledged and returns one event per newly covered
+    /// commit.
+    pub(crate) fn record_ack(
         &mut self,
         now: Duration,
         node: NodeId,
@@ -61,16 +61,17 @@ impl Propagation {
     ) -> Vec<PropagationEvent> {
         let mut events = Vec::new();
         for (origin, upto) in published.iter() {
-            let Some(travelling) = self.origins.get_mut(&origin) else { continue };
-            let before = travelling.arrived.get(&node).copied().unwrap_or(0);
-            if upto <= before {
+            let Some(in_flight) = self.origins.get_mut(&origin) else { continue };
+            let previous = in_flight.acked.get(&node).copied().unwrap_or(0);
+            if upto <= previous {
                 continue;
             }
-            travelling.arrived.insert(node, upto);
-            let start = travelling.commits.partition_point(|(s, _)| *s <= before);
-            for (sequence, at) in travelling.commits.range(start..).take_while(|(s, _)| *s <= upto)
+            in_flight.acked.insert(node, upto);
+            let start = in_flight.commits.partition_point(|(s, _)| *s <= previous);
+            for (sequence, committed_at) in
+                in_flight.commits.range(start..).take_while(|(s, _)| *s <= upto)
             {
-                let upper = now.saturating_sub(*at);
+                let upper = now.saturating_sub(*committed_at);
                 events.push(PropagationEvent {
                     dot: Dot { origin, sequence: *sequence },
                     node,
@@ -83,14 +84,14 @@ impl Propagation {
         events
     }
 
-    /// Forgets commits that all of `members` have.
-    pub(crate) fn collect(&mut self, members: &[NodeId]) {
-        for travelling in self.origins.values_mut() {
-            let arrived = &travelling.arrived;
-            let at = |member| arrived.get(member).copied().unwrap_or(0);
-            let all = members.iter().map(at).min().unwrap_or(0);
-            while travelling.commits.front().is_some_and(|(s, _)| *s <= all) {
-                travelling.commits.pop_front();
+    /// Drops commits that all `members` have acknowledged.
+    pub(crate) fn prune(&mut self, members: &[NodeId]) {
+        for in_flight in self.origins.values_mut() {
+            let acked = &in_flight.acked;
+            let acked_by = |member| acked.get(member).copied().unwrap_or(0);
+            let min_acked = members.iter().map(acked_by).min().unwrap_or(0);
+            while in_flight.commits.front().is_some_and(|(s, _)| *s <= min_acked) {
+                in_flight.commits.pop_front();
             }
         }
     }

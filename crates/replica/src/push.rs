@@ -1,13 +1,15 @@
-//! Where a fresh change goes: to two relays in each other region, and on from them to their neighbours.
+//! Push routing: a new change goes to two relays in each remote region, which forward it within
+//! their region.
 
 use std::collections::BTreeMap;
 
 use crate::{Dot, GroupId, Member, NodeId, RegionName};
 
-/// Relays a region, on paths of their own: with one, a lost message is found only by repair.
+/// Relays per region. With only one, a lost message would not be recovered until anti-entropy
+/// repair.
 const RELAYS: usize = 2;
 
-/// FNV-1a: the same relays for the same change in every build.
+/// Ranks a relay candidate with FNV-1a, so that every build picks the same relays for a change.
 fn rank(dot: Dot, node: NodeId) -> u64 {
     let bytes = dot
         .origin
@@ -18,21 +20,23 @@ fn rank(dot: Dot, node: NodeId) -> u64 {
     bytes.fold(0xcbf2_9ce4_8422_2325, |h, b| (h ^ u64::from(b)).wrapping_mul(0x0100_0000_01b3))
 }
 
-fn votes(member: &Member, group: Option<GroupId>) -> bool {
+fn is_voter(member: &Member, group: Option<GroupId>) -> bool {
     group.is_some_and(|g| member.voter_of.contains(&g))
 }
 
-/// Who gets a change from its home, and with how many hops behind it: two relays of each region, the living first, that pass it on (0), and
-/// all other non-voters of the home's own region, that need not (1): if each of these did, a change would cost the square of their number.
-/// Voters of the group have it from their log.
-pub(crate) fn from_home(
+/// Returns the nodes that the home node pushes a change to, each with an initial hop count.
+///
+/// Two relays per region, preferably live ones, get hop count 0 and forward the change. The other
+/// non-voters in the home region get hop count 1 and do not, which avoids a quadratic number of
+/// messages. Voters are skipped because they get the change from the Raft log.
+pub(crate) fn home_targets(
     dot: Dot,
     home: &RegionName,
     members: &BTreeMap<NodeId, Member>,
     alive: impl Fn(NodeId) -> bool,
 ) -> Vec<(NodeId, u32)> {
     let mut regions: BTreeMap<&RegionName, Vec<NodeId>> = BTreeMap::new();
-    for member in members.values().filter(|m| !votes(m, dot.origin.group())) {
+    for member in members.values().filter(|m| !is_voter(m, dot.origin.group())) {
         regions.entry(&member.region).or_default().push(member.node);
     }
     let mut targets = Vec::new();
@@ -46,12 +50,16 @@ pub(crate) fn from_home(
     targets
 }
 
-/// Who gets a change from a relay: everybody else of its region who does not have it from a log.
-pub(crate) fn from_relay(dot: Dot, me: NodeId, members: &BTreeMap<NodeId, Member>) -> Vec<NodeId> {
+/// Returns the nodes that a relay forwards a change to: all other non-voters in its region.
+pub(crate) fn relay_targets(
+    dot: Dot,
+    me: NodeId,
+    members: &BTreeMap<NodeId, Member>,
+) -> Vec<NodeId> {
     let Some(region) = members.get(&me).map(|m| &m.region) else { return Vec::new() };
     members
         .values()
-        .filter(|m| m.node != me && m.region == *region && !votes(m, dot.origin.group()))
+        .filter(|m| m.node != me && m.region == *region && !is_voter(m, dot.origin.group()))
         .map(|m| m.node)
         .collect()
 }
@@ -79,47 +87,47 @@ mod tests {
     }
 
     #[test]
-    fn a_change_goes_to_two_relays_a_region_and_to_home_replicas_never_to_voters() {
+    fn targets_relays_and_home_replicas_but_not_voters() {
         let home = RegionName::new("a").unwrap();
-        let targets = from_home(dot(1), &home, &members(), |_| true);
+        let targets = home_targets(dot(1), &home, &members(), |_| true);
         let in_b = targets.iter().filter(|(n, _)| (5..=9).contains(&n.0)).count();
         assert_eq!((targets.len(), in_b), (4, 2));
         assert!(targets.contains(&(NodeId(4), 0)) && targets.contains(&(NodeId(10), 0)));
     }
 
     #[test]
-    fn of_many_replicas_beside_the_home_two_pass_a_change_on() {
+    fn only_two_home_replicas_relay() {
         let mut all = members();
         let home = RegionName::new("a").unwrap();
         for n in 20..60 {
             let node = NodeId(n);
             all.insert(node, Member { node, region: home.clone(), voter_of: Vec::new() });
         }
-        let targets = from_home(dot(1), &home, &all, |_| true);
-        let beside: Vec<u32> =
+        let targets = home_targets(dot(1), &home, &all, |_| true);
+        let home_hops: Vec<u32> =
             targets.iter().filter(|(n, _)| all[n].region == home).map(|(_, hops)| *hops).collect();
-        assert_eq!(beside.len(), 41);
-        assert_eq!(beside.iter().filter(|hops| **hops == 0).count(), RELAYS);
+        assert_eq!(home_hops.len(), 41);
+        assert_eq!(home_hops.iter().filter(|hops| **hops == 0).count(), RELAYS);
     }
 
     #[test]
-    fn relays_change_with_the_change_and_the_dead_come_last() {
+    fn relays_rotate_and_prefer_live_nodes() {
         let home = RegionName::new("a").unwrap();
         let chosen: std::collections::BTreeSet<_> = (0..50)
-            .flat_map(|s| from_home(dot(s), &home, &members(), |_| true))
+            .flat_map(|s| home_targets(dot(s), &home, &members(), |_| true))
             .map(|(n, _)| n)
             .collect();
         assert_eq!(chosen.len(), 7, "everybody is a relay at some time");
         let alive = |n: NodeId| n.0 >= 8;
         for s in 0..50 {
-            let targets = from_home(dot(s), &home, &members(), alive);
+            let targets = home_targets(dot(s), &home, &members(), alive);
             assert!(targets.contains(&(NodeId(8), 0)) && targets.contains(&(NodeId(9), 0)));
         }
     }
 
     #[test]
-    fn a_relay_passes_on_to_its_whole_region() {
-        let mut targets = from_relay(dot(1), NodeId(6), &members());
+    fn relay_forwards_to_whole_region() {
+        let mut targets = relay_targets(dot(1), NodeId(6), &members());
         targets.sort();
         assert_eq!(targets, [5, 7, 8, 9].map(NodeId));
     }

@@ -1,124 +1,124 @@
-//! Records and frames: what travels, and what says that nothing is missing between.
+//! Records, the unit of replication, and frames, which cover a gap-free range of them.
 
 use bytes::Bytes;
 
 use crate::{Dot, Origin, Weight};
 
-/// Bytes of a record's key.
+/// Maximum size of a record key.
 pub(crate) const KEY_BYTES_MAX: usize = 4 << 10;
-/// Bytes of a record's value: what a row of a store holds, less the record's own facts. Whoever makes records keeps well below it; whoever
-/// is sent more takes nothing of the message.
+/// Maximum size of a record value: the store's row limit minus the record metadata. Writers stay
+/// well below it, and receivers reject a whole message that exceeds it.
 pub(crate) const VALUE_BYTES_MAX: usize = 56 << 10;
 
-/// Bytes of what vouches for a frame: a signature, some hashes, and a path in a tree of all frames of a step.
+/// Maximum size of a frame's proof: a signature, a few hashes and a Merkle path over all frames of
+/// one step.
 pub(crate) const PROOF_BYTES_MAX: usize = 2 << 10;
 
-/// What a record costs beside its key and value: its stamp, its dot and the places where they stand.
+/// Per-record overhead in bytes: the stamp, the dot and their index entries.
 const OVERHEAD: usize = 64;
 
-/// The marker by which the newer of two values of one key is told: the placement epoch of the account, then the revision.
+/// The version of a record, ordered by the account's placement epoch and then by revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stamp {
-    /// Raised when the key's home changes.
+    /// Incremented when the key's home changes.
     pub epoch: u64,
-    /// The log index that wrote it.
+    /// Raft log index of the write.
     pub revision: u64,
 }
 
 /// The unit of replication: one entity or one edge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its key. Opaque here.
+    /// Opaque to this crate.
     pub key: Bytes,
-    /// Its value; `None`: a tombstone.
+    /// `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// How new it is.
     pub stamp: Stamp,
-    /// Which write wrote it.
+    /// The write that produced this record.
     pub dot: Dot,
 }
 
 impl Record {
-    /// Bytes that it costs, in memory and, about, on the wire.
+    /// Returns the size in bytes in memory, which approximates the size on the wire.
     pub fn size(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len) + OVERHEAD
     }
 }
 
-/// What is known of a stored record without its value.
+/// The metadata of a stored record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// How new it is.
     pub stamp: Stamp,
-    /// Which write wrote it.
+    /// The write that produced the record.
     pub dot: Dot,
 }
 
-/// Everything that `origin` wrote in (after, upto]. A frame without records says that there was nothing.
+/// Everything that `origin` wrote in the range `(after, upto]`. An empty frame asserts that the
+/// range has no records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// Who wrote.
     pub origin: Origin,
-    /// The frame begins behind this sequence.
+    /// Start of the sequence range (exclusive).
     pub after: u64,
-    /// The frame ends with this sequence.
+    /// End of the sequence range (inclusive).
     pub upto: u64,
-    /// The newest record of each key that was written between.
+    /// The latest record of each key written in the range.
     pub records: Vec<Record>,
-    /// W3C `traceparent` of the write, to follow it across nodes.
+    /// W3C `traceparent` of the write, for tracing across nodes.
     pub trace: Option<String>,
-    /// What vouches for it: opaque here. Of a frame that is pushed it covers the frame; of the last page of a catch-up it covers the state of
-    /// the origin at the page's end.
+    /// Attestation, opaque to this crate. For a pushed frame it covers the frame. For the last page
+    /// of a catch-up it covers the origin's state at the end of the page.
     pub proof: Option<Bytes>,
 }
 
 impl Frame {
-    /// Bytes that its records cost.
+    /// Returns the total size of the records in bytes.
     pub fn size(&self) -> usize {
         self.records.iter().map(Record::size).sum()
     }
 
-    /// How much it brings to a driver's turn.
+    /// Returns how much the frame counts toward the driver's batch limits.
     pub fn weight(&self) -> Weight {
         Weight { records: self.records.len(), bytes: self.size() }
     }
 }
 
-/// What a source has to vouch for the state of an origin at a position.
+/// A source's attestation of an origin's state at a position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// Nothing is asked for.
+    /// Attestation is disabled.
     Unneeded,
-    /// This.
     There(Bytes),
-    /// Nothing, where something is asked for: it is no source.
+    /// An attestation is required but unavailable, so this node cannot serve as a source.
     Missing,
 }
 
-/// A stretch of an origin's records.
+/// One page of an origin's records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangePage {
-    /// In order of their sequence; only the newest record of a key.
+    /// The latest record of each key, in sequence order.
     pub records: Vec<Record>,
-    /// Everything up to this sequence is in the page.
+    /// The page is complete up to this sequence.
     pub upto: u64,
-    /// Whether there is more behind it.
+    /// True if more pages follow.
     pub more: bool,
-    /// What the stored clock says once the page was read. A key that was written again behind the page is left out of it, and is no further
-    /// away than this, unless it was written ahead of the clock.
+    /// The stored clock position after the page was read. A key that was overwritten after `upto`
+    /// is omitted from the page. Its new sequence is at most `end`, unless it was written ahead of
+    /// the clock.
     pub end: u64,
 }
 
-/// What the machine may ask of the store.
+/// Read access to the store for the replication state machine.
 pub trait Records {
-    /// How new the stored record of `key` is.
+    /// Returns the metadata of the record stored under `key`.
     fn header(&self, key: &[u8]) -> Option<Header>;
-    /// The records of `origin` behind `after`, about `limit_bytes` of them, at least one when there is any. `upto` of the last page
-    /// is what the stored clock says. A store that can't be read gives none and says that there are more.
+    /// Returns about `limit_bytes` of the records that `origin` wrote after `after`, and at least
+    /// one if any exist. On the last page, `upto` is the stored clock position. If the store is
+    /// unreadable, returns an empty page with `more` set.
     fn range(&self, origin: Origin, after: u64, limit_bytes: usize) -> RangePage;
-    /// Up to which sequence tombstones of `origin` were collected.
+    /// Returns the sequence up to which tombstones of `origin` have been garbage collected.
     fn floor(&self, origin: Origin) -> u64;
-    /// What vouches for the state of `origin` at exactly this position.
+    /// Returns the attestation of the state of `origin` at exactly this position.
     fn proof(&self, _origin: Origin, _position: u64) -> Proof {
         Proof::Unneeded
     }

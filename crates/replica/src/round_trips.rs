@@ -1,27 +1,27 @@
-//! The round trips to one peer, in a sliding window: half the smallest is what an acknowledgement's way back took at the least.
+//! Sliding window of round-trip times to one peer. Half the minimum approximates the shortest
+//! return trip of an acknowledgment.
 
 use core::time::Duration;
 use std::collections::VecDeque;
 
-/// Round trips that the minimum is taken over: three seconds of them at two pings a second, so that a changed route is soon seen.
+/// Samples in the window: three seconds at two pings per second, so route changes show up quickly.
 const WINDOW: usize = 6;
 
-/// The recent round trips.
+/// Recent round-trip times to one peer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RoundTrips {
     recent: VecDeque<Duration>,
 }
 
 impl RoundTrips {
-    pub(crate) fn add(&mut self, trip: Duration) {
+    pub(crate) fn add(&mut self, rtt: Duration) {
         if self.recent.len() >= WINDOW {
             self.recent.pop_front();
         }
-        self.recent.push_back(trip);
+        self.recent.push_back(rtt);
     }
 
-    /// The smallest of the recent ones.
-    pub(crate) fn smallest(&self) -> Option<Duration> {
+    pub(crate) fn min(&self) -> Option<Duration> {
         self.recent.iter().min().copied()
     }
 }
@@ -31,14 +31,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_minimum_slides() {
+    fn minimum_expires_with_window() {
         let mut trips = RoundTrips::default();
-        assert_eq!(trips.smallest(), None);
+        assert_eq!(trips.min(), None);
         trips.add(Duration::from_millis(1));
         for _ in 0..WINDOW {
-            assert_eq!(trips.smallest(), Some(Duration::from_millis(1)));
+            assert_eq!(trips.min(), Some(Duration::from_millis(1)));
             trips.add(Duration::from_millis(5));
         }
-        assert_eq!(trips.smallest(), Some(Duration::from_millis(5)));
+        assert_eq!(trips.min(), Some(Duration::from_millis(5)));
     }
 }

@@ -1,20 +1,22 @@
-//! A hash of a set of records that even its own keepers can't forge: what a signature over a whole state is put on.
+//! A collision-resistant hash of a record set, used for signatures over a whole state.
 //!
-//! [`StateDigest`](crate::StateDigest) adds up 256-bit hashes: whoever knows its key finds another set with the same sum (the generalized
-//! birthday attack of Wagner, 2002, needs some 2^32 hashes). This one adds up vectors of 1,024 lanes of 16 bits, `LtHash` of Bellare and
-//! Micciancio (1997) with the parameters of Lewi et al., "Securing Update Propagation with Homomorphic Hashing" (2019): more than 200 bits of
-//! security, and still a record is added or taken out without the others.
+//! [`StateDigest`](crate::StateDigest) sums 256-bit hashes, so anyone who knows its key can find
+//! another set with the same sum in about 2^32 hashes (generalized birthday attack, Wagner 2002).
+//! This module sums vectors of 1,024 16-bit elements instead. That is `LtHash` (Bellare and
+//! Micciancio, 1997) with the parameters from Lewi et al., "Securing Update Propagation with
+//! Homomorphic Hashing" (2019). It provides over 200 bits of security and still supports
+//! incremental updates.
 
 use sha2::{Digest, Sha256, block_api::compress256};
 
 use crate::{Record, Stamp};
 
-/// Lanes of 16 bits.
-const LANES: usize = 1_024;
-/// Lanes that one SHA-256 fills.
-const LANES_A_BLOCK: usize = 16;
+/// Number of 16-bit elements in the vector.
+const ELEMENTS: usize = 1_024;
+/// Elements filled by one SHA-256 output.
+const ELEMENTS_PER_BLOCK: usize = 16;
 
-/// Where SHA-256 begins (FIPS 180-4, 5.3.3).
+/// The SHA-256 initial hash value (FIPS 180-4, 5.3.3).
 const INITIAL: [u32; 8] = [
     0x6a09_e667,
     0xbb67_ae85,
@@ -26,12 +28,14 @@ const INITIAL: [u32; 8] = [
     0x5be0_cd19,
 ];
 
-/// The sum, lane by lane and modulo 2^16, of a 2 KiB hash of each live record. Tombstones are left out: nodes collect them at different
-/// times. Equal positions of an origin give equal hashes at all nodes that share the key.
+/// The element-wise sum, modulo 2^16, of a 2 KiB hash of each live record.
+///
+/// Tombstones are excluded because nodes garbage collect them at different times. Nodes that share
+/// the key compute the same hash at the same position of an origin.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SetHash {
     key: [u8; 32],
-    lanes: Box<[u16; LANES]>,
+    elements: Box<[u16; ELEMENTS]>,
 }
 
 impl Default for SetHash {
@@ -46,7 +50,7 @@ impl core::fmt::Debug for SetHash {
     }
 }
 
-/// What the lanes of one record are drawn from: everything that two different records differ in.
+/// Derives the seed of a record's vector from every field that distinguishes two records.
 fn seed(key: &[u8; 32], record: &Record, value: &[u8]) -> [u8; 32] {
     let Stamp { epoch, revision } = record.stamp;
     let mut hasher = Sha256::new();
@@ -60,46 +64,47 @@ fn seed(key: &[u8; 32], record: &Record, value: &[u8]) -> [u8; 32] {
 }
 
 impl SetHash {
-    /// The hash of nothing, under a cluster's key.
+    /// Returns the hash of the empty set under a cluster's key.
     pub fn keyed(key: [u8; 32]) -> Self {
-        Self { key, lanes: Box::new([0; LANES]) }
+        Self { key, elements: Box::new([0; ELEMENTS]) }
     }
 
-    /// Lanes `16 n` to `16 n + 15` of a record are the SHA-256 of its seed and of `n`, in 32 bits.
-    fn change(&mut self, record: &Record, change: impl Fn(u16, u16) -> u16) {
+    /// Combines a record's vector into the sum. Elements `16 n` to `16 n + 15` are the SHA-256 of
+    /// the seed followed by `n` as a 32-bit integer.
+    fn update(&mut self, record: &Record, combine: impl Fn(u16, u16) -> u16) {
         let Some(value) = &record.value else { return };
-        // Both fit into one block together with what ends a message: the hash is one compression.
+        // The seed, counter and padding fit in one block, so each hash is a single compression.
         let mut block = [0; 64];
         block[..32].copy_from_slice(&seed(&self.key, record, value));
         block[36] = 0x80;
         block[62..].copy_from_slice(&(36 * 8_u16).to_be_bytes());
-        for (n, lanes) in (0_u32..).zip(self.lanes.chunks_exact_mut(LANES_A_BLOCK)) {
+        for (n, elements) in (0_u32..).zip(self.elements.chunks_exact_mut(ELEMENTS_PER_BLOCK)) {
             block[32..36].copy_from_slice(&n.to_be_bytes());
-            let mut words = INITIAL;
-            compress256(&mut words, &[block]);
-            for ([first, second], word) in lanes.as_chunks_mut().0.iter_mut().zip(words) {
+            let mut state = INITIAL;
+            compress256(&mut state, &[block]);
+            for ([first, second], word) in elements.as_chunks_mut().0.iter_mut().zip(state) {
                 let [a, b, c, d] = word.to_be_bytes();
-                *first = change(*first, u16::from_be_bytes([a, b]));
-                *second = change(*second, u16::from_be_bytes([c, d]));
+                *first = combine(*first, u16::from_be_bytes([a, b]));
+                *second = combine(*second, u16::from_be_bytes([c, d]));
             }
         }
     }
 
-    /// Adds a record. Tombstones change nothing.
+    /// Adds a record. Tombstones are ignored.
     pub fn add(&mut self, record: &Record) {
-        self.change(record, u16::wrapping_add);
+        self.update(record, u16::wrapping_add);
     }
 
-    /// Takes a record out that was added before.
+    /// Removes a previously added record.
     pub fn remove(&mut self, record: &Record) {
-        self.change(record, u16::wrapping_sub);
+        self.update(record, u16::wrapping_sub);
     }
 
-    /// The hash in 32 bytes, for comparing and signing.
+    /// Returns a 32-byte digest for comparison and signing.
     pub fn to_bytes(&self) -> [u8; 32] {
-        let mut bytes = [0; 2 * LANES];
-        for (out, lane) in bytes.as_chunks_mut().0.iter_mut().zip(self.lanes.iter()) {
-            *out = lane.to_be_bytes();
+        let mut bytes = [0; 2 * ELEMENTS];
+        for (out, element) in bytes.as_chunks_mut().0.iter_mut().zip(self.elements.iter()) {
+            *out = element.to_be_bytes();
         }
         Sha256::digest(bytes).into()
     }
@@ -122,44 +127,44 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
-        fn order_does_not_matter_and_removing_undoes_adding(
+        fn is_order_independent_and_invertible(
             records in prop::collection::vec((any::<u8>(), prop::collection::vec(any::<u8>(), 0..4), 0..9u64), 1..12),
         ) {
             let records: Vec<_> = records.into_iter().map(|(k, v, r)| record(k, v, r)).collect();
-            let (mut forth, mut back) = (SetHash::default(), SetHash::default());
+            let (mut forward, mut reversed) = (SetHash::default(), SetHash::default());
             for r in &records {
-                forth.add(r);
+                forward.add(r);
             }
-            records.iter().rev().for_each(|r| back.add(r));
-            prop_assert_eq!(forth.to_bytes(), back.to_bytes());
-            prop_assert_ne!(forth.to_bytes(), SetHash::default().to_bytes());
+            records.iter().rev().for_each(|r| reversed.add(r));
+            prop_assert_eq!(forward.to_bytes(), reversed.to_bytes());
+            prop_assert_ne!(forward.to_bytes(), SetHash::default().to_bytes());
             for r in &records {
-                forth.remove(r);
+                forward.remove(r);
             }
-            prop_assert_eq!(forth, SetHash::default());
+            prop_assert_eq!(forward, SetHash::default());
         }
     }
 
-    /// Signatures hang on it, in stores and between builds: it is what its documentation says, and stays so.
+    /// Stored signatures and other builds depend on this construction, so it must never change.
     #[test]
-    fn the_lanes_are_hashes_of_the_seed_and_a_number() {
+    fn matches_documented_construction() {
         let record = record(7, vec![1, 2, 3], 5);
         let key = [9; 32];
         let mut hash = SetHash::keyed(key);
         hash.add(&record);
         let seed = seed(&key, &record, &[1, 2, 3]);
-        for (n, lanes) in (0_u32..).zip(hash.lanes.chunks_exact(LANES_A_BLOCK)) {
+        for (n, elements) in (0_u32..).zip(hash.elements.chunks_exact(ELEMENTS_PER_BLOCK)) {
             let block = Sha256::new().chain_update(seed).chain_update(n.to_be_bytes()).finalize();
             let expected: Vec<_> =
                 block.chunks_exact(2).map(|b| u16::from_be_bytes([b[0], b[1]])).collect();
-            assert_eq!(lanes, expected, "{n}");
+            assert_eq!(elements, expected, "{n}");
         }
-        let told = hash.to_bytes().map(|byte| format!("{byte:02x}")).concat();
-        assert_eq!(told, "7ff9772d2f62b3036532df3cd022e058bbf57270a4a5cfa0a916a7c26061552e");
+        let hex = hash.to_bytes().map(|byte| format!("{byte:02x}")).concat();
+        assert_eq!(hex, "7ff9772d2f62b3036532df3cd022e058bbf57270a4a5cfa0a916a7c26061552e");
     }
 
     #[test]
-    fn whatever_differs_in_a_record_differs_in_the_hash_and_tombstones_are_nothing() {
+    fn covers_all_fields_and_ignores_tombstones() {
         let hash = |r: &Record| {
             let mut h = SetHash::keyed([1; 32]);
             h.add(r);

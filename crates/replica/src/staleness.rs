@@ -1,63 +1,67 @@
-//! How old the view may be, without comparing two machines' clocks.
+//! Bounds the staleness of the view without comparing clocks across machines.
 //!
-//! I ask a voter "how far is your group?" at my own time t0. It answers with a position that a quorum confirmed after the question
-//! had arrived. Once my published view covers that position, the view is no older than t0. Only my own clock is ever read.
+//! At local time t0, a node probes a voter for its Raft group's position. The voter echoes a
+//! position that a quorum confirmed after the probe arrived. Once the published view covers that
+//! position, it is no older than t0. Only the local clock is read.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::{Clock, GroupId, NodeId, Origin};
 
-/// Echoes that wait for the view to catch up. Past it the oldest are forgotten: newer ones tell more.
+/// Maximum echoes waiting for the view to catch up. The oldest are dropped first, since newer ones
+/// yield tighter bounds.
 const WAITING_MAX: usize = 4_096;
-/// Questions under way. Past it the oldest are forgotten.
-const ASKED_MAX: usize = 4_096;
-/// A voter that owes an answer for this long is not asked any more: longer than any round trip on earth and a quorum's word.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// Maximum outstanding probes. The oldest are dropped first.
+const PROBES_MAX: usize = 4_096;
+/// How long to wait for a voter before trying the next. Exceeds any terrestrial round trip plus a
+/// quorum confirmation.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-struct Question {
+struct Probe {
     to: NodeId,
-    at: Duration,
+    sent_at: Duration,
     groups: Vec<GroupId>,
 }
 
-/// An answer that the view does not cover yet.
+/// An echoed position that the view does not cover yet.
 #[derive(Debug)]
-struct Waiting {
+struct PendingEcho {
     origin: Origin,
     position: u64,
-    asked: Duration,
+    sent_at: Duration,
 }
 
 #[derive(Debug, Default)]
 struct Bound {
     /// The view is complete as of this time.
     since: Option<Duration>,
-    /// Which of the voters is asked.
-    turn: usize,
+    /// Index of the voter to probe, modulo the number of voters.
+    voter_index: usize,
     source: Option<NodeId>,
-    /// Since when the source owes an answer.
-    owes: Option<Duration>,
+    /// When the oldest unacknowledged probe to the source was sent.
+    awaiting_since: Option<Duration>,
 }
 
 impl Bound {
-    fn pass_on(&mut self) {
-        self.turn = self.turn.wrapping_add(1);
-        self.owes = None;
+    fn try_next_voter(&mut self) {
+        self.voter_index = self.voter_index.wrapping_add(1);
+        self.awaiting_since = None;
     }
 }
 
-/// The bounds of all groups.
+/// Staleness bounds for all Raft groups.
 #[derive(Debug, Default)]
 pub(crate) struct Staleness {
-    asked: BTreeMap<u64, Question>,
-    waiting: VecDeque<Waiting>,
+    sent: BTreeMap<u64, Probe>,
+    waiting: VecDeque<PendingEcho>,
     bounds: BTreeMap<GroupId, Bound>,
 }
 
 impl Staleness {
-    /// Whom to ask for a group now: the same voter as long as it answers, else the next one. `None` where there is no voter.
+    /// Returns the voter to probe: the current one while it responds, otherwise the next. Returns
+    /// `None` if there are no voters.
     pub(crate) fn source(
         &mut self,
         now: Duration,
@@ -65,67 +69,72 @@ impl Staleness {
         voters: &[NodeId],
     ) -> Option<NodeId> {
         let bound = self.bounds.entry(group).or_default();
-        if bound.owes.is_some_and(|since| now > since + PATIENCE) {
-            bound.pass_on();
+        if bound.awaiting_since.is_some_and(|since| now > since + PROBE_TIMEOUT) {
+            bound.try_next_voter();
         }
-        bound.source = voters.get(bound.turn.checked_rem(voters.len())?).copied();
-        bound.owes.get_or_insert(now);
+        bound.source = voters.get(bound.voter_index.checked_rem(voters.len())?).copied();
+        bound.awaiting_since.get_or_insert(now);
         bound.source
     }
 
-    /// A question leaves now. Nonces must grow, and no earlier life of this node may have used them.
-    pub(crate) fn asked(&mut self, now: Duration, nonce: u64, to: NodeId, groups: Vec<GroupId>) {
-        self.asked.insert(nonce, Question { to, at: now, groups });
-        while self.asked.len() > ASKED_MAX {
-            self.asked.pop_first();
+    /// Records a probe sent at `now`. Nonces must increase and must not repeat across restarts.
+    pub(crate) fn sent(&mut self, now: Duration, nonce: u64, to: NodeId, groups: Vec<GroupId>) {
+        self.sent.insert(nonce, Probe { to, sent_at: now, groups });
+        while self.sent.len() > PROBES_MAX {
+            self.sent.pop_first();
         }
     }
 
-    /// The answer to a question. Answers that nobody asked for, or not this node, change nothing.
-    pub(crate) fn echoed(
+    /// Records the response to a probe. Ignores unknown nonces and responses from the wrong node.
+    pub(crate) fn record_echo(
         &mut self,
         from: NodeId,
         nonce: u64,
         positions: &[(Origin, u64)],
         published: &Clock,
     ) {
-        if self.asked.get(&nonce).is_none_or(|q| q.to != from) {
+        if self.sent.get(&nonce).is_none_or(|q| q.to != from) {
             return;
         }
-        let Some(question) = self.asked.remove(&nonce) else { return };
-        for group in question.groups {
+        let Some(probe) = self.sent.remove(&nonce) else { return };
+        for group in probe.groups {
             let confirmed = positions.iter().find(|(origin, _)| origin.group() == Some(group));
             let bound = self.bounds.entry(group).or_default();
             if let Some((origin, position)) = confirmed {
-                bound.owes = None;
-                let asked = question.at;
-                self.waiting.push_back(Waiting { origin: *origin, position: *position, asked });
+                bound.awaiting_since = None;
+                let sent_at = probe.sent_at;
+                self.waiting.push_back(PendingEcho {
+                    origin: *origin,
+                    position: *position,
+                    sent_at,
+                });
             } else if bound.source == Some(from) {
-                // It does not lead the group; one answer of several under way passes the question on.
-                bound.pass_on();
+                // The voter is not the leader. Clearing the source ensures that several in-flight
+                // responses advance to the next voter only once.
+                bound.try_next_voter();
                 bound.source = None;
             }
         }
         while self.waiting.len() > WAITING_MAX {
             self.waiting.pop_front();
         }
-        self.published(published);
+        self.record_publish(published);
     }
 
-    /// The view was published at these positions.
-    pub(crate) fn published(&mut self, published: &Clock) {
+    /// Records that the view was published at these positions.
+    pub(crate) fn record_publish(&mut self, published: &Clock) {
         let bounds = &mut self.bounds;
         self.waiting.retain(|w| {
             let covered = published.get(w.origin) >= w.position;
             if let (true, Some(group)) = (covered, w.origin.group()) {
                 let bound = bounds.entry(group).or_default();
-                bound.since = bound.since.max(Some(w.asked));
+                bound.since = bound.since.max(Some(w.sent_at));
             }
             !covered
         });
     }
 
-    /// Since when the view of a group is known to be complete.
+    /// Returns the time as of which the view of a Raft group is known to be complete.
     pub(crate) fn fresh_since(&self, group: GroupId) -> Option<Duration> {
         self.bounds.get(&group).and_then(|b| b.since)
     }

@@ -1,7 +1,7 @@
-//! Decisions and explanations for any principal of the caller's account.
+//! Decisions and explanations for any principal in the caller's account.
 //!
-//! This module resolves the principal and checks that the caller may ask about it; `evaluate`
-//! reaches the decision.
+//! This module resolves the principal and checks that the caller is allowed to query it; `evaluate`
+//! makes the decision.
 
 mod evaluate;
 mod role;
@@ -9,8 +9,8 @@ mod role;
 use std::sync::{Arc, LazyLock};
 
 use tidegate_model::{
-    AccountState, CallerRef, Need, Resolved,
-    region::{Quarantine, Subject},
+    AccountState, CallerRef, RequiredPermission, ResolvedCaller,
+    node_local::{Quarantine, QuarantineSubject},
 };
 use tidegate_policy::{
     Action, ActionError, Arn, Budget, Context, Decision, Effect, Explanation, Request, UnixMillis,
@@ -21,30 +21,31 @@ pub use self::evaluate::other_account;
 use self::evaluate::{Evaluation, Verdict};
 use crate::{
     Caller, Denial, Reason, ServiceError, View,
-    authenticate::{check_needs_within, check_principal},
-    shown::is_shown,
-    standing::{check_standing, contained, sentence},
+    authenticate::{check_permissions_within, check_principal},
+    caller_token::is_caller_token,
+    quarantine_status::{check_caller_status, find_quarantine, quarantine_message},
 };
 
-/// Questions in one batch.
-pub const QUESTIONS_MAX: usize = 1_000;
+/// Maximum number of authorization requests in one batch.
+pub const BATCH_REQUESTS_MAX: usize = 1_000;
 
-/// How much a caller learns from answers about himself.
+/// How much of a decision's reasoning a caller sees in decisions about itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Insight {
-    /// The statements that decided, and the type of policy that denied.
+pub enum DetailLevel {
+    /// The deciding statements and the type of policy that denied.
     Reasons,
-    /// Yes or no, and the name of no policy.
+    /// Only allow or deny, with no information about policies.
     YesOrNo,
 }
 
-/// What a caller may ask: everybody may ask about himself, unless a policy denies
-/// `tidegate:Authorize` explicitly. Who is allowed that action on himself also learns why.
-/// Questions about others are checked one by one.
+/// Returns the caller's detail level. Any caller can request decisions about itself unless a policy
+/// explicitly denies `tidegate:Authorize`; a caller that is allowed that action on itself also sees
+/// the reasons. Requests about other principals are authorized individually.
 ///
 /// # Errors
-/// [`Reason::AccessDenied`]: a statement denies the action.
-pub fn insight(caller: &Caller, budget: Budget<'_>) -> Result<Insight, ServiceError> {
+///
+/// [`Reason::AccessDenied`] if a statement denies the action.
+pub fn detail_level(caller: &Caller, budget: Budget<'_>) -> Result<DetailLevel, ServiceError> {
     static AUTHORIZE: LazyLock<Result<Action, ActionError>> =
         LazyLock::new(|| Action::parse("tidegate:Authorize"));
     let action =
@@ -58,92 +59,99 @@ pub fn insight(caller: &Caller, budget: Budget<'_>) -> Result<Insight, ServiceEr
     let decision = caller.resolved.authorize(&request);
     budget.check()?;
     match decision.effect {
-        Effect::Allow => Ok(Insight::Reasons),
-        Effect::ImplicitDeny => Ok(Insight::YesOrNo),
+        Effect::Allow => Ok(DetailLevel::Reasons),
+        Effect::ImplicitDeny => Ok(DetailLevel::YesOrNo),
         Effect::ExplicitDeny => {
-            let sentence = decision.denied_sentence(&request).unwrap_or_default();
+            let message = decision.access_denied_message(&request).unwrap_or_default();
             let denial = Denial::new(&request, &decision);
-            Err(ServiceError::new(Reason::AccessDenied, sentence).denying(denial))
+            Err(ServiceError::new(Reason::AccessDenied, message).with_denial(denial))
         }
     }
 }
 
-/// Who wants to do what to what.
+/// A principal, action, resource and context to decide on.
 #[derive(Clone, Debug)]
-pub struct Question<'a> {
-    /// ARN of the principal, or a caller as he was shown; empty: the caller.
+pub struct AuthorizationRequest<'a> {
+    /// The principal's ARN or a caller token. Empty means the caller.
     pub principal: &'a str,
-    /// Who was shown, where it is one.
-    pub shown: Option<CallerRef>,
-    /// The action.
+    /// The decoded identity, if `principal` is a valid caller token.
+    pub token_caller: Option<CallerRef>,
+    /// The action, such as `s3:GetObject`.
     pub action: &'a str,
-    /// The resource.
+    /// The resource ARN, or `*`.
     pub resource: &'a str,
     /// Condition keys.
     pub context: Context,
 }
 
-/// A decision, the sentence for a deny, what contains the principal, and the group that it rests on.
+/// The result of an [`AuthorizationRequest`].
 #[derive(Clone, Debug)]
-pub struct Answered {
+pub struct AuthorizationResponse {
     /// The decision.
     pub decision: Decision,
-    /// AWS's sentence, for a deny.
-    pub sentence: Option<String>,
-    /// The quarantine that the principal is in: it denies before any policy is asked.
+    /// The AWS-style error message, for a deny.
+    pub message: Option<String>,
+    /// The quarantine that covers the principal. It overrides all policies.
     pub quarantine: Option<Arc<Quarantine>>,
-    /// The group of the principal's account.
+    /// The Raft group of the principal's account.
     pub group: GroupId,
-    /// The principal, as it was looked up.
-    pub subject: Arc<Resolved>,
+    /// The resolved principal.
+    pub subject: Arc<ResolvedCaller>,
 }
 
 fn invalid(message: String) -> ServiceError {
     ServiceError::new(Reason::ValidationError, message)
 }
 
-fn no_principal(arn: &str) -> ServiceError {
+fn principal_not_found(arn: &str) -> ServiceError {
     ServiceError::new(
         Reason::NoSuchEntity,
         format!("the principal {arn} is not known at this node; it may not have arrived yet"),
     )
-    .behind()
+    .possibly_stale()
 }
 
-/// Refuses a resource that no policy can name: it would be denied for ever, and nobody would know
-/// why.
+/// Rejects a resource that no policy can match. Otherwise it would always be denied, for no obvious
+/// reason.
 fn check_resource(action: &Action, resource: &str, caller: &Caller) -> Result<(), ServiceError> {
     let is_arn = || resource.bytes().filter(|byte| *byte == b':').count() >= 5;
     if resource == "*" || (resource.starts_with("arn:") && is_arn()) {
         return Ok(());
     }
     let (service, account) = (action.service(), caller.account);
-    let shown: String = resource.chars().take(200).collect();
+    let truncated: String = resource.chars().take(200).collect();
     let message = if resource.is_empty() {
         "the question names no resource: write `*` where the action has none".to_owned()
     } else {
-        // Names of buckets are of all accounts.
+        // Bucket ARNs have no account id.
         let owner = if service == "s3" { String::new() } else { account.to_string() };
         format!(
-            "`{shown}` is not an ARN, and policies name resources by ARN: write \
-             `arn:aws:{service}::{owner}:{shown}`, say"
+            "`{truncated}` is not an ARN, and policies name resources by ARN: write \
+             `arn:aws:{service}::{owner}:{truncated}`, say"
         )
     };
     Err(invalid(message))
 }
 
-/// The principal that a question is about. Asking about another than oneself needs a permission.
+/// Resolves the principal of a request. Any principal other than the caller requires `permission`.
 fn subject(
     view: &View,
     caller: &Caller,
-    question: &Question<'_>,
+    request: &AuthorizationRequest<'_>,
     permission: &str,
     now: UnixMillis,
     budget: Budget<'_>,
-) -> Result<(Arc<Resolved>, GroupId), ServiceError> {
-    let principal = question.principal;
-    if is_shown(principal) {
-        return shown_subject(view, caller, question.shown.as_ref(), permission, now, budget);
+) -> Result<(Arc<ResolvedCaller>, GroupId), ServiceError> {
+    let principal = request.principal;
+    if is_caller_token(principal) {
+        return subject_from_token(
+            view,
+            caller,
+            request.token_caller.as_ref(),
+            permission,
+            now,
+            budget,
+        );
     }
     if principal.is_empty() || *principal == *caller.resolved.principal.arn {
         return Ok((Arc::clone(&caller.resolved), caller.group));
@@ -156,56 +164,58 @@ fn subject(
         let message = format!("the principal {principal} is of another account than the caller's");
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
-    let found = principal_of(view.account(account)?, principal, &arn);
+    let found = resolve_principal(view.account(account)?, principal, &arn);
     if let Ok(Some(resolved)) = &found {
         check_principal(caller, permission, resolved, budget)?;
     } else {
-        let need = Need::new(permission, tidegate_model::Subject::recorded(principal));
-        check_needs_within(caller, &[need], budget)?;
+        let required = RequiredPermission::new(
+            permission,
+            tidegate_model::TargetResource::from_trusted_arn(principal),
+        );
+        check_permissions_within(caller, &[required], budget)?;
     }
-    Ok((found?.ok_or_else(|| no_principal(principal))?, view.group_of(account)?))
+    Ok((found?.ok_or_else(|| principal_not_found(principal))?, view.group_of(account)?))
 }
 
-/// The same for a caller who was shown: with the policies and the tags of his session.
-fn shown_subject(
+/// Resolves the principal of a caller token, including its session policies and tags.
+fn subject_from_token(
     view: &View,
     caller: &Caller,
-    shown: Option<&CallerRef>,
+    token_caller: Option<&CallerRef>,
     permission: &str,
     now: UnixMillis,
     budget: Budget<'_>,
-) -> Result<(Arc<Resolved>, GroupId), ServiceError> {
-    let shown =
-        shown.ok_or_else(|| invalid("no node of this cluster has shown this caller".to_owned()))?;
-    if shown.account != caller.account.as_u64() {
+) -> Result<(Arc<ResolvedCaller>, GroupId), ServiceError> {
+    let token_caller = token_caller
+        .ok_or_else(|| invalid("no node of this cluster has shown this caller".to_owned()))?;
+    if token_caller.account != caller.account.as_u64() {
         let message = "the principal is of another account than the caller's";
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
     let state = view.account(caller.account)?;
-    let resolved = state.resolve(shown, now.0)?;
+    let resolved = state.resolve(token_caller, now.0)?;
     check_principal(caller, permission, &resolved, budget)?;
-    check_standing(view, state, shown, &resolved, now)?;
+    check_caller_status(view, state, token_caller, &resolved, now)?;
     Ok((resolved, view.group_of(caller.account)?))
 }
 
-/// Whom an ARN of an account names; `None`: nobody who is known here.
-fn principal_of(
+/// Looks up a principal by ARN. Returns `None` if it is unknown to this node.
+fn resolve_principal(
     state: &AccountState,
     principal: &str,
     arn: &Arn,
-) -> Result<Option<Arc<Resolved>>, ServiceError> {
-    let of_role = |name: &str, session: &str| {
+) -> Result<Option<Arc<ResolvedCaller>>, ServiceError> {
+    let resolve_role = |name: &str, session: &str| {
         let role = state.role(name).filter(|role| role.value.name == name)?;
-        state.role_resolved(&role.value.id, session)
+        state.resolve_role_session(&role.value.id, session)
     };
     Ok(match (arn.service(), arn.resource().split('/').collect::<Vec<_>>().as_slice()) {
         ("iam", ["root"]) => Some(state.root()),
         ("iam", ["user", .., name]) => state
-            .user_resolved(&name.to_ascii_lowercase())
+            .resolve_user(&name.to_ascii_lowercase())
             .filter(|found| *found.principal.arn == *principal),
-        ("iam", ["role", .., name]) => {
-            of_role(name, "decision").filter(|found| *found.principal.principal_arn == *principal)
-        }
+        ("iam", ["role", .., name]) => resolve_role(name, "decision")
+            .filter(|found| *found.principal.principal_arn == *principal),
         ("sts", ["assumed-role", ..]) => {
             let message = format!(
                 "{principal} may be any session of that name, and each may have policies and tags of its own: ask about the \
@@ -217,64 +227,71 @@ fn principal_of(
     })
 }
 
-impl Answered {
+impl AuthorizationResponse {
     /// Combines the result of the policies with the principal's quarantine status.
     fn new(
         view: &View,
         caller: &Caller,
-        (subject, group): (Arc<Resolved>, GroupId),
-        (decision, sentence): (Decision, Option<String>),
+        (subject, group): (Arc<ResolvedCaller>, GroupId),
+        (decision, message): (Decision, Option<String>),
         now: UnixMillis,
     ) -> Self {
-        Self { decision, sentence, quarantine: None, group, subject: Arc::clone(&subject) }
-            .unless_contained(view, caller, &subject, now)
+        Self { decision, message, quarantine: None, group, subject: Arc::clone(&subject) }
+            .apply_quarantine(view, caller, &subject, now)
     }
 
-    /// Yes or no: nothing that tells of policies, and one kind of deny.
-    fn without_reasons(mut self, question: &Question<'_>) -> Self {
+    /// Removes all information about policies, including whether a deny was explicit.
+    fn without_reasons(mut self, request: &AuthorizationRequest<'_>) -> Self {
         self.decision.statements.clear();
         self.decision.policy_type = None;
         if self.decision.effect != Effect::Allow {
             self.decision.effect = Effect::ImplicitDeny;
-            let Question { action, resource, .. } = question;
+            let AuthorizationRequest { action, resource, .. } = request;
             let on = if *resource == "*" { "" } else { " on resource: " };
             let resource = if *resource == "*" { "" } else { resource };
             let arn = &self.subject.principal.arn;
-            let sentence =
+            let message =
                 format!("User: {arn} is not authorized to perform: {action}{on}{resource}");
-            self.sentence = Some(sentence);
+            self.message = Some(message);
         }
         self
     }
 
-    /// The answer, unless the principal is contained at `now`: then a deny.
-    fn unless_contained(
+    /// Replaces the decision with a deny if the principal is quarantined at `now`.
+    fn apply_quarantine(
         mut self,
         view: &View,
         caller: &Caller,
-        subject: &Arc<Resolved>,
+        subject: &Arc<ResolvedCaller>,
         now: UnixMillis,
     ) -> Self {
-        // Whoever asks about himself was looked up already.
-        let own = Arc::ptr_eq(subject, &caller.resolved);
+        // The caller's own account state is already resolved.
+        let is_caller = Arc::ptr_eq(subject, &caller.resolved);
         let account = || subject.principal.account.and_then(|a| view.account(a).ok());
-        let Some(state) = (if own { Some(&caller.state) } else { account() }) else { return self };
-        let number = state.id().as_u64();
-        if let Some(quarantine) = contained(view, state, &Subject::principal(number, subject), now)
-        {
+        let Some(state) = (if is_caller { Some(&caller.state) } else { account() }) else {
+            return self;
+        };
+        let account_number = state.id().as_u64();
+        if let Some(quarantine) = find_quarantine(
+            view,
+            state,
+            &QuarantineSubject::from_principal(account_number, subject),
+            now,
+        ) {
             self.decision.effect = Effect::ExplicitDeny;
             self.decision.policy_type = None;
             self.decision.statements.clear();
-            self.sentence = Some(sentence(quarantine));
+            self.message = Some(quarantine_message(quarantine));
             self.quarantine = Some(Arc::clone(quarantine));
         }
         self
     }
 }
 
-/// What every request has and a question may leave out: the time, to the second, and that no service of
-/// AWS asks in somebody's name. [`Context::over`] puts it behind a question's own context.
-pub fn general_keys(now: UnixMillis) -> Context {
+/// Returns the condition keys that every request has but a client can omit: the current time, to
+/// the second, and `aws:ViaAWSService` set to false. Use [`Context::over`] to layer a request's own
+/// context on top.
+pub fn default_context_keys(now: UnixMillis) -> Context {
     let seconds = now.0 / 1000;
     Context::default()
         .with("aws:CurrentTime", UnixMillis(seconds * 1000).to_string())
@@ -282,46 +299,47 @@ pub fn general_keys(now: UnixMillis) -> Context {
         .with("aws:ViaAWSService", false)
 }
 
-/// Decides one request. A deny is a result, not an error. The question's context must include
-/// [`general_keys`] for `now`.
+/// Decides one request. A deny is a result, not an error. The request's context must include
+/// [`default_context_keys`] for `now`.
 ///
 /// # Errors
-/// `AccessDenied` if the caller may not ask about the principal; `NoSuchEntity`; `ValidationError`;
-/// `LimitExceeded` if `budget` runs out.
+///
+/// `AccessDenied` if the caller is not allowed to query the principal, `NoSuchEntity`,
+/// `ValidationError`, or `LimitExceeded` if `budget` runs out.
 pub fn decide(
     view: &View,
     caller: &Caller,
-    insight: Insight,
-    question: &Question<'_>,
+    detail: DetailLevel,
+    request: &AuthorizationRequest<'_>,
     now: UnixMillis,
     budget: Budget<'_>,
-) -> Result<Answered, ServiceError> {
-    let subject = subject(view, caller, question, "tidegate:Authorize", now, budget)?;
-    let is_own = Arc::ptr_eq(&subject.0, &caller.resolved);
-    let Verdict { decision, sentence, .. } =
-        evaluation(view, caller, &subject.0, question, now, budget)?.run()?;
-    let answered = Answered::new(view, caller, subject, (decision, sentence), now);
-    let is_redacted = is_own && insight == Insight::YesOrNo;
-    Ok(if is_redacted { answered.without_reasons(question) } else { answered })
+) -> Result<AuthorizationResponse, ServiceError> {
+    let subject = subject(view, caller, request, "tidegate:Authorize", now, budget)?;
+    let is_caller = Arc::ptr_eq(&subject.0, &caller.resolved);
+    let Verdict { decision, message: sentence, .. } =
+        evaluation(view, caller, &subject.0, request, now, budget)?.run()?;
+    let response = AuthorizationResponse::new(view, caller, subject, (decision, sentence), now);
+    let is_redacted = is_caller && detail == DetailLevel::YesOrNo;
+    Ok(if is_redacted { response.without_reasons(request) } else { response })
 }
 
 /// Like [`decide`], with the reasons. The explanation disregards a quarantine of the principal.
-pub fn explain_question(
+pub fn explain_request(
     view: &View,
     caller: &Caller,
-    question: &Question<'_>,
+    request: &AuthorizationRequest<'_>,
     now: UnixMillis,
     budget: Budget<'_>,
-) -> Result<(Answered, Explanation), ServiceError> {
+) -> Result<(AuthorizationResponse, Explanation), ServiceError> {
     let permission = "tidegate:Explain";
-    let subject = subject(view, caller, question, permission, now, budget)?;
+    let subject = subject(view, caller, request, permission, now, budget)?;
     if Arc::ptr_eq(&subject.0, &caller.resolved) {
         check_principal(caller, permission, &caller.resolved, budget)?;
     }
-    let evaluation = evaluation(view, caller, &subject.0, question, now, budget)?;
+    let evaluation = evaluation(view, caller, &subject.0, request, now, budget)?;
     let explanation = Evaluation { is_explained: true, ..evaluation }.run()?.into_explanation();
-    let result = (explanation.decision.clone(), explanation.sentence.clone());
-    Ok((Answered::new(view, caller, subject, result, now), explanation))
+    let result = (explanation.decision.clone(), explanation.message.clone());
+    Ok((AuthorizationResponse::new(view, caller, subject, result, now), explanation))
 }
 
 /// Predicts whether the caller's own request for `action` on `resource` would be allowed, given the
@@ -338,30 +356,31 @@ pub fn predict(
     budget: Budget<'_>,
 ) -> Result<Decision, ServiceError> {
     let context = caller.context.clone();
-    let question = Question { principal: "", shown: None, action, resource, context };
-    Ok(evaluation(view, caller, &caller.resolved, &question, now, budget)?.run()?.decision)
+    let request =
+        AuthorizationRequest { principal: "", token_caller: None, action, resource, context };
+    Ok(evaluation(view, caller, &caller.resolved, &request, now, budget)?.run()?.decision)
 }
 
-/// Validates the action and resource of `question`, and prepares its evaluation.
+/// Validates the request's action and resource, and prepares its evaluation.
 fn evaluation<'a>(
     view: &'a View,
     caller: &'a Caller,
-    subject: &'a Arc<Resolved>,
-    question: &'a Question<'a>,
+    subject: &'a Arc<ResolvedCaller>,
+    request: &'a AuthorizationRequest<'a>,
     now: UnixMillis,
     budget: Budget<'a>,
 ) -> Result<Evaluation<'a>, ServiceError> {
-    let action = Action::parse(question.action).map_err(|e| invalid(e.to_string()))?;
-    check_resource(&action, question.resource, caller)?;
-    let own = Arc::ptr_eq(subject, &caller.resolved).then_some(&caller.reference);
+    let action = Action::parse(request.action).map_err(|e| invalid(e.to_string()))?;
+    check_resource(&action, request.resource, caller)?;
+    let own_credentials = Arc::ptr_eq(subject, &caller.resolved).then_some(&caller.reference);
     Ok(Evaluation {
         view,
         caller,
         subject,
-        credentials: question.shown.as_ref().or(own),
+        credentials: request.token_caller.as_ref().or(own_credentials),
         action,
-        resource: question.resource,
-        context: &question.context,
+        resource: request.resource,
+        context: &request.context,
         now,
         budget,
         is_explained: false,

@@ -1,4 +1,4 @@
-//! One enum of reasons, one table of what each means to a caller.
+//! The service layer's error type and its reasons.
 
 use std::sync::Arc;
 
@@ -7,10 +7,11 @@ use tidegate_model::{Rejection, RejectionKind};
 
 use crate::Denial;
 
-/// Why a request was refused. The numbers are those of `ErrorReason` in `proto/tidegate/common/v1`.
+/// The reason that a request failed. The discriminants match `ErrorReason` in
+/// `proto/tidegate/common/v1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i32)]
-#[expect(missing_docs, reason = "documented one by one in common.proto, whose numbers these are")]
+#[expect(missing_docs, reason = "the variants are documented in common.proto")]
 pub enum Reason {
     MissingAuthenticationToken = 1,
     IncompleteSignature = 2,
@@ -50,7 +51,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// All of them.
+    /// All reasons, in numeric order.
     pub const ALL: [Self; 35] = [
         Self::MissingAuthenticationToken,
         Self::IncompleteSignature,
@@ -89,12 +90,12 @@ impl Reason {
         Self::AccountFenced,
     ];
 
-    /// The reason with this number.
+    /// Returns the reason with the given protobuf number.
     pub fn from_number(number: i32) -> Option<Self> {
         Self::ALL.into_iter().find(|r| *r as i32 == number)
     }
 
-    /// Its name, as `ErrorInfo.reason` has it, and whether trying again can help.
+    /// Returns the name used in `ErrorInfo.reason`, and whether a retry can succeed.
     pub fn row(self) -> (&'static str, bool) {
         match self {
             Self::MissingAuthenticationToken => ("MISSING_AUTHENTICATION_TOKEN", false),
@@ -136,26 +137,26 @@ impl Reason {
     }
 }
 
-/// A refusal. Nothing was changed, but for [`Reason::UnknownOutcome`].
+/// A failed request. Nothing was changed, unless the reason is [`Reason::UnknownOutcome`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ServiceError {
-    /// Why.
+    /// The machine-readable reason.
     pub reason: Reason,
-    /// What to tell the caller.
+    /// The human-readable message.
     pub message: String,
-    /// The same for programs: `ErrorInfo.metadata`, as `common.proto` has it for the reason.
+    /// Entries for `ErrorInfo.metadata`, as `common.proto` defines them for the reason.
     pub details: Vec<(&'static str, String)>,
-    /// The kind of rejection that it came of, which says it finer than the reason; `None`: it came of none.
+    /// The kind of the underlying rejection, if any. It can be more specific than `reason`.
     pub kind: Option<RejectionKind>,
-    /// What was denied, where policies denied it.
+    /// Details of the denial, if policies denied the request.
     pub denial: Option<Arc<Denial>>,
-    /// The asked node may not have heard yet of what was named: the same call may succeed later.
-    pub may_be_behind: bool,
+    /// True if the entity may not have propagated to this node yet, so a retry can succeed.
+    pub may_be_stale: bool,
 }
 
 impl ServiceError {
-    /// A refusal.
+    /// Creates an error without details.
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self {
             reason,
@@ -163,32 +164,32 @@ impl ServiceError {
             details: Vec::new(),
             kind: None,
             denial: None,
-            may_be_behind: false,
+            may_be_stale: false,
         }
     }
 
-    /// The refusal of a view that may be behind.
+    /// Marks the error as possibly caused by a stale view, which makes it retryable.
     #[must_use]
-    pub fn behind(mut self) -> Self {
-        self.may_be_behind = true;
+    pub fn possibly_stale(mut self) -> Self {
+        self.may_be_stale = true;
         self
     }
 
-    /// Trying again can help.
-    pub fn retryable(&self) -> bool {
-        self.may_be_behind || self.reason.row().1
+    /// Returns true if a retry can succeed.
+    pub fn is_retryable(&self) -> bool {
+        self.may_be_stale || self.reason.row().1
     }
 
-    /// The refusal with one more detail.
+    /// Adds a metadata entry.
     #[must_use]
-    pub fn with(mut self, key: &'static str, value: impl core::fmt::Display) -> Self {
+    pub fn with_detail(mut self, key: &'static str, value: impl core::fmt::Display) -> Self {
         self.details.push((key, value.to_string()));
         self
     }
 
-    /// The refusal with what was denied.
+    /// Attaches the details of a policy denial.
     #[must_use]
-    pub fn denying(mut self, denial: Denial) -> Self {
+    pub fn with_denial(mut self, denial: Denial) -> Self {
         self.denial = Some(Arc::new(denial));
         self
     }
@@ -253,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_names_are_each_their_own() {
+    fn numbers_and_names_are_unique() {
         assert!(Reason::ALL.is_sorted_by_key(|r| *r as i32));
         for reason in Reason::ALL {
             assert_eq!(Reason::from_number(reason as i32), Some(reason));

@@ -1,4 +1,5 @@
-//! Sessions of roles for those for whom an identity provider speaks: nobody of the cluster asks, and the role's trust policy alone decides.
+//! Role sessions for identities that an external provider has authenticated. There is no IAM
+//! caller, so only the role's trust policy is evaluated.
 
 use tidegate_authn::{
     ClusterKey, FederatedIdentity, SessionAttributes, SessionFederation, SessionKind, SessionTag,
@@ -6,9 +7,9 @@ use tidegate_authn::{
 use tidegate_model::{
     AccountState, CallerRef,
     command::ContextEntry,
-    federation::{Federation, values},
+    federation::{Federation, to_condition_value},
+    node_local::QuarantineSubject,
     record::Tag,
-    region::Subject,
 };
 use tidegate_policy::{
     AccountId, Action, Arn, Context, PolicySet, Principal, Request, UnixMillis, WorkLimit,
@@ -18,45 +19,45 @@ use tidegate_policy::{
 use crate::{
     AssumedRole, Reason, ServiceError, View,
     authenticate::ENFORCEMENT_STEPS,
-    standing::{check_standing, contained, refusal},
+    quarantine_status::{check_caller_status, find_quarantine, quarantine_error},
     sts::{
-        Issued, Order, SESSION_SECONDS_MIN, check_policies, check_session_name, describe,
-        facts_of_role, good_from, issue, lineage_of,
+        IssuedSession, SESSION_SECONDS_MIN, SessionSpec, add_session_context_keys, check_policies,
+        check_session_name, issue, lineage_of, min_issue_time, role_facts,
     },
 };
 
-/// How long a session lasts whose length nobody said, in seconds (AWS).
-const SECONDS_DEFAULT: u32 = 3_600;
+/// Default session duration, as in AWS.
+const DEFAULT_DURATION_SECONDS: u32 = 3_600;
 
-/// An identity that was verified, and through which door it came.
+/// A verified identity and the provider that asserted it.
 #[derive(Clone, Copy, Debug)]
-pub struct Vouched<'a> {
+pub struct ProviderAssertion<'a> {
     /// `sts:AssumeRoleWithWebIdentity` or `sts:AssumeRoleWithSAML`.
     pub action: &'static str,
     /// ARN of the provider.
     pub provider: &'a str,
-    /// What it said.
+    /// The identity that the provider asserted.
     pub identity: &'a FederatedIdentity,
-    /// The longest session that it allows, in seconds.
+    /// The maximum session duration that the provider allows, in seconds.
     pub seconds_max: Option<u32>,
-    /// When it says that the session must end.
-    pub until: Option<UnixMillis>,
-    /// Who asked for the token, where this cluster gave it.
-    pub behind: Option<&'a CallerRef>,
+    /// The time by which the provider requires the session to end.
+    pub not_after: Option<UnixMillis>,
+    /// The caller that requested the token, if this cluster issued it.
+    pub requester: Option<&'a CallerRef>,
 }
 
-/// Asks for a session of a role.
+/// A request to assume a role with a federated identity.
 #[derive(Clone, Debug)]
 pub struct AssumeFederated<'a> {
-    /// The role.
+    /// The ARN of the role to assume.
     pub role_arn: &'a str,
     /// The session's name.
     pub session_name: &'a str,
-    /// How long, in seconds; 0: nobody said.
+    /// The requested duration in seconds; 0 for the default.
     pub duration_seconds: u32,
     /// Session policies, as JSON.
     pub policies: Vec<String>,
-    /// Condition keys that the node knows of the call.
+    /// The request's condition keys.
     pub context: Context,
 }
 
@@ -64,32 +65,32 @@ fn invalid(message: impl Into<String>) -> ServiceError {
     ServiceError::new(Reason::ValidationError, message)
 }
 
-/// What a session's token says of its provider, as it stands in the log.
-pub(crate) fn in_log(sealed: SessionFederation) -> Federation {
+/// Converts a session token's provider details to the form recorded in the Raft log.
+pub(crate) fn to_log_record(sealed: SessionFederation) -> Federation {
     let key = |k: tidegate_authn::FederationKey| ContextEntry { key: k.key, values: k.values };
     Federation { provider: sealed.provider, keys: sealed.keys.into_iter().map(key).collect() }
 }
 
-/// The condition keys under which the trust policy is asked.
-fn asked(request: &AssumeFederated<'_>, identity: &FederatedIdentity) -> Context {
+/// Returns the condition keys for evaluating the trust policy.
+fn trust_context(request: &AssumeFederated<'_>, identity: &FederatedIdentity) -> Context {
     let mut context = request.context.clone().with("sts:RoleSessionName", request.session_name);
     let tag = |(key, value): &(String, String)| Tag { key: key.clone(), value: value.clone() };
     let tags: Vec<Tag> = identity.tags.iter().map(tag).collect();
     let source = identity.source_identity.as_deref().unwrap_or_default();
-    describe(&mut context, &tags, &identity.transitive_tag_keys, source);
-    for (key, all) in identity.claims.iter() {
-        context.insert_claim(key, values(all));
+    add_session_context_keys(&mut context, &tags, &identity.transitive_tag_keys, source);
+    for (key, claim_values) in identity.claims.iter() {
+        context.insert_claim(key, to_condition_value(claim_values));
     }
     context
 }
 
-/// What the session knows of how it was made.
+/// Returns the session's tags and source identity.
 fn attributes(identity: &FederatedIdentity) -> SessionAttributes {
-    let transitive = |key: &String| identity.transitive_tag_keys.contains(key);
+    let is_transitive = |key: &String| identity.transitive_tag_keys.contains(key);
     let tag = |(key, value): &(String, String)| SessionTag {
         key: key.clone(),
         value: value.clone(),
-        transitive: transitive(key),
+        transitive: is_transitive(key),
     };
     SessionAttributes {
         tags: identity.tags.iter().map(tag).collect(),
@@ -98,18 +99,18 @@ fn attributes(identity: &FederatedIdentity) -> SessionAttributes {
     }
 }
 
-/// How long the session lasts, in milliseconds: what was asked for, within what the role and the provider allow.
-fn millis(
+/// Returns the requested duration, checked against the limits of the role and the provider.
+fn session_duration_ms(
     request: &AssumeFederated<'_>,
-    vouched: &Vouched<'_>,
+    assertion: &ProviderAssertion<'_>,
     role_max: u32,
     now: UnixMillis,
 ) -> Result<u64, ServiceError> {
-    let seconds = match (request.duration_seconds, vouched.seconds_max) {
-        (0, None) => SECONDS_DEFAULT,
+    let seconds = match (request.duration_seconds, assertion.seconds_max) {
+        (0, None) => DEFAULT_DURATION_SECONDS,
         (0, Some(allowed)) => allowed,
-        // The shorter one counts (AWS, `AssumeRoleWithSAML`).
-        (asked, allowed) => asked.min(allowed.unwrap_or(asked)),
+        // The shorter duration applies (AWS, `AssumeRoleWithSAML`).
+        (requested, allowed) => requested.min(allowed.unwrap_or(requested)),
     };
     if seconds < SESSION_SECONDS_MIN {
         return Err(invalid(format!(
@@ -121,31 +122,33 @@ fn millis(
             "The requested DurationSeconds exceeds the MaxSessionDuration set for this role.",
         ));
     }
-    let asked = u64::from(seconds) * 1000;
-    Ok(vouched.until.map_or(asked, |until| asked.min(until.0.saturating_sub(now.0))))
+    let requested = u64::from(seconds) * 1000;
+    Ok(assertion.not_after.map_or(requested, |until| requested.min(until.0.saturating_sub(now.0))))
 }
 
-/// By whom a session comes to be that somebody begins with a token of this cluster. Whoever asked for the token must still be good.
-fn descent(
+/// Returns the lineage of a session created with a token that this cluster issued. The caller that
+/// requested the token must still be valid.
+fn requester_lineage(
     view: &View,
-    behind: &CallerRef,
+    requester: &CallerRef,
     state: &AccountState,
     now: UnixMillis,
 ) -> Result<Vec<String>, ServiceError> {
     let home =
-        view.account(AccountId::from_u64(behind.account).map_err(|e| invalid(e.to_string()))?)?;
-    let resolved = home.resolve(behind, now.0)?;
-    check_standing(view, home, behind, &resolved, now)?;
-    lineage_of(&Subject::caller(behind, &resolved), state.id().as_u64())
+        view.account(AccountId::from_u64(requester.account).map_err(|e| invalid(e.to_string()))?)?;
+    let resolved = home.resolve(requester, now.0)?;
+    check_caller_status(view, home, requester, &resolved, now)?;
+    lineage_of(&QuarantineSubject::from_caller(requester, &resolved), state.id().as_u64())
 }
 
-/// Gives somebody for whom a provider vouches a session of a role of the provider's account, when the role's trust policy allows it. Tags and
-/// a source identity that come along need `sts:TagSession` and `sts:SetSourceIdentity` there.
+/// Issues a session for a role in the provider's account if the role's trust policy allows it.
+/// Session tags and a source identity also require `sts:TagSession` and `sts:SetSourceIdentity`.
 ///
-/// Who may not is told the same whether there is such a role or not.
+/// A denied request gets the same error whether or not the role exists.
+#[expect(clippy::too_many_lines, reason = "a linear sequence of steps")]
 pub fn assume_federated(
     view: &View,
-    vouched: &Vouched<'_>,
+    assertion: &ProviderAssertion<'_>,
     request: &AssumeFederated<'_>,
     now: UnixMillis,
     entropy: &mut dyn FnMut(&mut [u8]),
@@ -157,67 +160,72 @@ pub fn assume_federated(
     let denied = |action: &str| {
         ServiceError::new(Reason::AccessDenied, format!("Not authorized to perform {action}"))
     };
-    let refused = || denied(vouched.action);
-    let own = Arn::parse(vouched.provider).ok().and_then(|p| p.account_id());
-    let account = arn.account_id().filter(|a| Some(a) == own.as_ref()).ok_or_else(refused)?;
-    let state = view.account(account).map_err(|_| refused())?;
-    let role = arn.resource().rsplit('/').next().and_then(|n| state.role(n)).ok_or_else(refused)?;
+    let access_denied = || denied(assertion.action);
+    let provider_account = Arn::parse(assertion.provider).ok().and_then(|p| p.account_id());
+    let account = arn
+        .account_id()
+        .filter(|a| Some(a) == provider_account.as_ref())
+        .ok_or_else(access_denied)?;
+    let state = view.account(account).map_err(|_| access_denied())?;
+    let role =
+        arn.resource().rsplit('/').next().and_then(|n| state.role(n)).ok_or_else(access_denied)?;
     let role_arn = state.arn(tidegate_model::EntityKind::Role, &role.value.path, &role.value.name);
     if role_arn != request.role_arn {
-        return Err(refused());
+        return Err(access_denied());
     }
-    let trust = state.trust(&role.value.name).ok_or_else(refused)?;
+    let trust = state.trust(&role.value.name).ok_or_else(access_denied)?;
     let set = PolicySet { resource: Some(trust), ..PolicySet::default() };
-    let principal = Principal::federated(vouched.provider);
-    let mut context = asked(request, vouched.identity);
-    let facts = facts_of_role(view, &role.value, &mut context);
-    let needed = [
-        Some(vouched.action),
-        (!vouched.identity.tags.is_empty()).then_some("sts:TagSession"),
-        vouched.identity.source_identity.is_some().then_some("sts:SetSourceIdentity"),
+    let principal = Principal::federated(assertion.provider);
+    let mut context = trust_context(request, assertion.identity);
+    let facts = role_facts(view, &role.value, &mut context);
+    let required = [
+        Some(assertion.action),
+        (!assertion.identity.tags.is_empty()).then_some("sts:TagSession"),
+        assertion.identity.source_identity.is_some().then_some("sts:SetSourceIdentity"),
     ];
     let limit = WorkLimit::new(ENFORCEMENT_STEPS);
-    for action in needed.into_iter().flatten() {
+    for action in required.into_iter().flatten() {
         let parsed = Action::parse(action).map_err(|e| invalid(e.to_string()))?;
-        let question = Request {
+        let trust_request = Request {
             resource_facts: Some(&facts),
             budget: limit.budget(),
             ..Request::new(&principal, &parsed, &role_arn, &context)
         };
-        let decision = authorize(&set, &question);
+        let decision = authorize(&set, &trust_request);
         limit.budget().check()?;
         if !decision.is_allowed() {
             return Err(denied(action));
         }
     }
-    let millis = millis(request, vouched, role.value.session_seconds_max, now)?;
-    let of_role = Subject {
+    let duration_ms = session_duration_ms(request, assertion, role.value.session_seconds_max, now)?;
+    let role_subject = QuarantineSubject {
         account: account.as_u64(),
-        root: false,
+        is_root: false,
         entity: &role.value.id,
         access_key: "",
         lineage: &[],
     };
-    if let Some(quarantine) = contained(view, state, &of_role, now) {
-        return Err(refusal(quarantine));
+    if let Some(quarantine) = find_quarantine(view, state, &role_subject, now) {
+        return Err(quarantine_error(quarantine));
     }
     check_policies(&request.policies)?;
-    let lineage =
-        vouched.behind.map_or(Ok(Vec::new()), |behind| descent(view, behind, state, now))?;
-    let order = Order {
+    let lineage = assertion
+        .requester
+        .map_or(Ok(Vec::new()), |requester| requester_lineage(view, requester, state, now))?;
+    let spec = SessionSpec {
         kind: SessionKind::Role,
         account: account.as_u64(),
         entity: role.value.id.clone(),
         name: name.to_owned(),
         issued: now.0,
-        good_from: good_from(view, state, &role.value.id, now),
-        expires: now.0 + millis,
+        min_issue_time: min_issue_time(view, state, &role.value.id, now),
+        expires: now.0 + duration_ms,
         policies: (!request.policies.is_empty()).then(|| request.policies.clone()),
         lineage,
-        attributes: attributes(vouched.identity),
-        federation: Some(SessionFederation::new(vouched.provider, vouched.identity)),
+        attributes: attributes(assertion.identity),
+        federation: Some(SessionFederation::new(assertion.provider, assertion.identity)),
     };
-    let Issued { session, token } = issue(view, order, entropy, key)?;
+    let IssuedSession { session, token } = issue(view, spec, entropy, key)?;
     let partition = state.partition();
     let arn = format!("arn:{partition}:sts::{account}:assumed-role/{}/{name}", role.value.name);
     Ok(AssumedRole { session, arn, token })

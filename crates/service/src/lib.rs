@@ -1,55 +1,69 @@
-//! What a node answers: authentication against a view, decisions, tokens, and one table of errors.
+//! Tidegate's request logic, free of I/O: authentication, authorization decisions, STS and
+//! quarantines.
 //!
-//! The one idea: every answer is a function of (view, caller, request, time). The view is immutable and says at which positions it
-//! stands, so an answer can say how fresh it was.
+//! Every result is a pure function of a [`View`], a [`Caller`], the request and the time. A view is
+//! an immutable snapshot of replicated state that knows its log positions, so a response can report
+//! how fresh it is with a consistency [`Token`].
+//!
+//! - [`authenticate()`] maps a signed request to a [`Caller`], and [`check`] enforces the caller's
+//!   permissions.
+//! - [`decide()`] evaluates authorization requests on behalf of other services.
+//! - [`assume_role`] and the other STS functions issue temporary credentials.
+//! - [`ServiceError`] and its [`Reason`] are the error type that front ends map to their protocols.
+//!
+//! Functions that change state only validate the request and return the record to write; the caller
+//! persists it.
 
 mod authenticate;
+mod caller_token;
 mod check_log;
-mod contain;
+mod claims;
 mod decide;
 mod denial;
 mod error;
 mod federation;
 #[cfg(test)]
 mod golden;
-mod judge;
-mod remaining;
+mod quarantine;
+mod quarantine_status;
+mod residual_access;
 mod session_rules;
-mod shown;
 pub mod sign_in;
-mod standing;
 mod sts;
 mod token;
 mod trusted;
 mod view;
 
-pub use authenticate::{Caller, authenticate, check, check_needs, unknown_key};
+pub use authenticate::{Caller, authenticate, check, check_permissions, unknown_key_error};
+pub use caller_token::{open_caller_token, seal_caller_token};
 pub use check_log::{CheckLog, PermissionCheck};
-pub use contain::{
-    Contain, Named, account_arn, check_foreign_lift, check_list, is_operator, lift, quarantine,
-    quarantines, void_sessions,
-};
+pub use claims::claim_validator;
 pub use decide::{
-    Answered, Insight, QUESTIONS_MAX, Question, decide, explain_question, general_keys, insight,
-    other_account, predict,
+    AuthorizationRequest, AuthorizationResponse, BATCH_REQUESTS_MAX, DetailLevel, decide,
+    default_context_keys, detail_level, explain_request, other_account, predict,
 };
 pub use denial::{AUTHORIZATION_MESSAGE_MAX, Denial, decode_authorization_message};
 pub use error::{Reason, ServiceError};
-pub use federation::{AssumeFederated, Vouched, assume_federated};
-pub use judge::judge;
-pub use remaining::{REMAINING_MAX, Remaining, remaining};
+pub use federation::{AssumeFederated, ProviderAssertion, assume_federated};
+pub use quarantine::{
+    QuarantineRequest, QuarantineTarget, account_arn, check_foreign_lift, check_list, is_operator,
+    lift, list_quarantines, quarantine, revoke_sessions_before,
+};
+pub use quarantine_status::{
+    check_caller_status, creators_in_account, quarantine_deny_policy, quarantine_error,
+};
+pub use residual_access::{RESIDUAL_ACCESS_MAX, ResidualAccess, residual_access};
 pub use session_rules::check_session;
-pub use shown::{show, shown};
-pub use standing::{check_standing, denial_of_contained, makers_across, refusal};
 pub use sts::{
-    AssumeRole, AssumeRoot, AssumedRole, GetFederationToken, InstanceCredentials, Issued,
-    assume_role, assume_root, check_may_assume, check_tags, describe, get_federation_token,
-    get_session_token, instance_credentials,
+    AssumeRole, AssumeRoot, AssumedRole, GetFederationToken, InstanceCredentials, IssuedSession,
+    add_session_context_keys, assume_role, assume_root, check_can_assume_roles, check_tags,
+    get_federation_token, get_session_token, instance_credentials,
 };
 pub use tidegate_model::RejectionKind;
 pub use token::{TOKEN_POSITIONS_MAX, Token};
-pub use trusted::{find_principals, shown_role, shown_trust};
+pub use trusted::{display_role, display_trust_policy, find_principals};
 pub use view::View;
 
-/// A node says this of itself while nothing may be decided from its store.
-pub const STORE_LACKS: &str = "has a new store, or an older copy, and hears first what that lacks";
+/// The status that a node reports while its store is too incomplete to serve decisions.
+pub const STORE_CATCHING_UP: &str =
+    "has a new store, or an older copy, and hears first what that lacks";

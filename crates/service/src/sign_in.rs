@@ -1,42 +1,43 @@
-//! The credentials of people who have signed in. They are sessions like those of STS, so every door
-//! checks them as it checks the others.
+//! Credentials for console users. They are ordinary STS-style sessions, so every front end
+//! validates them the same way.
 
 use std::sync::Arc;
 
 use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind, SigningKeyCache};
 use tidegate_model::{
     AccountState,
-    region::{ROOT_ENTITY, Subject},
-    sign_in::SIGNED_IN_MILLIS_MAX,
+    node_local::{QuarantineSubject, ROOT_ENTITY},
+    sign_in::SIGN_IN_SESSION_MILLIS_MAX,
 };
 use tidegate_policy::{AccountId, Context, UnixMillis};
 
 use crate::{
     Caller, Reason, ServiceError, View,
-    authenticate::{check_issuer, reference_of},
-    check_standing, refusal,
-    standing::contained,
-    sts::{Order, issue},
+    authenticate::{caller_ref_from_session, check_issuer},
+    check_caller_status, quarantine_error,
+    quarantine_status::find_quarantine,
+    sts::{SessionSpec, issue},
 };
 
-/// Refuses a user who is quarantined. `entity` is her unique id, or `root`.
-pub fn check_free(
+/// Rejects a quarantined user. `entity` is the user's unique id, or `root`.
+pub fn check_not_quarantined(
     view: &View,
     state: &AccountState,
     entity: &str,
     now: UnixMillis,
 ) -> Result<(), ServiceError> {
-    let subject = Subject {
+    let subject = QuarantineSubject {
         account: state.id().as_u64(),
-        root: entity == ROOT_ENTITY,
+        is_root: entity == ROOT_ENTITY,
         entity,
         access_key: "",
         lineage: &[],
     };
-    contained(view, state, &subject, now).map_or(Ok(()), |quarantine| Err(refusal(quarantine)))
+    find_quarantine(view, state, &subject, now)
+        .map_or(Ok(()), |quarantine| Err(quarantine_error(quarantine)))
 }
 
-/// Makes the credentials of a user who signs in at `now`.
+/// Issues credentials for a user who signs in at `now`.
 pub fn credentials(
     view: &View,
     account: AccountId,
@@ -46,14 +47,14 @@ pub fn credentials(
     entropy: &mut dyn FnMut(&mut [u8]),
     key: &ClusterKey,
 ) -> Result<Session, ServiceError> {
-    let order = Order {
+    let spec = SessionSpec {
         kind: SessionKind::User,
         account: account.as_u64(),
         entity: if entity == ROOT_ENTITY { String::new() } else { entity.to_owned() },
         name: String::new(),
         issued: now.0,
-        good_from: 0,
-        expires: now.0 + SIGNED_IN_MILLIS_MAX,
+        min_issue_time: 0,
+        expires: now.0 + SIGN_IN_SESSION_MILLIS_MAX,
         policies: None,
         lineage: Vec::new(),
         attributes: SessionAttributes {
@@ -62,24 +63,24 @@ pub fn credentials(
         },
         federation: None,
     };
-    issue(view, order, entropy, key).map(|issued| issued.session)
+    issue(view, spec, entropy, key).map(|issued| issued.session)
 }
 
-/// Opens a session token that the account's own records hold, and checks the node that signed it.
-/// [`caller`] checks its end.
+/// Opens a session token stored in the account's own records and verifies the node that signed it.
+/// Expiration is checked by [`caller`].
 pub fn open(
     view: &View,
     key: &ClusterKey,
     cache: &SigningKeyCache,
     token: &str,
 ) -> Result<Session, ServiceError> {
-    let (session, issued) = Session::open_issued(key, token, 0)
+    let (session, issued) = Session::open_with_issuer(key, token, 0)
         .map_err(|e| ServiceError::new(Reason::InvalidClientTokenId, e.to_string()))?;
     check_issuer(view, key.node(), cache, &session, issued.as_ref())?;
     Ok(session)
 }
 
-/// The caller of proven credentials, unless they have ended or are quarantined.
+/// Returns the caller for a verified session, unless it has expired or is quarantined.
 pub fn caller(
     view: &View,
     session: &Session,
@@ -89,9 +90,9 @@ pub fn caller(
     let account = AccountId::from_u64(session.account)
         .map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
     let (state, group) = (Arc::clone(view.account(account)?), view.group_of(account)?);
-    let reference = reference_of(session.clone());
+    let reference = caller_ref_from_session(session.clone());
     let resolved = state.resolve(&reference, now.0)?;
-    check_standing(view, &state, &reference, &resolved, now)?;
+    check_caller_status(view, &state, &reference, &resolved, now)?;
     let organization = view.organization();
     Ok(Caller { reference, account, group, state, resolved, context, organization, checks: None })
 }

@@ -1,4 +1,5 @@
-//! Sessions, issued at any node: those of roles here, those that users ask for themselves in a file of their own.
+//! STS: issues temporary credentials at any node. `AssumeRole` is here; the other operations are in
+//! submodules.
 
 mod assume_root;
 mod attributes;
@@ -13,8 +14,8 @@ use tidegate_authn::{ClusterKey, Session, SessionKind};
 use tidegate_model::{
     AccountState,
     command::caller_kind,
+    node_local::{CLOCK_SKEW_MAX_MILLIS, QuarantineSubject, revoked_before},
     record::{Role, Tag},
-    region::{CLOCK_SKEW_MAX_MILLIS, Subject, void_before},
 };
 use tidegate_policy::{
     Action, Arn, Context, Principal, PrincipalKind, Request, ResourceFacts, SessionContext,
@@ -24,58 +25,61 @@ use tidegate_policy::{
 use self::trust::{CROSS_ACCOUNT_STEPS, TargetRole, TrustCheck, is_granted, required_actions};
 pub use self::{
     assume_root::{AssumeRoot, assume_root},
-    attributes::{check_tags, describe},
+    attributes::{add_session_context_keys, check_tags},
     instance::{InstanceCredentials, instance_credentials},
-    issue::Issued,
+    issue::IssuedSession,
     user::{GetFederationToken, get_federation_token, get_session_token},
 };
 pub(crate) use self::{
     assume_root::{check_root_target, find_task},
     attributes::attributes,
-    issue::{Order, check_policies, issue},
+    issue::{SessionSpec, check_policies, issue},
 };
 use crate::{
-    Caller, Denial, Reason, ServiceError, View, authenticate::ENFORCEMENT_STEPS, check_standing,
-    judge, standing::lineage_across,
+    Caller, Denial, Reason, ServiceError, View, authenticate::ENFORCEMENT_STEPS,
+    check_caller_status, claim_validator, quarantine_status::rebase_lineage,
 };
 
-/// Asks for a session of a role.
+/// The parameters of `AssumeRole`.
 #[derive(Clone, Debug, Default)]
 pub struct AssumeRole {
-    /// The role.
+    /// The ARN of the role to assume.
     pub role_arn: String,
     /// The session's name.
     pub session_name: String,
-    /// How long, in seconds; 0: an hour.
+    /// The duration in seconds; 0 means one hour.
     pub duration_seconds: u32,
     /// Session policies, as JSON.
     pub policies: Vec<String>,
-    /// Tags of the session.
+    /// Session tags.
     pub tags: Vec<Tag>,
-    /// Keys of the tags that sessions made from this one have too.
+    /// Keys of the tags that chained sessions inherit.
     pub transitive_tag_keys: Vec<String>,
-    /// The name that sticks to the session and to all made from it; empty: none, or the one that the caller's session has.
+    /// The source identity, which chained sessions inherit. If empty, that of the caller's session
+    /// is used.
     pub source_identity: String,
-    /// What the owner of the role and the caller have agreed on; empty: nothing.
+    /// The external id agreed with the role's owner; empty if none.
     pub external_id: String,
-    /// When the caller gave a code of its MFA device for this, in milliseconds since the Unix epoch.
+    /// When the caller's MFA code for this request was verified, in milliseconds since the Unix
+    /// epoch.
     pub mfa_at: Option<u64>,
 }
 
-/// A session and its token.
+/// A role session and its token.
 #[derive(Clone, Debug)]
 pub struct AssumedRole {
     /// The session.
     pub session: Session,
-    /// Its ARN.
+    /// The assumed-role ARN.
     pub arn: String,
-    /// What goes with every call.
+    /// The session token.
     pub token: String,
 }
 
 const CHAINED_SECONDS_MAX: u32 = 3_600;
 pub(crate) const SESSION_SECONDS_MIN: u32 = 900;
-/// Names in a session's lineage: fifteen roles assumed one from the other. All of them stand in its token.
+/// Maximum number of entries in a session's lineage, enough for a chain of fifteen roles. All
+/// entries are stored in the token.
 const LINEAGE_MAX: usize = 32;
 
 fn invalid(message: impl Into<String>) -> ServiceError {
@@ -95,9 +99,9 @@ pub(crate) fn check_session_name(name: &str) -> Result<(), ServiceError> {
 /// Returns the caller's principal, with the MFA code that came with the request.
 fn principal_with_mfa(caller: &Caller, mfa_at: Option<u64>, now: UnixMillis) -> Principal {
     let mut principal = caller.resolved.principal.clone();
-    if let Some(at) = mfa_at {
+    if let Some(mfa_time) = mfa_at {
         let session = principal.session.as_deref().cloned().unwrap_or_default();
-        let age = Duration::from_millis(now.0.saturating_sub(at));
+        let age = Duration::from_millis(now.0.saturating_sub(mfa_time));
         principal.session = Some(Arc::new(SessionContext::with_mfa(session, age)));
     }
     principal
@@ -123,24 +127,28 @@ fn enforce(
         return Ok(());
     }
     let error = denied(&request.principal.arn, action, request.resource);
-    Err(error.denying(Denial::new(&request, &decision)))
+    Err(error.with_denial(Denial::new(&request, &decision)))
 }
 
-/// A refusal that tells nothing of the role, not even whether it is there: of roles of other accounts,
-/// and of what is no role.
-fn unexplained(caller: &Caller, request: &AssumeRole, action: &str) -> ServiceError {
+/// Returns a denial that reveals nothing about the role, not even whether it exists. Used for
+/// missing roles and roles in other accounts.
+fn opaque_denial(caller: &Caller, request: &AssumeRole, action: &str) -> ServiceError {
     let principal = &caller.resolved.principal;
     let error = denied(&principal.arn, action, &request.role_arn);
     let Ok(action) = Action::parse(action) else { return error };
     let context = caller.context.clone().with("sts:RoleSessionName", &*request.session_name);
     let limit = WorkLimit::new(ENFORCEMENT_STEPS);
-    let asked = Request {
+    let policy_request = Request {
         organization: caller.organization.as_deref(),
         budget: limit.budget(),
         ..Request::new(principal, &action, &request.role_arn, &context)
     };
-    let own = authorize(&caller.resolved.policies, &asked);
-    if limit.budget().is_exhausted() { error } else { error.denying(Denial::new(&asked, &own)) }
+    let decision = authorize(&caller.resolved.policies, &policy_request);
+    if limit.budget().is_exhausted() {
+        error
+    } else {
+        error.with_denial(Denial::new(&policy_request, &decision))
+    }
 }
 
 fn denied(caller: &str, action: &str, role: &str) -> ServiceError {
@@ -149,15 +157,16 @@ fn denied(caller: &str, action: &str, role: &str) -> ServiceError {
     ServiceError::new(Reason::AccessDenied, message)
 }
 
-/// Refuses a root user, as AWS does: what it may do is its account's, so a role would take nothing from it.
+/// Rejects the root user, as AWS does.
 ///
 /// # Errors
-/// The caller is a root user.
-pub fn check_may_assume(caller: &Caller) -> Result<(), ServiceError> {
+///
+/// `AccessDenied` if the caller is a root user.
+pub fn check_can_assume_roles(caller: &Caller) -> Result<(), ServiceError> {
     check_not_root(&caller.resolved.principal)
 }
 
-/// Like [`check_may_assume`], for any principal.
+/// Like [`check_can_assume_roles`], for any principal.
 pub(crate) fn check_not_root(principal: &Principal) -> Result<(), ServiceError> {
     if principal.kind != PrincipalKind::Root {
         return Ok(());
@@ -166,30 +175,31 @@ pub(crate) fn check_not_root(principal: &Principal) -> Result<(), ServiceError> 
     Err(ServiceError::new(Reason::AccessDenied, message))
 }
 
-/// How long the session lasts, in seconds.
-fn seconds(caller: &Caller, asked: u32, role: &Role) -> Result<u32, ServiceError> {
-    let seconds = if asked == 0 { CHAINED_SECONDS_MAX } else { asked };
-    if seconds < SESSION_SECONDS_MIN {
+/// Validates the requested session duration and applies the default.
+fn session_seconds(caller: &Caller, requested: u32, role: &Role) -> Result<u32, ServiceError> {
+    let duration_seconds = if requested == 0 { CHAINED_SECONDS_MAX } else { requested };
+    if duration_seconds < SESSION_SECONDS_MIN {
         return Err(invalid(format!(
-            "a session of {seconds} seconds is shorter than {SESSION_SECONDS_MIN}"
+            "a session of {duration_seconds} seconds is shorter than {SESSION_SECONDS_MIN}"
         )));
     }
-    // Roles that are assumed one from the other.
-    if caller.reference.kind == caller_kind::SESSION && seconds > CHAINED_SECONDS_MAX {
+    // Role chaining.
+    if caller.reference.kind == caller_kind::SESSION && duration_seconds > CHAINED_SECONDS_MAX {
         return Err(invalid(
             "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining.",
         ));
     }
-    if seconds > role.session_seconds_max {
+    if duration_seconds > role.session_seconds_max {
         return Err(invalid(
             "The requested DurationSeconds exceeds the MaxSessionDuration set for this role.",
         ));
     }
-    Ok(seconds)
+    Ok(duration_seconds)
 }
 
-/// Gives the caller a session of a role, when the role's trust policy and, unless that is of the same account and names the caller itself, the
-/// caller's own policies allow it.
+/// Issues a role session. The role's trust policy must allow it. The caller's own policies must
+/// also allow it, unless the role is in the same account and its trust policy names the caller
+/// directly.
 pub fn assume_role(
     view: &View,
     caller: &Caller,
@@ -198,55 +208,57 @@ pub fn assume_role(
     entropy: &mut dyn FnMut(&mut [u8]),
     key: &ClusterKey,
 ) -> Result<AssumedRole, ServiceError> {
-    check_may_assume(caller)?;
-    let no_arn = |_| invalid(format!("{} is invalid", request.role_arn));
-    Arn::parse(&request.role_arn).map_err(no_arn)?;
+    check_can_assume_roles(caller)?;
+    let invalid_arn = |_| invalid(format!("{} is invalid", request.role_arn));
+    Arn::parse(&request.role_arn).map_err(invalid_arn)?;
     let name = request.session_name.as_str();
     check_session_name(name)?;
     let (tags, transitive) = (&request.tags, &request.transitive_tag_keys);
     let attributes = attributes(&caller.reference, tags, transitive, &request.source_identity)?;
     let principal = principal_with_mfa(caller, request.mfa_at, now);
     let target = TargetRole::find(view, caller.account, &principal, &request.role_arn)?
-        .ok_or_else(|| unexplained(caller, request, "sts:AssumeRole"))?;
+        .ok_or_else(|| opaque_denial(caller, request, "sts:AssumeRole"))?;
     let (state, role, account) = (target.state, target.role, target.state.id());
     let mut context = caller.context.clone().with("sts:RoleSessionName", name);
     if !request.external_id.is_empty() {
         context.insert("sts:ExternalId", request.external_id.as_str());
     }
-    describe(&mut context, tags, transitive, &attributes.source_identity);
+    add_session_context_keys(&mut context, tags, transitive, &attributes.source_identity);
     let organization = caller.organization.clone();
     let trust = target.check(&principal, &caller.resolved.policies, context, organization);
-    let is_own = account == caller.account;
-    let steps = if is_own { ENFORCEMENT_STEPS } else { u64::from(CROSS_ACCOUNT_STEPS) };
+    let is_same_account = account == caller.account;
+    let steps = if is_same_account { ENFORCEMENT_STEPS } else { u64::from(CROSS_ACCOUNT_STEPS) };
     for action in required_actions(&attributes) {
         // The caller's audit record reveals nothing about another account's trust policy.
-        enforce(&trust, action, steps, caller.checks.as_ref().filter(|_| is_own))
-            .map_err(|error| if is_own { error } else { unexplained(caller, request, action) })?;
+        enforce(&trust, action, steps, caller.checks.as_ref().filter(|_| is_same_account))
+            .map_err(|error| {
+                if is_same_account { error } else { opaque_denial(caller, request, action) }
+            })?;
     }
-    let seconds = seconds(caller, request.duration_seconds, role)?;
-    let lineage = may_begin(view, caller, &target, now)?;
+    let duration_seconds = session_seconds(caller, request.duration_seconds, role)?;
+    let lineage = checked_lineage(view, caller, &target, now)?;
     check_policies(&request.policies)?;
-    let order = Order {
+    let spec = SessionSpec {
         kind: SessionKind::Role,
         account: account.as_u64(),
         entity: role.id.clone(),
         name: name.to_owned(),
         issued: now.0,
-        good_from: good_from(view, state, &role.id, now),
-        expires: now.0 + u64::from(seconds) * 1000,
+        min_issue_time: min_issue_time(view, state, &role.id, now),
+        expires: now.0 + u64::from(duration_seconds) * 1000,
         policies: (!request.policies.is_empty()).then(|| request.policies.clone()),
         lineage,
         attributes,
         federation: None,
     };
-    let Issued { session, token } = issue(view, order, entropy, key)?;
+    let IssuedSession { session, token } = issue(view, spec, entropy, key)?;
     let partition = state.partition();
     let arn = format!("arn:{partition}:sts::{account}:assumed-role/{}/{name}", role.name);
     Ok(AssumedRole { session, arn, token })
 }
 
-/// What trust policies may ask of the role that they belong to.
-pub(crate) fn facts_of_role(view: &View, role: &Role, context: &mut Context) -> ResourceFacts {
+/// Returns the facts about a role that its trust policy can test, and adds its tags to `context`.
+pub(crate) fn role_facts(view: &View, role: &Role, context: &mut Context) -> ResourceFacts {
     for tag in &role.tags {
         context.insert(&format!("iam:ResourceTag/{}", tag.key), tag.value.as_str());
     }
@@ -255,23 +267,27 @@ pub(crate) fn facts_of_role(view: &View, role: &Role, context: &mut Context) -> 
     ResourceFacts { organization, tags: tags.collect(), ..ResourceFacts::default() }
 }
 
-/// Refuses a session to whom, or of what, is contained. Gives by whom the session came to be.
-fn may_begin(
+/// Checks that neither the caller nor the role is quarantined, and returns the new session's
+/// lineage.
+fn checked_lineage(
     view: &View,
     caller: &Caller,
     target: &TargetRole<'_>,
     now: UnixMillis,
 ) -> Result<Vec<String>, ServiceError> {
-    let callers = view.account(caller.account)?;
-    check_standing(view, callers, &caller.reference, &caller.resolved, now)?;
-    let own = Subject::caller(&caller.reference, &caller.resolved);
+    let caller_state = view.account(caller.account)?;
+    check_caller_status(view, caller_state, &caller.reference, &caller.resolved, now)?;
+    let subject = QuarantineSubject::from_caller(&caller.reference, &caller.resolved);
     target.check_not_quarantined(view, now)?;
-    lineage_of(&own, target.state.id().as_u64())
+    lineage_of(&subject, target.state.id().as_u64())
 }
 
-/// By whom a session of the account `to` comes to be that the subject begins.
-pub(crate) fn lineage_of(own: &Subject<'_>, to: u64) -> Result<Vec<String>, ServiceError> {
-    let lineage = lineage_across(own.descends(), own.account, to);
+/// Returns the lineage of a session that `subject` creates in account `to`.
+pub(crate) fn lineage_of(
+    subject: &QuarantineSubject<'_>,
+    to: u64,
+) -> Result<Vec<String>, ServiceError> {
+    let lineage = rebase_lineage(subject.child_lineage(), subject.account, to);
     if lineage.len() > LINEAGE_MAX {
         return Err(ServiceError::new(
             Reason::LimitExceeded,
@@ -281,9 +297,15 @@ pub(crate) fn lineage_of(own: &Subject<'_>, to: u64) -> Result<Vec<String>, Serv
     Ok(lineage)
 }
 
-/// Whoever knows of a time before which sessions are void dates none so that it would void it: 0, or behind that time.
-pub(crate) fn good_from(view: &View, state: &AccountState, role_id: &str, now: UnixMillis) -> u64 {
-    match void_before(Some(&view.region), state, role_id, now.0, &judge(view, state)) {
+/// Returns the earliest issue time at which a new session is not covered by a known revocation of
+/// the role's sessions, or 0 if there is none.
+pub(crate) fn min_issue_time(
+    view: &View,
+    state: &AccountState,
+    role_id: &str,
+    now: UnixMillis,
+) -> u64 {
+    match revoked_before(Some(&view.region), state, role_id, now.0, &claim_validator(view, state)) {
         0 => 0,
         before => before.saturating_add(CLOCK_SKEW_MAX_MILLIS),
     }

@@ -1,4 +1,5 @@
-//! Principals of trust policies across accounts: found when a policy is written, and shown by the names that they have now.
+//! Cross-account principals in trust policies: resolved to unique ids on write, and displayed with
+//! their current names.
 
 use tidegate_model::{
     AccountState, Command, GroupState,
@@ -9,69 +10,81 @@ use tidegate_policy::{AccountId, PolicyDocument, PolicyKind, rename_principals};
 
 use crate::View;
 
-/// Finds whom a trust policy names that is about to be written for a role of `own`: its group knows nobody of other accounts.
-pub fn find_principals(view: &View, own: AccountId, command: &mut Command) {
+/// Resolves the principals from other accounts in a trust policy that is about to be written, and
+/// stores them in `command`. The role's own Raft group cannot look up other accounts.
+pub fn find_principals(view: &View, role_account: AccountId, command: &mut Command) {
     let (text, principals) = match command {
         Command::CreateRole(c) => (&c.trust_policy, &mut c.principals),
         Command::UpdateRole(c) => (&c.trust_policy, &mut c.principals),
         _ => return,
     };
     let Ok(policy) = PolicyDocument::parse(text, PolicyKind::Trust) else { return };
-    let others = policy.aws_principals().filter(|n| is_entity(n) && account_of(n) != Some(own));
+    let others =
+        policy.aws_principals().filter(|n| is_entity(n) && account_of(n) != Some(role_account));
     let found = others.filter_map(|name| {
         let id = match account_of(name) {
             Some(account) => view.account(account).ok()?.id_of_principal(name)?,
-            None => name_of(view, name).map(|_| name.to_owned())?,
+            None => current_arn(view, name).map(|_| name.to_owned())?,
         };
         Some(TrustedPrincipal { name: name.to_owned(), id })
     });
     *principals = found.collect();
 }
 
-/// The ARN that a unique id has now, in whichever account.
-fn name_of(view: &View, id: &str) -> Option<String> {
+/// Returns the current ARN of a unique id, searching all accounts.
+fn current_arn(view: &View, id: &str) -> Option<String> {
     let accounts = view.groups.values().flat_map(GroupState::accounts);
     accounts.filter(|a| a.account().is_some()).find_map(|account| account.name_of_principal(id))
 }
 
-/// True if a role trusts this unique id as that of another account than the `caller`'s. The voters of a
-/// group choose the ids of its accounts, so an id alone proves nothing across accounts.
-pub(crate) fn is_borrowed(view: &View, role: &Role, caller: AccountId, id: &str) -> bool {
+/// Returns true if the role trusts this unique id as a principal of an account other than `caller`.
+/// Each Raft group's voters choose the ids in its accounts, so an id alone proves nothing across
+/// accounts.
+pub(crate) fn is_foreign_id(view: &View, role: &Role, caller: AccountId, id: &str) -> bool {
     let entity = |id: &'_ str| id.split(':').next().unwrap_or_default().to_owned();
     let id = entity(id);
-    let is_elsewhere = || {
+    let is_in_other_account = || {
         let mut accounts = view.groups.values().flat_map(GroupState::accounts);
         accounts.any(|account| account.id() != caller && account.name_of_principal(&id).is_some())
     };
     let mut named = role.trusted.iter().filter(|trusted| entity(&trusted.id) == id);
-    named.any(|trusted| account_of(&trusted.name).map_or_else(is_elsewhere, |of| of != caller))
+    named.any(|trusted| {
+        account_of(&trusted.name).map_or_else(is_in_other_account, |owner| owner != caller)
+    })
 }
 
-/// The trust policy of a role with the names that `now` knows. It gives nothing where it can't tell, and no name for somebody who is gone.
-fn shown(role: &Role, now: impl Fn(&str, &str) -> Option<Option<String>>) -> String {
+/// Rewrites a role's trust policy with current names. The lookup returns `None` if it cannot
+/// determine the name, and `Some(None)` if the principal was deleted.
+fn display_policy(
+    role: &Role,
+    current_name: impl Fn(&str, &str) -> Option<Option<String>>,
+) -> String {
     if role.trusted.is_empty() {
         return role.trust_policy.clone();
     }
     rename_principals(&role.trust_policy, |name| {
-        let id = &role.trusted_as(name)?.id;
-        now(name, id).map(|now| now.unwrap_or_else(|| id.clone())).filter(|now| now != name)
+        let id = &role.trusted_principal(name)?.id;
+        current_name(name, id)
+            .map(|current_name| current_name.unwrap_or_else(|| id.clone()))
+            .filter(|current_name| current_name != name)
     })
 }
 
-/// The trust policy of a role as people are shown it: it names those of the role's own account by the ARN that they have now, and by their
-/// unique ids once they are gone.
-pub fn shown_trust(account: &AccountState, role: &Role) -> String {
-    let own = |name: &str| account_of(name) == Some(account.id());
-    shown(role, |name, id| own(name).then(|| account.name_of_principal(id)))
+/// Returns a role's trust policy for display. Principals in the role's own account appear with
+/// their current ARN, or with their unique id if they were deleted.
+pub fn display_trust_policy(account: &AccountState, role: &Role) -> String {
+    let is_local = |name: &str| account_of(name) == Some(account.id());
+    display_policy(role, |name, id| is_local(name).then(|| account.name_of_principal(id)))
 }
 
-/// A role as people are shown it: its trust policy names whom it trusts in whichever account as [`shown_trust`] does.
-pub fn shown_role(view: &View, role: &Role) -> Role {
-    let trust_policy = shown(role, |name, id| {
-        let Some(account) = account_of(name) else { return Some(name_of(view, id)) };
+/// Returns a role for display. Like [`display_trust_policy`], but covers principals in all
+/// accounts.
+pub fn display_role(view: &View, role: &Role) -> Role {
+    let trust_policy = display_policy(role, |name, id| {
+        let Some(account) = account_of(name) else { return Some(current_arn(view, id)) };
         match view.account(account) {
             Ok(account) => Some(account.name_of_principal(id)),
-            // This node can't tell.
+            // The account exists but is unavailable at this node.
             Err(_) if view.directory.account(account).is_some() => None,
             Err(_) => Some(None),
         }

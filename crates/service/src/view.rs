@@ -1,4 +1,4 @@
-//! What a node decides on: all groups at one moment, and the positions of that moment.
+//! A snapshot of all replicated state at a node, with its log positions.
 
 use imbl::{OrdMap, OrdSet};
 use std::{
@@ -6,50 +6,56 @@ use std::{
     time::Duration,
 };
 use tidegate_model::{
-    AccountState, DirectoryState, GroupState, record::Placement, region::RegionState,
+    AccountState, DirectoryState, GroupState, node_local::NodeLocalState, record::Placement,
 };
 use tidegate_policy::{AccountId, Organization};
 use tidegate_replica::{Clock, GroupId, Origin};
 
 use crate::{Reason, ServiceError};
 
-/// An immutable view of the whole cluster. Clones cost nothing.
+/// An immutable snapshot of the whole cluster's state. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct View {
-    /// The directory.
+    /// The directory: nodes, Raft groups and account placement.
     pub directory: DirectoryState,
-    /// The groups of accounts.
+    /// The Raft groups that store accounts, by id.
     pub groups: OrdMap<u32, GroupState>,
-    /// What nodes have written.
-    pub region: RegionState,
-    /// How far each origin is in this view.
+    /// The merged records of all node-local logs.
+    pub region: NodeLocalState,
+    /// The position of each origin in this view.
     pub positions: Clock,
-    /// Accounts whose state here differs from that of a group's voters: while they live there, nothing is decided about them.
+    /// Accounts whose local state diverges from the voters' state. No decisions are made for them
+    /// while they are in that Raft group.
     pub fenced: OrdSet<(GroupId, u64)>,
-    /// Groups that this node's new store, or older copy, has not heard from yet: nothing is decided about their accounts.
-    pub unheard: OrdSet<GroupId>,
-    /// When it was published: monotonic time of its node.
+    /// Raft groups that a new or restored store has not synced with yet. No decisions are made for
+    /// their accounts.
+    pub unsynced: OrdSet<GroupId>,
+    /// When the view was published, on the node's monotonic clock.
     pub published_at: Duration,
-    /// The organization, and the cluster's id that it is made of.
+    /// The cached organization, with the id that it was derived from.
     pub organization: OnceLock<(String, Arc<Organization>)>,
 }
 
 impl View {
-    /// The group that an account lives in, in this view. During a move it is the previous one until the new one has all of it: what the
-    /// new group has taken over is whole, so that a view that shows it misses nothing that the previous one ever had.
+    /// Returns the Raft group that serves an account in this view. During a migration, that is the
+    /// source group until the target has the complete account, so switching never hides a record.
     pub fn group_of(&self, account: AccountId) -> Result<GroupId, ServiceError> {
         let placement = self.directory.account(account).filter(|a| !a.closing);
         let placement = placement.ok_or_else(|| account_not_found(account))?;
-        let there = || {
+        let has_arrived = || {
             let group = self.groups.get(&placement.group);
-            group.is_some_and(|g| g.lives_here(account, placement.epoch))
+            group.is_some_and(|g| g.is_installed_in_epoch(account, placement.epoch))
         };
-        let group =
-            if placement.previous == 0 || there() { placement.group } else { placement.previous };
+        let group = if placement.previous == 0 || has_arrived() {
+            placement.group
+        } else {
+            placement.previous
+        };
         Ok(GroupId(group))
     }
 
-    /// The groups that an answer about an account rests on: the directory, the one that it lives in, and during a move both.
+    /// Returns the Raft groups that a response about an account depends on: the directory and the
+    /// account's group, or both of its groups during a migration.
     pub fn groups_of(&self, account: AccountId) -> Vec<GroupId> {
         let placement = self.directory.account(account);
         let groups = placement.map(|p| [p.group, p.previous]).unwrap_or_default();
@@ -57,50 +63,53 @@ impl View {
         core::iter::once(GroupId::DIRECTORY).chain(groups).collect()
     }
 
-    /// The present generation of a group, as this view's directory has it.
+    /// Returns the origin of a Raft group's current generation, according to this view's directory.
     pub fn origin(&self, group: GroupId) -> Origin {
         let generation = self.directory.placement(group).map_or(0, Placement::generation);
         Origin::Group { group, generation }
     }
 
-    /// Refuses positions that were lost when their group was recovered: no view will ever cover them.
+    /// Rejects positions that were lost when their Raft group was recovered. No view will ever
+    /// cover them.
     ///
     /// # Errors
+    ///
     /// [`Reason::PositionDropped`].
     pub fn check_positions(&self, positions: &Clock) -> Result<(), ServiceError> {
         for (origin, position) in positions.iter() {
             let Origin::Group { group, generation } = origin else { continue };
-            let ended = self.directory.placement(group).map(|p| p.ended.as_slice());
+            let ended = self.directory.placement(group).map(|p| p.generation_ends.as_slice());
             let ended = ended.unwrap_or_default();
-            let place = usize::try_from(generation).unwrap_or(usize::MAX);
-            if let Some(base) = ended.get(place).filter(|base| position > **base) {
+            let index = usize::try_from(generation).unwrap_or(usize::MAX);
+            if let Some(base) = ended.get(index).filter(|base| position > **base) {
                 let message = format!(
                     "{origin} was lost at {base} and recovered in a new generation: position {position} is gone, and with it what the token stands for"
                 );
                 return Err(ServiceError::new(Reason::PositionDropped, message)
-                    .with("group", group)
-                    .with("position", position)
-                    .with("base", base));
+                    .with_detail("group", group)
+                    .with_detail("position", position)
+                    .with_detail("base", base));
             }
         }
         Ok(())
     }
 
-    /// Whether all past generations of a group are here, up to where each ended: what a later one wrote alone is no state.
-    fn is_whole(&self, group: GroupId) -> bool {
+    /// Returns true if all past generations of a Raft group are present up to their end. A later
+    /// generation's records alone are not a valid state.
+    fn is_complete(&self, group: GroupId) -> bool {
         let Some(placement) = self.directory.placement(group) else { return true };
-        (0..).zip(&placement.ended).all(|(generation, base)| {
+        (0..).zip(&placement.generation_ends).all(|(generation, base)| {
             self.positions.get(Origin::Group { group, generation }) >= *base
         })
     }
 
-    /// An account's state.
+    /// Returns an account's state, unless it is unknown, incomplete or fenced at this node.
     pub fn account(&self, account: AccountId) -> Result<&Arc<AccountState>, ServiceError> {
         let group = self.group_of(account)?;
-        if !(self.is_whole(group) && self.is_whole(GroupId::DIRECTORY)) {
+        if !(self.is_complete(group) && self.is_complete(GroupId::DIRECTORY)) {
             return Err(account_not_found(account));
         }
-        if self.unheard.contains(&group) {
+        if self.unsynced.contains(&group) {
             let message = format!(
                 "this node's store is new, and no voter of the account {account} has answered it yet: ask another node"
             );
@@ -116,19 +125,19 @@ impl View {
         state.ok_or_else(|| account_not_found(account))
     }
 
-    /// The cluster as an organization: the operator's account manages it, all others are its members,
-    /// and all of them stand at its root. `None` before the cluster was founded.
+    /// Returns the cluster as an organization: the operator's account is the management account,
+    /// and all others are members directly under the root. Returns `None` before bootstrap.
     pub fn organization(&self) -> Option<Arc<Organization>> {
         let cluster = self.directory.cluster()?;
         let restored = Some(&cluster.organization).filter(|id| !id.is_empty());
         let id = restored.unwrap_or(&cluster.id);
-        let (of, known) = self.organization.get_or_init(|| (id.clone(), organization(id)));
-        Some(if of == id { Arc::clone(known) } else { organization(id) })
+        let (cached_id, cached) = self.organization.get_or_init(|| (id.clone(), organization(id)));
+        Some(if cached_id == id { Arc::clone(cached) } else { organization(id) })
     }
 
-    /// The part of the positions that answers about these groups rest on.
+    /// Returns this view's positions for the given Raft groups.
     pub fn positions_of(&self, groups: &[GroupId]) -> Clock {
-        groups.iter().filter_map(|group| self.positions.of_group(*group)).collect()
+        groups.iter().filter_map(|group| self.positions.latest_of_group(*group)).collect()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The command line: which seeds of which world, how they are run side by side, and what is said of them.
+//! Command-line parsing and dispatch.
 
 mod nodes;
 mod pure;
@@ -7,115 +7,132 @@ mod report;
 use std::{ops::Range, path::PathBuf, process::ExitCode};
 
 use clap::Parser;
-use tidegate_sim::scenario::{Scenario, World};
+use tidegate_sim::scenario::{Scenario, WorldKind};
 
-/// Exit code of words that can't be used.
-const USAGE: u8 = 64;
-/// Exit code of a run that could not be made.
-const FAILED: u8 = 2;
+/// Exit code for invalid arguments.
+const EXIT_USAGE: u8 = 64;
+/// Exit code for a run that could not be executed.
+const EXIT_ERROR: u8 = 2;
 
-/// Seeds from the first up to, without, the last.
-fn range(text: &str) -> Result<Range<u64>, String> {
+/// Parses a half-open seed range, `FROM..TO`.
+fn parse_range(text: &str) -> Result<Range<u64>, String> {
     let (from, to) = text.split_once("..").ok_or("a range is written FROM..TO")?;
     let number = |t: &str| t.trim().parse::<u64>().map_err(|e| format!("`{t}`: {e}"));
-    let range = number(from)?..number(to)?;
-    if range.is_empty() { Err("the range is empty".to_owned()) } else { Ok(range) }
+    let parse_range = number(from)?..number(to)?;
+    if parse_range.is_empty() { Err("the range is empty".to_owned()) } else { Ok(parse_range) }
 }
 
-/// Runs a cluster on a simulated network, clock and disk, with clients and faults that follow from one seed, and checks what must hold.
+/// Run deterministic cluster simulations and check invariants
 ///
-/// Exit codes: 0 everything held, 1 something did not, 2 a run could not be made, 64 wrong usage.
+/// The network, clock and disk are simulated. One seed determines the workload and the faults.
+///
+/// Exit codes: 0 passed, 1 invariant violated, 2 the run could not be executed, 64 usage error.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "tidegate-sim", version)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a word of the command line")]
+#[expect(clippy::struct_excessive_bools, reason = "each bool is a command-line flag")]
 pub(crate) struct Args {
-    /// Convergence machines alone (pure), or five whole nodes (nodes); as the scenario says, else nodes.
+    /// World to simulate
+    ///
+    /// `pure` runs only the replication state machines and `nodes` runs five full nodes. Defaults
+    /// to the scenario's world, or `nodes`.
     #[arg(long, value_enum)]
-    world: Option<World>,
-    /// Everything follows from it.
+    world: Option<WorldKind>,
+    /// Seed that determines the whole run
     #[arg(long, default_value_t = 1, conflicts_with = "seeds")]
     seed: u64,
-    /// Many seeds: FROM..TO, the last not included.
-    #[arg(long, value_parser = range)]
+    /// Run a range of seeds, FROM..TO (TO is exclusive)
+    #[arg(long, value_parser = parse_range)]
     seeds: Option<Range<u64>>,
-    /// Seeds at once.
+    /// Number of seeds to run in parallel
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_024))]
     jobs: u32,
-    /// Cluster, workload, faults and length: a TOML file. What it does not say each seed draws.
+    /// TOML file that sets the cluster, workload, faults and duration
+    ///
+    /// Anything it omits is generated from the seed.
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
-    /// Simulated seconds with faults; as the scenario says, else 300 for nodes and drawn for pure.
+    /// Simulated seconds of fault injection
+    ///
+    /// Defaults to the scenario's value, or else 300 for `nodes` and a random duration for `pure`.
     #[arg(long)]
     seconds: Option<u64>,
-    /// Something that is wrong with the system on purpose: the run should find it.
+    /// Inject a bug that the run is expected to detect
     #[arg(long, default_value = "none")]
     bug: String,
-    /// Of the planned faults only these, by their numbers; none: an empty text.
+    /// Inject only the planned faults with these indexes
+    ///
+    /// Pass an empty string to inject none.
     #[arg(long, value_name = "NUMBERS")]
     only: Option<String>,
-    /// Leaves these invariants of the pure world out.
+    /// Skip these invariants (pure world)
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     without: Vec<String>,
-    /// Looks at these invariants of the pure world alone.
+    /// Check only these invariants (pure world)
     #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "without")]
     just: Vec<String>,
-    /// What to trace on standard output: in the words of `RUST_LOG` for nodes, `events` for pure.
+    /// Trace to standard output
+    ///
+    /// Takes a `RUST_LOG` filter for the `nodes` world, or `events` for the `pure` world.
     #[arg(long, default_value = "off")]
     trace: String,
-    /// Writes what happened when: a page if the name ends in .html, else text.
+    /// Write a timeline: HTML if FILE ends in .html, otherwise text
     #[arg(long, value_name = "FILE")]
     timeline: Option<PathBuf>,
-    /// Shorter lists of faults that are tried for a seed that fails; 0: the list is not made shorter.
+    /// Maximum attempts to shrink a failing seed's faults (0 disables)
     #[arg(long, default_value_t = 200)]
     shrink: u32,
-    /// Measures what a healthy pure world costs instead of looking for what does not hold.
+    /// Measure the overhead of a healthy cluster (pure world)
     #[arg(long)]
     costs: bool,
-    /// Measures how a node of a pure world catches up that was cut off for the scenario's seconds.
+    /// Measure catch-up after a partition (pure world)
+    ///
+    /// One node is partitioned for the duration of the scenario.
     #[arg(long, conflicts_with = "costs")]
     repair: bool,
-    /// Fails as well where some kind of fault, some rule or some other thing that is counted did not occur in all seeds together.
+    /// Fail if any fault, rule or counted event never occurred
+    ///
+    /// Coverage is summed over all seeds.
     #[arg(long)]
     everything: bool,
-    /// Runs whole nodes here instead of in a process of their own.
+    /// Run the nodes in this process instead of a child process
     #[arg(long, hide = true)]
     here: bool,
-    /// Says what happened in a form that is added up.
+    /// Print counters in machine-readable form
     #[arg(long, hide = true)]
     counted: bool,
 }
 
 impl Args {
-    /// The command line of one seed of this, to be run again.
-    fn again(&self, world: &str, seed: u64, only: Option<&str>) -> Vec<String> {
-        let mut words =
+    /// Returns the arguments that reproduce one seed of this invocation.
+    fn replay_args(&self, world: &str, seed: u64, only: Option<&str>) -> Vec<String> {
+        let mut argv =
             vec!["--world".to_owned(), world.to_owned(), "--seed".to_owned(), seed.to_string()];
-        let mut say = |flag: &str, value: String| words.extend([flag.to_owned(), value]);
+        let mut push_flag = |flag: &str, value: String| argv.extend([flag.to_owned(), value]);
         if let Some(file) = &self.scenario {
-            say("--scenario", file.display().to_string());
+            push_flag("--scenario", file.display().to_string());
         }
         if let Some(seconds) = self.seconds {
-            say("--seconds", seconds.to_string());
+            push_flag("--seconds", seconds.to_string());
         }
         if self.bug != "none" {
-            say("--bug", self.bug.clone());
+            push_flag("--bug", self.bug.clone());
         }
         for (flag, names) in [("--without", &self.without), ("--just", &self.just)] {
             if !names.is_empty() {
-                say(flag, names.join(","));
+                push_flag(flag, names.join(","));
             }
         }
         if let Some(only) = only.or(self.only.as_deref()) {
-            say("--only", if only.is_empty() { "''".to_owned() } else { only.to_owned() });
+            push_flag("--only", if only.is_empty() { "''".to_owned() } else { only.to_owned() });
         }
-        words
+        argv
     }
 
     fn only(&self) -> Result<Option<Vec<usize>>, std::num::ParseIntError> {
         let number = |n: &str| n.trim().parse();
-        let places =
+        let parse_list =
             |list: &str| list.split(',').filter(|n| !n.trim().is_empty()).map(number).collect();
-        self.only.as_deref().map(places).transpose()
+        self.only.as_deref().map(parse_list).transpose()
     }
 
     fn seeds(&self) -> Range<u64> {
@@ -123,19 +140,19 @@ impl Args {
     }
 }
 
-/// Why nothing was run.
-pub(crate) type Failure = Box<dyn std::error::Error>;
+/// An error that prevents a run from starting.
+pub(crate) type BoxError = Box<dyn std::error::Error>;
 
-fn scenario(args: &Args) -> Result<Scenario, Failure> {
-    let mut scenario = match &args.scenario {
+fn load_scenario(args: &Args) -> Result<Scenario, BoxError> {
+    let mut load_scenario = match &args.scenario {
         Some(file) => Scenario::read(file)?,
         None => Scenario::default(),
     };
-    scenario.seconds = args.seconds.or(scenario.seconds);
-    Ok(scenario)
+    load_scenario.seconds = args.seconds.or(load_scenario.seconds);
+    Ok(load_scenario)
 }
 
-fn failed(error: &dyn std::error::Error, code: u8) -> ExitCode {
+fn report_error(error: &dyn std::error::Error, code: u8) -> ExitCode {
     eprintln!("tidegate-sim: {error}");
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -145,30 +162,32 @@ fn failed(error: &dyn std::error::Error, code: u8) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Runs what the command line says.
+/// Parses the command line and runs the simulation.
 pub(crate) fn run() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,
         Err(error) => {
-            let wrong = error.use_stderr();
+            let is_usage_error = error.use_stderr();
             let _printed = error.print();
-            return if wrong { ExitCode::from(USAGE) } else { ExitCode::SUCCESS };
+            return if is_usage_error { ExitCode::from(EXIT_USAGE) } else { ExitCode::SUCCESS };
         }
     };
-    let scenario = match scenario(&args) {
-        Ok(scenario) => scenario,
-        Err(error) => return failed(&*error, USAGE),
+    let load_scenario = match load_scenario(&args) {
+        Ok(load_scenario) => load_scenario,
+        Err(error) => return report_error(&*error, EXIT_USAGE),
     };
     if args.costs {
-        return pure::costs(&args, &scenario).unwrap_or_else(|error| failed(&*error, FAILED));
+        return pure::costs(&args, &load_scenario)
+            .unwrap_or_else(|error| report_error(&*error, EXIT_ERROR));
     }
     if args.repair {
-        return pure::repair(&args, &scenario).unwrap_or_else(|error| failed(&*error, FAILED));
+        return pure::repair(&args, &load_scenario)
+            .unwrap_or_else(|error| report_error(&*error, EXIT_ERROR));
     }
-    let ran = match args.world.or(scenario.world).unwrap_or_default() {
-        World::Pure => pure::run(&args, &scenario),
-        World::Nodes if args.here => nodes::here(&args, &scenario),
-        World::Nodes => nodes::run(&args, &scenario),
+    let result = match args.world.or(load_scenario.world).unwrap_or_default() {
+        WorldKind::Pure => pure::run(&args, &load_scenario),
+        WorldKind::Nodes if args.here => nodes::run_in_process(&args, &load_scenario),
+        WorldKind::Nodes => nodes::run(&args, &load_scenario),
     };
-    ran.unwrap_or_else(|error| failed(&*error, FAILED))
+    result.unwrap_or_else(|error| report_error(&*error, EXIT_ERROR))
 }

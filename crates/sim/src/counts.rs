@@ -1,20 +1,22 @@
-//! What has happened in runs of whole nodes: a test of what never happened proves nothing.
+//! Coverage counters for the `nodes` world. A run proves nothing about events that never occurred
+//! in it.
 
 use std::{collections::BTreeMap, fmt, ops::AddAssign};
 
 use tidegate_history::{quarantines, registers};
 
-use crate::plan::{DRAWN, KINDS};
+use crate::plan::{DEFAULT_KINDS, KINDS};
 
-/// Behind a count in the output of a run, so that whoever started it can add it up.
-const MARK: &str = "counted";
+/// Prefix of counter lines in a run's output, which the parent process sums.
+const LINE_PREFIX: &str = "counted";
 
-/// Counted over a run, or over many, by name. A name without a number stands with 0: it is missed.
+/// Named counters for one or more runs. Expected counters start at zero so that gaps in coverage
+/// show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counts(BTreeMap<String, u64>);
 
-/// What clients and machines met, beside faults and rules.
-pub const HAPPENED: [&str; 17] = [
+/// Names of the counters other than faults and rules.
+pub const EVENT_NAMES: [&str; 17] = [
     "simulated seconds",
     "writes acknowledged",
     "reads answered",
@@ -34,12 +36,12 @@ pub const HAPPENED: [&str; 17] = [
     "runs that were served again",
 ];
 
-/// The name of a fault's count.
+/// Returns the counter name for a fault kind.
 pub fn fault(kind: &str) -> String {
     format!("fault {kind}")
 }
 
-/// The name of a rule's count.
+/// Returns the counter name for a checker rule.
 pub fn rule(name: &str) -> String {
     format!("rule {name}")
 }
@@ -50,65 +52,67 @@ fn rules() -> impl Iterator<Item = &'static str> {
 
 impl Default for Counts {
     fn default() -> Self {
-        let happened = HAPPENED.iter().map(|name| (*name).to_owned());
-        let faults = KINDS.iter().take(DRAWN).map(|kind| fault(kind));
+        let events = EVENT_NAMES.iter().map(|name| (*name).to_owned());
+        let faults = KINDS.iter().take(DEFAULT_KINDS).map(|kind| fault(kind));
         let rules = rules().map(rule);
-        Self(happened.chain(faults).chain(rules).map(|name| (name, 0)).collect())
+        Self(events.chain(faults).chain(rules).map(|name| (name, 0)).collect())
     }
 }
 
 impl Counts {
-    /// Adds to a count.
-    pub fn add(&mut self, name: impl Into<String>, number: u64) {
-        *self.0.entry(name.into()).or_default() += number;
+    /// Adds to a counter.
+    pub fn add(&mut self, name: impl Into<String>, count: u64) {
+        *self.0.entry(name.into()).or_default() += count;
     }
 
-    /// Takes one back.
-    pub fn take_back(&mut self, name: &str) {
-        if let Some(number) = self.0.get_mut(name) {
-            *number = number.saturating_sub(1);
+    /// Decrements a counter, saturating at zero.
+    pub fn decrement(&mut self, name: &str) {
+        if let Some(count) = self.0.get_mut(name) {
+            *count = count.saturating_sub(1);
         }
     }
 
-    /// All of them.
+    /// Iterates over all counters in name order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.0.iter().map(|(name, number)| (name.as_str(), *number))
+        self.0.iter().map(|(name, count)| (name.as_str(), *count))
     }
 
-    /// What never happened.
+    /// Returns the names of the counters that are zero.
     pub fn missed(&self) -> Vec<&str> {
-        self.iter().filter(|(_, number)| *number == 0).map(|(name, _)| name).collect()
+        self.iter().filter(|(_, count)| *count == 0).map(|(name, _)| name).collect()
     }
 
-    /// Takes in a line of a run's output, where it is a count.
-    pub fn read(&mut self, line: &str) -> bool {
-        let mut words = line.split('\t');
-        let (Some(MARK), Some(name), Some(number)) = (words.next(), words.next(), words.next())
+    /// Adds the counter in a line of run output. Returns `false` if the line is not a counter.
+    pub fn parse_line(&mut self, line: &str) -> bool {
+        let mut fields = line.split('\t');
+        let (Some(LINE_PREFIX), Some(name), Some(count)) =
+            (fields.next(), fields.next(), fields.next())
         else {
             return false;
         };
-        self.add(name, number.parse().unwrap_or(0));
+        self.add(name, count.parse().unwrap_or(0));
         true
     }
 
-    /// The lines that [`Counts::read`] takes in.
-    pub fn lines(&self) -> String {
-        let line = |name: &str, number: u64| [MARK, name, &number.to_string()].join("\t") + "\n";
-        self.iter().map(|(name, number)| line(name, number)).collect()
+    /// Formats the counters as lines for [`Counts::parse_line`].
+    pub fn to_lines(&self) -> String {
+        let line =
+            |name: &str, count: u64| [LINE_PREFIX, name, &count.to_string()].join("\t") + "\n";
+        self.iter().map(|(name, count)| line(name, count)).collect()
     }
 }
 
 impl AddAssign<&Self> for Counts {
     fn add_assign(&mut self, other: &Self) {
-        for (name, number) in other.iter() {
-            self.add(name, number);
+        for (name, count) in other.iter() {
+            self.add(name, count);
         }
     }
 }
 
 impl fmt::Display for Counts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.iter().try_for_each(|(name, number)| writeln!(f, "  {name}: {number}"))
+        self.iter().try_for_each(|(name, count)| writeln!(f, "  {name}: {count}"))
     }
 }
 
@@ -117,15 +121,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_survive_their_lines_and_what_never_happened_is_named() {
+    fn round_trips_and_reports_missed_counters() {
         let mut counts = Counts::default();
         counts.add(fault("crash"), 3);
-        counts.add(rule(quarantines::rule::KEPT), 2);
-        let mut read = Counts::default();
-        assert!(counts.lines().lines().all(|line| read.read(line)));
-        assert!(!read.read("seed 4: 200 writes"));
-        assert_eq!(read, counts);
-        let all = HAPPENED.len() + DRAWN + rules().count();
+        counts.add(rule(quarantines::rule::DURABLE), 2);
+        let mut parsed = Counts::default();
+        assert!(counts.to_lines().lines().all(|line| parsed.parse_line(line)));
+        assert!(!parsed.parse_line("seed 4: 200 writes"));
+        assert_eq!(parsed, counts);
+        let all = EVENT_NAMES.len() + DEFAULT_KINDS + rules().count();
         assert_eq!(counts.iter().count(), all);
         assert_eq!(counts.missed().len(), all - 2);
     }

@@ -1,15 +1,16 @@
-//! An adversary has a node's certificate, its signing key and the cluster key.
+//! Scenario: an adversary has a node's certificate, its signing key and the cluster key.
 //!
-//! The node is a read replica, an evicted node, or the only voter of a small group. The adversary sends
-//! every message of the peer door and lies in every answer, while the other nodes restart and clients
-//! write. The judge then holds each node against docs/concepts/threat-model.md, before and after `distrust`.
+//! The compromised node is a read replica, an evicted node or the only voter of a small Raft group.
+//! The adversary sends every peer API message and falsifies every response while other nodes
+//! restart and clients write. Each node is then checked against `docs/concepts/threat-model.md`,
+//! before and after the compromised node is revoked.
 
 mod adversary;
-mod answers;
-mod calls;
+mod audit_log;
+mod checks;
 mod gossip;
-mod judge;
-mod trail;
+mod requests;
+mod server;
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
@@ -26,34 +27,35 @@ use turmoil::Sim;
 
 pub(crate) use self::adversary::Adversary;
 use crate::{
-    Failure,
-    loss::{Written, write},
+    BoxError,
+    data_loss::{AckedWrites, write_users},
+    harness::Harness,
     network::{client, elapsed},
-    office::ACCOUNT,
+    operator::ACCOUNT,
     outcome::Outcome,
     plan::{NODES, VOTERS},
-    stage::Stage,
-    workload::Seen,
-    world::{CLIENTS_HOST, Cluster},
+    workload::Observations,
+    world::{CLIENTS_HOST, SimCluster},
 };
 
-/// A call of the operator may take this long.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// The cluster has this long to be as it should, while the attack goes on.
-const SETTLES_WITHIN: Duration = Duration::from_secs(25);
-/// The room of one writer: small, so that the adversary fills it.
+/// Timeout for operator requests.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time allowed for the cluster to reach the expected state while under attack.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(25);
+/// Per-writer storage quota, small enough for the adversary to exhaust.
 const WRITTEN_BYTES: usize = 1 << 16;
 
-/// The adversary quarantines this user in the names of issuers who may not.
+/// The user that the adversary quarantines on behalf of unauthorized issuers.
 const INNOCENT: &str = "ada";
-/// It quarantines this one in the name of the root user. That counts until it is distrusted.
+/// The user that the adversary quarantines on behalf of the root user. That quarantine is valid
+/// until the node is revoked.
 const HOSTAGE: &str = "bob";
-/// The operator quarantines this one, and the adversary tries to undo that.
+/// The user that the operator quarantines. The adversary tries to lift that quarantine.
 const THIEF: &str = "eve";
-/// The adversary tries to make this user.
+/// The user that the adversary tries to create.
 const FORGED: &str = "forged";
 
-/// The node that was taken.
+/// The role of the compromised node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
     ReadReplica,
@@ -61,44 +63,46 @@ enum Role {
     SmallVoter,
 }
 
-/// The cluster before the attack.
+/// Cluster state before the attack.
 #[derive(Clone, Debug)]
-struct Before {
-    taken: u64,
+struct Baseline {
+    compromised: u64,
     cluster: DescribeClusterResponse,
     keys: BTreeMap<&'static str, Credentials>,
 }
 
-impl Before {
+impl Baseline {
     fn honest(&self) -> Vec<u64> {
-        NODES.iter().map(|(node, _)| *node).filter(|node| *node != self.taken).collect()
+        NODES.iter().map(|(node, _)| *node).filter(|node| *node != self.compromised).collect()
     }
 }
 
-/// Tries until it succeeds, or gives the last failure.
-pub(crate) async fn soon<T>(attempt: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
-    let end = elapsed() + SETTLES_WITHIN;
+/// Retries `attempt` until it succeeds. Returns the last error on timeout.
+pub(crate) async fn retry<T>(
+    attempt: impl AsyncFn() -> Result<T, BoxError>,
+) -> Result<T, BoxError> {
+    let end = elapsed() + SETTLE_TIMEOUT;
     loop {
         match attempt().await {
             Err(_) if elapsed() < end => tokio::time::sleep(Duration::from_millis(500)).await,
-            done => return done,
+            result => return result,
         }
     }
 }
 
-async fn describe() -> Result<DescribeClusterResponse, Failure> {
-    Ok(client(1, PATIENCE)?.send(&DescribeClusterRequest {}).await?)
+async fn describe() -> Result<DescribeClusterResponse, BoxError> {
+    Ok(client(1, REQUEST_TIMEOUT)?.send(&DescribeClusterRequest {}).await?)
 }
 
-async fn prepare(taken: u64, role: Role) -> Result<Before, Failure> {
-    soon(describe).await?;
-    let (operator, mut keys) = (client(1, PATIENCE)?, BTreeMap::new());
+async fn prepare(compromised: u64, role: Role) -> Result<Baseline, BoxError> {
+    retry(describe).await?;
+    let (operator, mut keys) = (client(1, REQUEST_TIMEOUT)?, BTreeMap::new());
     for name in [INNOCENT, HOSTAGE, THIEF] {
         operator.send(&CreateUserRequest { user_name: name.into(), ..Default::default() }).await?;
-        let made = operator
+        let created = operator
             .send(&CreateAccessKeyRequest { user_name: name.into(), ..Default::default() })
             .await?;
-        let key = made.access_key.unwrap_or_default();
+        let key = created.access_key.unwrap_or_default();
         let access_key_id = key.access_key.unwrap_or_default().access_key_id;
         keys.insert(
             name,
@@ -110,14 +114,14 @@ async fn prepare(taken: u64, role: Role) -> Result<Before, Failure> {
         );
     }
     if role == Role::SmallVoter {
-        operator.send(&AddGroupRequest { voters: vec![taken], ..Default::default() }).await?;
+        operator.send(&AddGroupRequest { voters: vec![compromised], ..Default::default() }).await?;
     }
-    tokio::time::sleep(PATIENCE).await;
-    Ok(Before { taken, cluster: soon(describe).await?, keys })
+    tokio::time::sleep(REQUEST_TIMEOUT).await;
+    Ok(Baseline { compromised, cluster: retry(describe).await?, keys })
 }
 
-/// Quarantines the thief at a node, and gives the quarantine's id.
-async fn contain(node: u64) -> Result<String, Failure> {
+/// Quarantines `THIEF` through `node` and returns the quarantine ID.
+async fn quarantine_thief(node: u64) -> Result<String, BoxError> {
     let request = QuarantineRequest {
         request_id: THIEF.to_owned(),
         target: Some(Target {
@@ -127,102 +131,121 @@ async fn contain(node: u64) -> Result<String, Failure> {
         duration: Some(prost_types::Duration { seconds: 3_600, nanos: 0 }),
         timeout: None,
     };
-    match client(node, PATIENCE)?.quarantine(request, PATIENCE).await?.next().await? {
-        Some(tidegate_client::Receipt::Accepted(taken)) => Ok(taken.quarantine_id),
+    match client(node, REQUEST_TIMEOUT)?.quarantine(request, REQUEST_TIMEOUT).await?.next().await? {
+        Some(tidegate_client::QuarantineEvent::Accepted(accepted)) => Ok(accepted.quarantine_id),
         _ => Err("the quarantine was not accepted".into()),
     }
 }
 
-/// Gives the adversary its moments: gaps in gossip, groups without a quorum, a voter with an empty disk.
-fn disturb(
-    stage: &mut Stage<'_, '_>,
+/// Creates openings for the adversary: gossip gaps, lost quorums and a voter with an empty disk.
+fn inject_faults(
+    stage: &mut Harness<'_, '_>,
     random: &mut ChaCha8Rng,
     replica: u64,
-) -> Result<(), Failure> {
+) -> Result<(), BoxError> {
     let voter = random.random_range(1..=3);
-    let away = match random.random_range(0..3) {
+    let down = match random.random_range(0..3) {
         0 => vec![replica],
         1 => vec![replica, voter],
         _ => VOTERS.into_iter().filter(|node| *node != voter).collect(),
     };
-    for node in &away {
+    for node in &down {
         stage.cluster.cut_power(stage.sim, *node, 0);
     }
-    if away.contains(&voter) && random.random_bool(0.5) {
+    if down.contains(&voter) && random.random_bool(0.5) {
         stage.cluster.replace_store(stage.sim, voter, BTreeMap::new());
     }
-    stage.pass(random.random_range(500..4_000))?;
-    for node in away {
-        stage.cluster.start_again(stage.sim, node);
+    stage.advance(random.random_range(500..4_000))?;
+    for node in down {
+        stage.cluster.restart(stage.sim, node);
     }
-    stage.pass(random.random_range(3_000..6_000))
+    stage.advance(random.random_range(3_000..6_000))
 }
 
-/// Ends the attack, with the operator's key or without. The replica starts again, from its store.
-fn distrust(
-    stage: &mut Stage<'_, '_>,
-    taken: u64,
+/// Revokes the compromised node, through the API if `has_key` and otherwise through the
+/// configuration. Also restarts the replica from its store.
+fn revoke_node(
+    stage: &mut Harness<'_, '_>,
+    compromised: u64,
     replica: u64,
     has_key: bool,
-) -> Result<(), Failure> {
+) -> Result<(), BoxError> {
     let mut restarted = vec![replica];
     if has_key {
-        let request = SetIssuingRequest { id: taken, distrust: true, ..Default::default() };
-        stage
-            .ask("distrust", soon(async move || Ok(client(1, PATIENCE)?.send(&request).await?)))?;
+        let request = SetIssuingRequest { id: compromised, distrust: true, ..Default::default() };
+        stage.run_client(
+            "distrust",
+            retry(async move || Ok(client(1, REQUEST_TIMEOUT)?.send(&request).await?)),
+        )?;
     } else {
-        stage.cluster.configure(2, |config| config.distrust = Some(taken));
+        stage.cluster.configure(2, |config| config.distrust = Some(compromised));
         restarted.push(2);
     }
     for node in restarted {
         stage.cluster.cut_power(stage.sim, node, 0);
-        stage.cluster.start_again(stage.sim, node);
+        stage.cluster.restart(stage.sim, node);
     }
     Ok(())
 }
 
-/// Plays the story that a seed draws.
-pub(crate) fn run(sim: &mut Sim<'_>, cluster: &mut Cluster, seed: u64) -> Result<Outcome, Failure> {
+/// Runs the scenario for one seed.
+#[expect(clippy::too_many_lines, reason = "a linear sequence of steps")]
+pub(crate) fn run(
+    sim: &mut Sim<'_>,
+    cluster: &mut SimCluster,
+    seed: u64,
+) -> Result<Outcome, BoxError> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let role = match seed % 3 {
         0 => Role::ReadReplica,
         1 => Role::Evicted,
         _ => Role::SmallVoter,
     };
-    let (taken, replica) = if random.random() { (4, 5) } else { (5, 4) };
-    let mut stage = Stage { sim, cluster };
+    let (compromised, replica) = if random.random() { (4, 5) } else { (5, 4) };
+    let mut stage = Harness { sim, cluster };
     for (node, _) in NODES {
         stage.cluster.configure(node, |config| config.limits.written_bytes_max = WRITTEN_BYTES);
         stage.cluster.cut_power(stage.sim, node, 0);
-        stage.cluster.start_again(stage.sim, node);
-        // An empty store believes the nodes of its settings, so those must not name the taken one.
-        stage.cluster.configure(node, |config| config.peers.retain(|peer| peer.node != taken));
+        stage.cluster.restart(stage.sim, node);
+        // A node with an empty store trusts its configured peers, so they must exclude the
+        // compromised node.
+        stage
+            .cluster
+            .configure(node, |config| config.peers.retain(|peer| peer.node != compromised));
     }
-    let before = stage.ask("prepare", prepare(taken, role))?;
-    stage.cluster.cut_power(stage.sim, taken, 0);
+    let baseline = stage.run_client("prepare", prepare(compromised, role))?;
+    stage.cluster.cut_power(stage.sim, compromised, 0);
     if role == Role::Evicted {
-        let request = EvictNodeRequest { id: taken, ..Default::default() };
-        stage.ask("evict", soon(async move || Ok(client(1, PATIENCE)?.send(&request).await?)))?;
+        let request = EvictNodeRequest { id: compromised, ..Default::default() };
+        stage.run_client(
+            "evict",
+            retry(async move || Ok(client(1, REQUEST_TIMEOUT)?.send(&request).await?)),
+        )?;
     }
-    let adversary = Adversary::new(&before, &stage.cluster.store(taken)?, random.random())?;
-    stage.cluster.take_over(stage.sim, taken, std::sync::Arc::new(adversary.clone()));
-    let written = Written::default();
-    stage.sim.client(CLIENTS_HOST, write(Rc::clone(&written)));
-    stage.pass(random.random_range(1_000..4_000))?;
-    adversary.hears_of(stage.ask("contain", soon(async move || contain(replica).await))?);
-    disturb(&mut stage, &mut random, replica)?;
+    let adversary = Adversary::new(&baseline, &stage.cluster.store(compromised)?, random.random())?;
+    stage.cluster.take_over(stage.sim, compromised, std::sync::Arc::new(adversary.clone()));
+    let written = AckedWrites::default();
+    stage.sim.client(CLIENTS_HOST, write_users(Rc::clone(&written)));
+    stage.advance(random.random_range(1_000..4_000))?;
+    adversary.set_quarantine_id(
+        stage.run_client("contain", retry(async move || quarantine_thief(replica).await))?,
+    );
+    inject_faults(&mut stage, &mut random, replica)?;
 
     let mut violations = Vec::new();
     for (name, is_over) in [("during", false), ("after", true)] {
         if is_over {
-            distrust(&mut stage, taken, replica, random.random())?;
+            revoke_node(&mut stage, compromised, replica, random.random())?;
         }
-        let served = stage.ask(name, judge::answers(before.clone(), Rc::clone(&written), is_over));
-        let end = stage.sim.elapsed() + SETTLES_WITHIN;
+        let served = stage.run_client(
+            name,
+            checks::check_responses(baseline.clone(), Rc::clone(&written), is_over),
+        );
+        let end = stage.sim.elapsed() + SETTLE_TIMEOUT;
         let stored = loop {
-            // Stores are swept once a second, when the distrust has arrived.
-            stage.pass(1_000)?;
-            match judge::stores(stage.cluster, &before, is_over) {
+            // Stores are swept once per second after the revocation arrives.
+            stage.advance(1_000)?;
+            match checks::check_stores(stage.cluster, &baseline, is_over) {
                 Err(_) if is_over && stage.sim.elapsed() < end => {}
                 stored => break stored,
             }
@@ -231,7 +254,7 @@ pub(crate) fn run(sim: &mut Sim<'_>, cluster: &mut Cluster, seed: u64) -> Result
             [served, stored]
                 .into_iter()
                 .filter_map(Result::err)
-                .map(|why| format!("{name} the attack: {why}")),
+                .map(|error| format!("{name} the attack: {error}")),
         );
     }
     let (mut counts, breaches) = adversary.report();
@@ -239,9 +262,15 @@ pub(crate) fn run(sim: &mut Sim<'_>, cluster: &mut Cluster, seed: u64) -> Result
     if stage.cluster.events.restarts > 0 {
         violations.push("a node ended by itself".to_owned());
     }
-    let mut seen = Seen::default();
-    seen.written = written.borrow().len() as u64;
+    let mut observations = Observations::default();
+    observations.written = written.borrow().len() as u64;
     counts.add(format!("runs with a hostile {role:?}"), 1);
-    counts.add("writes acknowledged", seen.written);
-    Ok(Outcome { seen, violations, faults: Vec::new(), counts, simulated: stage.sim.elapsed() })
+    counts.add("writes acknowledged", observations.written);
+    Ok(Outcome {
+        observations,
+        violations,
+        faults: Vec::new(),
+        counts,
+        simulated: stage.sim.elapsed(),
+    })
 }

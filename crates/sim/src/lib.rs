@@ -1,39 +1,44 @@
-//! Whole nodes in one process under a seed: real gRPC, real Raft, real gossip, on a simulated network, clock and disk; and, beside them,
-//! a world of the convergence machines alone.
+//! Deterministic simulation testing for Tidegate.
 //!
-//! One seed gives the cluster's faults, the workload and every random number, so that the same seed gives the same run, byte for byte.
-//! What the clients saw is kept as a [`History`](history::History) and held against what Tidegate promises.
+//! One seed determines the faults, the workload and every random number, so a run can be replayed
+//! byte for byte. There are two simulated worlds.
 //!
-//! - [`plan`]: which faults come when. Pure.
-//! - [`history`]: what was seen, and what contradicts the promises: the registers of `tidegate-history`. Pure.
-//! - [`world`]: the platform of a node, and the cluster on the simulated network.
-//! - [`workload`]: clients that write, read and remember.
-//! - [`office`]: who belongs to the cluster, and the operator who changes it.
-//! - [`run`]: a run from its seed to its verdict; [`counts`]: what happened in it.
+//! The `nodes` world runs full nodes (real gRPC, Raft and gossip) in one process on a simulated
+//! network, clock and disk. Client operations are recorded in a [`History`](history::History) and
+//! checked against Tidegate's consistency guarantees.
 //!
-//! - [`pure`]: the other world: convergence machines alone, many seeds a second.
-//! - [`scenario`], [`shrink`], [`timeline`]: what both have in common.
+//! - [`plan`]: the fault schedule.
+//! - [`history`]: the register history checker from `tidegate-history`.
+//! - [`world`]: the simulated platform and cluster.
+//! - [`workload`]: clients that issue and record operations.
+//! - [`operator`]: cluster membership and the operator that changes it.
+//! - [`run`]: runs and checks one seed.
+//! - [`counts`]: coverage counters.
 //!
-//! For the whole nodes the process must be one whose clock and random source are simulated as well: that is what the program `tidegate-sim` is.
+//! The [`pure`] world runs only the replication state machines, at many seeds per second. Both
+//! worlds share [`scenario`], [`shrink`] and [`timeline`].
+//!
+//! The `nodes` world also needs the process's clock and random source to be simulated, so it must
+//! run through the `tidegate-sim` binary.
 
 pub mod counts;
-mod guessing;
+mod data_loss;
+mod harness;
 mod hostile;
-mod loss;
 pub mod network;
-pub mod office;
+pub mod operator;
 pub mod outcome;
+mod password_guessing;
 pub mod plan;
 pub mod pure;
 pub mod run;
 pub mod scenario;
 pub mod shrink;
-mod stage;
 pub mod timeline;
 pub mod workload;
 pub mod world;
 
 pub use tidegate_history::registers as history;
 
-/// Any error that ends a client or a run early.
-pub type Failure = Box<dyn std::error::Error>;
+/// Any error that aborts a client or a run.
+pub type BoxError = Box<dyn std::error::Error>;

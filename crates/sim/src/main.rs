@@ -1,10 +1,10 @@
-//! `tidegate-sim`: runs a cluster under a seed and says whether a promise was broken.
+//! `tidegate-sim`: simulates a cluster from a seed and reports invariant violations.
 
 mod cli;
 
 use std::process::ExitCode;
 
-// A run is made of small messages, each of many short-lived pieces.
+// Runs are dominated by small, short-lived allocations.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

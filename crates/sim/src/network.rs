@@ -13,29 +13,30 @@ use turmoil::net::TcpStream;
 
 /// The wall clock at the start of every run: 2026-01-01T00:00:00Z.
 pub(crate) const EPOCH: Duration = Duration::from_secs(1_767_225_600);
-/// Port of clients and port of peers.
+/// The client port and the peer port.
 pub(crate) const PORTS: (u16, u16) = (7401, 7402);
-/// The operator's key.
+/// The operator's access key ID.
 pub(crate) const KEY_ID: &str = "AKIAAAAAAAABSIMULATE";
 pub(crate) const SECRET: &str = "simulated/secret/simulated/secret/simula";
 
-/// Time since the start of the run.
+/// Returns the simulated time since the start of the run.
 pub fn elapsed() -> Duration {
     turmoil::sim_elapsed().unwrap_or_default()
 }
 
-/// The name of a node's host.
+/// Returns a node's host name.
 pub fn host(node: u64) -> String {
     format!("n{node}")
 }
 
-/// Where peers and where clients dial a node.
+/// Returns a node's peer address and client address.
 pub fn address(node: u64) -> (String, String) {
     (format!("{}:{}", host(node), PORTS.1), format!("{}:{}", host(node), PORTS.0))
 }
 
-/// A client of one node, with the operator's credentials. It tries each call once, and no longer than `patience`.
-pub fn client(node: u64, patience: Duration) -> Result<Client, ClientError> {
+/// Creates a client for one node with the operator's credentials. It makes a single attempt per
+/// request, limited to `timeout`.
+pub fn client(node: u64, timeout: Duration) -> Result<Client, ClientError> {
     let connector = tower::service_fn(move |_: http::Uri| {
         Box::pin(async move { TcpStream::connect((host(node), PORTS.0)).await.map(TokioIo::new) })
             as BoxFuture<io::Result<TokioIo<TcpStream>>>
@@ -52,8 +53,8 @@ pub fn client(node: u64, patience: Duration) -> Result<Client, ClientError> {
         secret_access_key: SECRET.to_owned(),
         session_token: None,
     };
-    let retries = Retries { tries_max: 1, try_max: patience, ..Retries::default() };
-    Ok(Client::over(vec![(address, channel)], credentials)?
+    let retries = Retries { max_attempts: 1, attempt_timeout: timeout, ..Retries::default() };
+    Ok(Client::from_channels(vec![(address, channel)], credentials)?
         .with_retries(retries)
         .with_clock(|| SystemTime::UNIX_EPOCH + EPOCH + elapsed())
         .with_jitter(|| 0.5))

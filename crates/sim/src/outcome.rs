@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use crate::{counts::Counts, plan::Event, workload::Seen};
+use crate::{counts::Counts, plan::FaultEvent, workload::Observations};
 
-/// What came of it.
+/// The result of a run of the `nodes` world.
 #[derive(Debug)]
 pub struct Outcome {
-    /// What the clients saw.
-    pub seen: Seen,
-    /// What contradicts the promises.
+    /// Operations that the clients observed.
+    pub observations: Observations,
     pub violations: Vec<String>,
-    /// The faults, each with its place in the plan.
-    pub faults: Vec<(usize, Event)>,
-    /// What happened.
+    /// The planned faults, each with its index in the plan.
+    pub faults: Vec<(usize, FaultEvent)>,
+    /// Coverage counters.
     pub counts: Counts,
-    /// Time that was simulated.
+    /// Total simulated time.
     pub simulated: Duration,
 }

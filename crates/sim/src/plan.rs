@@ -1,4 +1,4 @@
-//! The faults of a run, drawn from its seed before anything happens.
+//! The fault schedule of a run, generated up front from its seed.
 
 use std::{fmt, time::Duration};
 
@@ -10,82 +10,83 @@ use crate::{
     scenario::{Scenario, ScenarioError},
 };
 
-/// The region whose nodes vote.
+/// The region of the initial voters.
 pub const HOME: &str = "eu-central-1";
 
-/// The nodes at the start and the region of each.
+/// The initial nodes and their regions.
 pub const NODES: [(u64, &str); 5] =
     [(1, HOME), (2, HOME), (3, HOME), (4, "us-east-1"), (5, "ap-southeast-2")];
 
-/// Who votes at the start.
+/// The initial voters.
 pub const VOTERS: [u64; 3] = [1, 2, 3];
 
-/// A node, by its place among those that there are when the fault strikes, counted round.
-pub type Who = usize;
+/// An index into the nodes that exist when the fault is injected, modulo their number.
+pub type NodeIndex = usize;
 
-/// What goes wrong.
+/// A fault in the `nodes` world.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// A node loses power: of what was not synced it keeps some.
-    Crash(Who),
-    /// All nodes of the voters' region lose power at once.
+    /// A node loses power and some of its unsynced writes.
+    Crash(NodeIndex),
+    /// All nodes in the voters' region lose power simultaneously.
     Power,
-    /// Nothing passes between two nodes.
-    Partition(Who, Who),
-    /// Nothing passes from one node to another.
-    OneWay(Who, Who),
-    /// What is sent between two nodes waits until the fault is over.
-    Hold(Who, Who),
-    /// A node hears nobody and nobody hears it; its clients still reach it.
-    Isolate(Who),
-    /// Messages between two nodes take so long.
-    Slow(Who, Who, Duration),
-    /// A disk has no room: nothing that is written becomes durable, and new work should be refused.
-    FullDisk(Who),
-    /// A node's clocks leap: its monotonic clock forward, as after the sleep of its machine, and its wall clock by so many milliseconds
-    /// forward or back, as when somebody sets it.
-    Clocks(Who, Duration, i64),
-    /// A node's clocks run so many parts per million too fast from now on.
-    Drift(Who, i64),
-    /// The power goes in the middle of a write.
-    Torn(Who),
-    /// A sync fails, and what it should have written is lost, though the next one succeeds.
-    SyncFails(Who),
-    /// A row of a disk, by its number, is no longer what was written.
-    BitRot(Who, usize),
-    /// Nothing goes to a node or comes from it, clients included, until it goes on: then everything at once.
-    Pause(Who),
-    /// A node that votes nowhere is away until the end of the faults, and comes back with its old disk.
-    Gone(Who),
-    /// A node joins and takes the votes of another, which leaves.
-    Voters(Who),
-    /// A node joins in the region of one of the first nodes.
-    Join(Who),
-    /// A node that votes nowhere leaves.
-    Leave(Who),
-    /// A node loses its disk for good; another takes its place and its votes.
-    Wipe(Who),
-    /// The clients' account moves to the other group of its home region.
+    /// Two nodes are partitioned from each other.
+    Partition(NodeIndex, NodeIndex),
+    /// Traffic from one node to another is dropped.
+    OneWay(NodeIndex, NodeIndex),
+    /// Traffic between two nodes is buffered until the fault ends.
+    Hold(NodeIndex, NodeIndex),
+    /// A node is partitioned from all peers, but clients can still reach it.
+    Isolate(NodeIndex),
+    /// The link between two nodes has the given latency.
+    Slow(NodeIndex, NodeIndex, Duration),
+    /// A disk is full. No write becomes durable, and the node should reject new work.
+    FullDisk(NodeIndex),
+    /// A node's monotonic clock jumps forward, as after a suspend, and its wall clock is stepped by
+    /// the given milliseconds.
+    Clocks(NodeIndex, Duration, i64),
+    /// A node's clocks start to drift by the given parts per million.
+    Drift(NodeIndex, i64),
+    /// Power fails in the middle of a write.
+    Torn(NodeIndex),
+    /// A sync fails and loses its data, although the next sync succeeds.
+    SyncFails(NodeIndex),
+    /// The row with the given index is corrupted on disk.
+    BitRot(NodeIndex, usize),
+    /// All of a node's traffic, including client traffic, is buffered until the fault ends.
+    Pause(NodeIndex),
+    /// A non-voter is offline until fault injection ends, then returns with its old disk.
+    Gone(NodeIndex),
+    /// A new node replaces a voter.
+    Voters(NodeIndex),
+    /// A node joins in the region of one of the initial nodes.
+    Join(NodeIndex),
+    /// A non-voter leaves.
+    Leave(NodeIndex),
+    /// A node permanently loses its disk and is replaced.
+    Wipe(NodeIndex),
+    /// The clients' account migrates to the other Raft group in its home region.
     Move,
-    /// It moves to a group whose home is another region, or back. The first time a node is picked that such a group is made of.
-    MoveHome(Who),
-    /// A node's disk is copied when the fault begins, and the copy is put back when it ends.
-    OldDisk(Who),
-    /// A node gets an empty disk, and keeps its number.
-    NewDisk(Who),
-    /// Two nodes are started with each other's disks until the fault ends.
-    Swap(Who, Who),
-    /// A disk takes no write until the fault ends.
-    ReadOnly(Who),
-    /// A node is started with another cluster key until the fault ends.
-    WrongKey(Who),
-    /// A copy of a node's folder is started on another machine.
-    Twin(Who),
-    /// Copies of all nodes are started beside the cluster.
+    /// The account migrates to or from a Raft group in another region. The first such fault picks
+    /// that group's voter.
+    MoveHome(NodeIndex),
+    /// A node's disk is copied when the fault starts and restored when it ends.
+    OldDisk(NodeIndex),
+    /// A node gets an empty disk but keeps its ID.
+    NewDisk(NodeIndex),
+    /// Two nodes run with each other's disks until the fault ends.
+    Swap(NodeIndex, NodeIndex),
+    /// A disk is read-only until the fault ends.
+    ReadOnly(NodeIndex),
+    /// A node runs with the wrong cluster key until the fault ends.
+    WrongKey(NodeIndex),
+    /// A copy of a node's data directory is started on another host.
+    Twin(NodeIndex),
+    /// Copies of all nodes are started next to the cluster, as in a restore drill.
     Drill,
 }
 
-/// The kinds of faults, as scenario files and reports name them.
+/// Fault names used in scenario files and reports.
 pub const KINDS: [&str; 28] = [
     "crash",
     "power",
@@ -117,11 +118,11 @@ pub const KINDS: [&str; 28] = [
     "drill",
 ];
 
-/// A seed draws its mix from so many of [`KINDS`]. The others come where a scenario names them.
-pub const DRAWN: usize = 22;
+/// How many of the first [`KINDS`] a seed picks from. The rest occur only if a scenario lists them.
+pub const DEFAULT_KINDS: usize = 22;
 
 impl Fault {
-    /// Its place in [`KINDS`].
+    /// Returns the index in [`KINDS`].
     pub fn kind(&self) -> usize {
         match self {
             Self::Crash(_) => 0,
@@ -155,41 +156,38 @@ impl Fault {
         }
     }
 
-    /// The name of its kind.
+    /// Returns the name of the fault's kind.
     pub fn name(&self) -> &'static str {
         KINDS.get(self.kind()).copied().unwrap_or_default()
     }
 }
 
-impl fmt::Display for Event {
+impl fmt::Display for FaultEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} to {:?}: {:?}", self.start, self.end, self.fault)
+        write!(f, "{:?} to {:?}: {:?}", self.start, self.end, self.random_fault)
     }
 }
 
-/// A fault and when it begins and ends, from the start of the run.
+/// A scheduled fault. Times are relative to the start of the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
-    /// When it begins.
+pub struct FaultEvent {
     pub start: Duration,
-    /// When it ends.
     pub end: Duration,
-    /// What it is.
-    pub fault: Fault,
+    pub random_fault: Fault,
 }
 
-/// How likely each kind of fault is in this run: a swarm, so that some runs are mostly of one kind.
+/// Per-run fault weights. Varying them (swarm testing) lets a few kinds dominate some runs.
 #[derive(Clone, Copy, Debug)]
-struct Mix {
+struct FaultMix {
     weights: [u32; KINDS.len()],
-    /// Between two faults, on average, in milliseconds.
+    /// Mean interval between faults.
     pause_ms: u64,
 }
 
-impl Mix {
-    fn draw(rng: &mut ChaCha8Rng) -> Self {
+impl FaultMix {
+    fn random(rng: &mut ChaCha8Rng) -> Self {
         let mut weights = [0; KINDS.len()];
-        for weight in weights.iter_mut().take(DRAWN) {
+        for weight in weights.iter_mut().take(DEFAULT_KINDS) {
             *weight = if rng.random_bool(0.6) { rng.random_range(1..=4) } else { 0 };
         }
         if weights.iter().all(|w| *w == 0) {
@@ -198,87 +196,92 @@ impl Mix {
         Self { weights, pause_ms: rng.random_range(500..4_000) }
     }
 
-    /// The place of the kind that `rng` picks.
+    /// Picks a weighted random index into [`KINDS`].
     fn pick(&self, rng: &mut ChaCha8Rng) -> usize {
-        let mut left = rng.random_range(0..self.weights.iter().sum::<u32>());
-        for (place, weight) in self.weights.iter().enumerate() {
-            if left < *weight {
-                return place;
+        let mut remaining = rng.random_range(0..self.weights.iter().sum::<u32>());
+        for (index, weight) in self.weights.iter().enumerate() {
+            if remaining < *weight {
+                return index;
             }
-            left -= weight;
+            remaining -= weight;
         }
         0
     }
 }
 
-fn fault(rng: &mut ChaCha8Rng, kind: usize) -> Fault {
-    let (who, other): (Who, Who) = (rng.random_range(0..64), rng.random_range(0..64));
+fn random_fault(rng: &mut ChaCha8Rng, kind: usize) -> Fault {
+    let (node, other): (NodeIndex, NodeIndex) = (rng.random_range(0..64), rng.random_range(0..64));
     match kind {
-        0 => Fault::Crash(who),
+        0 => Fault::Crash(node),
         1 => Fault::Power,
-        2 => Fault::Partition(who, other),
-        3 => Fault::OneWay(who, other),
-        4 => Fault::Hold(who, other),
-        5 => Fault::Isolate(who),
-        6 => Fault::Slow(who, other, Duration::from_millis(rng.random_range(50..1_500))),
-        7 => Fault::FullDisk(who),
+        2 => Fault::Partition(node, other),
+        3 => Fault::OneWay(node, other),
+        4 => Fault::Hold(node, other),
+        5 => Fault::Isolate(node),
+        6 => Fault::Slow(node, other, Duration::from_millis(rng.random_range(50..1_500))),
+        7 => Fault::FullDisk(node),
         8 => {
-            let leap = Duration::from_millis(rng.random_range(0..30_000));
-            Fault::Clocks(who, leap, rng.random_range(-1_500..4_000))
+            let jump = Duration::from_millis(rng.random_range(0..30_000));
+            Fault::Clocks(node, jump, rng.random_range(-1_500..4_000))
         }
-        9 => Fault::Drift(who, rng.random_range(-DRIFT_PPM_MAX..=DRIFT_PPM_MAX)),
-        10 => Fault::Torn(who),
-        11 => Fault::SyncFails(who),
-        12 => Fault::BitRot(who, rng.random_range(0..1 << 20)),
-        13 => Fault::Pause(who),
-        14 => Fault::Gone(who),
-        15 => Fault::Voters(who),
-        16 => Fault::Join(who),
-        17 => Fault::Leave(who),
-        18 => Fault::Wipe(who),
+        9 => Fault::Drift(node, rng.random_range(-DRIFT_PPM_MAX..=DRIFT_PPM_MAX)),
+        10 => Fault::Torn(node),
+        11 => Fault::SyncFails(node),
+        12 => Fault::BitRot(node, rng.random_range(0..1 << 20)),
+        13 => Fault::Pause(node),
+        14 => Fault::Gone(node),
+        15 => Fault::Voters(node),
+        16 => Fault::Join(node),
+        17 => Fault::Leave(node),
+        18 => Fault::Wipe(node),
         19 => Fault::Move,
-        20 => Fault::MoveHome(who),
-        21 => Fault::OldDisk(who),
-        22 => Fault::NewDisk(who),
-        23 => Fault::Swap(who, other),
-        24 => Fault::ReadOnly(who),
-        25 => Fault::WrongKey(who),
-        26 => Fault::Twin(who),
+        20 => Fault::MoveHome(node),
+        21 => Fault::OldDisk(node),
+        22 => Fault::NewDisk(node),
+        23 => Fault::Swap(node, other),
+        24 => Fault::ReadOnly(node),
+        25 => Fault::WrongKey(node),
+        26 => Fault::Twin(node),
         _ => Fault::Drill,
     }
 }
 
-/// The faults of a run of `length` that begin after `calm`. All are over at the end.
+/// Generates the faults for a run of `length`. All start after `warmup` and end by `length`.
 ///
 /// # Errors
-/// The scenario names a fault that there is not.
+///
+/// Fails if the scenario names an unknown fault.
 pub fn faults(
     seed: u64,
-    calm: Duration,
+    warmup: Duration,
     length: Duration,
     scenario: &Scenario,
-) -> Result<Vec<Event>, ScenarioError> {
+) -> Result<Vec<FaultEvent>, ScenarioError> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let mut mix = Mix::draw(&mut rng);
+    let mut mix = FaultMix::random(&mut rng);
     if let Some(weights) = scenario.weights(&KINDS)? {
-        for (weight, said) in mix.weights.iter_mut().zip(weights) {
-            *weight = said;
+        for (weight, configured) in mix.weights.iter_mut().zip(weights) {
+            *weight = configured;
         }
     }
     mix.pause_ms = scenario.faults.every_ms.unwrap_or(mix.pause_ms);
     let last_ms = scenario.faults.last_ms.unwrap_or(6_000).max(51);
     let mut events = Vec::new();
-    let mut at = calm;
+    let mut start = warmup;
     while mix.weights.iter().any(|w| *w > 0) {
-        at += Duration::from_millis(rng.random_range(1..=2 * mix.pause_ms));
-        if at >= length {
+        start += Duration::from_millis(rng.random_range(1..=2 * mix.pause_ms));
+        if start >= length {
             break;
         }
         let kind = mix.pick(&mut rng);
-        let fault = fault(&mut rng, kind);
-        let lasts = Duration::from_millis(rng.random_range(50..last_ms));
-        let end = if matches!(fault, Fault::Gone(_)) { length } else { (at + lasts).min(length) };
-        events.push(Event { start: at, end, fault });
+        let random_fault = random_fault(&mut rng, kind);
+        let duration = Duration::from_millis(rng.random_range(50..last_ms));
+        let end = if matches!(random_fault, Fault::Gone(_)) {
+            length
+        } else {
+            (start + duration).min(length)
+        };
+        events.push(FaultEvent { start, end, random_fault });
     }
     Ok(events)
 }
@@ -290,36 +293,36 @@ mod tests {
     const CALM: Duration = Duration::from_secs(5);
     const LENGTH: Duration = Duration::from_secs(600);
 
-    fn drawn(seed: u64) -> Vec<Event> {
+    fn plan(seed: u64) -> Vec<FaultEvent> {
         faults(seed, CALM, LENGTH, &Scenario::default()).unwrap()
     }
 
     #[test]
-    fn one_seed_gives_one_plan_and_another_another() {
-        assert_eq!(drawn(7), drawn(7));
-        assert_ne!(drawn(7), drawn(8));
+    fn plan_is_determined_by_seed() {
+        assert_eq!(plan(7), plan(7));
+        assert_ne!(plan(7), plan(8));
     }
 
     #[test]
-    fn faults_stay_within_the_run_and_every_kind_occurs() {
-        let mut struck = [0; DRAWN];
+    fn covers_all_kinds_within_run() {
+        let mut counts = [0; DEFAULT_KINDS];
         for seed in 0..100 {
-            let events = drawn(seed);
+            let events = plan(seed);
             assert!(!events.is_empty(), "seed {seed}");
-            for Event { start, end, fault } in events {
+            for FaultEvent { start, end, random_fault } in events {
                 assert!(CALM < start && start < end && end <= LENGTH);
-                struck[fault.kind()] += 1;
+                counts[random_fault.kind()] += 1;
             }
         }
-        assert!(struck.iter().all(|n| *n > 0), "{struck:?}");
+        assert!(counts.iter().all(|n| *n > 0), "{counts:?}");
     }
 
     #[test]
-    fn each_kind_has_the_name_that_its_place_says() {
+    fn kind_indexes_match_names() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        for (place, name) in KINDS.iter().enumerate() {
-            let drawn = fault(&mut rng, place);
-            assert_eq!((drawn.kind(), drawn.name()), (place, *name));
+        for (index, name) in KINDS.iter().enumerate() {
+            let generated = random_fault(&mut rng, index);
+            assert_eq!((generated.kind(), generated.name()), (index, *name));
         }
     }
 }

@@ -1,21 +1,23 @@
-//! The pure world: many convergence machines under an event loop of the simulator's own, without threads, tasks or sockets.
+//! The `pure` world: replication state machines on a single-threaded event loop, without tasks or
+//! sockets.
 //!
-//! The machines are the real ones of `tidegate_replica`; their drivers, disks, network, clocks and homes are models as small as they can
-//! be and as hostile as their contracts allow. What must hold is looked at as it happens, by one invariant a file.
+//! The state machines are the real ones from `tidegate_replica`. Their drivers, disks, network,
+//! clocks and Raft groups are minimal models that are as adversarial as their contracts allow.
+//! Invariants, one per file, are checked as events occur.
 
 mod account;
 mod base;
 pub mod bug;
 pub(crate) mod clocks;
-mod containing;
 pub mod counts;
 mod disk;
-mod home;
+mod group_log;
 pub mod invariants;
 pub mod layout;
 pub mod net;
 mod node;
 pub mod plan;
+mod quarantine;
 pub mod repair;
 pub mod run;
 pub mod scale;

@@ -1,4 +1,4 @@
-//! A run from its seed to its verdict.
+//! Runs and checks one seed of the `nodes` world.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,230 +7,248 @@ use tokio::task::JoinSet;
 use turmoil::Sim;
 
 use crate::{
-    Failure,
+    BoxError,
     counts::{self, Counts},
-    guessing,
-    history::{self, What},
-    hostile, loss,
-    office::{self, SharedOffice},
+    data_loss,
+    history::{self, OpKind},
+    hostile,
+    operator::{self, SharedRoster},
     outcome::Outcome,
-    plan::{self, Event},
-    scenario::{Scenario, ScenarioError, Story},
-    workload::{self, Seen, Shared},
-    world::{Bug, CLIENTS_HOST, Cluster, Files},
+    password_guessing,
+    plan::{self, FaultEvent},
+    scenario::{Scenario, ScenarioError, Script},
+    workload::{self, Observations, SharedObservations},
+    world::{CLIENTS_HOST, KeyFiles, NodeBug, SimCluster},
 };
 
-/// Clients that work at once.
+/// Default number of concurrent clients.
 const CLIENTS: u32 = 3;
-/// One step of the simulation, in milliseconds, where the scenario does not say it: messages take whole ones. Timers within a node are as fine
-/// as ever. Much of a run's cost is that of its steps, of which each wakes every host.
+/// Default simulation step, which is the granularity of message delays but not of timers. Each step
+/// wakes every host, so it dominates the cost of a run.
 const TICK_MS: u64 = 5;
-/// How long a cluster may take to be founded before faults begin.
-const CALM: Duration = Duration::from_secs(5);
-/// How long a cluster may take to serve and converge when all faults are over.
-const HEALED: Duration = Duration::from_secs(60);
-/// Writes that are acknowledged in each 300 seconds, at the least: where faults allowed for fewer, the clients go on until there are as many.
-const WRITES_LEAST: u64 = 200;
+/// Time for the cluster to bootstrap before faults start.
+const WARMUP: Duration = Duration::from_secs(5);
+/// Time allowed for the cluster to recover and converge after faults end.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Minimum acknowledged writes per 300 simulated seconds. Clients keep writing after the faults end
+/// until it is reached.
+const WRITES_MIN: u64 = 200;
 
-/// Most milliseconds that clients rest between two calls: in one seed of five they hurry. Where they don't, most of what happens is the
-/// cluster's own doing, and faults find it at rest.
-fn pace(seed: u64) -> u64 {
+/// Returns the maximum pause between client requests. One seed in five has a heavy load. In the
+/// others, faults mostly hit a cluster that is doing only background work.
+fn default_pause_ms(seed: u64) -> u64 {
     if seed.is_multiple_of(5) { 100 } else { 1_000 }
 }
 
-/// What is run.
+/// Settings for one run of the `nodes` world.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Everything follows from it.
+    /// Determines the whole run.
     pub seed: u64,
-    /// For how long there are faults.
+    /// Duration of fault injection.
     pub length: Duration,
-    /// What the seed need not draw.
+    /// Parameters that override the ones generated from the seed.
     pub scenario: Scenario,
-    /// Of the planned faults only these, by their places.
+    /// If set, injects only the planned faults with these indexes.
     pub only: Option<Vec<usize>>,
-    /// What is wrong with the system on purpose.
-    pub bug: Bug,
+    /// The bug to inject.
+    pub bug: NodeBug,
 }
 
-/// The faults of a run, each with its place in the plan.
+/// Returns the faults of a run, each with its index in the plan.
 ///
 /// # Errors
-/// The scenario names a fault that there is not.
-pub fn planned(settings: &Settings) -> Result<Vec<(usize, Event)>, ScenarioError> {
-    let events = plan::faults(settings.seed, CALM, settings.length, &settings.scenario)?;
+///
+/// Fails if the scenario names an unknown fault.
+pub fn planned_faults(settings: &Settings) -> Result<Vec<(usize, FaultEvent)>, ScenarioError> {
+    let events = plan::faults(settings.seed, WARMUP, settings.length, &settings.scenario)?;
     let only = settings.only.as_ref();
-    let kept = |(place, _): &(usize, Event)| only.is_none_or(|only| only.contains(place));
-    Ok(events.into_iter().enumerate().filter(kept).collect())
+    let is_selected =
+        |(index, _): &(usize, FaultEvent)| only.is_none_or(|only| only.contains(index));
+    Ok(events.into_iter().enumerate().filter(is_selected).collect())
 }
 
-/// Runs it.
+/// Runs one seed.
 ///
 /// # Errors
-/// A node or a client ended, or the cluster did not serve again in time: what a client has begun it tries until it succeeds.
-pub fn run(settings: &Settings, files: &Files) -> Result<Outcome, Failure> {
+///
+/// Fails if a node or client task fails, or if the cluster does not recover in time for clients to
+/// finish their retries.
+#[expect(clippy::too_many_lines, reason = "a linear sequence of steps")]
+pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
     let Settings { seed, length, bug, .. } = *settings;
     let tick = Duration::from_millis(settings.scenario.tick_ms.unwrap_or(TICK_MS));
     let mut sim = turmoil::Builder::new()
         .rng_seed(seed)
         .tick_duration(tick)
-        .simulation_duration(length + 10 * HEALED)
+        .simulation_duration(length + 10 * RECOVERY_TIMEOUT)
         .min_message_latency(tick)
         .max_message_latency(2 * tick)
         .tcp_capacity(1 << 16)
         .enable_random_order()
         .build();
-    let (office, shared) = (SharedOffice::default(), Shared::default());
-    let mut cluster = Cluster::start(&mut sim, files, seed, bug, Arc::clone(&office));
+    let (roster, shared) = (SharedRoster::default(), SharedObservations::default());
+    let mut cluster = SimCluster::start(&mut sim, files, seed, bug, Arc::clone(&roster));
     match settings.scenario.story {
-        Some(Story::MostStoresLost) => return loss::run(&mut sim, &mut cluster, seed),
-        Some(Story::PasswordGuessing) => return guessing::run(&mut sim, &mut cluster, seed),
-        Some(Story::HostilePeer) => return hostile::run(&mut sim, &mut cluster, seed),
+        Some(Script::MostStoresLost) => return data_loss::run(&mut sim, &mut cluster, seed),
+        Some(Script::PasswordGuessing) => {
+            return password_guessing::run(&mut sim, &mut cluster, seed);
+        }
+        Some(Script::HostilePeer) => return hostile::run(&mut sim, &mut cluster, seed),
         None => {}
     }
-    let least = (WRITES_LEAST * length.as_secs()).div_ceil(300);
-    let pause_ms = settings.scenario.workload.pause_ms.unwrap_or_else(|| pace(seed));
-    let knows = |name| workload::Knows {
-        name,
+    let min_writes = (WRITES_MIN * length.as_secs()).div_ceil(300);
+    let pause_ms = settings.scenario.workload.pause_ms.unwrap_or_else(|| default_pause_ms(seed));
+    let context = |name| workload::ClientContext {
+        client_id: name,
         seed,
         end: length,
-        writes_least: least,
+        min_writes,
         pause_ms,
         shared: Arc::clone(&shared),
-        office: Arc::clone(&office),
+        roster: Arc::clone(&roster),
     };
     let clients = settings.scenario.workload.clients.unwrap_or(CLIENTS);
-    let sessions: Vec<_> = (1..=clients).map(|name| workload::work(knows(name))).collect();
-    let (prepared, office_work) =
-        (workload::prepare(knows(0)), office::work(seed, Arc::clone(&office)));
-    // All on one host: each costs every step something.
+    let sessions: Vec<_> = (1..=clients).map(|name| workload::run_client(context(name))).collect();
+    let (prepared, operator) =
+        (workload::prepare(context(0)), operator::run_operator(seed, Arc::clone(&roster)));
+    // All clients share one host because every host adds to the cost of each step.
     sim.client(CLIENTS_HOST, async move {
-        let mut all = JoinSet::new();
-        all.spawn_local(prepared);
-        all.spawn_local(office_work);
-        for one in sessions {
-            all.spawn_local(one);
+        let mut tasks = JoinSet::new();
+        tasks.spawn_local(prepared);
+        tasks.spawn_local(operator);
+        for session in sessions {
+            tasks.spawn_local(session);
         }
-        while let Some(ended) = all.join_next().await {
-            ended??;
+        while let Some(result) = tasks.join_next().await {
+            result??;
         }
         Ok(())
     });
-    let faults = planned(settings)?;
+    let faults = planned_faults(settings)?;
     let mut counts = Counts::default();
-    work(&mut sim, &mut cluster, &faults, length, &mut counts)?;
-    sim.client("look", workload::look(HEALED, knows(0)));
-    // Who ended a moment before the faults did is still to be started again.
+    run_faults(&mut sim, &mut cluster, &faults, length, &mut counts)?;
+    sim.client("look", workload::collect_final_state(RECOVERY_TIMEOUT, context(0)));
+    // Nodes that terminated just before the faults ended still need restarting.
     while !sim.step()? {
-        cluster.tend(&mut sim);
+        cluster.supervise(&mut sim);
     }
     counts.add("runs that were served again", 1);
-    let mut seen = shared.lock().clone();
-    bury_stores(&mut seen.quarantines, &cluster.events.stores_lost);
-    let mut violations = verdict(&seen, &mut counts);
-    let misled = cluster.events.misled.iter();
+    let mut observations = shared.lock().clone();
+    exempt_lost_quarantines(&mut observations.quarantines, &cluster.events.stores_lost);
+    let mut violations = check_history(&observations, &mut counts);
+    let bad_starts = cluster.events.bad_starts.iter();
     violations.extend(
-        misled.map(|node| format!("n{node} started with a disk or key that it had to refuse")),
+        bad_starts.map(|node| format!("n{node} started with a disk or key that it had to refuse")),
     );
-    tell_events(&cluster, &office, &mut counts);
-    if office.lock().moves > 0 {
-        let over = seen.moving.values().filter(|moves| **moves == Some(0)).count();
-        counts.add("nodes that knew all moves to be over", over as u64);
+    count_events(&cluster, &roster, &mut counts);
+    if roster.lock().migrations > 0 {
+        let settled =
+            observations.migrations.values().filter(|migrations| **migrations == Some(0)).count();
+        counts.add("nodes that knew all moves to be over", settled as u64);
     }
     let simulated = sim.elapsed();
     counts.add("simulated seconds", simulated.as_secs());
-    Ok(Outcome { seen, violations, faults, counts, simulated })
+    Ok(Outcome { observations, violations, faults, counts, simulated })
 }
 
-/// Lets everybody work while faults come and go, until all are done.
-fn work(
+/// Steps the simulation, starting and ending faults, until all clients finish.
+fn run_faults(
     sim: &mut Sim<'_>,
-    cluster: &mut Cluster,
-    faults: &[(usize, Event)],
+    cluster: &mut SimCluster,
+    faults: &[(usize, FaultEvent)],
     length: Duration,
     counts: &mut Counts,
-) -> Result<(), Failure> {
-    let both = |(place, e): &'_ (usize, Event)| {
-        [(e.start, true, *place, e.fault.clone()), (e.end, false, *place, e.fault.clone())]
+) -> Result<(), BoxError> {
+    let transitions = |(index, e): &'_ (usize, FaultEvent)| {
+        [
+            (e.start, true, *index, e.random_fault.clone()),
+            (e.end, false, *index, e.random_fault.clone()),
+        ]
     };
-    let mut changes: Vec<_> = faults.iter().flat_map(both).collect();
-    changes.sort_by_key(|(at, ..)| *at);
+    let mut changes: Vec<_> = faults.iter().flat_map(transitions).collect();
+    changes.sort_by_key(|(time, ..)| *time);
     let mut changes = changes.into_iter().peekable();
     let (mut finished, mut healed) = (false, false);
     while !finished {
-        while let Some((_, begins, place, fault)) = changes.next_if(|(at, ..)| *at <= sim.elapsed())
+        while let Some((_, begins, index, fault)) =
+            changes.next_if(|(time, ..)| *time <= sim.elapsed())
         {
-            tracing::info!(at = ?sim.elapsed(), begins, ?fault, "fault");
+            tracing::info!(time = ?sim.elapsed(), begins, ?fault, "fault");
             if begins {
-                let struck = cluster.break_it(sim, place, &fault);
-                counts.add(counts::fault(fault.name()), u64::from(struck));
-            } else if cluster.mend(sim, place, &fault) {
-                // It was waiting for its moment, and that did not come.
-                counts.take_back(&counts::fault(fault.name()));
+                let injected = cluster.start_fault(sim, index, &fault);
+                counts.add(counts::fault(fault.name()), u64::from(injected));
+            } else if cluster.end_fault(sim, index, &fault) {
+                // The fault was armed but never triggered.
+                counts.decrement(&counts::fault(fault.name()));
             }
         }
-        cluster.tend(sim);
+        cluster.supervise(sim);
         if !healed && sim.elapsed() >= length {
             healed = true;
             cluster.heal();
         }
         finished = sim.step()? && sim.elapsed() >= length;
-        if sim.elapsed() > length + HEALED {
-            return Err(format!("not served again within {HEALED:?} after the last fault").into());
+        if sim.elapsed() > length + RECOVERY_TIMEOUT {
+            return Err(format!(
+                "not served again within {RECOVERY_TIMEOUT:?} after the last fault"
+            )
+            .into());
         }
     }
     Ok(())
 }
 
-/// A quarantine is on one disk until it has spread. So it counts as taken by a node that is gone
-/// where that disk was lost afterwards.
-fn bury_stores(history: &mut quarantines::History, lost: &[(u64, Duration)]) {
+/// A quarantine exists on only one disk until it propagates. If that disk was lost later, attribute
+/// the quarantine to a removed node, so that the checker tolerates its loss.
+fn exempt_lost_quarantines(history: &mut quarantines::History, lost: &[(u64, Duration)]) {
     const NO_NODE: u64 = 0;
-    history.gone.insert(NO_NODE);
+    history.destroyed.insert(NO_NODE);
     for op in &mut history.ops {
-        if let quarantines::What::Taken { node, .. } = &mut op.what
-            && lost.iter().any(|(of, at)| of == node && op.start < *at)
+        if let quarantines::OpKind::Taken { node, .. } = &mut op.kind
+            && lost.iter().any(|(lost_node, time)| lost_node == node && op.start < *time)
         {
             *node = NO_NODE;
         }
     }
 }
 
-/// What contradicts the promises, and how often each was put to the test.
-fn verdict(seen: &Seen, counts: &mut Counts) -> Vec<String> {
-    let registers = history::examine(&seen.registers);
-    let quarantines = quarantines::examine(&seen.quarantines);
+/// Returns the violations in the history and counts how often each rule was exercised.
+fn check_history(observations: &Observations, counts: &mut Counts) -> Vec<String> {
+    let registers = history::analyze(&observations.registers);
+    let quarantines = quarantines::check(&observations.quarantines);
     for (rule, times) in registers.exercised.iter().chain(&quarantines.exercised) {
         counts.add(counts::rule(rule), *times);
     }
-    let of = |what: fn(&What) -> bool| -> u64 {
-        seen.registers.ops.iter().filter(|op| what(&op.what)).count() as u64
+    let count = |predicate: fn(&OpKind) -> bool| -> u64 {
+        observations.registers.ops.iter().filter(|op| predicate(&op.kind)).count() as u64
     };
-    counts.add("writes acknowledged", seen.written);
-    counts.add("reads answered", of(|w| matches!(w, What::Read { .. })));
-    counts.add("arrivals everywhere", of(|w| matches!(w, What::Arrived { .. })));
-    counts.add("users created", seen.registers.created.len() as u64);
-    counts.add("quarantines taken", seen.contained);
-    counts.add("quarantines taken while cut off", seen.contained_cut_off);
-    counts.add("quarantines lifted", seen.lifted);
-    counts.add("quarantines lifted while somebody was cut off", seen.lifted_cut_off);
-    let moving = seen.moving.iter().filter(|(_, moves)| **moves != Some(0));
-    let moving = moving.map(|(node, moves)| match moves {
+    counts.add("writes acknowledged", observations.written);
+    counts.add("reads answered", count(|w| matches!(w, OpKind::Read { .. })));
+    counts.add("arrivals everywhere", count(|w| matches!(w, OpKind::Arrived { .. })));
+    counts.add("users created", observations.registers.created.len() as u64);
+    counts.add("quarantines taken", observations.quarantined);
+    counts.add("quarantines taken while cut off", observations.quarantined_partitioned);
+    counts.add("quarantines lifted", observations.lifted);
+    counts.add("quarantines lifted while somebody was cut off", observations.lifted_partitioned);
+    let migrating =
+        observations.migrations.iter().filter(|(_, migrations)| **migrations != Some(0));
+    let migrating = migrating.map(|(node, migrations)| match migrations {
         Some(_) => format!("at the end n{node} still has the account on its way"),
         None => format!("at the end n{node} does not say where accounts are"),
     });
     let registers = registers.violations.iter().map(ToString::to_string);
     let quarantines = quarantines.violations.iter().map(ToString::to_string);
-    registers.chain(quarantines).chain(moving).collect()
+    registers.chain(quarantines).chain(migrating).collect()
 }
 
-fn tell_events(cluster: &Cluster, office: &SharedOffice, counts: &mut Counts) {
+fn count_events(cluster: &SimCluster, roster: &SharedRoster, counts: &mut Counts) {
     let events = &cluster.events;
     counts.add("nodes that ended by themselves", events.restarts);
-    counts.add("rotten rows found", events.rot_found);
+    counts.add("rotten rows found", events.corrupt_rows);
     counts.add("batches lost with the power", events.batches_lost);
-    let office = office.lock();
-    counts.add("changes of membership", office.made);
-    counts.add("moves of the account", office.moves);
-    counts.add("moves of the account to another home", office.moves_home);
+    let roster = roster.lock();
+    counts.add("changes of membership", roster.changes_applied);
+    counts.add("moves of the account", roster.migrations);
+    counts.add("moves of the account to another home", roster.cross_region_migrations);
 }

@@ -1,213 +1,188 @@
-//! Scenario files: the cluster, the workload, the swarm of faults and the length of a run, as TOML. What a file does not say each seed
-//! draws for itself. docs/guides/simulator.md describes every field.
+//! Scenario files, which set the cluster, workload, faults and duration of a run in TOML.
+//!
+//! Omitted values are generated from the seed. `docs/guides/simulator.md` describes every field.
 
 use std::{collections::BTreeMap, fs, io, path::Path};
 
 use serde::Deserialize;
 
-/// Which of the two worlds a run takes place in.
+/// The simulated world that a run uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub enum World {
-    /// The convergence machines alone, under an event loop of the simulator's own: many nodes, many seeds.
+pub enum WorldKind {
+    /// Replication state machines only, for many nodes and many seeds
     Pure,
-    /// Five whole nodes: gRPC, Raft, gossip and clients.
+    /// Five full nodes with gRPC, Raft, gossip and clients
     #[default]
     Nodes,
 }
 
-/// A run of whole nodes with a plot of its own. Each seed draws its details.
+/// A scripted run of the `nodes` world. The seed determines its details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Story {
-    /// More than a minority of the voters forget what they acknowledged.
+pub enum Script {
+    /// A majority of voters lose acknowledged writes.
     MostStoresLost,
-    /// An adversary has taken a node, and sends whatever the peer door lets it.
+    /// An adversary controls a node and attacks the peer API.
     HostilePeer,
-    /// Browsers guess a password at all nodes, while nodes lose power and are cut off.
+    /// Browsers guess a password on all nodes during power failures and partitions.
     PasswordGuessing,
 }
 
-/// A scenario.
+/// A parsed scenario file.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Scenario {
-    /// What it is for.
+    /// What the scenario tests.
     pub about: String,
-    /// Where it takes place; the command line may say so, too.
-    pub world: Option<World>,
-    /// The plot, where there is one.
-    pub story: Option<Story>,
-    /// Simulated seconds with faults.
+    /// Can be overridden with `--world`.
+    pub world: Option<WorldKind>,
+    /// A script to run instead of random faults.
+    pub story: Option<Script>,
+    /// Duration of fault injection, in simulated seconds.
     pub seconds: Option<u64>,
-    /// Milliseconds within which a pure world must converge once all faults are over.
+    /// Time allowed for convergence after faults end (`pure` world).
     pub converge_ms: Option<u64>,
-    /// Milliseconds of one step of a world of whole nodes: how late a message is at least within a region, and at most twice.
+    /// Simulation step (`nodes` world). Messages within a region take one to two steps.
     pub tick_ms: Option<u64>,
-    /// The nodes of a pure world.
-    pub cluster: Cluster,
-    /// What clients do.
-    pub workload: Workload,
-    /// What goes wrong.
-    pub faults: Faults,
-    /// How messages of a pure world fare.
-    pub messages: Messages,
+    pub cluster: ClusterSpec,
+    pub workload: WorkloadSpec,
+    pub faults: FaultSpec,
+    pub messages: MessageSpec,
 }
 
-/// The nodes of a pure world.
+/// The `[cluster]` table: topology of the `pure` world.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Cluster {
-    /// Nodes of each region.
+pub struct ClusterSpec {
+    /// Number of nodes in each region.
     pub nodes: Option<Vec<u32>>,
-    /// One-way milliseconds between any two regions.
+    /// One-way latency between adjacent regions.
     pub latency_ms: Option<u64>,
-    /// Groups beside the directory.
+    /// Number of Raft groups, excluding the directory.
     pub groups: Option<u32>,
-    /// Voters of a group.
+    /// Voters per Raft group.
     pub voters: Option<u32>,
 }
 
-/// What clients do.
+/// The `[workload]` table: client behavior.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Workload {
-    /// Clients at once.
+pub struct WorkloadSpec {
+    /// Number of concurrent clients.
     pub clients: Option<u32>,
-    /// Most milliseconds that a client of whole nodes rests between two calls.
+    /// Maximum pause between a client's requests (`nodes` world).
     pub pause_ms: Option<u64>,
-    /// Writes a second, of each group of a pure world.
+    /// Write rate per Raft group (`pure` world).
     pub writes_per_second: Option<u32>,
-    /// Keys of each group of a pure world.
+    /// Keys per Raft group (`pure` world).
     pub keys: Option<u32>,
-    /// Whether all keys of a pure world that is measured exist from the start.
+    /// Creates all keys up front (with `--costs`).
     pub filled: Option<bool>,
-    /// Share of the writes of a pure world that delete.
+    /// Fraction of writes that are deletes (`pure` world).
     pub deletes: Option<f64>,
 }
 
-/// What goes wrong.
+/// The `[faults]` table: the fault schedule.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Faults {
-    /// Milliseconds between two faults, on average.
+pub struct FaultSpec {
+    /// Mean interval between faults.
     pub every_ms: Option<u64>,
-    /// Most milliseconds that one lasts.
+    /// Maximum duration of a fault.
     pub last_ms: Option<u64>,
-    /// How likely each kind is, by its name. Kinds that are not named do not occur; no table at all: each seed draws one.
+    /// Relative frequency by fault name. Unlisted faults do not occur. If absent, the seed picks
+    /// the weights.
     pub weights: Option<BTreeMap<String, u32>>,
 }
 
-/// How messages of a pure world fare.
+/// The `[messages]` table: network conditions in the `pure` world.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Messages {
-    /// Share that is lost.
+pub struct MessageSpec {
+    /// Fraction of messages that are lost.
     pub loss: Option<f64>,
-    /// Share that comes twice.
+    /// Fraction of messages that are duplicated.
     pub doubling: Option<f64>,
-    /// Most milliseconds that one comes late.
+    /// Maximum extra delay per message.
     pub jitter_ms: Option<u64>,
 }
 
-/// Why a scenario can't be used. Nothing was run.
+/// An error in loading or validating a scenario.
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
-    /// The file can't be read.
     #[error("the scenario `{path}` can't be read")]
-    Read {
-        /// Which.
-        path: String,
-        /// Why.
-        source: io::Error,
-    },
-    /// It is no scenario.
+    Read { path: String, source: io::Error },
     #[error("the scenario `{path}` is not well formed")]
-    Form {
-        /// Which.
-        path: String,
-        /// Why.
-        source: Box<toml::de::Error>,
-    },
-    /// It names a fault that the world does not know.
+    Form { path: String, source: Box<toml::de::Error> },
+    /// The fault does not exist in the selected world.
     #[error("`{kind}` is no kind of fault of this world: {known}")]
-    Kind {
-        /// What it names.
-        kind: String,
-        /// What there is.
-        known: String,
-    },
-    /// A number is out of its range.
-    #[error("`{field}` is not between {least} and {most}")]
-    Range {
-        /// Which.
-        field: &'static str,
-        /// The least that it may be.
-        least: u64,
-        /// The most that it may be.
-        most: u64,
-    },
+    Kind { kind: String, known: String },
+    #[error("`{field}` is not between {min} and {max}")]
+    Range { field: &'static str, min: u64, max: u64 },
 }
 
-fn within(
+fn check_range(
     field: &'static str,
     value: Option<u64>,
-    least: u64,
-    most: u64,
+    min: u64,
+    max: u64,
 ) -> Result<(), ScenarioError> {
     match value {
-        Some(value) if !(least..=most).contains(&value) => {
-            Err(ScenarioError::Range { field, least, most })
+        Some(value) if !(min..=max).contains(&value) => {
+            Err(ScenarioError::Range { field, min, max })
         }
         _ => Ok(()),
     }
 }
 
 impl Scenario {
-    /// Reads a file.
+    /// Reads and validates a scenario file.
     pub fn read(path: &Path) -> Result<Self, ScenarioError> {
-        let named = || path.display().to_string();
+        let display_path = || path.display().to_string();
         let text = fs::read_to_string(path)
-            .map_err(|source| ScenarioError::Read { path: named(), source })?;
-        let scenario: Self = toml::from_str(&text)
-            .map_err(|source| ScenarioError::Form { path: named(), source: Box::new(source) })?;
-        scenario.check()?;
+            .map_err(|source| ScenarioError::Read { path: display_path(), source })?;
+        let scenario: Self = toml::from_str(&text).map_err(|source| ScenarioError::Form {
+            path: display_path(),
+            source: Box::new(source),
+        })?;
+        scenario.validate()?;
         Ok(scenario)
     }
 
-    /// Numbers that no run could use are refused.
-    fn check(&self) -> Result<(), ScenarioError> {
-        within("seconds", self.seconds, 1, 86_400)?;
-        within("converge_ms", self.converge_ms, 1, 3_600_000)?;
-        within("tick_ms", self.tick_ms, 1, 50)?;
+    /// Rejects out-of-range values.
+    fn validate(&self) -> Result<(), ScenarioError> {
+        check_range("seconds", self.seconds, 1, 86_400)?;
+        check_range("converge_ms", self.converge_ms, 1, 3_600_000)?;
+        check_range("tick_ms", self.tick_ms, 1, 50)?;
         let nodes = self.cluster.nodes.as_deref();
-        within("cluster.nodes", nodes.map(|n| n.len() as u64), 1, 64)?;
-        for of_region in nodes.unwrap_or_default() {
-            within("cluster.nodes", Some(u64::from(*of_region)), 1, 10_000)?;
+        check_range("cluster.nodes", nodes.map(|n| n.len() as u64), 1, 64)?;
+        for region_size in nodes.unwrap_or_default() {
+            check_range("cluster.nodes", Some(u64::from(*region_size)), 1, 10_000)?;
         }
-        within("cluster.latency_ms", self.cluster.latency_ms, 0, 10_000)?;
-        within("cluster.groups", self.cluster.groups.map(u64::from), 1, 200)?;
-        within("cluster.voters", self.cluster.voters.map(u64::from), 1, 9)?;
-        within("workload.pause_ms", self.workload.pause_ms, 1, 60_000)?;
-        within("workload.clients", self.workload.clients.map(u64::from), 0, 1_000)?;
+        check_range("cluster.latency_ms", self.cluster.latency_ms, 0, 10_000)?;
+        check_range("cluster.groups", self.cluster.groups.map(u64::from), 1, 200)?;
+        check_range("cluster.voters", self.cluster.voters.map(u64::from), 1, 9)?;
+        check_range("workload.pause_ms", self.workload.pause_ms, 1, 60_000)?;
+        check_range("workload.clients", self.workload.clients.map(u64::from), 0, 1_000)?;
         let writes = self.workload.writes_per_second.map(u64::from);
-        within("workload.writes_per_second", writes, 0, 10_000)?;
-        within("workload.keys", self.workload.keys.map(u64::from), 1, 1_000_000)?;
-        within("faults.every_ms", self.faults.every_ms, 1, 86_400_000)?;
-        within("faults.last_ms", self.faults.last_ms, 50, 86_400_000)?;
-        for (field, share) in [
+        check_range("workload.writes_per_second", writes, 0, 10_000)?;
+        check_range("workload.keys", self.workload.keys.map(u64::from), 1, 1_000_000)?;
+        check_range("faults.every_ms", self.faults.every_ms, 1, 86_400_000)?;
+        check_range("faults.last_ms", self.faults.last_ms, 50, 86_400_000)?;
+        for (field, fraction) in [
             ("messages.loss", self.messages.loss),
             ("messages.doubling", self.messages.doubling),
             ("workload.deletes", self.workload.deletes),
         ] {
-            if share.is_some_and(|s| !(0.0..=1.0).contains(&s)) {
-                return Err(ScenarioError::Range { field, least: 0, most: 1 });
+            if fraction.is_some_and(|s| !(0.0..=1.0).contains(&s)) {
+                return Err(ScenarioError::Range { field, min: 0, max: 1 });
             }
         }
-        within("messages.jitter_ms", self.messages.jitter_ms, 0, 60_000)
+        check_range("messages.jitter_ms", self.messages.jitter_ms, 0, 60_000)
     }
 
-    /// The weight of each kind of `kinds`, where the file has a table of them.
+    /// Returns the weight of each of `kinds`, or `None` if the scenario has no weights.
     pub fn weights(&self, kinds: &[&str]) -> Result<Option<Vec<u32>>, ScenarioError> {
         let Some(table) = &self.faults.weights else { return Ok(None) };
         if let Some(kind) = table.keys().find(|k| !kinds.contains(&k.as_str())) {

@@ -1,18 +1,23 @@
-//! Makes a list of faults shorter that still breaks a promise: delta debugging.
+//! Shrinks a failing fault list by delta debugging.
 
-/// The shortest list that was found of the places `0..planned` for which `fails` is still true, with at most `tries` questions.
+/// Returns the smallest subset of `0..planned` found for which `fails` is true, calling it at most
+/// `max_attempts` times.
 ///
-/// Halves are left out first, then ever smaller parts, down to single faults (Zeller and Hildebrandt, "Simplifying and isolating
-/// failure-inducing input", 2002). A fault less moves what is drawn behind it, so what fails fails for its own reasons; that it does is
-/// all that counts.
-pub fn shrink(planned: usize, tries: usize, mut fails: impl FnMut(&[usize]) -> bool) -> Vec<usize> {
+/// Removes halves first, then smaller parts, down to single faults (Zeller and Hildebrandt,
+/// "Simplifying and isolating failure-inducing input", 2002). Removing a fault shifts later random
+/// numbers, so the result may fail for a different reason than the original.
+pub fn shrink(
+    planned: usize,
+    max_attempts: usize,
+    mut fails: impl FnMut(&[usize]) -> bool,
+) -> Vec<usize> {
     let mut kept: Vec<usize> = (0..planned).collect();
-    let mut tried = 0;
-    let mut ask = |list: &[usize]| {
-        tried += 1;
-        (tried <= tries).then(|| fails(list))
+    let mut attempts = 0;
+    let mut attempt = |list: &[usize]| {
+        attempts += 1;
+        (attempts <= max_attempts).then(|| fails(list))
     };
-    if ask(&[]) == Some(true) {
+    if attempt(&[]) == Some(true) {
         return Vec::new();
     }
     let mut parts = 2;
@@ -21,20 +26,20 @@ pub fn shrink(planned: usize, tries: usize, mut fails: impl FnMut(&[usize]) -> b
         let mut smaller = None;
         for start in (0..kept.len()).step_by(size) {
             let end = (start + size).min(kept.len());
-            let mut rest = kept.clone();
-            rest.drain(start..end);
-            match ask(&rest) {
+            let mut candidate = kept.clone();
+            candidate.drain(start..end);
+            match attempt(&candidate) {
                 None => return kept,
                 Some(true) => {
-                    smaller = Some(rest);
+                    smaller = Some(candidate);
                     break;
                 }
                 Some(false) => {}
             }
         }
         match smaller {
-            Some(rest) => {
-                kept = rest;
+            Some(candidate) => {
+                kept = candidate;
                 parts = (parts - 1).max(2);
             }
             None if parts == kept.len() => break,
@@ -49,9 +54,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_is_what_it_takes() {
-        let needs = |wanted: &'static [usize]| {
-            move |list: &[usize]| wanted.iter().all(|n| list.contains(n))
+    fn finds_minimal_fault_set() {
+        let needs = |required: &'static [usize]| {
+            move |list: &[usize]| required.iter().all(|n| list.contains(n))
         };
         assert_eq!(shrink(40, 1_000, needs(&[3, 29])), [3, 29]);
         assert_eq!(shrink(40, 1_000, needs(&[])), [0_usize; 0]);
@@ -60,13 +65,13 @@ mod tests {
     }
 
     #[test]
-    fn it_ends_after_so_many_questions_with_a_list_that_fails() {
-        let mut asked = 0;
+    fn stops_after_max_attempts() {
+        let mut calls = 0;
         let kept = shrink(64, 9, |list| {
-            asked += 1;
+            calls += 1;
             list.contains(&17) && list.contains(&40)
         });
-        assert_eq!(asked, 9);
+        assert_eq!(calls, 9);
         assert!(kept.contains(&17) && kept.contains(&40) && kept.len() < 64, "{kept:?}");
     }
 }

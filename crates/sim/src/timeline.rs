@@ -1,93 +1,86 @@
-//! What happened when, for a person: as text, and as one page that needs nothing else.
+//! Human-readable timelines of a run, as text or a self-contained HTML page.
 
 mod html;
 
 use std::{fmt::Write as _, time::Duration};
 
-/// Something that lasted.
+/// An interval on the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bar {
-    /// In which lane.
-    pub lane: String,
-    /// From when.
+    pub track: String,
     pub start: Duration,
-    /// Until when.
     pub end: Duration,
-    /// What sort of thing: a word, by which it is coloured.
+    /// The category, which selects the color.
     pub kind: &'static str,
-    /// What it was.
     pub label: String,
 }
 
-/// Something that happened.
+/// A point event on the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mark {
-    /// In which lane.
-    pub lane: String,
-    /// When.
+pub struct Marker {
+    pub track: String,
     pub at: Duration,
-    /// What sort of thing.
+    /// The category, which selects the color.
     pub kind: &'static str,
-    /// What it was.
     pub label: String,
 }
 
-/// Lanes of things that lasted and of things that happened.
+/// Intervals and point events, grouped into tracks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Timeline {
-    /// What the page is called.
+    /// Title of the HTML page.
     pub title: String,
     bars: Vec<Bar>,
-    marks: Vec<Mark>,
+    markers: Vec<Marker>,
 }
 
-/// The number in a name and what stands before it, so that n10 comes behind n9.
-fn by_number(lane: &str) -> (String, u64) {
-    let digits = lane.trim_start_matches(|c: char| !c.is_ascii_digit());
-    let word = lane.get(..lane.len() - digits.len()).unwrap_or_default();
-    (word.to_owned(), digits.parse().unwrap_or(0))
+/// Splits a name into prefix and number, so that `n10` sorts after `n9`.
+fn natural_sort_key(track: &str) -> (String, u64) {
+    let digits = track.trim_start_matches(|c: char| !c.is_ascii_digit());
+    let prefix = track.get(..track.len() - digits.len()).unwrap_or_default();
+    (prefix.to_owned(), digits.parse().unwrap_or(0))
 }
 
 impl Timeline {
-    /// Notes something that lasted.
+    /// Adds an interval.
     pub fn bar(
         &mut self,
-        lane: &str,
+        track: &str,
         start: Duration,
         end: Duration,
         kind: &'static str,
         label: String,
     ) {
-        self.bars.push(Bar { lane: lane.to_owned(), start, end, kind, label });
+        self.bars.push(Bar { track: track.to_owned(), start, end, kind, label });
     }
 
-    /// Notes something that happened.
-    pub fn mark(&mut self, lane: &str, at: Duration, kind: &'static str, label: String) {
-        self.marks.push(Mark { lane: lane.to_owned(), at, kind, label });
+    /// Adds a point event.
+    pub fn mark(&mut self, track: &str, at: Duration, kind: &'static str, label: String) {
+        self.markers.push(Marker { track: track.to_owned(), at, kind, label });
     }
 
-    /// The lanes, in order.
-    fn lanes(&self) -> Vec<&str> {
-        let mut lanes: Vec<&str> = self
+    /// Returns the track names in display order.
+    fn tracks(&self) -> Vec<&str> {
+        let mut tracks: Vec<&str> = self
             .bars
             .iter()
-            .map(|b| b.lane.as_str())
-            .chain(self.marks.iter().map(|m| m.lane.as_str()))
+            .map(|b| b.track.as_str())
+            .chain(self.markers.iter().map(|m| m.track.as_str()))
             .collect();
-        lanes.sort_by_key(|lane| by_number(lane));
-        lanes.dedup();
-        lanes
+        tracks.sort_by_key(|track| natural_sort_key(track));
+        tracks.dedup();
+        tracks
     }
 
-    /// One line for each beginning, each end and each happening.
+    /// Renders one line per point event, interval start and interval end.
     pub fn text(&self) -> String {
         let mut lines: Vec<(Duration, String)> = Vec::new();
         for bar in &self.bars {
-            lines.push((bar.start, format!("{}: {} begins", bar.lane, bar.label)));
-            lines.push((bar.end, format!("{}: {} ends", bar.lane, bar.label)));
+            lines.push((bar.start, format!("{}: {} begins", bar.track, bar.label)));
+            lines.push((bar.end, format!("{}: {} ends", bar.track, bar.label)));
         }
-        for mark in &self.marks {
-            lines.push((mark.at, format!("{}: {} {}", mark.lane, mark.kind, mark.label)));
+        for mark in &self.markers {
+            lines.push((mark.at, format!("{}: {} {}", mark.track, mark.kind, mark.label)));
         }
         lines.sort_by_key(|(at, _)| *at);
         let mut text = String::new();
@@ -113,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_is_in_order_of_time() {
+    fn text_is_chronological() {
         let text = timeline().text();
         let lines: Vec<&str> = text.lines().map(str::trim).collect();
         assert_eq!(
@@ -128,14 +121,14 @@ mod tests {
     }
 
     #[test]
-    fn the_page_has_a_lane_for_each_node_and_needs_nothing_else() {
+    fn html_is_self_contained_with_sorted_tracks() {
         let page = timeline().html();
         let [all, nine, ten] =
-            ["all", "n9", "n10"].map(|lane| page.find(&format!(">{lane}</text>")));
+            ["all", "n9", "n10"].map(|track| page.find(&format!(">{track}</text>")));
         assert!(all < nine && nine < ten && all.is_some(), "{all:?} {nine:?} {ten:?}");
         assert!(page.contains("a &lt;pause&gt;") && page.contains("n9 &amp; n10"));
-        for outside in ["http:", "https:", "src=", "href=", "@import", "url("] {
-            assert!(!page.contains(outside), "{outside}");
+        for external in ["http:", "https:", "src=", "href=", "@import", "url("] {
+            assert!(!page.contains(external), "{external}");
         }
     }
 }

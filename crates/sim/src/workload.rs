@@ -1,6 +1,7 @@
-//! Clients: each writes registers, reads them at any node, remembers tokens, and quarantines others; everything goes into the history.
+//! Simulated clients that write and read registers, track consistency tokens and quarantine users.
+//! Every operation is recorded in the history.
 
-mod containing;
+mod quarantine;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -18,129 +19,122 @@ use tidegate_proto::{
 };
 
 use crate::{
-    Failure,
-    history::{Final, History, Op, What, WriteId},
+    BoxError,
+    history::{FinalState, History, Op, OpKind, WriteId},
     network::{client, elapsed},
-    office::SharedOffice,
-    pure::clocks::at_most,
+    operator::SharedRoster,
+    pure::clocks::max_real_duration,
 };
 
-/// Registers.
+/// Number of registers. Each is the inline policy of one user.
 pub const REGISTERS: u32 = 4;
-/// How long one try of a call may take.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// Between two tries of a call that must succeed in the end.
-const AGAIN: Duration = Duration::from_millis(200);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// What all clients saw and did.
+/// Everything that the clients observed.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
-    /// Of registers and users.
+pub struct Observations {
     pub registers: History,
-    /// Of quarantines.
     pub quarantines: quarantines::History,
-    /// Writes that were acknowledged.
+    /// Acknowledged writes.
     pub written: u64,
-    /// Quarantines that were taken.
-    pub contained: u64,
-    /// Of these, at nodes that were cut off from others.
-    pub contained_cut_off: u64,
-    /// Quarantines that were lifted.
+    /// Quarantines accepted.
+    pub quarantined: u64,
+    /// Quarantines accepted by a partitioned node.
+    pub quarantined_partitioned: u64,
+    /// Quarantines lifted.
     pub lifted: u64,
-    /// Of these, while some node was cut off.
-    pub lifted_cut_off: u64,
-    /// How many accounts are on their way at the end, as each node says.
-    pub moving: BTreeMap<u64, Option<usize>>,
-    /// Quarantines that nobody has begun to lift.
-    standing: Vec<quarantines::Id>,
+    /// Quarantines lifted during a partition.
+    pub lifted_partitioned: u64,
+    /// Migrations in progress at the end of the run, according to each node.
+    pub migrations: BTreeMap<u64, Option<usize>>,
+    /// Quarantines that no client has tried to lift yet.
+    liftable: Vec<quarantines::Id>,
 }
 
-/// The history that all clients write.
-pub type Shared = Arc<Mutex<Seen>>;
+/// The observations shared by all clients.
+pub type SharedObservations = Arc<Mutex<Observations>>;
 
-/// What a client knows at its start.
+/// Configuration and shared state for one client.
 #[derive(Clone, Debug)]
-pub struct Knows {
-    /// Its name.
-    pub name: u32,
+pub struct ClientContext {
+    pub client_id: u32,
     /// The run's seed.
     pub seed: u64,
-    /// When the faults are over, and with them the work.
+    /// When fault injection and the workload end.
     pub end: Duration,
-    /// How many writes must be acknowledged before it ends.
-    pub writes_least: u64,
-    /// Most milliseconds that it rests between two calls.
+    /// Total writes that must be acknowledged before the client stops.
+    pub min_writes: u64,
+    /// Maximum pause between requests.
     pub pause_ms: u64,
-    /// The history.
-    pub shared: Shared,
-    /// Which nodes there are.
-    pub office: SharedOffice,
+    pub shared: SharedObservations,
+    pub roster: SharedRoster,
 }
 
 fn register_name(register: u32) -> String {
     format!("register-{register}")
 }
 
-/// A session: what it did last is the floor of what it reads next.
+/// A client session. Its recent operations set the floor for its next read.
 struct Session {
-    knows: Knows,
+    context: ClientContext,
     clients: BTreeMap<u64, Client>,
     random: ChaCha8Rng,
-    made: u64,
+    ids_issued: u64,
     tokens: Vec<String>,
     floor: Vec<WriteId>,
 }
 
-fn why(error: &CallError) -> String {
+fn describe_error(error: &CallError) -> String {
     format!("{} {}", error.reason(), error.to_string().lines().next().unwrap_or_default())
 }
 
 impl Session {
-    fn new(knows: Knows) -> Self {
-        let seed = knows.seed ^ u64::from(knows.name).rotate_left(32);
+    fn new(context: ClientContext) -> Self {
+        let seed = context.seed ^ u64::from(context.client_id).rotate_left(32);
         Self {
-            knows,
+            context,
             clients: BTreeMap::new(),
             random: ChaCha8Rng::seed_from_u64(seed),
-            made: 0,
+            ids_issued: 0,
             tokens: Vec::new(),
             floor: Vec::new(),
         }
     }
 
-    /// A name that no other write of the run has.
+    /// Returns an ID that is unique within the run.
     fn next_id(&mut self) -> WriteId {
-        self.made += 1;
-        u64::from(self.knows.name) * 1_000_000 + self.made
+        self.ids_issued += 1;
+        u64::from(self.context.client_id) * 1_000_000 + self.ids_issued
     }
 
-    /// Some node, and a client of it that remembers nothing.
-    fn any(&mut self) -> Result<(u64, Client), ClientError> {
-        let serving: Vec<u64> = self.knows.office.lock().serving.iter().copied().collect();
-        let place = self.random.random_range(0..serving.len().max(1));
-        let node = serving.get(place).copied().unwrap_or(1);
-        Ok((node, self.at(node)?))
+    /// Picks a serving node and returns a token-free client for it.
+    fn random_client(&mut self) -> Result<(u64, Client), ClientError> {
+        let serving: Vec<u64> = self.context.roster.lock().serving.iter().copied().collect();
+        let index = self.random.random_range(0..serving.len().max(1));
+        let node = serving.get(index).copied().unwrap_or(1);
+        Ok((node, self.client_for(node)?))
     }
 
-    /// A client of a node that remembers nothing.
-    fn at(&mut self, node: u64) -> Result<Client, ClientError> {
+    /// Returns a client for `node` that has no consistency tokens.
+    fn client_for(&mut self, node: u64) -> Result<Client, ClientError> {
         if let Some(client) = self.clients.get(&node) {
             return Ok(client.session());
         }
-        let client = client(node, PATIENCE)?;
+        let client = client(node, REQUEST_TIMEOUT)?;
         let session = client.session();
         self.clients.insert(node, client);
         Ok(session)
     }
 
-    fn done(&self, start: Duration, what: What) {
-        let op = Op { start, end: elapsed(), what };
-        tracing::info!(session = self.knows.name, start = ?op.start, what = ?op.what, "done");
-        self.knows.shared.lock().registers.ops.push(op);
+    fn record(&self, start: Duration, kind: OpKind) {
+        let op = Op { start, end: elapsed(), kind };
+        tracing::info!(session = self.context.client_id, start = ?op.start, kind = ?op.kind, "done");
+        self.context.shared.lock().registers.ops.push(op);
     }
 
     fn remember(&mut self, token: String, id: WriteId) {
-        // A token covers what its holder had seen: a few of the last are enough to ask for.
+        // A token covers everything its session had seen, so the last few are enough.
         self.tokens.push(token);
         self.floor.push(id);
         if self.tokens.len() > 4 {
@@ -149,7 +143,7 @@ impl Session {
         }
     }
 
-    /// Writes a register: tries until it is acknowledged, under one request id, at whatever node.
+    /// Writes a register, retrying on random nodes with one request ID until it is acknowledged.
     async fn write(&mut self) -> Result<(), ClientError> {
         let register = self.random.random_range(0..REGISTERS);
         let id = self.next_id();
@@ -164,26 +158,28 @@ impl Session {
             validate_only: false,
         };
         let start = elapsed();
-        // Until it is acknowledged somebody may see it nevertheless.
-        self.done(start, What::Write { register, id, revision: None });
+        // The write can become visible before it is acknowledged.
+        self.record(start, OpKind::Write { register, id, revision: None });
         loop {
-            let (node, client) = self.any()?;
+            let (node, client) = self.random_client()?;
             match client.send(&message).await {
-                Ok(answer) => {
-                    let metadata = answer.metadata.unwrap_or_default();
+                Ok(response) => {
+                    let metadata = response.metadata.unwrap_or_default();
                     let revision = Some(metadata.revision);
-                    self.done(start, What::Write { register, id, revision });
-                    self.knows.shared.lock().written += 1;
+                    self.record(start, OpKind::Write { register, id, revision });
+                    self.context.shared.lock().written += 1;
                     self.remember(metadata.token, id);
                     return Ok(());
                 }
-                Err(error) => tracing::info!(node, id, why = why(&error), "not written yet"),
+                Err(error) => {
+                    tracing::info!(node, id, why = describe_error(&error), "not written yet");
+                }
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Makes a user, as [`Session::write`] writes.
+    /// Creates a user, retrying like [`Session::write`].
     async fn create(&mut self, name: String) -> Result<(), ClientError> {
         let message = CreateUserRequest {
             user_name: name.clone(),
@@ -191,23 +187,26 @@ impl Session {
             ..CreateUserRequest::default()
         };
         loop {
-            let (node, client) = self.any()?;
+            let (node, client) = self.random_client()?;
             match client.send(&message).await {
                 Ok(_) => {
                     tracing::info!(name, "created");
-                    self.knows.shared.lock().registers.created.insert(name);
+                    self.context.shared.lock().registers.created.insert(name);
                     return Ok(());
                 }
-                Err(error) => tracing::info!(node, name, why = why(&error), "not created yet"),
+                Err(error) => {
+                    tracing::info!(node, name, why = describe_error(&error), "not created yet");
+                }
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Reads a register at some node, in some mode. A refusal is an answer, too: nothing was claimed.
+    /// Reads a register from a random node in a random consistency mode. Errors are logged but not
+    /// recorded.
     async fn read(&mut self) -> Result<(), ClientError> {
         let register = self.random.random_range(0..REGISTERS);
-        let (node, client) = self.any()?;
+        let (node, client) = self.random_client()?;
         let mut floor = Vec::new();
         let mode = match self.random.random_range(0..4) {
             0 => None,
@@ -220,158 +219,178 @@ impl Session {
         };
         let strong = matches!(mode, Some(Mode::Strong(_)));
         let start = elapsed();
-        match ask(&client, register, mode).await {
-            Ok((seen, staleness, token)) => {
-                if let (Some(seen), true) = (seen, self.random.random_bool(0.3)) {
-                    self.remember(token, seen);
+        match read_register(&client, register, mode).await {
+            Ok((value, staleness, token)) => {
+                if let (Some(value), true) = (value, self.random.random_bool(0.3)) {
+                    self.remember(token, value);
                 }
-                self.done(start, What::Read { register, node, seen, strong, floor, staleness });
+                self.record(
+                    start,
+                    OpKind::Read { register, node, seen: value, strong, floor, staleness },
+                );
             }
-            Err(error) => tracing::info!(node, register, why = why(&error), "not read"),
+            Err(error) => tracing::info!(node, register, why = describe_error(&error), "not read"),
         }
         Ok(())
     }
 
-    /// Waits until its last write decides everywhere, or not for long.
+    /// Waits briefly for the session's last write to fully propagate.
     async fn wait(&mut self) -> Result<(), ClientError> {
         let (Some(token), Some(id)) = (self.tokens.last().cloned(), self.floor.last().copied())
         else {
             return Ok(());
         };
-        let (node, client) = self.any()?;
+        let (node, client) = self.random_client()?;
         let start = elapsed();
-        let waited = client.wait_for_propagation(&token, None, Duration::from_secs(2), drop).await;
-        match waited {
-            Ok(end) if end.covered => self.done(start, What::Arrived { id }),
+        let result = client.wait_for_propagation(&token, None, Duration::from_secs(2), drop).await;
+        match result {
+            Ok(end) if end.covered => self.record(start, OpKind::Arrived { id }),
             Ok(end) => tracing::info!(node, id, missing = ?end.missing, "not everywhere yet"),
-            Err(error) => tracing::info!(node, id, why = why(&error), "no word of its way"),
+            Err(error) => {
+                tracing::info!(node, id, why = describe_error(&error), "no word of its way");
+            }
         }
         Ok(())
     }
 }
 
-type Answer = (Option<WriteId>, Option<Duration>, String);
+type RegisterRead = (Option<WriteId>, Option<Duration>, String);
 
-async fn ask(client: &Client, register: u32, mode: Option<Mode>) -> Result<Answer, CallError> {
-    let question = Question {
+async fn read_register(
+    client: &Client,
+    register: u32,
+    mode: Option<Mode>,
+) -> Result<RegisterRead, CallError> {
+    let request = Question {
         principal: format!("arn:aws:iam::000000000001:user/{}", register_name(register)),
         action: "s3:GetObject".to_owned(),
         resource: "arn:aws:s3:::bucket/key".to_owned(),
         ..Question::default()
     };
     let consistency = mode.map(|mode| Consistency { mode: Some(mode) });
-    let message = AuthorizeRequest { question: Some(question), consistency };
-    let answer: AuthorizeResponse = client.send(&message).await?;
-    let evidence = answer.evidence.unwrap_or_default();
-    let statements = answer.answer.map(|a| a.statements).unwrap_or_default();
-    let seen = statements.first().and_then(|s| s.sid.strip_prefix('W')?.parse().ok());
-    // It was measured by a clock that may run too slowly.
-    let staleness = evidence.staleness_bound.map(|bound| {
-        at_most(Duration::new(bound.seconds.unsigned_abs(), bound.nanos.unsigned_abs()))
+    let message = AuthorizeRequest { question: Some(request), consistency };
+    let response: AuthorizeResponse = client.send(&message).await?;
+    let consistency_metadata = response.evidence.unwrap_or_default();
+    let statements = response.answer.map(|a| a.statements).unwrap_or_default();
+    let value = statements.first().and_then(|s| s.sid.strip_prefix('W')?.parse().ok());
+    // The node's clock may run slow.
+    let staleness = consistency_metadata.staleness_bound.map(|bound| {
+        max_real_duration(Duration::new(bound.seconds.unsigned_abs(), bound.nanos.unsigned_abs()))
     });
-    Ok((seen, staleness, evidence.token))
+    Ok((value, staleness, consistency_metadata.token))
 }
 
-/// Makes the registers and those who will be quarantined: the first thing that is done in a run.
-pub async fn prepare(knows: Knows) -> Result<(), Failure> {
-    let mut session = Session::new(knows);
-    session.make_targets().await?;
+/// Creates the registers and the quarantine targets at the start of a run.
+pub async fn prepare(context: ClientContext) -> Result<(), BoxError> {
+    let mut session = Session::new(context);
+    session.create_targets().await?;
     for register in 0..REGISTERS {
         session.create(register_name(register)).await?;
     }
     Ok(())
 }
 
-/// One client, from when the registers are there until the faults are over and enough was written.
-pub async fn work(knows: Knows) -> Result<(), Failure> {
-    let mut session = Session::new(knows.clone());
-    let prepared = |seen: &Seen| seen.registers.created.contains(&register_name(REGISTERS - 1));
-    while !prepared(&knows.shared.lock()) {
-        tokio::time::sleep(AGAIN).await;
+/// Runs one client from the end of setup until faults end and enough writes are acknowledged.
+pub async fn run_client(context: ClientContext) -> Result<(), BoxError> {
+    let mut session = Session::new(context.clone());
+    let prepared = |observations: &Observations| {
+        observations.registers.created.contains(&register_name(REGISTERS - 1))
+    };
+    while !prepared(&context.shared.lock()) {
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     let mut users = 0;
-    while elapsed() < knows.end || knows.shared.lock().written < knows.writes_least {
-        if elapsed() >= knows.end {
-            // The faults allowed for fewer writes than a run must have.
+    while elapsed() < context.end || context.shared.lock().written < context.min_writes {
+        if elapsed() >= context.end {
+            // Catch up to the minimum number of writes.
             session.write().await?;
             continue;
         }
         match session.random.random_range(0..24) {
             0 => {
                 users += 1;
-                session.create(format!("user-{}-{users}", knows.name)).await?;
+                session.create(format!("user-{}-{users}", context.client_id)).await?;
             }
             1 => session.wait().await?,
             2..=8 => session.write().await?,
-            9 => session.contain().await?,
+            9 => session.quarantine().await?,
             10 => session.lift().await?,
-            11..=13 => session.ask_contained().await?,
+            11..=13 => session.authorize_target().await?,
             _ => session.read().await?,
         }
-        let pause = session.random.random_range(0..knows.pause_ms);
+        let pause = session.random.random_range(0..context.pause_ms);
         tokio::time::sleep(Duration::from_millis(pause)).await;
     }
     Ok(())
 }
 
-/// What every node has at the end, once it is the same or `patience` is over.
-pub async fn look(patience: Duration, knows: Knows) -> Result<(), Failure> {
-    let mut session = Session::new(knows);
-    let (serving, gone) = {
-        let office = session.knows.office.lock();
-        (office.serving.clone(), office.gone.clone())
+/// Records each node's final state once all nodes agree or `timeout` passes.
+pub async fn collect_final_state(
+    timeout: Duration,
+    context: ClientContext,
+) -> Result<(), BoxError> {
+    let mut session = Session::new(context);
+    let (serving, removed) = {
+        let roster = session.context.roster.lock();
+        (roster.serving.clone(), roster.removed.clone())
     };
-    let end = elapsed() + patience;
+    let end = elapsed() + timeout;
     loop {
-        let (mut finals, mut standing, mut moving) =
+        let (mut finals, mut active, mut migrations) =
             (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         for node in &serving {
-            let client = session.at(*node)?;
-            match last(&client).await {
-                Ok(last) => drop(finals.insert(*node, last)),
-                Err(error) => tracing::info!(node, why = why(&error), "no last word yet"),
+            let client = session.client_for(*node)?;
+            match final_state(&client).await {
+                Ok(state) => drop(finals.insert(*node, state)),
+                Err(error) => {
+                    tracing::info!(node, why = describe_error(&error), "no last word yet");
+                }
             }
-            match containing::standing(&client).await {
-                Ok(ids) => drop(standing.insert(*node, ids)),
-                Err(error) => tracing::info!(node, why = why(&error), "no last word yet"),
+            match quarantine::active_quarantines(&client).await {
+                Ok(ids) => drop(active.insert(*node, ids)),
+                Err(error) => {
+                    tracing::info!(node, why = describe_error(&error), "no last word yet");
+                }
             }
             let members = client.send(&DescribeMembershipRequest {}).await;
-            moving.insert(*node, members.ok().map(|members| members.moves.len()));
+            migrations.insert(*node, members.ok().map(|members| members.moves.len()));
         }
-        let moved = moving.values().all(|moves| *moves == Some(0));
-        let whole = moved && finals.len() == serving.len() && standing.len() == serving.len();
+        let all_migrated = migrations.values().all(|count| *count == Some(0));
+        let is_complete =
+            all_migrated && finals.len() == serving.len() && active.len() == serving.len();
         let equal = finals.values().zip(finals.values().skip(1)).all(|(a, b)| a == b)
-            && standing.values().zip(standing.values().skip(1)).all(|(a, b)| a == b);
-        if whole && equal || elapsed() >= end {
-            let mut seen = session.knows.shared.lock();
+            && active.values().zip(active.values().skip(1)).all(|(a, b)| a == b);
+        if is_complete && equal || elapsed() >= end {
+            let mut observations = session.context.shared.lock();
             for node in &serving {
                 finals.entry(*node).or_default();
-                standing.entry(*node).or_default();
+                active.entry(*node).or_default();
             }
-            seen.registers.finals = finals;
-            (seen.quarantines.finals, seen.quarantines.gone) = (standing, gone);
-            seen.moving = moving;
+            observations.registers.finals = finals;
+            (observations.quarantines.finals, observations.quarantines.destroyed) =
+                (active, removed);
+            observations.migrations = migrations;
             return Ok(());
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-async fn last(client: &Client) -> Result<Final, CallError> {
-    let mut last = Final::default();
+async fn final_state(client: &Client) -> Result<FinalState, CallError> {
+    let mut state = FinalState::default();
     let status = client.send(&GetReplicationStatusRequest {}).await?;
-    last.digests =
+    state.digests =
         status.groups.into_iter().map(|g| (g.group, g.published, g.digest.to_vec())).collect();
     for register in 0..REGISTERS {
-        last.registers.insert(register, ask(client, register, None).await?.0);
+        state.registers.insert(register, read_register(client, register, None).await?.0);
     }
     let mut message = ListUsersRequest { page_size: 100, ..ListUsersRequest::default() };
     loop {
         let page = client.send(&message).await?;
-        last.users.extend(page.users.into_iter().map(|u| u.user_name));
+        state.users.extend(page.users.into_iter().map(|u| u.user_name));
         message.page_token = page.next_page_token;
         if message.page_token.is_empty() {
-            return Ok(last);
+            return Ok(state);
         }
     }
 }

@@ -1,9 +1,9 @@
-//! The cluster on turmoil's network: its hosts and disks, and what becomes of them when a fault begins and ends.
+//! The simulated cluster on turmoil's network: hosts, disks and their response to faults.
 
 mod disk;
-mod mistakes;
+mod faults;
+mod misconfiguration;
 mod platform;
-mod striking;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +18,8 @@ use rand::{Rng, RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use tidegate_cluster::config::{
-    Federation, Founding, Gossip, Limits, Listen, NodeConfig, Peer, Raft, Store, Telemetry, Tls,
+    BootstrapConfig, FederationConfig, GossipConfig, LimitsConfig, ListenConfig, NodeConfig,
+    PeerConfig, RaftConfig, StoreConfig, TelemetryConfig, Tls,
 };
 use tidegate_net::platform::Platform;
 use tidegate_node::{Node, NodeFailure, StartError};
@@ -26,25 +27,25 @@ use tidegate_store::StoreError;
 
 use turmoil::Sim;
 
-pub(crate) use self::mistakes::Impostor;
+pub(crate) use self::misconfiguration::Impostor;
 use self::{
-    disk::{Alert, Alerts, Copied, Disk},
-    mistakes::Mistake,
+    disk::{Alerts, DiskImage, HostAlert, SimDisk},
+    misconfiguration::Misconfiguration,
     platform::{SimPlatform, Skew},
 };
 use crate::{
     network::{KEY_ID, SECRET, address, host},
-    office::{ACCOUNT, GROUPS, SharedOffice},
+    operator::{ACCOUNT, GROUPS, SharedRoster},
     plan::{NODES, VOTERS},
 };
 
-/// When a node that has ended is started again.
-const RESTART: Duration = Duration::from_secs(1);
-/// Where all clients are.
+/// Delay before a terminated node is restarted.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// The host that all clients run on.
 pub const CLIENTS_HOST: &str = "clients";
-/// Each byte of the cluster key, in hex.
+/// The byte that is repeated to form the cluster key, in hex.
 pub(crate) const CLUSTER_KEY: &str = "5a";
-/// The public half of the recovery key: RFC 8410, section 10.1.
+/// The public recovery key, from RFC 8410, section 10.1.
 const RECOVERY_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----\n";
 /// One-way latency between the regions, in milliseconds.
 const LATENCY: [(&str, &str, u64); 3] = [
@@ -53,56 +54,57 @@ const LATENCY: [(&str, &str, u64); 3] = [
     ("eu-central-1", "ap-southeast-2", 120),
 ];
 
-/// A deliberate fault of the system itself, to know that the checks would see it.
+/// A bug injected into the `nodes` world, to verify that the checks detect it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Bug {
-    /// There is none.
+pub enum NodeBug {
+    /// No bug.
     #[default]
     None,
-    /// A sync returns without having made anything durable.
+    /// A sync returns without making anything durable.
     SkipSync,
 }
 
-/// The files that every node reads at its start.
+/// The key and secret files that nodes read at startup.
 #[derive(Debug)]
-pub struct Files {
-    folder: tempfile::TempDir,
+pub struct KeyFiles {
+    dir: tempfile::TempDir,
 }
 
-impl Files {
-    /// Writes them. To be called while the process still has its own random source: the folder's name comes from it.
+impl KeyFiles {
+    /// Writes the files. Call this before seeding the process's random source, which names the
+    /// temporary directory.
     pub fn write() -> io::Result<Self> {
-        let folder = tempfile::tempdir()?;
-        fs::write(folder.path().join("cluster.key"), CLUSTER_KEY.repeat(32))?;
-        fs::write(folder.path().join("recovery.pem"), RECOVERY_KEY)?;
-        fs::write(folder.path().join("wrong.key"), "a5".repeat(32))?;
-        fs::write(folder.path().join("operator.secret"), SECRET)?;
-        Ok(Self { folder })
+        let dir = tempfile::tempdir()?;
+        fs::write(dir.path().join("cluster.key"), CLUSTER_KEY.repeat(32))?;
+        fs::write(dir.path().join("recovery.pem"), RECOVERY_KEY)?;
+        fs::write(dir.path().join("wrong.key"), "a5".repeat(32))?;
+        fs::write(dir.path().join("operator.secret"), SECRET)?;
+        Ok(Self { dir })
     }
 }
 
-fn config(folder: &Path, node: u64, region: &str, peers: &[(u64, String)]) -> NodeConfig {
+fn config(dir: &Path, node: u64, region: &str, peers: &[(u64, String)]) -> NodeConfig {
     let (peer, grpc) = address(node);
-    let nothing = PathBuf::new;
-    let founding = VOTERS.contains(&node).then(|| Founding {
+    let no_path = PathBuf::new;
+    let bootstrap = VOTERS.contains(&node).then(|| BootstrapConfig {
         development: true,
         groups: GROUPS,
         voters: Vec::from(VOTERS),
         operator_account: ACCOUNT.to_owned(),
         operator_email: "operator@sim.tidegate".to_owned(),
         operator_access_key_id: KEY_ID.to_owned(),
-        operator_secret_file: folder.join("operator.secret"),
+        operator_secret_file: dir.join("operator.secret"),
     });
-    let known = |(node, region): &(u64, String)| {
+    let to_peer = |(node, region): &(u64, String)| {
         let (address, grpc) = address(*node);
-        Peer { node: *node, region: region.clone(), address, grpc }
+        PeerConfig { node: *node, region: region.clone(), address, grpc }
     };
     NodeConfig {
         cluster: "sim".to_owned(),
         node,
         region: region.to_owned(),
-        data: nothing(),
-        listen: Listen {
+        data: no_path(),
+        listen: ListenConfig {
             proxies: Vec::new(),
             grpc,
             peer,
@@ -112,86 +114,86 @@ fn config(folder: &Path, node: u64, region: &str, peers: &[(u64, String)]) -> No
             advertised_grpc: None,
             advertised_peer: None,
         },
-        tls: Tls { ca: nothing(), certificate: nothing(), key: nothing() },
-        cluster_key: folder.join("cluster.key"),
+        tls: Tls { ca: no_path(), certificate: no_path(), key: no_path() },
+        cluster_key: dir.join("cluster.key"),
         sealing_key: None,
-        console: tidegate_cluster::config::console::Console::default(),
-        recovery_key: Some(folder.join("recovery.pem")),
-        peers: peers.iter().filter(|(n, _)| *n != node).map(known).collect(),
-        founding,
-        store: Store::default(),
-        // Snapshots and purged logs are to be met in a short run as well, and tombstones that are collected.
-        raft: Raft { snapshot_every: 100, ..Raft::default() },
-        gossip: Gossip { tombstone_grace_ms: 5_000, ..Gossip::default() },
-        limits: Limits { wait_ms_max: 5_000, ..Limits::default() },
-        telemetry: Telemetry::default(),
-        federation: Federation::default(),
+        console: tidegate_cluster::config::console::ConsoleConfig::default(),
+        recovery_key: Some(dir.join("recovery.pem")),
+        peers: peers.iter().filter(|(n, _)| *n != node).map(to_peer).collect(),
+        founding: bootstrap,
+        store: StoreConfig::default(),
+        // Low thresholds, so that short runs exercise snapshots, log purging and tombstone
+        // collection.
+        raft: RaftConfig { snapshot_every: 100, ..RaftConfig::default() },
+        gossip: GossipConfig { tombstone_grace_ms: 5_000, ..GossipConfig::default() },
+        limits: LimitsConfig { wait_ms_max: 5_000, ..LimitsConfig::default() },
+        telemetry: TelemetryConfig::default(),
+        federation: FederationConfig::default(),
         links: Vec::new(),
-        audit: tidegate_cluster::config::audit::Audit::default(),
+        audit: tidegate_cluster::config::audit::AuditConfig::default(),
         relearn: false,
         distrust: None,
     }
 }
 
-/// One machine.
+/// A simulated host.
 #[derive(Debug)]
 struct Machine {
-    disk: Arc<Disk>,
-    /// What its next life starts with.
+    disk: Arc<SimDisk>,
+    /// Configuration for the next start.
     config: Arc<Mutex<NodeConfig>>,
     skew: Arc<Mutex<Skew>>,
-    /// The mistake that its next life starts with.
-    mistake: Arc<Mutex<Option<Mistake>>>,
+    /// Operator error to apply at the next start.
+    misconfiguration: Arc<Mutex<Option<Misconfiguration>>>,
 }
 
-/// What has happened to the cluster beside the faults themselves.
+/// Notable cluster events other than the faults themselves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Events {
-    /// Nodes that ended by themselves and were started again.
+pub struct ClusterEvents {
+    /// Nodes that terminated themselves and were restarted.
     pub restarts: u64,
-    /// Rows that rotted and were read.
-    pub rot_found: u64,
-    /// Batches that power cuts took.
+    /// Corrupt rows that were read.
+    pub corrupt_rows: u64,
+    /// Batches lost to power failures.
     pub batches_lost: u64,
-    /// Nodes that started with a disk or a key that they had to refuse.
-    pub misled: BTreeSet<u64>,
-    /// The times at which nodes lost their stores and kept their numbers.
+    /// Nodes that started with a disk or key that they should have rejected.
+    pub bad_starts: BTreeSet<u64>,
+    /// When each node lost its store while keeping its ID.
     pub stores_lost: Vec<(u64, Duration)>,
 }
 
-/// The cluster's machines, and what is under way.
+/// The cluster's hosts and active faults.
 #[derive(Debug)]
-pub struct Cluster {
-    folder: PathBuf,
+pub struct SimCluster {
+    dir: PathBuf,
     machines: BTreeMap<u64, Machine>,
-    bug: Bug,
+    bug: NodeBug,
     alerts: Alerts,
-    office: SharedOffice,
-    /// Nodes that have ended, and when each is started again.
+    roster: SharedRoster,
+    /// Scheduled restart times of terminated nodes.
     restarts: BTreeMap<u64, Duration>,
-    /// The node whose disk is not what it should be: at most one at a time, as a majority of disks must be well.
-    ailing: Option<u64>,
-    /// Nodes that a fault that has begun struck, by its place in the plan.
-    struck: BTreeMap<usize, Vec<u64>>,
-    /// Copies of disks, by their node, and when each was made.
-    copies: BTreeMap<u64, (Duration, Copied)>,
-    /// Nothing more goes wrong until then: others must be able to say that a disk is an older copy.
-    calm_until: Duration,
-    /// The last time at which a fault ended, a node was started or the operator was at work.
-    mended: Duration,
-    /// Voters of the directory that a node knew when it went away for long.
-    knew: BTreeMap<u64, BTreeSet<u64>>,
-    /// When a row that rots counts as one that nothing depends on.
-    well_again: Option<Duration>,
+    /// The node with a faulty disk. There is at most one, so that a majority of disks stay healthy.
+    faulty_disk: Option<u64>,
+    /// The nodes targeted by each active fault, by index in the plan.
+    fault_targets: BTreeMap<usize, Vec<u64>>,
+    /// Disk copies and their creation times, by node.
+    copies: BTreeMap<u64, (Duration, DiskImage)>,
+    /// No new faults start before this time, so that peers can detect a restored or cloned disk.
+    quiet_until: Duration,
+    /// The last time a fault ended, a node started or the operator was busy.
+    last_disruption: Duration,
+    /// The directory voters that a node knew when it went offline.
+    known_voters: BTreeMap<u64, BTreeSet<u64>>,
+    /// When an unread corrupt row is considered unused.
+    corruption_expires: Option<Duration>,
     random: ChaCha8Rng,
     next_node: u64,
-    /// What has happened.
-    pub events: Events,
+    pub events: ClusterEvents,
 }
 
 /// Runs a node until it ends, and reports that. A failed task is a bug rather than an injected
 /// fault, so it is returned as an error, which fails the seed.
-async fn live(
+async fn run_node(
     config: NodeConfig,
     platform: SimPlatform,
     node: u64,
@@ -204,126 +206,129 @@ async fn live(
                 tokio::select! {
                     biased;
                     failure = running.failed() => match failure {
-                        NodeFailure::Store(why) => tracing::info!(%why, "a node ended"),
-                        NodeFailure::Task(why) => return Err(format!("n{node}: {why}").into()),
+                        NodeFailure::Store(error) => tracing::info!(%error, "a node ended"),
+                        NodeFailure::Task(error) => return Err(format!("n{node}: {error}").into()),
                     },
                     () = running.evicted() => tracing::info!("a node begins anew"),
                 }
                 break;
             }
-            // There may be room later.
+            // Space may free up later.
             Err(StartError::Store(StoreError::Full { .. })) => {}
             Err(error) => {
                 tracing::info!(%error, "a node could not start");
                 break;
             }
         }
-        tokio::time::sleep(RESTART).await;
+        tokio::time::sleep(RESTART_DELAY).await;
     }
-    alerts.lock().push((node, Alert::Ended));
-    // Nobody but the world can end a process.
+    alerts.lock().push((node, HostAlert::Ended));
+    // Only the simulator can stop a host.
     std::future::pending().await
 }
 
-impl Cluster {
-    /// Puts five nodes on the network and sets the distances between them.
+impl SimCluster {
+    /// Starts five nodes and sets the latencies between them.
     pub fn start(
         sim: &mut Sim<'_>,
-        files: &Files,
+        files: &KeyFiles,
         seed: u64,
-        bug: Bug,
-        office: SharedOffice,
+        bug: NodeBug,
+        roster: SharedRoster,
     ) -> Self {
         let mut cluster = Self {
-            folder: files.folder.path().to_owned(),
+            dir: files.dir.path().to_owned(),
             machines: BTreeMap::new(),
             bug,
             alerts: Alerts::default(),
-            office,
+            roster,
             restarts: BTreeMap::new(),
-            ailing: None,
-            struck: BTreeMap::new(),
+            faulty_disk: None,
+            fault_targets: BTreeMap::new(),
             copies: BTreeMap::new(),
-            calm_until: Duration::ZERO,
-            mended: Duration::ZERO,
-            knew: BTreeMap::new(),
-            well_again: None,
+            quiet_until: Duration::ZERO,
+            last_disruption: Duration::ZERO,
+            known_voters: BTreeMap::new(),
+            corruption_expires: None,
             random: ChaCha8Rng::seed_from_u64(seed ^ 0x7469_6465),
             next_node: NODES.len() as u64 + 1,
-            events: Events::default(),
+            events: ClusterEvents::default(),
         };
         for (node, _) in NODES {
-            cluster.host(sim, node);
+            cluster.add_host(sim, node);
         }
         for (a, _) in NODES {
             for (b, _) in NODES.iter().filter(|(b, _)| *b > a) {
-                cluster.set_distance(sim, a, *b);
+                cluster.set_latency(sim, a, *b);
             }
         }
         cluster
     }
 
-    /// Puts a machine with an empty disk on the network.
-    fn host(&mut self, sim: &mut Sim<'_>, node: u64) {
-        let disk = Arc::new(Disk::new(node, self.bug, Arc::clone(&self.alerts)));
+    /// Adds a host with an empty disk.
+    fn add_host(&mut self, sim: &mut Sim<'_>, node: u64) {
+        let disk = Arc::new(SimDisk::new(node, self.bug, Arc::clone(&self.alerts)));
         let (region, peers) = {
-            let office = self.office.lock();
-            let serving = office.serving.iter();
-            let peers: Vec<_> = serving.map(|n| (*n, office.region(*n))).collect();
-            (office.region(node), peers)
+            let roster = self.roster.lock();
+            let serving = roster.serving.iter();
+            let peers: Vec<_> = serving.map(|n| (*n, roster.region(*n))).collect();
+            (roster.region(node), peers)
         };
-        let config = Arc::new(Mutex::new(config(&self.folder, node, &region, &peers)));
+        let config = Arc::new(Mutex::new(config(&self.dir, node, &region, &peers)));
         let wall = Duration::from_millis(self.random.random_range(0..2_000));
         let skew = Arc::new(Mutex::new(Skew::new(wall)));
-        let mistake = Arc::new(Mutex::new(None::<Mistake>));
+        let misconfiguration = Arc::new(Mutex::new(None::<Misconfiguration>));
         let machine = Machine {
-            mistake: Arc::clone(&mistake),
+            misconfiguration: Arc::clone(&misconfiguration),
             disk: Arc::clone(&disk),
             config: Arc::clone(&config),
             skew: Arc::clone(&skew),
         };
         self.machines.insert(node, machine);
-        let lives = Mutex::new(ChaCha8Rng::seed_from_u64(self.random.next_u64()));
+        let boot_seeds = Mutex::new(ChaCha8Rng::seed_from_u64(self.random.next_u64()));
         let alerts = Arc::clone(&self.alerts);
         sim.host(host(node), move || {
-            let mut life = ChaCha8Rng::seed_from_u64(lives.lock().next_u64());
-            let started = Duration::from_secs(life.random_range(0..1_000_000));
+            let mut boot_rng = ChaCha8Rng::seed_from_u64(boot_seeds.lock().next_u64());
+            let started = Duration::from_secs(boot_rng.random_range(0..1_000_000));
             let platform = SimPlatform {
                 name: host(node),
                 disk: Arc::clone(&disk),
-                random: Mutex::new(life),
+                random: Mutex::new(boot_rng),
                 started,
                 skew: Arc::clone(&skew),
             };
             let (config, alerts) = (config.lock().clone(), Arc::clone(&alerts));
-            let mistake = mistake.lock().clone();
+            let misconfiguration = misconfiguration.lock().clone();
             async move {
-                match mistake {
-                    Some(mistake) => mistake.make(config, platform, alerts).await,
-                    None => live(config, platform, node, alerts).await?,
+                match misconfiguration {
+                    Some(misconfiguration) => {
+                        misconfiguration.start_node(config, platform, alerts).await;
+                    }
+                    None => run_node(config, platform, node, alerts).await?,
                 }
                 Ok(())
             }
         });
     }
 
-    fn set_distance(&self, sim: &Sim<'_>, a: u64, b: u64) {
-        let office = self.office.lock();
-        let distance = distance(&office.region(a), &office.region(b));
-        sim.set_link_latency(host(a), host(b), distance);
+    fn set_latency(&self, sim: &Sim<'_>, a: u64, b: u64) {
+        let roster = self.roster.lock();
+        let latency = region_latency(&roster.region(a), &roster.region(b));
+        sim.set_link_latency(host(a), host(b), latency);
     }
 
-    /// The operator writes down who is there now in the settings of a node that comes back after long. Where at most one voter of the directory
-    /// is left that it knew, which may have lost its disk meanwhile, the node is told to learn the directory anew.
-    fn settle_again(&mut self, node: u64) {
-        let Some(knew) = self.knew.remove(&node) else { return };
+    /// Updates the peer list of a node that was offline for a long time, as an operator would. If
+    /// at most one of the directory voters that it knew remains, also makes it resync the
+    /// directory, since that voter may have lost its disk.
+    fn refresh_config(&mut self, node: u64) {
+        let Some(known_voters) = self.known_voters.remove(&node) else { return };
         let Some(machine) = self.machines.get(&node) else { return };
-        let office = self.office.lock();
-        let known = knew.intersection(&office.voters).count();
-        let (region, serving) = (office.region(node), office.serving.iter());
-        let peers: Vec<_> = serving.map(|n| (*n, office.region(*n))).collect();
+        let roster = self.roster.lock();
+        let known = known_voters.intersection(&roster.voters).count();
+        let (region, serving) = (roster.region(node), roster.serving.iter());
+        let peers: Vec<_> = serving.map(|n| (*n, roster.region(*n))).collect();
         *machine.config.lock() =
-            NodeConfig { relearn: known < 2, ..config(&self.folder, node, &region, &peers) };
+            NodeConfig { relearn: known < 2, ..config(&self.dir, node, &region, &peers) };
     }
 
     fn others(&self, node: u64) -> Vec<u64> {
@@ -331,7 +336,7 @@ impl Cluster {
     }
 }
 
-fn distance(a: &str, b: &str) -> Duration {
+fn region_latency(a: &str, b: &str) -> Duration {
     let found = LATENCY.iter().find(|(x, y, _)| (*x, *y) == (a, b) || (*x, *y) == (b, a));
     Duration::from_millis(found.map_or(1, |(.., ms)| *ms))
 }

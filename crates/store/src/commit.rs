@@ -1,9 +1,11 @@
-//! Group commit: one thread syncs for everybody who waits.
+//! Group commit: one thread syncs on behalf of all waiters.
 //!
-//! On a full disk nothing is tried, so nothing is lost: who is patient waits for room, the others are told.
+//! No sync is attempted while the disk is full, so no data is lost. Callers either wait for space
+//! or get an error.
 //!
-//! A sync that failed stays failed: the kernel reports a lost write once, drops the pages, and calls the next fsync a success. So nothing
-//! is promised any more until the store is opened anew and has read what is really there; [`Committer::failed`] tells whoever can do that.
+//! A failed sync is permanent. The kernel reports a lost write once, drops the pages and lets the
+//! next fsync succeed, so the store must be reopened to learn what is on disk.
+//! [`Committer::failed`] signals this.
 
 use std::sync::{
     Arc,
@@ -14,26 +16,25 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{Batch, Engine, StoreError};
 
-/// Waits for one sync.
-type Done = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
+/// Receives the result of a sync.
+type SyncCallback = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
 
-/// How often a full disk is tried again for those who wait for room.
-const ROOM_EVERY: core::time::Duration = core::time::Duration::from_millis(250);
-/// Waiters that may stand in the queue. Past it whoever comes waits to be let in.
+/// Retry interval while the disk is full.
+const DISK_FULL_RETRY: core::time::Duration = core::time::Duration::from_millis(250);
+/// Queue capacity. Further callers wait for a slot.
 const WAITING_MAX: usize = 65_536;
 
 #[derive(Debug, Clone)]
 enum Mode {
-    /// A thread of its own.
+    /// Syncs on a dedicated thread.
     Thread(mpsc::Sender<Waiter>),
-    /// In the caller: the simulator knows no threads.
+    /// Syncs in the caller, for the single-threaded simulator.
     Inline,
 }
 
 struct Waiter {
-    done: Done,
-    /// Whether it waits while the disk is full.
-    patient: bool,
+    done: SyncCallback,
+    waits_for_space: bool,
 }
 
 impl core::fmt::Debug for Waiter {
@@ -42,59 +43,59 @@ impl core::fmt::Debug for Waiter {
     }
 }
 
-/// Makes applied batches durable, many at a time.
+/// Makes applied batches durable, sharing each sync among many callers.
 #[derive(Clone, Debug)]
 pub struct Committer {
     engine: Arc<dyn Engine>,
     mode: Mode,
-    broken: Broken,
+    failure: FailureSlot,
     commits: Arc<AtomicU64>,
 }
 
-/// Why the store can't be trusted any more; `None`: it can.
-type Broken = Arc<watch::Sender<Option<StoreError>>>;
+/// The error that made the store unusable, if any.
+type FailureSlot = Arc<watch::Sender<Option<StoreError>>>;
 
-/// Only the first failure counts: the others follow from it.
-fn fail(broken: &watch::Sender<Option<StoreError>>, error: &StoreError) {
-    let _first = broken.send_if_modified(|why| {
-        let first = why.is_none();
+/// Records the first failure. Later ones are consequences of it.
+fn fail(failure: &watch::Sender<Option<StoreError>>, error: &StoreError) {
+    let _first = failure.send_if_modified(|cause| {
+        let first = cause.is_none();
         if first {
-            *why = Some(error.clone());
+            *cause = Some(error.clone());
         }
         first
     });
 }
 
 impl Committer {
-    /// A committer with a thread of its own, which ends with the last clone.
+    /// Creates a committer with a dedicated thread, which exits when the last clone is dropped.
     pub fn threaded(engine: Arc<dyn Engine>) -> Result<Self, StoreError> {
         let (tx, rx) = mpsc::channel(WAITING_MAX);
-        let (syncing, broken) = (Arc::clone(&engine), Broken::default());
-        let breaking = Arc::clone(&broken);
+        let (syncing, failure) = (Arc::clone(&engine), FailureSlot::default());
+        let thread_failure = Arc::clone(&failure);
         std::thread::Builder::new()
             .name("tidegate-commit".to_owned())
-            .spawn(move || run(&*syncing, &breaking, rx))
+            .spawn(move || run(&*syncing, &thread_failure, rx))
             .map_err(|e| StoreError::Io(e.to_string()))?;
-        Ok(Self { engine, mode: Mode::Thread(tx), broken, commits: Arc::default() })
+        Ok(Self { engine, mode: Mode::Thread(tx), failure, commits: Arc::default() })
     }
 
-    /// A committer that syncs in its caller.
+    /// Creates a committer that syncs on the calling thread.
     pub fn inline(engine: Arc<dyn Engine>) -> Self {
-        Self { engine, mode: Mode::Inline, broken: Arc::default(), commits: Arc::default() }
+        Self { engine, mode: Mode::Inline, failure: Arc::default(), commits: Arc::default() }
     }
 
-    /// How often somebody asked for a commit since the store was opened.
+    /// Returns the number of commits requested since the store was opened.
     pub fn commits(&self) -> u64 {
         self.commits.load(Ordering::Acquire)
     }
 
-    async fn queue(&self, patient: bool, done: Done) {
+    async fn queue(&self, waits_for_space: bool, done: SyncCallback) {
         self.commits.fetch_add(1, Ordering::AcqRel);
         match &self.mode {
-            Mode::Inline => done(sync(&*self.engine, &self.broken)),
+            Mode::Inline => done(sync(&*self.engine, &self.failure)),
             Mode::Thread(queue) => {
                 if let Err(mpsc::error::SendError(Waiter { done, .. })) =
-                    queue.send(Waiter { done, patient }).await
+                    queue.send(Waiter { done, waits_for_space }).await
                 {
                     done(Err(StoreError::Closed));
                 }
@@ -102,72 +103,79 @@ impl Committer {
         }
     }
 
-    /// Calls `done` once everything that was applied before is durable, or can't be made so. Waits while the disk is full.
+    /// Calls `done` once all previously applied batches are durable or the sync has failed. Waits
+    /// while the disk is full.
     pub async fn sync_then(&self, done: impl FnOnce(Result<(), StoreError>) + Send + 'static) {
         self.queue(true, Box::new(done)).await;
     }
 
-    async fn synced(&self, patient: bool) -> Result<(), StoreError> {
+    async fn synced(&self, waits_for_space: bool) -> Result<(), StoreError> {
         let (tx, rx) = oneshot::channel();
-        self.queue(patient, Box::new(move |result| drop(tx.send(result)))).await;
+        self.queue(waits_for_space, Box::new(move |result| drop(tx.send(result)))).await;
         rx.await.unwrap_or(Err(StoreError::Closed))
     }
 
-    /// Returns once everything that was applied before is durable. Waits while the disk is full.
+    /// Waits until all previously applied batches are durable. Also waits while the disk is full.
     pub async fn sync(&self) -> Result<(), StoreError> {
         self.synced(true).await
     }
 
-    /// The same for a caller with other things to do.
+    /// Like [`Self::sync`], but does not wait for disk space.
     ///
     /// # Errors
-    /// [`StoreError::Full`]: the disk is full now; what was applied becomes durable with a later sync.
+    ///
+    /// Returns [`StoreError::Full`] if the disk is full. The applied batches become durable with a
+    /// later sync.
     pub async fn try_sync(&self) -> Result<(), StoreError> {
         self.synced(false).await
     }
 
     /// Applies a batch and makes it durable. Waits while the disk is full.
     pub async fn commit(&self, batch: &Batch) -> Result<(), StoreError> {
-        if let Some(error) = self.broken.borrow().clone() {
+        if let Some(error) = self.failure.borrow().clone() {
             return Err(error);
         }
         self.engine.apply(batch)?;
         self.sync().await
     }
 
-    /// Notes that what is stored can't be relied on any more: a disk that failed, or a row that is not what was written. A full disk is
-    /// neither. From now on nothing is made durable.
+    /// Marks the store as failed if `error` is an I/O error or corruption. All later syncs then
+    /// fail.
     pub fn fail(&self, error: &StoreError) {
         if matches!(error, StoreError::Io(_) | StoreError::Corrupt(_)) {
-            fail(&self.broken, error);
+            fail(&self.failure, error);
         }
     }
 
-    /// Returns once the store has failed for good, with the reason. What was promised before holds; whoever goes on must open it anew.
+    /// Waits until the store fails permanently and returns the cause. Earlier syncs remain valid,
+    /// but the store must be reopened.
     pub async fn failed(&self) -> StoreError {
-        let mut broken = self.broken.subscribe();
+        let mut failure = self.failure.subscribe();
         // The sender lives as long as this committer.
-        let why = broken.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
-        why.unwrap_or(StoreError::Closed)
+        let cause = failure.wait_for(Option::is_some).await.ok().and_then(|cause| cause.clone());
+        cause.unwrap_or(StoreError::Closed)
     }
 }
 
-/// Syncs, unless a sync has failed before. A full disk is no such failure: nothing was tried.
-fn sync(engine: &dyn Engine, broken: &watch::Sender<Option<StoreError>>) -> Result<(), StoreError> {
-    if let Some(error) = broken.borrow().clone() {
+/// Syncs unless the store has already failed. A full disk is not a permanent failure.
+fn sync(
+    engine: &dyn Engine,
+    failure: &watch::Sender<Option<StoreError>>,
+) -> Result<(), StoreError> {
+    if let Some(error) = failure.borrow().clone() {
         return Err(error);
     }
     let result = engine.sync();
     if let Err(error @ (StoreError::Io(_) | StoreError::Corrupt(_))) = &result {
         tracing::error!(%error, "a sync failed; the store takes no more writes until it is opened anew");
-        fail(broken, error);
+        fail(failure, error);
     }
     result
 }
 
 fn run(
     engine: &dyn Engine,
-    broken: &watch::Sender<Option<StoreError>>,
+    failure: &watch::Sender<Option<StoreError>>,
     mut queue: mpsc::Receiver<Waiter>,
 ) {
     let mut waiting: Vec<Waiter> = Vec::new();
@@ -181,25 +189,25 @@ fn run(
         {
             waiting.push(next);
         }
-        let result = sync(engine, broken);
+        let result = sync(engine, failure);
         let full = matches!(result, Err(StoreError::Full { .. }));
-        let (stay, go): (Vec<_>, Vec<_>) =
-            waiting.drain(..).partition(|waiter| full && waiter.patient);
-        waiting = stay;
-        for waiter in go {
+        let (blocked, finished): (Vec<_>, Vec<_>) =
+            waiting.drain(..).partition(|waiter| full && waiter.waits_for_space);
+        waiting = blocked;
+        for waiter in finished {
             (waiter.done)(result.clone());
         }
         if waiting.is_empty() {
             continue;
         }
         if queue.is_closed() && queue.is_empty() {
-            // The store is being dropped: nobody is promised anything any more.
+            // The store is being dropped, so fail the remaining waiters.
             for waiter in waiting.drain(..) {
                 (waiter.done)(result.clone());
             }
             return;
         }
         tracing::error!("what was written waits for room on the disk");
-        std::thread::sleep(ROOM_EVERY);
+        std::thread::sleep(DISK_FULL_RETRY);
     }
 }

@@ -1,10 +1,10 @@
-//! One suite for every engine.
+//! Conformance suite that runs against every engine.
 
 use core::ops::Bound;
 use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
-use tidegate_replica::{Clock, Dot, GroupId, Origin, Record, Records, Replaced, Stamp};
+use tidegate_replica::{Clock, Dot, GroupId, Origin, Record, Records, Replacement, Stamp};
 
 use crate::{
     Batch, Committer, Engine, Faults, FaultyEngine, MemoryEngine, NodeStore, ROW_MAX, SledEngine,
@@ -18,8 +18,8 @@ fn suite(engine: Arc<dyn Engine>) {
     let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap();
     records(&store);
     many_records_of_one_sequence(&store);
-    a_whole_state(&store);
-    unreadable_ranges_say_that_there_is_more(&store);
+    full_state_replaces_origin(&store);
+    unreadable_range_reports_more(&store);
 }
 
 fn rows(engine: &dyn Engine) {
@@ -49,9 +49,9 @@ fn rows(engine: &dyn Engine) {
     assert_eq!(engine.get(Tree::Local, &[1]).unwrap(), None, "a refused batch changes nothing");
 }
 
-/// The end of a whole state that came in one batch.
-fn whole(origin: Origin) -> Replaced {
-    Replaced { origin, kept: BTreeSet::new() }
+/// Returns the marker for a full state that arrived in one batch.
+fn full_state(origin: Origin) -> Replacement {
+    Replacement { origin, kept: BTreeSet::new() }
 }
 
 fn record(key: &'static str, value: Option<&'static str>, n: u64) -> Record {
@@ -90,8 +90,9 @@ fn records(store: &NodeStore) {
     let mut all = Vec::new();
     store.for_each_record(|r| all.push(r.key)).unwrap();
     assert_eq!(all, ["a", "b"]);
-    let (batch, _) =
-        store.merge(&[record("c", Some("x"), 9)], &Clock::default(), Some(&whole(ORIGIN))).unwrap();
+    let (batch, _) = store
+        .merge(&[record("c", Some("x"), 9)], &Clock::default(), Some(&full_state(ORIGIN)))
+        .unwrap();
     store.engine().apply(&batch).unwrap();
     assert_eq!(
         store.range(ORIGIN, 0, 1 << 20).records.len(),
@@ -100,8 +101,8 @@ fn records(store: &NodeStore) {
     );
 }
 
-/// A row that can't be read is never the end of what there is.
-fn unreadable_ranges_say_that_there_is_more(store: &NodeStore) {
+/// An unreadable row must not be reported as the end of the range.
+fn unreadable_range_reports_more(store: &NodeStore) {
     let origin = Origin::Group { group: GroupId(3), generation: 0 };
     let mut batch = Batch::default();
     batch.put(Tree::Clock, origin.to_bytes().to_vec(), b"no position".to_vec());
@@ -110,7 +111,7 @@ fn unreadable_ranges_say_that_there_is_more(store: &NodeStore) {
     assert_eq!((page.records.len(), page.upto, page.more), (0, 9, true));
 }
 
-/// One entry may write more records than a scan reads at once, and a page must still hold all of them.
+/// A page must contain all records of an entry, even if they exceed one scan.
 fn many_records_of_one_sequence(store: &NodeStore) {
     let origin = Origin::Group { group: GroupId(2), generation: 0 };
     let dot = Dot { origin, sequence: 7 };
@@ -133,14 +134,15 @@ fn many_records_of_one_sequence(store: &NodeStore) {
     let (batch, _) = store.merge(&[], &Clock::from_iter([(origin, 3)]), None).unwrap();
     store.engine().apply(&batch).unwrap();
     assert_eq!(store.clock().unwrap().get(origin), 7, "a clock never goes back");
-    let (batch, _) = store.merge(&all[..2], &Clock::default(), Some(&whole(origin))).unwrap();
+    let (batch, _) = store.merge(&all[..2], &Clock::default(), Some(&full_state(origin))).unwrap();
     store.engine().apply(&batch).unwrap();
     let left: Vec<_> = store.range(origin, 0, 1 << 30).records.into_iter().map(|r| r.key).collect();
     assert_eq!(left, ["many00000", "many00001"], "a whole-state transfer drops every other key");
 }
 
-/// What a whole state does not hold is gone, from the store and for whoever shows it; what came with it earlier stays.
-fn a_whole_state(store: &NodeStore) {
+/// A full state deletes and reports the keys that it lacks, but keeps those from its earlier
+/// chunks.
+fn full_state_replaces_origin(store: &NodeStore) {
     let origin = Origin::Group { group: GroupId(3), generation: 0 };
     let at = |key, value, n| Record { dot: Dot { origin, sequence: n }, ..record(key, value, n) };
     let before = [at("w1", Some("1"), 1), at("w2", Some("2"), 2), at("w3", None, 3)];
@@ -149,13 +151,13 @@ fn a_whole_state(store: &NodeStore) {
     let early = [at("w4", Some("4"), 8)];
     let (batch, _) = store.merge(&early, &Clock::default(), None).unwrap();
     store.engine().apply(&batch).unwrap();
-    let replaced = Replaced { origin, kept: BTreeSet::from([Bytes::from_static(b"w4")]) };
+    let replaced = Replacement { origin, kept: BTreeSet::from([Bytes::from_static(b"w4")]) };
     let late = [at("w2", Some("2b"), 7)];
     let (batch, changes) =
         store.merge(&late, &Clock::from_iter([(origin, 9)]), Some(&replaced)).unwrap();
     store.engine().apply(&batch).unwrap();
-    let told: Vec<_> = changes.into_iter().map(|c| (c.new.key, c.new.value)).collect();
-    assert_eq!(told, [("w1".into(), None), ("w2".into(), Some("2b".into()))]);
+    let reported: Vec<_> = changes.into_iter().map(|c| (c.new.key, c.new.value)).collect();
+    assert_eq!(reported, [("w1".into(), None), ("w2".into(), Some("2b".into()))]);
     let left: Vec<_> = store.range(origin, 0, 1 << 20).records.into_iter().map(|r| r.key).collect();
     assert_eq!(left, ["w2", "w4"]);
     assert_eq!(store.floor(origin), 9, "tombstones that the sender had collected are missing here");
@@ -178,7 +180,7 @@ fn sled() {
 }
 
 #[test]
-fn sled_keeps_what_it_had_over_a_restart_and_refuses_another_format() {
+fn sled_persists_and_rejects_other_format() {
     let folder = tempfile::tempdir().unwrap();
     let open = || Arc::new(SledEngine::open(folder.path(), SledOptions::default()).unwrap());
     let engine = open();
@@ -194,12 +196,12 @@ fn sled_keeps_what_it_had_over_a_restart_and_refuses_another_format() {
     let mut batch = Batch::default();
     batch.put(Tree::Store, Bytes::from_static(b"format"), 7u32.to_be_bytes().to_vec());
     engine.apply(&batch).unwrap();
-    let refused = NodeStore::open(engine.clone(), Committer::inline(engine)).unwrap_err();
-    assert_eq!(refused, StoreError::Format { found: 7, expected: crate::format::FORMAT });
+    let rejected = NodeStore::open(engine.clone(), Committer::inline(engine)).unwrap_err();
+    assert_eq!(rejected, StoreError::Format { found: 7, expected: crate::format::FORMAT });
 }
 
 #[test]
-fn a_folder_that_others_could_read_is_closed_to_them() {
+fn restricts_directory_permissions() {
     use std::os::unix::fs::PermissionsExt as _;
     let folder = tempfile::tempdir().unwrap();
     let all = std::fs::Permissions::from_mode(0o755);
@@ -210,7 +212,7 @@ fn a_folder_that_others_could_read_is_closed_to_them() {
 }
 
 #[test]
-fn memory_loses_what_was_not_synced() {
+fn memory_loses_unsynced_batches() {
     let engine = MemoryEngine::default();
     let put = |n: u8| {
         let mut batch = Batch::default();
@@ -232,7 +234,7 @@ fn memory_loses_what_was_not_synced() {
 }
 
 #[tokio::test]
-async fn many_waiters_share_syncs_and_hear_of_failure() {
+async fn waiters_share_syncs_and_see_failure() {
     let engine = Arc::new(FaultyEngine::new(MemoryEngine::default()));
     let committer = Committer::threaded(engine.clone()).unwrap();
     let all: Vec<_> = (0..100)
@@ -250,12 +252,12 @@ async fn many_waiters_share_syncs_and_hear_of_failure() {
     assert!(matches!(committer.sync().await, Err(StoreError::Io(_))));
     engine.set(Faults::default());
     assert!(matches!(committer.sync().await, Err(StoreError::Io(_))), "a failed sync stays failed");
-    let refused = committer.commit(&Batch::default()).await;
-    assert!(matches!(refused, Err(StoreError::Io(_))), "{refused:?}");
+    let rejected = committer.commit(&Batch::default()).await;
+    assert!(matches!(rejected, Err(StoreError::Io(_))), "{rejected:?}");
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_until_there_is_room() {
+async fn full_disk_rejects_writes_until_freed() {
     let engine = Arc::new(FaultyEngine::new(MemoryEngine::default()));
     let committer = Committer::threaded(engine.clone()).unwrap();
     engine.set(Faults { full: true, ..Faults::default() });
@@ -270,7 +272,7 @@ async fn a_full_disk_refuses_until_there_is_room() {
 }
 
 #[test]
-fn faults_follow_from_the_seed() {
+fn faults_are_deterministic() {
     let run = |seed| -> Vec<bool> {
         let engine = FaultyEngine::seeded(MemoryEngine::default(), seed);
         engine.set(Faults { apply_fails_one_in: 3, ..Faults::default() });
@@ -281,7 +283,7 @@ fn faults_follow_from_the_seed() {
     assert!(run(1).contains(&true) && run(1).contains(&false));
 }
 
-/// sled writes a leaf that is too large for a segment into a file of its own, which the sync of the database file does not cover.
+/// sled writes oversized leaves to separate files, which syncing the database file does not cover.
 #[test]
 fn no_rows_end_up_in_files_that_a_sync_does_not_cover() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! Whatever is merged, and wherever a crash falls: records, index and clock agree, and what was synced is there.
+//! Property test: after any merges and crashes, records, indexes and the clock agree, and synced
+//! data survives.
 
 use core::ops::Bound;
 use std::{
@@ -8,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use tidegate_replica::{Clock, Dot, GroupId, Origin, Record, Records, Replaced, Stamp};
+use tidegate_replica::{Clock, Dot, GroupId, Origin, Record, Records, Replacement, Stamp};
 
 use crate::{Batch, Committer, Engine, Faults, FaultyEngine, MemoryEngine, NodeStore, Tree, keys};
 
@@ -49,38 +50,38 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..60)
 }
 
-/// Every record has its one row in the index, every tombstone its one among the tombstones, every row its record, and the clock covers
-/// them and the floors.
+/// Checks that the indexes match the records and tombstones, and that the clock covers them and the
+/// floors.
 fn check(store: &NodeStore) {
-    let mut of_records = Vec::new();
-    let mut dead = Vec::new();
+    let mut record_rows = Vec::new();
+    let mut tombstones = Vec::new();
     store
         .for_each_record(|r| {
             let row = (r.dot.origin, r.dot.sequence, r.key);
-            dead.extend(r.value.is_none().then(|| row.clone()));
-            of_records.push(row);
+            tombstones.extend(r.value.is_none().then(|| row.clone()));
+            record_rows.push(row);
         })
         .unwrap();
-    of_records.sort();
-    dead.sort();
+    record_rows.sort();
+    tombstones.sort();
     let index = |tree| -> Vec<_> {
         let rows =
             store.engine().scan(tree, Bound::Unbounded, Bound::Unbounded, usize::MAX).unwrap();
         rows.iter().map(|(row, _)| keys::read_index(row).unwrap()).collect()
     };
-    let of_index = index(Tree::Index);
-    assert_eq!(of_index, of_records);
-    assert_eq!(index(Tree::Tombstone), dead);
+    let index_rows = index(Tree::Index);
+    assert_eq!(index_rows, record_rows);
+    assert_eq!(index(Tree::Tombstone), tombstones);
     let clock = store.clock().unwrap();
     for (origin, sequence) in clock.iter() {
         assert!(store.floor(origin) <= sequence);
     }
-    for (origin, sequence, _) in of_index {
+    for (origin, sequence, _) in index_rows {
         assert!(clock.covers(Dot { origin, sequence }));
     }
 }
 
-/// What a peer that reads everything in small pages ends up with is what is here.
+/// Checks that reading in small pages returns exactly the stored records.
 fn check_pages(store: &NodeStore) {
     for (origin, end) in store.clock().unwrap().iter() {
         let (mut after, mut seen) = (0, BTreeMap::new());
@@ -111,7 +112,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
 
     #[test]
-    fn records_index_and_clock_agree_whatever_crashes(steps in steps(), seed: u64) {
+    fn store_is_consistent_after_any_crash(steps in steps(), seed: u64) {
         let engine = Arc::new(FaultyEngine::seeded(MemoryEngine::default(), seed));
         let store = NodeStore::open(engine.clone(), Committer::inline(engine.clone())).unwrap();
         engine.set(Faults { apply_fails_one_in: 5, ..Faults::default() });
@@ -158,7 +159,7 @@ fn write(
             dot: Dot { origin, sequence },
         })
         .collect();
-    let replaced = replace.then(|| Replaced { origin, kept: BTreeSet::new() });
+    let replaced = replace.then(|| Replacement { origin, kept: BTreeSet::new() });
     let clock = Clock::from_iter([(origin, sequence)]);
     let (batch, _) = store.merge(&records, &clock, replaced.as_ref()).unwrap();
     let before = rows(store);
@@ -177,8 +178,8 @@ fn collect(store: &NodeStore, group: u32, behind: u64, limit: usize) {
     }
     store
         .for_each_record(|r| {
-            let dead = r.value.is_none() && r.dot.origin == origin;
-            assert!(!dead || r.dot.sequence > upto, "a tombstone was left");
+            let tombstones = r.value.is_none() && r.dot.origin == origin;
+            assert!(!tombstones || r.dot.sequence > upto, "a tombstone was left");
         })
         .unwrap();
     assert!(found == 0 || store.floor(origin) >= upto, "who is behind must take a whole state");

@@ -1,4 +1,4 @@
-//! The port that a storage engine implements.
+//! The storage engine trait.
 
 use core::ops::Bound;
 
@@ -6,31 +6,25 @@ use bytes::Bytes;
 
 use crate::{StoreError, Tree};
 
-/// Largest value of a row, in bytes. Past it sled writes a file of its own, which no sync of ours would cover.
+/// Maximum size of a row's value, in bytes. sled writes larger ones to separate files that a sync
+/// would not cover.
 pub const ROW_MAX: usize = 60 << 10;
 
-/// One change of one row.
+/// A change to one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
     /// Writes a row.
     Put {
-        /// What the row is.
         tree: Tree,
-        /// Its key.
         key: Bytes,
-        /// Its value, at most [`ROW_MAX`] bytes.
+        /// At most [`ROW_MAX`] bytes.
         value: Bytes,
     },
-    /// Removes a row, if it is there.
-    Delete {
-        /// What the row is.
-        tree: Tree,
-        /// Its key.
-        key: Bytes,
-    },
+    /// Deletes a row if it exists.
+    Delete { tree: Tree, key: Bytes },
 }
 
-/// Changes that happen together or not at all, in order.
+/// A list of changes that are applied in order and atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch(pub(crate) Vec<Op>);
 
@@ -40,27 +34,27 @@ impl Batch {
         self.0.push(Op::Put { tree, key: key.into(), value: value.into() });
     }
 
-    /// Adds a removal.
+    /// Adds a delete.
     pub fn delete(&mut self, tree: Tree, key: impl Into<Bytes>) {
         self.0.push(Op::Delete { tree, key: key.into() });
     }
 
-    /// Adds all of another batch behind this one.
+    /// Appends the changes of another batch.
     pub fn append(&mut self, other: Self) {
         self.0.extend(other.0);
     }
 
-    /// The changes.
+    /// Returns the changes.
     pub fn ops(&self) -> &[Op] {
         &self.0
     }
 
-    /// Whether nothing would change.
+    /// Returns `true` if the batch has no changes.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Refuses rows that are too large.
+    /// Rejects rows that are too large.
     pub(crate) fn check(&self) -> Result<(), StoreError> {
         let too_large = self.0.iter().find_map(|op| match op {
             Op::Put { value, .. } if value.len() > ROW_MAX => Some(value.len()),
@@ -70,14 +64,14 @@ impl Batch {
     }
 }
 
-/// Rows in order.
+/// Key-value pairs in key order.
 pub type Rows = Vec<(Bytes, Bytes)>;
 
 /// An ordered key space with atomic batches.
 pub trait Engine: Send + Sync + core::fmt::Debug + 'static {
-    /// The value of a row.
+    /// Returns the value of a row.
     fn get(&self, tree: Tree, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
-    /// Up to `limit` rows between two keys, ascending.
+    /// Returns up to `limit` rows between two bounds, in ascending order.
     fn scan(
         &self,
         tree: Tree,
@@ -85,17 +79,18 @@ pub trait Engine: Send + Sync + core::fmt::Debug + 'static {
         to: Bound<&[u8]>,
         limit: usize,
     ) -> Result<Rows, StoreError>;
-    /// The last row whose key starts with `prefix`.
+    /// Returns the last row whose key starts with `prefix`.
     fn last(&self, tree: Tree, prefix: &[u8]) -> Result<Option<(Bytes, Bytes)>, StoreError>;
-    /// Applies a batch: whole, visible at once, durable only after the next [`Engine::sync`].
+    /// Applies a batch atomically. It is visible immediately and durable after the next
+    /// [`Engine::sync`].
     fn apply(&self, batch: &Batch) -> Result<(), StoreError>;
-    /// Makes everything durable that was applied before the call.
+    /// Makes all previously applied batches durable.
     fn sync(&self) -> Result<(), StoreError>;
-    /// Whether room for more is nearly used up: new work should be refused before the engine has to.
+    /// Returns `true` if space is low and callers should reject new work.
     fn is_nearly_full(&self) -> bool {
         false
     }
-    /// Bytes that are free where the engine writes; `None`: it has no disk.
+    /// Returns the free disk space in bytes, or `None` if the engine has no disk.
     fn available_bytes(&self) -> Option<u64> {
         None
     }

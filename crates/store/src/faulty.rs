@@ -1,4 +1,4 @@
-//! An engine that fails as told: for tests of what happens then.
+//! A fault-injecting engine for tests.
 
 use core::ops::Bound;
 
@@ -7,18 +7,18 @@ use parking_lot::Mutex;
 
 use crate::{Batch, Engine, StoreError, Tree, engine::Rows};
 
-/// What fails.
+/// The faults to inject.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Faults {
-    /// Every write says that the disk is full.
+    /// Every write fails with a full disk.
     pub full: bool,
     /// Every sync fails.
     pub sync_fails: bool,
-    /// Every batch fails, unapplied.
+    /// Every batch fails without being applied.
     pub apply_fails: bool,
-    /// One batch in so many fails, unapplied; 0: none.
+    /// One in this many batches fails without being applied. 0 disables this.
     pub apply_fails_one_in: u64,
-    /// One sync in so many fails; 0: none.
+    /// One in this many syncs fails. 0 disables this.
     pub sync_fails_one_in: u64,
 }
 
@@ -29,8 +29,8 @@ struct State {
 }
 
 impl State {
-    /// Whether it happens now, where it happens once in `one_in` times.
-    fn happens(&mut self, one_in: u64) -> bool {
+    /// Returns `true` with a probability of one in `one_in`.
+    fn roll(&mut self, one_in: u64) -> bool {
         // SplitMix64: the same seed gives the same faults.
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.random;
@@ -41,7 +41,7 @@ impl State {
     }
 }
 
-/// Wraps an engine and fails as [`FaultyEngine::set`] says.
+/// An engine wrapper that injects the faults passed to [`FaultyEngine::set`].
 #[derive(Debug)]
 pub struct FaultyEngine<E> {
     inner: E,
@@ -49,22 +49,22 @@ pub struct FaultyEngine<E> {
 }
 
 impl<E: Engine> FaultyEngine<E> {
-    /// Nothing fails yet.
+    /// Wraps an engine, with no faults enabled.
     pub fn new(inner: E) -> Self {
         Self::seeded(inner, 0)
     }
 
-    /// Nothing fails yet; what fails by chance later follows from the seed.
+    /// Wraps an engine, with a seed for random faults.
     pub fn seeded(inner: E, seed: u64) -> Self {
         Self { inner, state: Mutex::new(State { faults: Faults::default(), random: seed }) }
     }
 
-    /// Sets what fails from now on.
+    /// Sets the faults to inject.
     pub fn set(&self, faults: Faults) {
         self.state.lock().faults = faults;
     }
 
-    /// The engine below.
+    /// Returns the wrapped engine.
     pub fn inner(&self) -> &E {
         &self.inner
     }
@@ -93,7 +93,7 @@ impl<E: Engine> Engine for FaultyEngine<E> {
         let (faults, failed) = {
             let mut state = self.state.lock();
             let one_in = state.faults.apply_fails_one_in;
-            (state.faults, state.happens(one_in))
+            (state.faults, state.roll(one_in))
         };
         if faults.full {
             return Err(StoreError::Full { available: 0, reserve: 0 });
@@ -108,7 +108,7 @@ impl<E: Engine> Engine for FaultyEngine<E> {
         let failed = {
             let mut state = self.state.lock();
             let one_in = state.faults.sync_fails_one_in;
-            state.faults.sync_fails || state.happens(one_in)
+            state.faults.sync_fails || state.roll(one_in)
         };
         if failed {
             return Err(StoreError::Io("a sync failed".to_owned()));

@@ -1,15 +1,15 @@
-//! Golden bytes of the rows that the store itself forms.
+//! Golden tests for the store's own row encodings.
 
 use std::path::Path;
 
 use bytes::Bytes;
-use tidegate_golden::{Form, check, unlisted};
+use tidegate_golden::{Format, check, unlisted_messages};
 use tidegate_replica::{Dot, GroupId, NodeId, Origin, Record, Stamp};
 
 use crate::{Tree, keys, rows};
 
 #[test]
-fn golden_rows_are_read_and_written_unchanged() {
+fn golden_rows_round_trip() {
     let group = Origin::Group { group: GroupId(3), generation: 1 };
     let node = Origin::Node { node: NodeId(4), incarnation: 7 };
     let record = |origin, value: Option<&'static [u8]>| Record {
@@ -30,20 +30,21 @@ fn golden_rows_are_read_and_written_unchanged() {
         Some(keys::index(origin, sequence, &key).into())
     };
     let trees = (0..=u8::MAX).filter_map(Tree::from_byte);
-    let trees = trees.map(|tree| keys::full(tree, &keys::of_group(GroupId(3), b"name")).to_vec());
+    let trees =
+        trees.map(|tree| keys::full_key(tree, &keys::group_key(GroupId(3), b"name")).to_vec());
     let rewrite_key = |bytes: &[u8]| {
         let (tree, rest) = bytes.split_first()?;
         let (group, name) = rest.split_first_chunk()?;
         let group = GroupId(u32::from_be_bytes(*group));
-        Some(keys::full(Tree::from_byte(*tree)?, &keys::of_group(group, name)).into())
+        Some(keys::full_key(Tree::from_byte(*tree)?, &keys::group_key(group, name)).into())
     };
     let forms = [
-        Form::message::<rows::RowV1>(),
-        Form::bytes("Record", records, rewrite),
-        Form::bytes("Index", index, rewrite_index),
-        Form::bytes("Key", trees, rewrite_key),
+        Format::message::<rows::RowV1>(),
+        Format::bytes("Record", records, rewrite),
+        Format::bytes("Index", index, rewrite_index),
+        Format::bytes("Key", trees, rewrite_key),
     ];
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(unlisted(&folder.join("src"), &forms), [""; 0]);
+    assert_eq!(unlisted_messages(&folder.join("src"), &forms), [""; 0]);
     assert_eq!(check(&folder.join("testdata/golden/rows.txt"), &forms), [""; 0]);
 }

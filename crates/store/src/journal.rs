@@ -1,11 +1,14 @@
-//! The write-ahead journal before the database: one append and one fsync make many batches durable.
+//! The write-ahead journal in front of sled. One append and one fsync make many batches durable.
 //!
-//! A sync of the database alone costs three waits for the device and two changes of thread. So batches are written here first, one frame
-//! for each sync; what is in the journal is handed to the database at leisure, and the journal begun anew. A start reads what is left.
+//! Syncing sled itself costs three device waits and two thread switches. Batches are therefore
+//! written here first, one frame per sync, and flushed to sled in the background, after which the
+//! journal is rotated. Startup replays any remaining journals.
 //!
-//! A file: [`MAGIC`], then frames of length (u32), CRC-32 of the body (u32) and body, little endian. A body: rows, each a byte of kind (1
-//! written, 0 removed), key length (u32), key and, when written, value length (u32) and value. The last frame may be torn: it was never
-//! acknowledged. A torn frame anywhere else is damage.
+//! A file is [`MAGIC`] followed by frames. A frame is a length (`u32`), a CRC-32 of the body
+//! (`u32`) and the body, all little-endian. A body is a sequence of rows: a kind byte (1 for put, 0
+//! for delete), the key length (`u32`), the key and, for a put, the value length (`u32`) and the
+//! value. The last frame may be torn, because it was never acknowledged. A torn frame anywhere else
+//! is corruption.
 
 use std::{
     fs::{self, File},
@@ -19,11 +22,11 @@ use crate::{Batch, Op, StoreError, overlay::Layer};
 
 const MAGIC: &[u8; 8] = b"TGJRNL01";
 /// Length and checksum.
-const HEAD: usize = 8;
+const FRAME_HEADER_BYTES: usize = 8;
 
-/// Adds a batch to a body.
+/// Appends a batch to a frame body.
 pub(crate) fn write_rows(batch: &Batch, body: &mut Vec<u8>) {
-    // Keys and values are far below 4 GiB: rows are bounded.
+    // Rows are bounded, so lengths always fit in a `u32`.
     let length = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     for op in batch.ops() {
         match op {
@@ -45,18 +48,18 @@ pub(crate) fn write_rows(batch: &Batch, body: &mut Vec<u8>) {
     }
 }
 
-fn take(body: &mut Bytes) -> Option<Bytes> {
+fn read_length_prefixed(body: &mut Bytes) -> Option<Bytes> {
     let length = usize::try_from(body.try_get_u32_le().ok()?).ok()?;
     (length <= body.len()).then(|| body.split_to(length))
 }
 
-/// Lays the rows of a body over those before. `None`: the body is not one.
+/// Applies the rows of a frame body to `rows`. Returns `None` if the body is malformed.
 fn read_rows(mut body: Bytes, rows: &mut Layer) -> Option<()> {
     while let Ok(kind) = body.try_get_u8() {
-        let key = take(&mut body)?;
+        let key = read_length_prefixed(&mut body)?;
         let value = match kind {
             0 => None,
-            1 => Some(take(&mut body)?),
+            1 => Some(read_length_prefixed(&mut body)?),
             _ => return None,
         };
         rows.insert(key, value);
@@ -64,13 +67,13 @@ fn read_rows(mut body: Bytes, rows: &mut Layer) -> Option<()> {
     Some(())
 }
 
-/// Reads a file's frames. Gives whether it ends with a whole one.
+/// Reads a file's frames. Returns `true` if all of them are intact.
 fn read_file(mut rest: Bytes, rows: &mut Layer) -> bool {
     if rest.len() < MAGIC.len() || rest.split_to(MAGIC.len()) != MAGIC.as_slice() {
         return false;
     }
     while !rest.is_empty() {
-        let (Ok(length), Ok(sum)) = (rest.try_get_u32_le(), rest.try_get_u32_le()) else {
+        let (Ok(length), Ok(checksum)) = (rest.try_get_u32_le(), rest.try_get_u32_le()) else {
             return false;
         };
         let Ok(length) = usize::try_from(length) else { return false };
@@ -78,14 +81,14 @@ fn read_file(mut rest: Bytes, rows: &mut Layer) -> bool {
             return false;
         }
         let body = rest.split_to(length);
-        if crc32fast::hash(&body) != sum || read_rows(body, rows).is_none() {
+        if crc32fast::hash(&body) != checksum || read_rows(body, rows).is_none() {
             return false;
         }
     }
     true
 }
 
-fn failed(error: &io::Error) -> StoreError {
+fn to_store_error(error: &io::Error) -> StoreError {
     if error.kind() == io::ErrorKind::StorageFull {
         StoreError::Full { available: 0, reserve: 0 }
     } else {
@@ -97,7 +100,7 @@ fn number(path: &Path) -> Option<u64> {
     path.file_name()?.to_str()?.strip_prefix("journal-")?.parse().ok()
 }
 
-/// The journals of a folder, the oldest first.
+/// Returns the journal files in a directory, oldest first.
 fn files(folder: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let paths =
         fs::read_dir(folder)?.map(|e| e.map(|e| e.path())).collect::<io::Result<Vec<_>>>()?;
@@ -106,15 +109,15 @@ fn files(folder: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     Ok(files)
 }
 
-/// What the journals of a folder hold, and their files, the oldest first.
-pub(crate) fn left_over(folder: &Path) -> Result<(Layer, Vec<PathBuf>), StoreError> {
+/// Returns the rows in a directory's journals, and their paths, oldest first.
+pub(crate) fn recover(folder: &Path) -> Result<(Layer, Vec<PathBuf>), StoreError> {
     let (mut rows, mut paths) = (Layer::new(), Vec::new());
-    let files = files(folder).map_err(|e| failed(&e))?;
+    let files = files(folder).map_err(|e| to_store_error(&e))?;
     let last = files.len().saturating_sub(1);
     for (n, (_, path)) in files.into_iter().enumerate() {
-        let bytes = fs::read(&path).map_err(|e| failed(&e))?;
-        let whole = read_file(bytes.into(), &mut rows);
-        if !whole && n < last {
+        let bytes = fs::read(&path).map_err(|e| to_store_error(&e))?;
+        let is_intact = read_file(bytes.into(), &mut rows);
+        if !is_intact && n < last {
             return Err(StoreError::Corrupt(format!("{} is damaged", path.display())));
         }
         paths.push(path);
@@ -122,61 +125,64 @@ pub(crate) fn left_over(folder: &Path) -> Result<(Layer, Vec<PathBuf>), StoreErr
     Ok((rows, paths))
 }
 
-/// Makes the names in a folder durable.
+/// Makes a directory's entries durable.
 fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// Removes journals whose rows the database has, the oldest first: at no moment may an older one be left without a newer one.
+/// Removes flushed journals, oldest first, so that a crash never leaves an older one without the
+/// newer ones.
 pub(crate) fn remove(folder: &Path, paths: &[PathBuf]) -> Result<(), StoreError> {
     for path in paths {
-        fs::remove_file(path).map_err(|e| failed(&e))?;
-        sync_folder(folder).map_err(|e| failed(&e))?;
+        fs::remove_file(path).map_err(|e| to_store_error(&e))?;
+        sync_folder(folder).map_err(|e| to_store_error(&e))?;
     }
     Ok(())
 }
 
-/// The journal that is written now.
+/// The active journal file.
 #[derive(Debug)]
 pub(crate) struct Journal {
     folder: PathBuf,
     number: u64,
     file: File,
-    /// Bytes that are whole frames.
+    /// Length of the file up to the last complete frame.
     length: u64,
 }
 
 impl Journal {
-    /// Begins journal `number`.
-    pub(crate) fn begin(folder: &Path, number: u64) -> Result<Self, StoreError> {
+    /// Creates the journal with this sequence number.
+    pub(crate) fn create(folder: &Path, number: u64) -> Result<Self, StoreError> {
         let path = folder.join(format!("journal-{number}"));
-        let make = || {
+        let create_file = || {
             let mut file = File::options().create_new(true).write(true).open(&path)?;
             file.write_all(MAGIC)?;
             file.sync_all()?;
             sync_folder(folder)?;
             Ok(file)
         };
-        let file = make().map_err(|e: io::Error| failed(&e))?;
+        let file = create_file().map_err(|e: io::Error| to_store_error(&e))?;
         Ok(Self { folder: folder.into(), number, file, length: MAGIC.len() as u64 })
     }
 
-    /// Appends a frame, and waits for the device when `sync`.
+    /// Appends a frame, and syncs it if `sync` is set.
     ///
     /// # Errors
-    /// [`StoreError::Full`]: nothing was appended. Any other: what the device holds is not known.
+    ///
+    /// After [`StoreError::Full`], nothing was appended. After any other error, the state on disk
+    /// is unknown.
     pub(crate) fn append(&mut self, body: &[u8], sync: bool) -> Result<(), StoreError> {
         let length = u32::try_from(body.len()).map_err(|_| StoreError::TooLarge(body.len()))?;
-        let mut frame = Vec::with_capacity(HEAD + body.len());
+        let mut frame = Vec::with_capacity(FRAME_HEADER_BYTES + body.len());
         frame.put_u32_le(length);
         frame.put_u32_le(crc32fast::hash(body));
         frame.put_slice(body);
         if let Err(error) = self.file.write_all(&frame) {
-            // Part of the frame may be there: a later one must not stand behind it.
+            // Truncate any partial frame, so that no later frame follows it.
             self.file.set_len(self.length).map_err(|e| StoreError::Io(e.to_string()))?;
             io::Seek::seek(&mut self.file, io::SeekFrom::Start(self.length))
                 .map_err(|e| StoreError::Io(e.to_string()))?;
-            return Err(failed(&error));
+            return Err(to_store_error(&error));
         }
         self.length += frame.len() as u64;
         if sync {
@@ -185,15 +191,15 @@ impl Journal {
         Ok(())
     }
 
-    /// Begins the next journal in the place of this one. Gives the file of this one.
+    /// Switches to the next journal and returns the path of the previous one.
     pub(crate) fn rotate(&mut self) -> Result<PathBuf, StoreError> {
         let old = self.folder.join(format!("journal-{}", self.number));
-        *self = Self::begin(&self.folder, self.number + 1)?;
+        *self = Self::create(&self.folder, self.number + 1)?;
         Ok(old)
     }
 }
 
-/// The number for a journal behind `paths`.
+/// Returns the sequence number that follows those in `paths`.
 pub(crate) fn next_number(paths: &[PathBuf]) -> u64 {
     paths.iter().filter_map(|p| number(p)).max().map_or(1, |n| n + 1)
 }

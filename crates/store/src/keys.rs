@@ -1,35 +1,35 @@
-//! The catalogue of the key space: what each row is and how its key is formed.
+//! The layout of the key space.
 
 use core::ops::Bound;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use tidegate_replica::{GroupId, Origin};
 
-/// What a row is. The number is the first byte of its key and never changes.
+/// A section of the key space. The number is the first byte of each key and must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Tree {
-    /// Facts of the store itself: its format.
+    /// Store metadata, such as the format.
     Store = 0,
     /// The newest record of each key.
     Record = 1,
-    /// Origin and sequence to key: only the newest record of a key has a row that counts.
+    /// An index from origin and sequence to key. Only the row of a key's newest record is valid.
     Index = 2,
-    /// How far each origin is merged.
+    /// The merged position of each origin.
     Clock = 3,
     /// Raft log entries, by group and index.
     Log = 4,
-    /// Raft's own facts, by group and name: vote, purged, committed, applied.
+    /// Raft metadata by group and name: vote, purged, committed and applied.
     Meta = 5,
-    /// Rows of a group's machine that are not replicated by gossip.
+    /// State machine rows that are not replicated by gossip.
     Local = 6,
-    /// Those rows of the index whose record is a tombstone.
+    /// The index rows whose record is a tombstone.
     Tombstone = 7,
-    /// Up to which sequence tombstones of an origin were collected.
+    /// The sequence up to which each origin's tombstones were collected.
     Floor = 8,
 }
 
 impl Tree {
-    /// All trees, by their numbers.
+    /// All trees, in numeric order.
     const ALL: [Self; 9] = [
         Self::Store,
         Self::Record,
@@ -42,32 +42,32 @@ impl Tree {
         Self::Floor,
     ];
 
-    /// The tree of a number.
+    /// Returns the tree with this number.
     pub(crate) fn from_byte(number: u8) -> Option<Self> {
         Self::ALL.get(usize::from(number)).copied()
     }
 }
 
-/// The key of a row in the one key space.
-pub(crate) fn full(tree: Tree, key: &[u8]) -> Bytes {
-    let mut full = BytesMut::with_capacity(1 + key.len());
-    full.put_u8(tree as u8);
-    full.put_slice(key);
-    full.freeze()
+/// Prefixes a key with its tree.
+pub(crate) fn full_key(tree: Tree, key: &[u8]) -> Bytes {
+    let mut full_key = BytesMut::with_capacity(1 + key.len());
+    full_key.put_u8(tree as u8);
+    full_key.put_slice(key);
+    full_key.freeze()
 }
 
-/// The range of full keys between two keys of a tree; `None` when it ends before it begins.
+/// Returns the range of full keys between two bounds of a tree, or `None` if it is empty.
 pub(crate) fn range(
     tree: Tree,
     from: Bound<&[u8]>,
     to: Bound<&[u8]>,
 ) -> Option<(Bound<Bytes>, Bound<Bytes>)> {
     let bound = |bound: Bound<&[u8]>, unbounded: Bound<Bytes>| match bound {
-        Bound::Included(key) => Bound::Included(full(tree, key)),
-        Bound::Excluded(key) => Bound::Excluded(full(tree, key)),
+        Bound::Included(key) => Bound::Included(full_key(tree, key)),
+        Bound::Excluded(key) => Bound::Excluded(full_key(tree, key)),
         Bound::Unbounded => unbounded,
     };
-    let from = bound(from, Bound::Included(full(tree, &[])));
+    let from = bound(from, Bound::Included(full_key(tree, &[])));
     let to = bound(to, Bound::Excluded(Bytes::copy_from_slice(&[tree as u8 + 1])));
     let empty = match (&from, &to) {
         (Bound::Included(a), Bound::Included(b)) => a > b,
@@ -79,7 +79,7 @@ pub(crate) fn range(
     (!empty).then_some((from, to))
 }
 
-/// Index rows: origin, sequence, key.
+/// Encodes an index key: origin, sequence and record key.
 pub(crate) fn index(origin: Origin, sequence: u64, key: &[u8]) -> Bytes {
     let mut row = BytesMut::with_capacity(21 + key.len());
     row.put_slice(&origin.to_bytes());
@@ -88,20 +88,20 @@ pub(crate) fn index(origin: Origin, sequence: u64, key: &[u8]) -> Bytes {
     row.freeze()
 }
 
-/// The first key behind all index rows of an origin; `None` when nothing can lie behind them.
+/// Returns the exclusive upper bound of an origin's index keys, or `None` if there is none.
 pub(crate) fn index_end(origin: Origin) -> Option<Bytes> {
     end_of_prefix(&origin.to_bytes())
 }
 
-/// The first key behind all keys with a prefix; `None` when nothing can lie behind them.
+/// Returns the exclusive upper bound of the keys with a prefix, or `None` if there is none.
 pub(crate) fn end_of_prefix(prefix: &[u8]) -> Option<Bytes> {
-    let at = prefix.iter().rposition(|byte| *byte != 0xff)?;
-    let mut end = BytesMut::from(prefix.get(..=at)?);
-    *end.get_mut(at)? += 1;
+    let position = prefix.iter().rposition(|byte| *byte != 0xff)?;
+    let mut end = BytesMut::from(prefix.get(..=position)?);
+    *end.get_mut(position)? += 1;
     Some(end.freeze())
 }
 
-/// Origin, sequence and key of an index row.
+/// Decodes an index key into origin, sequence and record key.
 pub(crate) fn read_index(row: &[u8]) -> Option<(Origin, u64, Bytes)> {
     let (origin, rest) = row.split_at_checked(13)?;
     let (sequence, key) = rest.split_at_checked(8)?;
@@ -109,8 +109,8 @@ pub(crate) fn read_index(row: &[u8]) -> Option<(Origin, u64, Bytes)> {
     Some((Origin::from_bytes(origin)?, sequence, Bytes::copy_from_slice(key)))
 }
 
-/// Rows of one group: log entries by index, facts by name.
-pub(crate) fn of_group(group: GroupId, rest: &[u8]) -> Bytes {
+/// Prefixes a log index or metadata name with its Raft group.
+pub(crate) fn group_key(group: GroupId, rest: &[u8]) -> Bytes {
     let mut row = BytesMut::with_capacity(4 + rest.len());
     row.put_u32(group.0);
     row.put_slice(rest);
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn index_rows_survive_and_order_by_sequence() {
+    fn index_keys_round_trip_and_sort_by_sequence() {
         let origin = Origin::Group { group: GroupId(3), generation: 1 };
         assert_eq!(
             read_index(&index(origin, 9, b"k")),

@@ -1,17 +1,21 @@
-//! The durable key space of one node: the only crate that names sled.
+//! A node's durable key-value store. This is the only crate that depends on sled.
 //!
-//! The one idea: everything lies in one ordered key space whose first byte says what a row is, so that records, index, clock and log
-//! change in one atomic batch. A batch is visible at once and durable after the next [`Committer::sync`]; one thread syncs for all
-//! who wait, so that many writers share one fsync.
+//! All data is in one ordered key space, in which the first byte selects a [`Tree`]. Records,
+//! indexes, the clock and the Raft log can therefore change in one atomic [`Batch`]. A batch is
+//! visible immediately and durable after the next [`Committer::sync`]. One thread syncs for all
+//! waiters, so many writers share an fsync.
 //!
-//! Invariants:
-//! - a batch is applied whole or not at all, also over a crash;
-//! - what was applied before a `sync` that returned is there after a loss of power;
-//! - a row that fails its checksum is a typed error, never a value;
-//! - a store of an unknown format is refused and left as it is.
+//! [`Engine`] abstracts the storage backend, and [`NodeStore`] stores replicated records on top of
+//! it.
+//!
+//! # Invariants
+//!
+//! - A batch is applied completely or not at all, even across a crash.
+//! - Everything applied before a successful `sync` survives a power loss.
+//! - A row that fails its checksum returns an error, never a value.
+//! - A store with an unknown format is rejected and left untouched.
 
 mod commit;
-mod condemn;
 mod engine;
 mod error;
 mod faulty;
@@ -23,17 +27,18 @@ mod node_store;
 mod overlay;
 mod rows;
 mod sled_engine;
+mod wipe;
 
 pub use commit::Committer;
-pub use condemn::set_aside;
 pub use engine::{Batch, Engine, Op, ROW_MAX, Rows};
 pub use error::StoreError;
 pub use faulty::{Faults, FaultyEngine};
 pub use format::{check_data_directory, init_data_directory};
 pub use keys::Tree;
 pub use memory::MemoryEngine;
-pub use node_store::{Change, NodeStore};
+pub use node_store::{NodeStore, RecordChange};
 pub use sled_engine::{SledEngine, SledOptions, SyncMode};
+pub use wipe::back_up_before_wipe;
 
 #[cfg(test)]
 mod conformance;

@@ -1,4 +1,4 @@
-//! What a node keeps: records with their index and clock, and the rows of its Raft groups.
+//! A node's durable state: records with their index and clock, and the rows of its Raft groups.
 
 use core::ops::Bound;
 use std::{
@@ -8,22 +8,22 @@ use std::{
 
 use bytes::Bytes;
 use tidegate_replica::{
-    Clock, Dot, GroupId, Header, Origin, RangePage, Record, Records, Replaced,
+    Clock, Dot, GroupId, Header, Origin, RangePage, Record, Records, Replacement,
     lattice::{Lattice, LwwRecord},
 };
 
 use crate::{Batch, Committer, Engine, StoreError, Tree, format::FORMAT, keys, rows};
 
-/// Rows that one step of a scan reads.
+/// Rows per scan step.
 const SCAN_STEP: usize = 1_024;
-/// Bytes that a record takes in a message besides its key and value.
+/// Per-record overhead in a message, in bytes.
 const RECORD_OVERHEAD: usize = 64;
 
 /// A row of an origin's index.
 struct IndexRow {
     sequence: u64,
     key: Bytes,
-    /// The row's own key.
+    /// The key of the index row itself.
     row: Bytes,
 }
 
@@ -33,16 +33,14 @@ fn read_position(row: &[u8]) -> Result<u64, StoreError> {
     Ok(u64::from_be_bytes(sequence))
 }
 
-/// A record that a batch writes, and what stood there before.
+/// A record that a batch writes, and the record that it replaces.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Change {
-    /// What stood there.
+pub struct RecordChange {
     pub old: Option<Record>,
-    /// What stands there now.
     pub new: Record,
 }
 
-/// Puts a record's row into the index, and among the tombstones where it is one.
+/// Adds a record to the index and, if it is a tombstone, to the tombstone index.
 fn put_index(batch: &mut Batch, record: &Record) {
     let row = keys::index(record.dot.origin, record.dot.sequence, &record.key);
     if record.value.is_none() {
@@ -51,7 +49,7 @@ fn put_index(batch: &mut Batch, record: &Record) {
     batch.put(Tree::Index, row, Bytes::new());
 }
 
-/// Takes a record's row out of the index, and out of the tombstones where it is one.
+/// Removes a record from the index and the tombstone index.
 fn delete_index(batch: &mut Batch, record: &Record) {
     let row = keys::index(record.dot.origin, record.dot.sequence, &record.key);
     if record.value.is_none() {
@@ -68,7 +66,11 @@ pub struct NodeStore {
 }
 
 impl NodeStore {
-    /// Opens the store in an engine. An empty one is given the present format; another format is refused.
+    /// Opens the store, initializing it if the engine is empty.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store has another format or the engine fails.
     pub fn open(engine: Arc<dyn Engine>, committer: Committer) -> Result<Self, StoreError> {
         match engine.get(Tree::Store, b"format")? {
             None => {
@@ -87,26 +89,26 @@ impl NodeStore {
             },
         }
         let store = Self { engine, committer };
-        store.empty_if_condemned()?;
+        store.wipe_if_marked()?;
         Ok(store)
     }
 
-    /// The key space itself.
+    /// Returns the underlying engine.
     pub fn engine(&self) -> &Arc<dyn Engine> {
         &self.engine
     }
 
-    /// Makes batches durable.
+    /// Returns the committer that makes batches durable.
     pub fn committer(&self) -> &Committer {
         &self.committer
     }
 
-    /// Reads a fact of the store itself.
-    pub fn fact(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
+    /// Reads a value from the store's metadata.
+    pub fn metadata(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
         self.engine.get(Tree::Store, name.as_bytes())
     }
 
-    /// How far each origin is merged.
+    /// Returns the merged position of every origin.
     pub fn clock(&self) -> Result<Clock, StoreError> {
         let rows = self.engine.scan(Tree::Clock, Bound::Unbounded, Bound::Unbounded, usize::MAX)?;
         rows.into_iter()
@@ -118,14 +120,15 @@ impl NodeStore {
             .collect()
     }
 
-    /// The stored record of a key.
+    /// Returns the stored record for a key.
     pub fn record(&self, key: &[u8]) -> Result<Option<Record>, StoreError> {
         let row = self.engine.get(Tree::Record, key)?;
         row.map(|row| rows::read(Bytes::copy_from_slice(key), &row)).transpose()
     }
 
-    /// Stored records whose keys begin with `prefix` and lie behind `after`, in order of their keys, at most `limit` of them.
-    pub fn records_under(
+    /// Returns up to `limit` records whose keys start with `prefix` and are greater than `after`,
+    /// in key order.
+    pub fn records_with_prefix(
         &self,
         prefix: &[u8],
         after: &[u8],
@@ -138,8 +141,9 @@ impl NodeStore {
         rows.into_iter().map(|(key, row)| rows::read(key, &row)).collect()
     }
 
-    /// Calls `each` with every stored record, in order of their keys. Ends at the first damaged one.
-    pub fn for_each_record(&self, mut each: impl FnMut(Record)) -> Result<(), StoreError> {
+    /// Calls `visit` with every stored record in key order. Stops with an error at the first
+    /// corrupt one.
+    pub fn for_each_record(&self, mut visit: impl FnMut(Record)) -> Result<(), StoreError> {
         let mut from: Option<Bytes> = None;
         loop {
             let start = from.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
@@ -147,31 +151,34 @@ impl NodeStore {
             let Some((last, _)) = step.last() else { return Ok(()) };
             from = Some(last.clone());
             for (key, row) in step {
-                each(rows::read(key, &row)?);
+                visit(rows::read(key, &row)?);
             }
         }
     }
 
-    /// The batch that writes those of `records` that are newer than what is stored, with index and clock, and what it changes.
-    /// `replaced`: at the end of a whole state, what else stood of its origin goes; for each record that goes the changes hold a
-    /// tombstone, so that a view forgets it, too.
+    /// Builds a batch that stores the `records` that are newer than the stored ones and updates the
+    /// index and clock. Also returns the resulting changes.
+    ///
+    /// `replaced` marks the end of a full state transfer. The origin's other records are then
+    /// deleted, and reported as tombstones so that views drop them too.
     pub fn merge(
         &self,
         records: &[Record],
         clock: &Clock,
-        replaced: Option<&Replaced>,
-    ) -> Result<(Batch, Vec<Change>), StoreError> {
+        replaced: Option<&Replacement>,
+    ) -> Result<(Batch, Vec<RecordChange>), StoreError> {
         let mut batch = Batch::default();
-        let mut changes: BTreeMap<Bytes, Change> = BTreeMap::new();
-        let mut gone = Vec::new();
-        if let Some(Replaced { origin, kept }) = replaced {
-            let here: BTreeSet<&Bytes> = records.iter().map(|r| &r.key).chain(kept).collect();
+        let mut changes: BTreeMap<Bytes, RecordChange> = BTreeMap::new();
+        let mut removed = Vec::new();
+        if let Some(Replacement { origin, kept: retained }) = replaced {
+            let retained: BTreeSet<&Bytes> =
+                records.iter().map(|r| &r.key).chain(retained).collect();
             let upto = clock.get(*origin);
-            gone = self.drop_origin(*origin, &here, &mut batch)?;
-            for change in &mut gone {
+            removed = self.drop_origin(*origin, &retained, &mut batch)?;
+            for change in &mut removed {
                 change.new.dot.sequence = upto;
             }
-            // Tombstones that the sender had collected are missing here, too.
+            // Tombstones that the sender has collected are now missing here too.
             self.raise_floor(*origin, upto, &mut batch)?;
         }
         for record in records {
@@ -179,13 +186,13 @@ impl NodeStore {
                 Some(change) => Some(change.new.clone()),
                 None => self.record(&record.key)?,
             };
-            // The join of the lattice: what adds nothing is left.
-            let stands = old.as_ref().map(|r| LwwRecord::new(r.value.clone(), r.stamp));
+            // Skip records that do not change the lattice join.
+            let current = old.as_ref().map(|r| LwwRecord::new(r.value.clone(), r.stamp));
             let arrived = LwwRecord::new(record.value.clone(), record.stamp);
-            if stands.is_some_and(|stands| {
-                let mut joined = stands.clone();
+            if current.is_some_and(|current| {
+                let mut joined = current.clone();
                 joined.merge(&arrived);
-                joined == stands
+                joined == current
             }) {
                 continue;
             }
@@ -197,48 +204,51 @@ impl NodeStore {
             let change = changes.entry(record.key.clone());
             change
                 .and_modify(|c| c.new = record.clone())
-                .or_insert(Change { old, new: record.clone() });
+                .or_insert(RecordChange { old, new: record.clone() });
         }
         for (origin, sequence) in clock.iter() {
-            // A clock never goes back, whatever is merged again.
+            // The clock never moves backward, even if old records are merged again.
             if self.position(origin)? >= sequence {
                 continue;
             }
             let key = Bytes::copy_from_slice(&origin.to_bytes());
             batch.put(Tree::Clock, key, sequence.to_be_bytes().to_vec());
         }
-        gone.extend(changes.into_values());
-        Ok((batch, gone))
+        removed.extend(changes.into_values());
+        Ok((batch, removed))
     }
 
-    /// Drops what an origin wrote but these keys, and says which live records that takes away.
+    /// Deletes an origin's records except those in `retained`, and returns changes for the live
+    /// ones.
     fn drop_origin(
         &self,
         origin: Origin,
-        kept: &BTreeSet<&Bytes>,
+        retained: &BTreeSet<&Bytes>,
         batch: &mut Batch,
-    ) -> Result<Vec<Change>, StoreError> {
-        let (mut gone, mut after) = (Vec::new(), None);
+    ) -> Result<Vec<RecordChange>, StoreError> {
+        let (mut removed, mut after) = (Vec::new(), None);
         while let Some(step) = self.index_step(origin, 0, after.as_ref())? {
             for IndexRow { sequence, key, row } in step {
-                if !kept.contains(&key) {
+                if !retained.contains(&key) {
                     batch.delete(Tree::Index, row.clone());
                     batch.delete(Tree::Tombstone, row.clone());
-                    // A key that another origin has written since stays.
+                    // Keep a key that another origin has overwritten.
                     let record = self.record(&key)?.filter(|r| r.dot == (Dot { origin, sequence }));
                     if let Some(old) = record {
                         batch.delete(Tree::Record, key);
                         let new = Record { value: None, ..old.clone() };
-                        gone.extend(old.value.is_some().then_some(Change { old: Some(old), new }));
+                        removed.extend(
+                            old.value.is_some().then_some(RecordChange { old: Some(old), new }),
+                        );
                     }
                 }
                 after = Some(row);
             }
         }
-        Ok(gone)
+        Ok(removed)
     }
 
-    /// Adds to `batch` that tombstones of an origin up to `upto` may be missing here.
+    /// Records in `batch` that an origin's tombstones up to `upto` may be missing.
     pub fn raise_floor(
         &self,
         origin: Origin,
@@ -252,18 +262,18 @@ impl NodeStore {
         Ok(())
     }
 
-    /// Up to which sequence tombstones of an origin were collected here.
+    /// Returns the sequence up to which an origin's tombstones have been collected.
     pub fn collected(&self, origin: Origin) -> Result<u64, StoreError> {
         let row = self.engine.get(Tree::Floor, &origin.to_bytes())?;
         row.map_or(Ok(0), |row| read_position(&row))
     }
 
-    /// Adds to `batch` that tombstones of an origin up to `upto` go, at most `limit` of them, and how many those are. Keys that `batch`
-    /// writes anew are `written`; their rows are left alone.
+    /// Adds the deletion of up to `limit` of an origin's tombstones, through `upto`, to `batch`.
+    /// Returns how many were found. Keys in `written`, which the same batch rewrites, are skipped.
     ///
-    /// # Safety of the data
-    /// Only what every member has merged may be collected: whoever still had an older record of such a key would bring it back. Whoever
-    /// is further behind is given a whole state: [`Records::floor`] says so.
+    /// Only tombstones that every member has merged may be collected, or a member with an older
+    /// record would resurrect the key. A peer that is behind [`Records::floor`] receives a full
+    /// state instead.
     pub fn collect(
         &self,
         origin: Origin,
@@ -272,12 +282,12 @@ impl NodeStore {
         written: &BTreeSet<Bytes>,
         batch: &mut Batch,
     ) -> Result<usize, StoreError> {
-        let (first, behind) =
+        let (first, end) =
             (keys::index(origin, 0, &[]), keys::index(origin, upto.saturating_add(1), &[]));
         let rows = self.engine.scan(
             Tree::Tombstone,
             Bound::Included(&first),
-            Bound::Excluded(&behind),
+            Bound::Excluded(&end),
             limit,
         )?;
         let mut floor = if rows.len() < limit { upto } else { 0 };
@@ -298,29 +308,29 @@ impl NodeStore {
         Ok(rows.len())
     }
 
-    /// How many tombstones are kept.
+    /// Returns the number of stored tombstones.
     pub fn tombstones(&self) -> Result<usize, StoreError> {
         let rows =
             self.engine.scan(Tree::Tombstone, Bound::Unbounded, Bound::Unbounded, usize::MAX)?;
         Ok(rows.len())
     }
 
-    /// The batch that makes the store forget everything that an origin wrote, its place in the clock included.
-    pub fn forget(&self, origin: Origin) -> Result<Batch, StoreError> {
+    /// Builds a batch that deletes an origin's records, floor and clock position.
+    pub fn remove_origin(&self, origin: Origin) -> Result<Batch, StoreError> {
         let mut batch = Batch::default();
-        let _gone = self.drop_origin(origin, &BTreeSet::new(), &mut batch)?;
+        let _removed = self.drop_origin(origin, &BTreeSet::new(), &mut batch)?;
         batch.delete(Tree::Floor, Bytes::copy_from_slice(&origin.to_bytes()));
         batch.delete(Tree::Clock, Bytes::copy_from_slice(&origin.to_bytes()));
         Ok(batch)
     }
 
-    /// The batch that forgets the records between two keys that `over` names, with their rows in the index. Positions stay: what was merged
-    /// was merged.
+    /// Builds a batch that deletes the obsolete records between two keys, along with their index
+    /// rows. Clock positions are unchanged.
     pub fn sweep(
         &self,
         from: &[u8],
         to: &[u8],
-        mut over: impl FnMut(&Record) -> bool,
+        mut is_obsolete: impl FnMut(&Record) -> bool,
     ) -> Result<Batch, StoreError> {
         let mut batch = Batch::default();
         let mut start = Bound::Included(Bytes::copy_from_slice(from));
@@ -331,7 +341,7 @@ impl NodeStore {
             start = Bound::Excluded(last.clone());
             for (key, row) in step {
                 let record = rows::read(key, &row)?;
-                if over(&record) {
+                if is_obsolete(&record) {
                     let Dot { origin, sequence } = record.dot;
                     batch.delete(Tree::Index, keys::index(origin, sequence, &record.key));
                     batch.delete(Tree::Record, record.key);
@@ -340,8 +350,8 @@ impl NodeStore {
         }
     }
 
-    /// The next rows of an origin's index: those behind sequence `floor`, and behind the row `after` where a step has been read already.
-    /// One sequence may have many rows, so a step is continued behind its last row, never behind its last sequence.
+    /// Returns the next rows of an origin's index after sequence `floor`. Continues after the row
+    /// `after`, not after its sequence, because one sequence can have many rows.
     fn index_step(
         &self,
         origin: Origin,
@@ -362,8 +372,8 @@ impl NodeStore {
         Ok((!step.is_empty()).then_some(step))
     }
 
-    /// The records that an origin wrote behind `after`, by its index: what [`Records::range`] gives, where an error must not look like
-    /// an empty range.
+    /// Returns a page of the records that an origin wrote after `after`. Unlike [`Records::range`],
+    /// it reports errors.
     pub fn page(
         &self,
         origin: Origin,
@@ -371,18 +381,18 @@ impl NodeStore {
         limit_bytes: usize,
     ) -> Result<RangePage, StoreError> {
         let mut page = RangePage { upto: after, ..RangePage::default() };
-        // Read before the records: what is written meanwhile lies above it and comes with the next page.
+        // Read the position first, so that concurrent writes fall into the next page.
         let end = self.position(origin)?;
         let (mut bytes, mut last) = (0, None);
         while let Some(step) = self.index_step(origin, after, last.as_ref())? {
             for IndexRow { sequence, key, row } in step {
-                // The records of one sequence are never divided between pages.
+                // The records of one sequence are never split across pages.
                 if bytes >= limit_bytes && sequence > page.upto {
                     page.more = true;
                     page.end = self.position(origin)?;
                     return Ok(page);
                 }
-                // A row whose record has moved on counts no more.
+                // Skip index rows whose record has been superseded.
                 if let Some(record) =
                     self.record(&key)?.filter(|r| r.dot == (Dot { origin, sequence }))
                 {
@@ -400,7 +410,7 @@ impl NodeStore {
         Ok(page)
     }
 
-    /// How far one origin is merged.
+    /// Returns the merged position of one origin.
     pub fn position(&self, origin: Origin) -> Result<u64, StoreError> {
         match self.engine.get(Tree::Clock, &origin.to_bytes())? {
             None => Ok(0),
@@ -408,9 +418,9 @@ impl NodeStore {
         }
     }
 
-    /// Key of a row of a group, for [`Tree::Log`], [`Tree::Meta`] and [`Tree::Local`].
+    /// Returns the key of a Raft group's row in [`Tree::Log`], [`Tree::Meta`] or [`Tree::Local`].
     pub fn group_key(group: GroupId, rest: &[u8]) -> Bytes {
-        keys::of_group(group, rest)
+        keys::group_key(group, rest)
     }
 }
 
@@ -427,7 +437,7 @@ impl Records for NodeStore {
         self.page(origin, after, limit_bytes).unwrap_or_else(|error| {
             tracing::error!(%error, %origin, "records can't be read; the peer will ask another node");
             self.committer.fail(&error);
-            // Never "this is all": what is written and not yet published may lie behind it.
+            // Never report the end of the range: unpublished writes may follow.
             RangePage { upto: after, more: true, ..RangePage::default() }
         })
     }

@@ -1,10 +1,11 @@
-//! Rows that were applied but are not yet in the engine below.
+//! A write buffer for rows that are applied but not yet in the underlying engine.
 //!
-//! An atomic batch costs sled a write of its own, whatever its size. Gathered here and handed over as one batch at the next sync, the same
-//! rows cost a tenth. Readers look here first, so that a batch is visible at once; a crash loses all of them or, once handed over, keeps
-//! a prefix, as before.
+//! Each atomic batch costs sled a separate write regardless of its size, so buffering rows and
+//! flushing them together is about ten times cheaper. Reads check the overlay first, which makes a
+//! batch visible immediately.
 //!
-//! Rows of Raft's log are held back for some more hand-overs. A busy group purges them by then, and sled never sees them.
+//! Raft log rows are retained for a few more flushes. A busy Raft group purges them by then, so
+//! they never reach sled.
 
 use core::ops::Bound;
 use std::{
@@ -14,101 +15,100 @@ use std::{
 
 use bytes::Bytes;
 
-use crate::{Batch, Op, Tree, engine::Rows, keys::full};
+use crate::{Batch, Op, Tree, engine::Rows, keys::full_key};
 
-/// Bytes that a row takes here besides its key and value.
+/// Per-row overhead, in bytes.
 const ROW_OVERHEAD: usize = 64;
 
-/// Full key to value; `None`: removed.
+/// Values by full key. `None` marks a deletion.
 pub(crate) type Layer = BTreeMap<Bytes, Option<Bytes>>;
 
-/// One hand-over.
+/// The rows of one flush.
 #[derive(Debug)]
-pub(crate) struct Leaving {
+pub(crate) struct Flush {
     rows: Arc<Layer>,
-    /// The rows of the log from each journal, the oldest first.
+    /// Raft log rows per journal, oldest first.
     logs: Vec<Arc<Layer>>,
-    /// So many of those journals are not needed afterwards.
+    /// Number of those journals that can be deleted after the flush.
     pub(crate) journals: usize,
 }
 
-impl Leaving {
-    /// The rows for the engine below. A row of the log is left out if a later journal replaces it.
+impl Flush {
+    /// Returns the rows to write. Raft log rows that a later journal replaces are skipped.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (&Bytes, &Option<Bytes>)> {
-        let due = self.logs.iter().enumerate().take(self.journals).flat_map(|(at, log)| {
-            let later = self.logs.iter().skip(at + 1);
+        let due = self.logs.iter().enumerate().take(self.journals).flat_map(|(position, log)| {
+            let later = self.logs.iter().skip(position + 1);
             log.iter().filter(move |(key, _)| !later.clone().any(|log| log.contains_key(*key)))
         });
         self.rows.iter().chain(due)
     }
 }
 
-/// Layers over an engine: rows that are gathered, and under them rows that are being handed over or held back.
+/// Buffered rows, layered over rows that are being flushed or retained.
 #[derive(Debug, Default)]
 pub(crate) struct Overlay {
-    gathered: Layer,
+    buffered: Layer,
     bytes: usize,
-    leaving: Arc<Layer>,
-    /// The rows of the log from each older journal, the oldest first.
+    flushing: Arc<Layer>,
+    /// Raft log rows per older journal, oldest first.
     logs: VecDeque<Arc<Layer>>,
 }
 
 impl Overlay {
-    /// Adds a batch. Gives the bytes that are gathered now.
+    /// Adds a batch and returns the number of buffered bytes.
     pub(crate) fn add(&mut self, batch: &Batch) -> usize {
         for op in batch.ops() {
             let (key, value) = match op {
-                Op::Put { tree, key, value } => (full(*tree, key), Some(value.clone())),
-                Op::Delete { tree, key } => (full(*tree, key), None),
+                Op::Put { tree, key, value } => (full_key(*tree, key), Some(value.clone())),
+                Op::Delete { tree, key } => (full_key(*tree, key), None),
             };
-            // A row that is written twice counts twice: the bound is on work, not on memory alone.
+            // A row written twice counts twice, because the limit bounds work as well as memory.
             self.bytes += key.len() + value.as_ref().map_or(0, Bytes::len) + ROW_OVERHEAD;
-            self.gathered.insert(key, value);
+            self.buffered.insert(key, value);
         }
         self.bytes
     }
 
-    /// Bytes that are gathered.
+    /// Returns the number of buffered bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// What is here about a key: `None` when nothing is.
-    #[expect(
-        clippy::option_option,
-        reason = "nothing is known here, or the row is known to be removed"
-    )]
+    /// Returns the overlay's entry for a key, or `None` if it has none.
+    #[expect(clippy::option_option, reason = "distinguishes a missing entry from a deletion")]
     pub(crate) fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
         self.layers(key.first() == Some(&(Tree::Log as u8)))
             .find_map(|layer| layer.get(key))
             .cloned()
     }
 
-    /// The layers of the log, or those of all other trees. The newest is first.
-    fn layers(&self, of_log: bool) -> impl Iterator<Item = &Layer> {
-        let logs = self.logs.iter().rev().filter(move |_| of_log);
-        core::iter::once(&self.gathered)
-            .chain(logs.chain((!of_log).then_some(&self.leaving)).map(|layer| &**layer))
+    /// Returns the layers for the Raft log or for the other trees, newest first.
+    fn layers(&self, is_log: bool) -> impl Iterator<Item = &Layer> {
+        let logs = self.logs.iter().rev().filter(move |_| is_log);
+        core::iter::once(&self.buffered)
+            .chain(logs.chain((!is_log).then_some(&self.flushing)).map(|layer| &**layer))
     }
 
-    /// Begins to hand over what is gathered, but for the log of the last `held` journals. It stays visible until [`Overlay::left`].
-    pub(crate) fn leave(&mut self, held: usize) -> Leaving {
-        let mut rows = core::mem::take(&mut self.gathered);
+    /// Starts flushing the buffered rows, except the Raft log rows of the last `retained` journals.
+    /// They stay visible until [`Overlay::finish_flush`].
+    pub(crate) fn begin_flush(&mut self, retained: usize) -> Flush {
+        let mut rows = core::mem::take(&mut self.buffered);
         let mut log = rows.split_off(&[Tree::Log as u8][..]);
         rows.append(&mut log.split_off(&[Tree::Log as u8 + 1][..]));
-        (self.bytes, self.leaving) = (0, Arc::new(rows));
+        (self.bytes, self.flushing) = (0, Arc::new(rows));
         self.logs.push_back(Arc::new(log));
-        let journals = self.logs.len().saturating_sub(held);
-        Leaving { rows: Arc::clone(&self.leaving), logs: self.logs.clone().into(), journals }
+        let journals = self.logs.len().saturating_sub(retained);
+        Flush { rows: Arc::clone(&self.flushing), logs: self.logs.clone().into(), journals }
     }
 
-    /// The engine below has what was handed over.
-    pub(crate) fn left(&mut self, leaving: &Leaving) {
-        self.leaving = Arc::default();
-        self.logs.drain(..leaving.journals);
+    /// Drops the rows of a completed flush.
+    pub(crate) fn finish_flush(&mut self, flush: &Flush) {
+        self.flushing = Arc::default();
+        self.logs.drain(..flush.journals);
     }
 
-    /// Gives the rows and removals in a range of one tree, ascending. It stops after `limit` rows.
+    /// Returns the rows and deletions in a range of one tree in ascending order, stopping after
+    /// `limit` rows.
     pub(crate) fn range(
         &self,
         tree: Tree,
@@ -137,21 +137,21 @@ impl Overlay {
     }
 }
 
-/// The first `limit` rows of an engine's ascending rows with an overlay's laid over them.
-pub(crate) fn laid_over<E>(
-    over: Vec<(Bytes, Option<Bytes>)>,
-    under: impl Iterator<Item = Result<(Bytes, Bytes), E>>,
+/// Merges an overlay's rows over an engine's and returns the first `limit`, in ascending order.
+pub(crate) fn merge_with_overlay<E>(
+    overlay: Vec<(Bytes, Option<Bytes>)>,
+    base: impl Iterator<Item = Result<(Bytes, Bytes), E>>,
     limit: usize,
 ) -> Result<Rows, E> {
-    // An engine that has come to its end may go on when rows of the overlay reach it meanwhile.
-    let mut under = under.fuse();
-    let mut over = over.into_iter().peekable();
+    // An exhausted engine iterator can resume if a concurrent flush adds rows.
+    let mut base = base.fuse();
+    let mut overlay = overlay.into_iter().peekable();
     let (mut rows, mut below) = (Vec::new(), None);
     while rows.len() < limit {
         if below.is_none() {
-            below = under.next().transpose()?;
+            below = base.next().transpose()?;
         }
-        let take_over = match (over.peek(), &below) {
+        let use_overlay = match (overlay.peek(), &below) {
             (None, None) => break,
             (Some(_), None) => true,
             (None, Some(_)) => false,
@@ -163,8 +163,8 @@ pub(crate) fn laid_over<E>(
                 a < b
             }
         };
-        if take_over {
-            if let Some((key, Some(value))) = over.next() {
+        if use_overlay {
+            if let Some((key, Some(value))) = overlay.next() {
                 rows.push((key, value));
             }
         } else if let Some(row) = below.take() {

@@ -1,6 +1,7 @@
-//! The value of a record row: checksum, version, dot, stamp and value.
+//! The encoding of a record row: checksum, version, dot, stamp and value.
 //!
-//! Version 1 is prost with fields that are only ever added. A later version gets a number of its own and a chain to read this one.
+//! Version 1 is a Protobuf message whose fields are only ever added. A later encoding must use a
+//! new version number and still read this one.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -24,7 +25,7 @@ pub(crate) struct RowV1 {
     value: Option<Bytes>,
 }
 
-/// The row of a record.
+/// Encodes a record as a row.
 pub(crate) fn write(record: &Record) -> Bytes {
     let row = RowV1 {
         origin: Bytes::copy_from_slice(&record.dot.origin.to_bytes()),
@@ -37,25 +38,26 @@ pub(crate) fn write(record: &Record) -> Bytes {
     body.put_u32(0);
     body.put_u8(VERSION);
     let _grows = row.encode(&mut body);
-    let sum = crc32fast::hash(body.get(4..).unwrap_or_default());
+    let checksum = crc32fast::hash(body.get(4..).unwrap_or_default());
     if let Some(head) = body.get_mut(..4) {
-        head.copy_from_slice(&sum.to_be_bytes());
+        head.copy_from_slice(&checksum.to_be_bytes());
     }
     body.freeze()
 }
 
-/// The record of a row.
+/// Decodes a row and verifies its checksum.
 pub(crate) fn read(key: Bytes, row: &Bytes) -> Result<Record, StoreError> {
-    let damaged = |what: &str| StoreError::Corrupt(format!("the record under {key:02x?}: {what}"));
-    let (sum, body) = row.split_first_chunk::<4>().ok_or_else(|| damaged("too short"))?;
-    if u32::from_be_bytes(*sum) != crc32fast::hash(body) {
-        return Err(damaged("its checksum differs"));
+    let corrupt =
+        |reason: &str| StoreError::Corrupt(format!("the record under {key:02x?}: {reason}"));
+    let (checksum, body) = row.split_first_chunk::<4>().ok_or_else(|| corrupt("too short"))?;
+    if u32::from_be_bytes(*checksum) != crc32fast::hash(body) {
+        return Err(corrupt("its checksum differs"));
     }
     if body.first() != Some(&VERSION) {
-        return Err(damaged("an unknown version"));
+        return Err(corrupt("an unknown version"));
     }
-    let row = RowV1::decode(row.slice(5..)).map_err(|e| damaged(&e.to_string()))?;
-    let origin = Origin::from_bytes(&row.origin).ok_or_else(|| damaged("an unknown origin"))?;
+    let row = RowV1::decode(row.slice(5..)).map_err(|e| corrupt(&e.to_string()))?;
+    let origin = Origin::from_bytes(&row.origin).ok_or_else(|| corrupt("an unknown origin"))?;
     Ok(Record {
         value: row.value,
         stamp: Stamp { epoch: row.epoch, revision: row.revision },
@@ -70,7 +72,7 @@ mod tests {
     use tidegate_replica::GroupId;
 
     #[test]
-    fn rows_survive_and_damage_is_seen() {
+    fn rows_round_trip_and_detect_corruption() {
         let record = Record {
             key: "k".into(),
             value: Some("v".into()),
@@ -79,12 +81,12 @@ mod tests {
         };
         let row = write(&record);
         assert_eq!(read("k".into(), &row).unwrap(), record);
-        for at in 0..row.len() {
-            let mut damaged = row.to_vec();
-            damaged[at] ^= 1;
+        for offset in 0..row.len() {
+            let mut corrupt = row.to_vec();
+            corrupt[offset] ^= 1;
             assert!(
-                matches!(read("k".into(), &damaged.into()), Err(StoreError::Corrupt(_))),
-                "byte {at}"
+                matches!(read("k".into(), &corrupt.into()), Err(StoreError::Corrupt(_))),
+                "byte {offset}"
             );
         }
     }

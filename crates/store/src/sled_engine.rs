@@ -1,10 +1,12 @@
-//! sled behind the engine port, with a real fsync.
+//! The sled engine, with a real fsync.
 //!
-//! Batches are gathered in an [`Overlay`], made durable by a [`Journal`], and handed to sled when many have come together: a sync of sled's
-//! own costs several waits for the device. A start hands over what the journal holds.
+//! Batches are buffered in an [`Overlay`], made durable by a [`Journal`], and flushed to sled in
+//! bulk, because syncing sled costs several device waits. Startup flushes whatever is in the
+//! journal.
 //!
-//! On Linux sled's `flush` starts the write-back but does not wait for the device. So handing over also calls `sync_data` on a second
-//! descriptor of the database file, and only then is the journal let go. `flush_async` is never used: it hangs under load.
+//! On Linux, sled's `flush` starts write-back but does not wait for the device. Each flush
+//! therefore also calls `sync_data` on a second descriptor of the database file before deleting the
+//! journal. `flush_async` is never used because it hangs under load.
 
 use core::{ops::Bound, time::Duration};
 use std::{
@@ -23,45 +25,50 @@ use crate::{
     Batch, Engine, StoreError, Tree,
     engine::Rows,
     journal::{self, Journal},
-    keys::{self, full},
-    overlay::{Leaving, Overlay, laid_over},
+    keys::{self, full_key},
+    overlay::{Flush, Overlay, merge_with_overlay},
 };
 
-/// Bytes that are gathered before they are handed to the database: many rewrites of a row become one, and the start after a crash reads
-/// no more than four times this.
-const GATHERED_MAX: usize = 16 << 20;
-/// Older journals that are kept for their rows of Raft's log. With the present one they hold what a busy group writes between two purges.
-const HELD_JOURNALS: usize = 2;
-/// They are kept only while the disk has so many bytes beyond its reserve.
-const HOLDING_ROOM: u64 = 256 << 20;
-/// Bytes of a segment of the database file. sled writes whatever exceeds a quarter of it into a file of its own, without an fsync. A
-/// leaf holds up to 17 rows before it is divided, so a quarter must exceed 17 times [`ROW_MAX`](crate::ROW_MAX), with room to spare.
-/// Part of the format: a store is opened only with the size that it was made with.
+/// Bytes to buffer before flushing to sled. Buffering coalesces rewrites of a row, and crash
+/// recovery reads at most four times this much.
+const BUFFERED_MAX: usize = 16 << 20;
+/// Number of older journals retained for their Raft log rows. With the current one, they cover what
+/// a busy Raft group writes between two purges.
+const RETAINED_JOURNALS: usize = 2;
+/// Journals are retained only while the disk has this many free bytes beyond its reserve.
+const RETENTION_HEADROOM: u64 = 256 << 20;
+/// Segment size of the database file. This is part of the format and cannot change for an existing
+/// store.
+///
+/// sled writes anything larger than a quarter segment to a separate file without an fsync. A leaf
+/// has up to 17 rows before it splits, so a quarter must comfortably exceed 17 times
+/// [`ROW_MAX`](crate::ROW_MAX).
 const SEGMENT_BYTES: usize = 8 << 20;
-/// How often the room on the disk is counted: seldom enough to cost nothing, often enough that no disk writes the reserve between.
-const SPACE_EVERY: Duration = Duration::from_millis(50);
-/// How often a folder that another store holds is tried, and the pause between: two seconds together.
-const LOCK_TRIES: u32 = 41;
+/// Interval between free space checks. It is short enough that the reserve cannot fill up in
+/// between.
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Attempts to lock a directory that is in use, and the pause between them (two seconds in total).
+const LOCK_ATTEMPTS: u32 = 41;
 const LOCK_PAUSE: Duration = Duration::from_millis(50);
 
-/// What a sync does.
+/// The durability of a sync.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SyncMode {
-    /// Waits for the device. The only mode that keeps what was promised.
+    /// Waits for the device. This is the only durable mode.
     #[default]
     Fsync,
-    /// Leaves it to the operating system. Only to show in a test that losing power then loses data; refused in release builds.
+    /// Leaves write-back to the operating system. Used to show in tests that a power loss then
+    /// loses data, and rejected in release builds.
     FlushOnly,
 }
 
-/// How the engine is opened.
+/// Options for opening a [`SledEngine`].
 #[derive(Clone, Copy, Debug)]
 pub struct SledOptions {
-    /// Bytes of cache. More than the hot part of the records is wasted.
+    /// Cache size in bytes. It need not exceed the working set.
     pub cache_bytes: u64,
-    /// Bytes of disk that are never used, so that the engine itself never meets a full disk.
+    /// Disk space to keep free, in bytes, so that sled itself never hits a full disk.
     pub reserve_bytes: u64,
-    /// What a sync does.
     pub sync: SyncMode,
 }
 
@@ -71,48 +78,48 @@ impl Default for SledOptions {
     }
 }
 
-/// What was applied and is not in the database yet.
+/// Applied rows that are not in the database yet.
 #[derive(Debug, Default)]
-struct Gathered {
+struct WriteBuffer {
     overlay: Overlay,
-    /// The same as a body for the journal, as far as it is not there.
+    /// Encoded rows that are not in the journal yet.
     unlogged: Vec<u8>,
 }
 
-/// What the thread that hands over shares with the engine.
+/// State shared between the engine and the flush thread.
 #[derive(Debug)]
 struct Shared {
     db: sled::Db,
     file: File,
     folder: PathBuf,
     sync: SyncMode,
-    gathered: Mutex<Gathered>,
-    broken: OnceLock<StoreError>,
+    buffer: Mutex<WriteBuffer>,
+    failure: OnceLock<StoreError>,
 }
 
-/// The journal that is written, and the thread that hands over what the one before holds.
+/// The active journal and the thread that flushes the previous one.
 #[derive(Debug)]
-struct Writing {
+struct JournalState {
     journal: Journal,
-    /// Older journals whose rows of the log are held back, the oldest first.
-    held: Vec<PathBuf>,
-    handing_over: Option<JoinHandle<()>>,
+    /// Older journals retained for their Raft log rows, oldest first.
+    retained: Vec<PathBuf>,
+    flush_thread: Option<JoinHandle<()>>,
 }
 
-/// sled in a folder.
+/// An [`Engine`] backed by a sled database in a directory.
 #[derive(Debug)]
 pub struct SledEngine {
     shared: Arc<Shared>,
     options: SledOptions,
-    /// [`GATHERED_MAX`], but for tests.
-    pub(crate) gathered_max: usize,
-    /// Held for a whole sync: one at a time.
-    writing: Mutex<Writing>,
-    /// Bytes left on the disk, and when they were counted.
+    /// [`BUFFERED_MAX`], unless a test overrides it.
+    pub(crate) buffered_max: usize,
+    /// Locked for the duration of a sync, which serializes syncs.
+    journal_state: Mutex<JournalState>,
+    /// Free disk space and the time it was measured.
     space: Mutex<Option<(Instant, u64)>>,
 }
 
-fn failed(error: &sled::Error) -> StoreError {
+fn from_sled_error(error: &sled::Error) -> StoreError {
     match error {
         sled::Error::Corruption { .. } => StoreError::Corrupt(error.to_string()),
         sled::Error::Io(e) if e.kind() == io::ErrorKind::StorageFull => {
@@ -122,48 +129,49 @@ fn failed(error: &sled::Error) -> StoreError {
     }
 }
 
-fn io_failed(error: &io::Error) -> StoreError {
+fn from_io_error(error: &io::Error) -> StoreError {
     StoreError::Io(error.to_string())
 }
 
-/// Opens the database. Threads of sled's own may hold the lock a moment longer than a store that was just dropped in this process.
+/// Opens the database, retrying because sled's threads can briefly keep the lock of a store that
+/// was just dropped.
 fn open_locked(folder: &Path, cache_bytes: u64) -> Result<sled::Db, StoreError> {
     let config = sled::Config::default()
         .path(folder)
         .cache_capacity(cache_bytes)
         .segment_size(SEGMENT_BYTES)
         .flush_every_ms(None);
-    let mut tries = 1;
+    let mut attempts = 1;
     loop {
         match config.open() {
             Ok(db) => return Ok(db),
             Err(sled::Error::Io(e)) if e.to_string().contains("could not acquire lock") => {
-                if tries >= LOCK_TRIES {
+                if attempts >= LOCK_ATTEMPTS {
                     return Err(StoreError::InUse(folder.display().to_string()));
                 }
-                tries += 1;
+                attempts += 1;
                 std::thread::sleep(LOCK_PAUSE);
             }
-            Err(e) => return Err(failed(&e)),
+            Err(e) => return Err(from_sled_error(&e)),
         }
     }
 }
 
 impl Shared {
-    /// Breaks the store: what the device holds is not known any more.
+    /// Marks the store as failed because the state on disk is unknown.
     fn fail<T>(&self, error: StoreError) -> Result<T, StoreError> {
-        let _first = self.broken.set(error.clone()).is_ok();
+        let _first = self.failure.set(error.clone()).is_ok();
         Err(error)
     }
 
-    /// Fails once the store is broken.
-    fn check_whole(&self) -> Result<(), StoreError> {
-        self.broken.get().map_or(Ok(()), |error| Err(error.clone()))
+    /// Returns an error if the store has failed.
+    fn check_not_failed(&self) -> Result<(), StoreError> {
+        self.failure.get().map_or(Ok(()), |error| Err(error.clone()))
     }
 
-    /// Hands rows to the database, and waits for the device as the mode says. Row by row: the journal holds all of them until this is done,
-    /// and every reader in the process would wait for the end of a batch.
-    fn hand_over<'r>(
+    /// Writes rows to the database and syncs it. A sled batch would block all readers, and is
+    /// unnecessary because the journal keeps the rows until this returns.
+    fn flush_rows<'r>(
         &self,
         rows: impl Iterator<Item = (&'r Bytes, &'r Option<Bytes>)>,
     ) -> Result<(), StoreError> {
@@ -172,19 +180,19 @@ impl Shared {
                 Some(value) => self.db.insert(&**key, &**value),
                 None => self.db.remove(&**key),
             };
-            drop(before.map_err(|e| failed(&e))?);
+            drop(before.map_err(|e| from_sled_error(&e))?);
         }
-        self.db.flush().map_err(|e| failed(&e))?;
+        self.db.flush().map_err(|e| from_sled_error(&e))?;
         match self.sync {
-            SyncMode::Fsync => self.file.sync_data().map_err(|e| io_failed(&e)),
+            SyncMode::Fsync => self.file.sync_data().map_err(|e| from_io_error(&e)),
             SyncMode::FlushOnly => Ok(()),
         }
     }
 
-    /// Hands over what has left the overlay, and lets its journals go.
-    fn settle(&self, leaving: &Leaving, journals: &[PathBuf]) {
-        let done = self.hand_over(leaving.rows()).and_then(|()| {
-            self.gathered.lock().overlay.left(leaving);
+    /// Completes a flush and deletes its journals.
+    fn run_flush(&self, flush: &Flush, journals: &[PathBuf]) {
+        let done = self.flush_rows(flush.rows()).and_then(|()| {
+            self.buffer.lock().overlay.finish_flush(flush);
             journal::remove(&self.folder, journals)
         });
         if let Err(error) = done {
@@ -194,8 +202,8 @@ impl Shared {
     }
 }
 
-/// Closes a folder to all other users of the machine: hashes of passwords and sealed secrets are in it.
-fn keep_private(folder: &Path) {
+/// Restricts a directory to its owner, because it contains password hashes and sealed secrets.
+fn restrict_permissions(folder: &Path) {
     use std::os::unix::fs::PermissionsExt as _;
     let open = |folder: &Path| {
         std::fs::metadata(folder).is_ok_and(|found| found.permissions().mode() & 0o077 != 0)
@@ -211,95 +219,108 @@ fn keep_private(folder: &Path) {
 }
 
 impl SledEngine {
-    /// Opens the store in `folder`, making it when it is not there.
+    /// Opens the store in `folder`, creating it if necessary.
     pub fn open(folder: &Path, options: SledOptions) -> Result<Self, StoreError> {
         if options.sync == SyncMode::FlushOnly && !cfg!(debug_assertions) {
             return Err(StoreError::Unsafe("a store without fsync is for tests only"));
         }
         crate::init_data_directory(folder)?;
-        keep_private(folder);
+        restrict_permissions(folder);
         let db = open_locked(folder, options.cache_bytes)?;
-        db.flush().map_err(|e| failed(&e))?;
-        let file = File::options().read(true).open(folder.join("db")).map_err(|e| io_failed(&e))?;
-        // sled leaves the file that its format stands in to the operating system.
-        File::open(folder.join("conf")).and_then(|f| f.sync_all()).map_err(|e| io_failed(&e))?;
-        // The names of the files themselves must be durable too.
-        File::open(folder).and_then(|f| f.sync_all()).map_err(|e| io_failed(&e))?;
+        db.flush().map_err(|e| from_sled_error(&e))?;
+        let file =
+            File::options().read(true).open(folder.join("db")).map_err(|e| from_io_error(&e))?;
+        // sled does not sync its own configuration file.
+        File::open(folder.join("conf"))
+            .and_then(|f| f.sync_all())
+            .map_err(|e| from_io_error(&e))?;
+        // The directory entries must be durable too.
+        File::open(folder).and_then(|f| f.sync_all()).map_err(|e| from_io_error(&e))?;
         let shared = Shared {
             db,
             file,
             folder: folder.to_path_buf(),
             sync: options.sync,
-            gathered: Mutex::default(),
-            broken: OnceLock::new(),
+            buffer: Mutex::default(),
+            failure: OnceLock::new(),
         };
-        let (rows, paths) = journal::left_over(folder)?;
+        let (rows, paths) = journal::recover(folder)?;
         if !rows.is_empty() {
-            shared.hand_over(rows.iter())?;
+            shared.flush_rows(rows.iter())?;
         }
-        // First the old go: a crash must not leave one with a torn end before a newer one.
+        // Remove the old journals first, so that a crash cannot leave a torn one before a newer
+        // one.
         journal::remove(folder, &paths)?;
-        let journal = Journal::begin(folder, journal::next_number(&paths))?;
+        let journal = Journal::create(folder, journal::next_number(&paths))?;
         Ok(Self {
             shared: Arc::new(shared),
             options,
-            gathered_max: GATHERED_MAX,
-            writing: Mutex::new(Writing { journal, held: Vec::new(), handing_over: None }),
+            buffered_max: BUFFERED_MAX,
+            journal_state: Mutex::new(JournalState {
+                journal,
+                retained: Vec::new(),
+                flush_thread: None,
+            }),
             space: Mutex::default(),
         })
     }
 
-    /// Appends to the journal what it lacks. When much is gathered, begins to hand it to the database.
+    /// Appends pending rows to the journal, and starts a flush if the buffer is large.
     fn write_back(&self) -> Result<(), StoreError> {
-        let writing = &mut *self.writing.lock();
-        // Sled gets the held rows while the disk still has room for them.
-        let is_tight = self.available() < self.options.reserve_bytes.saturating_add(HOLDING_ROOM);
-        let held = if is_tight { 0 } else { HELD_JOURNALS };
-        let due = self.log(writing)? > self.gathered_max || writing.held.len() > held;
+        let journal_state = &mut *self.journal_state.lock();
+        // Flush the retained rows while the disk still has room for them.
+        let is_tight =
+            self.available() < self.options.reserve_bytes.saturating_add(RETENTION_HEADROOM);
+        let retained = if is_tight { 0 } else { RETAINED_JOURNALS };
+        let due =
+            self.log(journal_state)? > self.buffered_max || journal_state.retained.len() > retained;
         if !due {
             return Ok(());
         }
-        // One journal is handed over at a time: whoever comes too early waits.
-        if let Some(thread) = writing.handing_over.take()
+        // Only one flush runs at a time, so wait for the previous one.
+        if let Some(thread) = journal_state.flush_thread.take()
             && thread.join().is_err()
         {
             return self.shared.fail(StoreError::Closed);
         }
-        self.shared.check_whole()?;
-        let (body, leaving) = {
-            let mut gathered = self.shared.gathered.lock();
-            (core::mem::take(&mut gathered.unlogged), gathered.overlay.leave(held))
+        self.shared.check_not_failed()?;
+        let (body, flush) = {
+            let mut buffer = self.shared.buffer.lock();
+            (core::mem::take(&mut buffer.unlogged), buffer.overlay.begin_flush(retained))
         };
-        // Rows must be in the journal before they are in the database: a start lays the one over the other.
+        // Rows must reach the journal before the database, because startup replays the journal over
+        // it.
         let sync = self.options.sync == SyncMode::Fsync;
-        let logged = if body.is_empty() { Ok(()) } else { writing.journal.append(&body, sync) };
-        let old =
-            logged.and_then(|()| writing.journal.rotate()).or_else(|e| self.shared.fail(e))?;
-        writing.held.push(old);
-        let done: Vec<_> = writing.held.drain(..leaving.journals).collect();
+        let logged =
+            if body.is_empty() { Ok(()) } else { journal_state.journal.append(&body, sync) };
+        let old = logged
+            .and_then(|()| journal_state.journal.rotate())
+            .or_else(|e| self.shared.fail(e))?;
+        journal_state.retained.push(old);
+        let done: Vec<_> = journal_state.retained.drain(..flush.journals).collect();
         let shared = Arc::clone(&self.shared);
         let thread = std::thread::Builder::new()
             .name("tidegate-hand-over".to_owned())
-            .spawn(move || shared.settle(&leaving, &done));
-        writing.handing_over = Some(thread.or_else(|e| self.shared.fail(io_failed(&e)))?);
+            .spawn(move || shared.run_flush(&flush, &done));
+        journal_state.flush_thread = Some(thread.or_else(|e| self.shared.fail(from_io_error(&e)))?);
         Ok(())
     }
 
-    /// Appends to the journal what it lacks. Gives the bytes that are gathered.
-    fn log(&self, writing: &mut Writing) -> Result<usize, StoreError> {
-        self.shared.check_whole()?;
+    /// Appends pending rows to the journal and returns the number of buffered bytes.
+    fn log(&self, journal_state: &mut JournalState) -> Result<usize, StoreError> {
+        self.shared.check_not_failed()?;
         let (body, bytes) = {
-            let mut gathered = self.shared.gathered.lock();
-            (core::mem::take(&mut gathered.unlogged), gathered.overlay.bytes())
+            let mut buffer = self.shared.buffer.lock();
+            (core::mem::take(&mut buffer.unlogged), buffer.overlay.bytes())
         };
         if body.is_empty() {
             return Ok(bytes);
         }
-        match writing.journal.append(&body, self.options.sync == SyncMode::Fsync) {
+        match journal_state.journal.append(&body, self.options.sync == SyncMode::Fsync) {
             Ok(()) => Ok(bytes),
             Err(error @ StoreError::Full { .. }) => {
-                // Nothing was written: the next sync tries again, in the same order.
-                let unlogged = &mut self.shared.gathered.lock().unlogged;
+                // Nothing was written, so keep the rows in order for the next sync.
+                let unlogged = &mut self.shared.buffer.lock().unlogged;
                 let later = core::mem::replace(unlogged, body);
                 unlogged.extend(later);
                 Err(error)
@@ -308,16 +329,16 @@ impl SledEngine {
         }
     }
 
-    /// Bytes that are gathered.
+    /// Returns the number of buffered bytes.
     #[cfg(test)]
-    pub(crate) fn gathered_bytes(&self) -> usize {
-        self.shared.gathered.lock().overlay.bytes()
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.shared.buffer.lock().overlay.bytes()
     }
 
-    /// Waits for the hand-over, and counts the rows of a tree that the database itself has.
+    /// Waits for the current flush and counts a tree's rows in the database.
     #[cfg(test)]
-    pub(crate) fn settled_rows(&self, tree: Tree) -> usize {
-        if let Some(thread) = self.writing.lock().handing_over.take() {
+    pub(crate) fn flushed_rows(&self, tree: Tree) -> usize {
+        if let Some(thread) = self.journal_state.lock().flush_thread.take() {
             thread.join().unwrap();
         }
         self.shared.db.scan_prefix([tree as u8]).count()
@@ -326,7 +347,9 @@ impl SledEngine {
     fn available(&self) -> u64 {
         let mut space = self.space.lock();
         match *space {
-            Some((at, available)) if at.elapsed() < SPACE_EVERY => available,
+            Some((checked_at, available)) if checked_at.elapsed() < SPACE_CHECK_INTERVAL => {
+                available
+            }
             _ => {
                 let available = fs4::available_space(&self.shared.folder).unwrap_or(u64::MAX);
                 *space = Some((Instant::now(), available));
@@ -336,19 +359,19 @@ impl SledEngine {
     }
 }
 
-/// A row of the database, under its full key.
+/// Converts a sled row, keeping its full key.
 fn row((key, value): (sled::IVec, sled::IVec)) -> (Bytes, Bytes) {
     (Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&value))
 }
 
 impl Engine for SledEngine {
     fn get(&self, tree: Tree, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        let key = full(tree, key);
-        let over = self.shared.gathered.lock().overlay.get(&key);
-        if let Some(value) = over {
+        let key = full_key(tree, key);
+        let overlay = self.shared.buffer.lock().overlay.get(&key);
+        if let Some(value) = overlay {
             return Ok(value);
         }
-        let found = self.shared.db.get(key).map_err(|e| failed(&e))?;
+        let found = self.shared.db.get(key).map_err(|e| from_sled_error(&e))?;
         Ok(found.map(|v| Bytes::copy_from_slice(&v)))
     }
 
@@ -361,33 +384,37 @@ impl Engine for SledEngine {
     ) -> Result<Rows, StoreError> {
         // sled panics on a range that ends before it begins.
         let Some(range) = keys::range(tree, from, to) else { return Ok(Vec::new()) };
-        let over = self.shared.gathered.lock().overlay.range(tree, &range, limit);
-        let under = self.shared.db.range(range).map(|r| r.map(row).map_err(|e| failed(&e)));
-        let rows = laid_over(over, under, limit)?;
+        let overlay = self.shared.buffer.lock().overlay.range(tree, &range, limit);
+        let base = self.shared.db.range(range).map(|r| r.map(row).map_err(|e| from_sled_error(&e)));
+        let rows = merge_with_overlay(overlay, base, limit)?;
         Ok(rows.into_iter().map(|(key, value)| (key.slice(1..), value)).collect())
     }
 
     fn last(&self, tree: Tree, prefix: &[u8]) -> Result<Option<(Bytes, Bytes)>, StoreError> {
-        let prefix = full(tree, prefix);
+        let prefix = full_key(tree, prefix);
         let end = keys::end_of_prefix(&prefix).map_or(Bound::Unbounded, Bound::Excluded);
-        let mut over = self.shared.gathered.lock().overlay.range(
+        let mut overlay = self.shared.buffer.lock().overlay.range(
             tree,
             &(Bound::Included(prefix.clone()), end),
             usize::MAX,
         );
-        let mut under =
-            self.shared.db.scan_prefix(&prefix).rev().map(|r| r.map(row).map_err(|e| failed(&e)));
-        let mut below = under.next().transpose()?;
+        let mut base = self
+            .shared
+            .db
+            .scan_prefix(&prefix)
+            .rev()
+            .map(|r| r.map(row).map_err(|e| from_sled_error(&e)));
+        let mut below = base.next().transpose()?;
         loop {
-            let found = match (over.last(), &below) {
+            let found = match (overlay.last(), &below) {
                 (None, None) => return Ok(None),
                 (Some((a, _)), Some((b, _))) if a < b => below.take(),
                 (None, Some(_)) => below.take(),
                 (Some(top), _) => {
                     if below.as_ref().is_some_and(|(b, _)| *b == top.0) {
-                        below = under.next().transpose()?;
+                        below = base.next().transpose()?;
                     }
-                    over.pop().and_then(|(key, value)| value.map(|value| (key, value)))
+                    overlay.pop().and_then(|(key, value)| value.map(|value| (key, value)))
                 }
             };
             if let Some((key, value)) = found {
@@ -398,14 +425,14 @@ impl Engine for SledEngine {
 
     fn apply(&self, batch: &Batch) -> Result<(), StoreError> {
         batch.check()?;
-        self.shared.check_whole()?;
+        self.shared.check_not_failed()?;
         let bytes = {
-            let mut gathered = self.shared.gathered.lock();
-            journal::write_rows(batch, &mut gathered.unlogged);
-            gathered.overlay.add(batch)
+            let mut buffer = self.shared.buffer.lock();
+            journal::write_rows(batch, &mut buffer.unlogged);
+            buffer.overlay.add(batch)
         };
-        // Whoever applies and never syncs pays for it here.
-        if bytes > 2 * self.gathered_max { self.write_back() } else { Ok(()) }
+        // Apply backpressure to callers that never sync.
+        if bytes > 2 * self.buffered_max { self.write_back() } else { Ok(()) }
     }
 
     fn sync(&self) -> Result<(), StoreError> {
@@ -427,17 +454,17 @@ impl Engine for SledEngine {
 
 impl Drop for SledEngine {
     fn drop(&mut self) {
-        let writing = self.writing.get_mut();
-        if let Some(thread) = writing.handing_over.take()
+        let journal_state = self.journal_state.get_mut();
+        if let Some(thread) = journal_state.flush_thread.take()
             && thread.join().is_err()
         {
             tracing::warn!("the journal was not handed over; the next start does it");
         }
-        // Nothing that was promised depends on this.
+        // Best effort: durability does not depend on this.
         if let Err(error) = self.write_back() {
             tracing::warn!(%error, "the store was not closed cleanly");
         }
-        if let Some(thread) = self.writing.get_mut().handing_over.take() {
+        if let Some(thread) = self.journal_state.get_mut().flush_thread.take() {
             let _settled = thread.join().is_ok();
         }
     }

@@ -1,4 +1,4 @@
-//! A process that is killed while it writes: what it was told to be durable is there, and nothing half-written.
+//! Kills a writing process and checks that synced data survives and nothing is partially written.
 #![allow(missing_docs, clippy::unwrap_used, clippy::expect_used, reason = "a test")]
 
 use std::{
@@ -13,7 +13,7 @@ use tidegate_store::{Committer, NodeStore, SledEngine, SledOptions};
 
 const FOLDER: &str = "TIDEGATE_TEST_KILL_FOLDER";
 const ORIGIN: Origin = Origin::Group { group: GroupId(1), generation: 0 };
-/// Keys that are written over and over.
+/// Number of keys, which are overwritten repeatedly.
 const KEYS: u64 = 50;
 
 fn open(folder: &std::path::Path) -> NodeStore {
@@ -69,7 +69,7 @@ fn a_killed_process_loses_nothing_that_was_synced() {
         let target = synced + 40 * round;
         for line in lines.by_ref() {
             let line = line.unwrap();
-            // The harness prints the test's name before the first of them.
+            // The test harness prints the test name before the first line.
             if let Some(n) = line.rsplit_once("synced ").and_then(|(_, n)| n.parse().ok()) {
                 synced = n;
             }
@@ -83,7 +83,7 @@ fn a_killed_process_loses_nothing_that_was_synced() {
         let store = open(folder.path());
         let position = store.clock().unwrap().get(ORIGIN);
         assert!(position >= synced, "round {round}: {synced} was synced, {position} is there");
-        // What the newest write of each key was, up to the position that is there: all of it and nothing else.
+        // The store must contain exactly the newest write of each key up to the recovered position.
         let mut expected = std::collections::BTreeMap::new();
         for sequence in 1..=position {
             for n in [sequence % KEYS, (sequence * 7 + 1) % KEYS] {

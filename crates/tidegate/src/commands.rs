@@ -1,4 +1,4 @@
-//! The commands, their exit codes, and the one place where errors are printed.
+//! Command-line parsing, dispatch and exit codes.
 
 mod audit;
 mod backup;
@@ -10,14 +10,15 @@ mod demo;
 mod dev;
 mod doctor;
 mod document;
+mod faults;
 mod health;
+mod help;
+mod human;
 mod join;
-mod links;
 mod login;
 mod metadata;
 mod node;
 mod output;
-mod people;
 mod policy;
 mod quarantine;
 mod recover;
@@ -28,21 +29,25 @@ mod verbs;
 
 use std::{ffi::OsString, io::Write, path::PathBuf, process::ExitCode};
 
-use crate::Failure;
+use crate::BoxError;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tidegate_net::telemetry::trace::Telemetry;
 
-/// What every client command takes.
+/// Options shared by all client commands.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Client options")]
-pub(crate) struct Globals {
-    /// The profile: nodes, authority and access key. `tidegate dev` writes it.
+pub(crate) struct GlobalOptions {
+    /// Profile file with the endpoints, CA and access key
+    ///
+    /// `tidegate dev` writes one.
     #[arg(long, global = true, env = "TIDEGATE_PROFILE", default_value = "data/profile.toml")]
     profile: PathBuf,
-    /// The node or region to call; any by default.
+    /// Node or region to connect to [default: any]
     #[arg(long, global = true, env = "TIDEGATE_AT", default_value = "")]
     at: String,
-    /// How answers are written: data on standard output, progress on standard error.
+    /// Output format
+    ///
+    /// Data goes to stdout and progress to stderr.
     #[arg(
         long,
         short,
@@ -51,156 +56,189 @@ pub(crate) struct Globals {
         env = "TIDEGATE_OUTPUT",
         default_value = "table"
     )]
-    output: output::Format,
-    /// How fresh an answer must be: eventual, strong, bounded:2s or at-least-as-fresh:TOKEN.
-    #[arg(long, global = true, default_value = "eventual", value_parser = call::consistency)]
-    consistency: call::Fresh,
-    /// After a change, waits until it decides: all, quorum, region:NAME or nodes:n4,n5.
-    #[arg(long, global = true, value_name = "SCOPE", num_args = 0..=1, default_missing_value = "all", require_equals = true, value_parser = call::place, conflicts_with = "dry_run")]
-    wait: Option<call::Place>,
-    /// How long to wait for an answer, all tries together, and then for propagation.
+    output: output::OutputFormat,
+    /// Consistency mode for reads
+    ///
+    /// One of: eventual, strong, bounded:2s, at-least-as-fresh:TOKEN.
+    #[arg(long, global = true, default_value = "eventual", value_parser = call::parse_consistency)]
+    consistency: call::ConsistencyArg,
+    /// Wait until the change has propagated
+    ///
+    /// SCOPE is one of: all (the default), quorum, region:NAME, nodes:n4,n5.
+    #[arg(long, global = true, value_name = "SCOPE", num_args = 0..=1, default_missing_value = "all", require_equals = true, value_parser = call::parse_wait_scope, conflicts_with = "dry_run")]
+    wait: Option<call::WaitScope>,
+    /// Timeout for a request, including retries
+    ///
+    /// Also limits the wait for propagation.
     #[arg(long, global = true, default_value = "30s")]
     timeout: humantime::Duration,
-    /// Checks a change and leaves everything as it is.
+    /// Validate the change without applying it
     #[arg(long, global = true)]
     dry_run: bool,
-    /// Names a change: sent again under the same name it takes effect once.
+    /// Idempotency key: repeating a change with it has no effect
     #[arg(long, global = true, value_name = "NAME")]
     request_id: Option<String>,
-    /// Writes the credentials of the answer into a new profile instead of showing the secret.
+    /// Save returned credentials to a new profile instead of printing them
     #[arg(long, global = true, value_name = "FILE")]
     save_profile: Option<PathBuf>,
-    /// Most items of a list.
+    /// Maximum number of items to list
     #[arg(long, global = true, default_value_t = 100_000)]
     max_items: usize,
-    /// What to log, in the words of `RUST_LOG`.
+    /// Log filter, in `RUST_LOG` syntax
     #[arg(long, global = true, env = "TIDEGATE_LOG", default_value = "warn,openraft=off")]
     log: String,
 }
 
-/// The IAM control plane that you run yourself, and the only one whose propagation can be seen, waited for, bounded and tested.
+/// Self-hosted, AWS-compatible IAM and STS with observable, bounded propagation
 #[derive(Debug, Parser)]
 #[command(
     name = "tidegate",
     version,
-    after_help = "Exit codes: 0 done or allowed, 1 an error or a policy or case that fails, 2 denied, 3 not yet propagated, 4 too stale, 5 a guarantee broken or a cluster not well, 64 wrong usage."
+    after_help = "Exit codes:\n  \
+        0 success or allowed, 1 error or failed policy check, 2 denied, 3 not yet propagated,\n  \
+        4 too stale, 5 guarantee violated or cluster unhealthy, 64 invalid usage"
 )]
 struct Cli {
     #[command(flatten)]
-    globals: Globals,
+    globals: GlobalOptions,
     #[command(subcommand)]
     command: Command,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Runs one node from its TOML file, the environment and flags.
-    Node(node::Args),
-    /// Runs a development cluster: three regions, five nodes, one process.
-    Dev(dev::Args),
-    /// Tells the story of one change that travels.
-    Demo(demo::Args),
-    /// Drives a cluster with a mixed workload, under faults where wanted, and says which guarantees held: exit code 0 if all did.
-    Check(check::Args),
-    /// Asks every node how it is and how it sees the others: what is well, what is not, and what to do. Exit code 5 where something is bad.
-    Doctor(doctor::Args),
-    /// The audit trail: who did what, and the proof that nobody changed it.
+    /// Run a node
+    ///
+    /// Settings come from a TOML file, environment variables and flags.
+    Node(node::NodeArgs),
+    /// Run a local development cluster
+    ///
+    /// Starts five nodes in three regions in a single process.
+    Dev(dev::DevArgs),
+    /// Watch a change propagate across regions
+    Demo(demo::DemoArgs),
+    /// Test a cluster's consistency guarantees
+    ///
+    /// Runs a mixed workload, optionally with injected faults, and reports which guarantees held.
+    /// Exits with 0 if all did.
+    Check(check::CheckArgs),
+    /// Diagnose cluster problems and suggest fixes
+    ///
+    /// Checks each node's health and its view of its peers. Exits with 5 if a check fails.
+    Doctor(doctor::DoctorArgs),
+    /// Search, follow and verify the audit log
     #[command(subcommand)]
-    Audit(audit::Command),
-    /// Signs in with a browser, and writes a profile that needs no access key: login.toml beside the present one, or --save-profile.
-    Login(login::Args),
-    /// Orders a new password for a root user who has lost everything. It takes the recovery key and 24 hours.
-    RecoverRoot(login::RecoverArgs),
-    /// Backups of a running cluster.
+    Audit(audit::AuditCommand),
+    /// Sign in with a browser
+    ///
+    /// Writes a profile that needs no access key to login.toml next to the current profile, or to
+    /// --save-profile.
+    Login(login::LoginArgs),
+    /// Reset a locked-out root user's password
+    ///
+    /// Requires the recovery key. The reset takes effect after 24 hours.
+    RecoverRoot(login::RecoverRootArgs),
+    /// Create and manage backups of a running cluster
     #[command(subcommand)]
-    Backup(backup::Command),
-    /// Makes a new cluster from a backup. The old one, if it still runs, notices nothing.
+    Backup(backup::BackupCommand),
+    /// Create a new cluster from a backup
+    ///
+    /// The original cluster is not affected if it is still running.
     Restore(backup::RestoreArgs),
-    /// Serves an instance's role to the applications of one machine.
+    /// Serve instance role credentials to local applications
     #[command(subcommand)]
-    Metadata(metadata::Command),
-    /// Whether a node is ready: exit code 0.
-    Health(health::Args),
-    /// Simulates clusters under faults and checks every guarantee, one seed or thousands.
-    Sim(sim::Args),
+    Metadata(metadata::MetadataCommand),
+    /// Check that a node is ready
+    ///
+    /// Exits with 0 if it is.
+    Health(health::HealthArgs),
+    /// Run the deterministic fault simulator
+    ///
+    /// Simulates clusters under faults and checks every guarantee, for one seed or thousands.
+    Sim(sim::SimArgs),
     #[command(flatten)]
-    Client(client::Command),
-    /// Prints the messages and services of gRPC as a set of descriptors, for generators of code and
-    /// for tools: tidegate protocol >tidegate.binpb.
+    Client(client::ClientCommand),
+    /// Print the gRPC API as a protobuf descriptor set
+    ///
+    /// For code generators and other tools: tidegate protocol >tidegate.binpb
     Protocol,
-    /// Prints completions for a shell.
+    /// Print a shell completion script
     Completions {
-        /// The shell.
+        /// Shell to generate completions for
         shell: clap_complete::Shell,
     },
 }
 
-/// Everything that the command line knows.
+/// Builds the full command tree, including the commands generated from the API.
 fn command() -> clap::Command {
-    let beside = |noun: clap::Command| {
-        if noun.get_name() == "policy" { policy::beside(noun) } else { noun }
+    let extend = |noun: clap::Command| {
+        if noun.get_name() == "policy" { policy::add_subcommands(noun) } else { noun }
     };
-    Cli::command().subcommands(verbs::commands().into_iter().map(beside))
+    Cli::command().subcommands(verbs::commands().into_iter().map(extend))
 }
 
-/// Runs what the command line says and gives the exit code.
-pub(crate) async fn run(words: impl Iterator<Item = OsString>) -> ExitCode {
-    let read = command().try_get_matches_from(words);
-    let (matches, globals) = match read.and_then(|m| Globals::from_arg_matches(&m).map(|g| (m, g)))
-    {
-        Ok(read) => read,
-        Err(error) => return usage(&error),
-    };
+/// Parses `args`, runs the command and returns its exit code.
+pub(crate) async fn run(args: impl Iterator<Item = OsString>) -> ExitCode {
+    let parsed = help::layout(command()).try_get_matches_from(args);
+    let (matches, globals) =
+        match parsed.and_then(|m| GlobalOptions::from_arg_matches(&m).map(|g| (m, g))) {
+            Ok(parsed) => parsed,
+            Err(error) => return print_usage(&error),
+        };
     match Box::pin(dispatch(&matches, &globals)).await {
         Ok(code) => code,
         Err(error) => report::report(&error),
     }
 }
 
-/// Prints help where it was asked for, or what is wrong with the words.
-fn usage(error: &clap::Error) -> ExitCode {
-    let wrong = error.use_stderr();
+/// Prints the requested help or the usage error, and returns the exit code.
+fn print_usage(error: &clap::Error) -> ExitCode {
+    let is_usage_error = error.use_stderr();
     let _printed = error.print();
-    if wrong { ExitCode::from(report::code::USAGE) } else { ExitCode::SUCCESS }
+    if is_usage_error { ExitCode::from(report::code::USAGE) } else { ExitCode::SUCCESS }
 }
 
-async fn connect(globals: &Globals) -> Result<tidegate_client::Client, Failure> {
+async fn connect(globals: &GlobalOptions) -> Result<tidegate_client::Client, BoxError> {
     let profile = crate::profile::read(&globals.profile)?;
     let client = crate::profile::connect(&profile, &globals.at).await?;
     Ok(client.with_retries(tidegate_client::Retries {
-        all_max: *globals.timeout,
+        total_timeout: *globals.timeout,
         ..tidegate_client::Retries::default()
     }))
 }
 
-/// Begins to log and to trace. `endpoint`: where traces go, unless the environment says it; empty: nowhere.
-fn telemetry(globals: &Globals, json: bool, endpoint: &str) -> Telemetry {
-    let said = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let endpoint = said("OTEL_EXPORTER_OTLP_ENDPOINT").unwrap_or_else(|| endpoint.to_owned());
-    let service = said("OTEL_SERVICE_NAME").unwrap_or_else(|| "tidegate".to_owned());
+/// Initializes logging and tracing. Traces are exported to `OTEL_EXPORTER_OTLP_ENDPOINT` if set,
+/// otherwise to `endpoint`. An empty endpoint disables export.
+fn init_telemetry(globals: &GlobalOptions, json: bool, endpoint: &str) -> Telemetry {
+    let env_var = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let endpoint = env_var("OTEL_EXPORTER_OTLP_ENDPOINT").unwrap_or_else(|| endpoint.to_owned());
+    let service = env_var("OTEL_SERVICE_NAME").unwrap_or_else(|| "tidegate".to_owned());
     tidegate_net::telemetry::trace::install(&globals.log, json, &endpoint, &service)
 }
 
-async fn dispatch(matches: &clap::ArgMatches, globals: &Globals) -> Result<ExitCode, Failure> {
-    // A node logs and traces as its own settings say.
+async fn dispatch(
+    matches: &clap::ArgMatches,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    // `tidegate node` initializes telemetry from its own settings.
     let is_node = matches.subcommand_name() == Some("node");
-    let _telemetry = (!is_node).then(|| telemetry(globals, false, ""));
-    if let Some((verb, said)) = verbs::asked(matches) {
-        if links::is_about(verb) {
-            return links::run(verb, said, globals).await;
+    let _telemetry = (!is_node).then(|| init_telemetry(globals, false, ""));
+    if let Some((verb, sub_matches)) = verbs::selected(matches) {
+        if faults::handles(verb) {
+            return faults::run(verb, sub_matches, globals).await;
         }
-        if recover::is_about(verb) {
-            return recover::run(verb, said, globals).await;
+        if recover::handles(verb) {
+            return recover::run(verb, sub_matches, globals).await;
         }
         let client = connect(globals).await?;
-        let token = call::run(&client, verb, said, globals).await?;
+        let token = call::run(&client, verb, sub_matches, globals).await?;
         return match (&globals.wait, token) {
-            (Some(place), Some(token)) => client::wait(&client, &token, place, globals).await,
+            (Some(scope), Some(token)) => client::wait(&client, &token, scope, globals).await,
             _ => Ok(ExitCode::SUCCESS),
         };
     }
-    if let Some(said) = policy::asked(matches) {
-        return policy::run(said, globals);
+    if let Some(sub_matches) = policy::offline_matches(matches) {
+        return policy::run(sub_matches, globals);
     }
     match Cli::from_arg_matches(matches)?.command {
         Command::Node(args) => node::run(args, globals).await,

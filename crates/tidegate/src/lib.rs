@@ -1,6 +1,7 @@
-//! The commands of the one executable: `node`, `dev`, `demo`, and the client's.
+//! The subcommands of the `tidegate` executable: `node`, `dev`, `demo` and the API client commands.
 //!
-//! A library, so that it is compiled while the last of what it needs still is.
+//! This is a library so that Cargo can start compiling it before its dependencies have finished
+//! code generation. [`run`] is the only entry point.
 
 mod check;
 mod commands;
@@ -12,13 +13,13 @@ mod profile;
 
 use std::process::ExitCode;
 
-/// Any error that is reported to the user.
-pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
+/// An error to report to the user.
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Runs the command that the process was started with.
+/// Parses the process's arguments and runs the command.
 pub async fn run() -> ExitCode {
-    // Connections and the store share the process's descriptors, and the usual soft limit of 1,024 is for programs that call select(2).
-    // Where it can't be raised the process runs with what it has.
+    // Connections and the store both need file descriptors, and the usual soft limit of 1,024
+    // exists only for select(2). If it cannot be raised, continue with the current limit.
     let _descriptors = rlimit::increase_nofile_limit(u64::MAX).unwrap_or(0);
     commands::run(std::env::args_os()).await
 }

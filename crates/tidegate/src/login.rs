@@ -1,4 +1,4 @@
-//! The tokens of `tidegate login`: a file beside the profile, refreshed when it is read.
+//! The token cache of `tidegate login`: a file next to the profile that is refreshed on read.
 
 use std::{
     fs,
@@ -11,87 +11,95 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tidegate_client::Credentials;
 
-use crate::Failure;
+use crate::BoxError;
 
-/// Credentials are refreshed when so many seconds are left, as the AWS CLI does.
-const MARGIN_SECONDS: u64 = 300;
+/// Credentials are refreshed this long before they expire. Matches the AWS CLI.
+const REFRESH_MARGIN_SECONDS: u64 = 300;
 
 pub(crate) fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// 256 random bits in hexadecimal.
-pub(crate) fn random() -> String {
+/// Returns 256 random bits in hex.
+pub(crate) fn random_hex() -> String {
     hex::encode(rand::random::<[u8; 32]>())
 }
 
-/// A cluster's console.
+/// An HTTP client for a cluster's console.
 #[derive(Deserialize, Serialize)]
-pub(crate) struct Console {
-    /// Its origin.
+pub(crate) struct ConsoleClient {
+    /// The console's origin.
     pub(crate) url: String,
-    /// An authority to trust beside those of the system.
+    /// A CA certificate to trust in addition to the system roots.
     pub(crate) ca: Option<PathBuf>,
 }
 
-impl Console {
-    /// Posts a body with one header, and reads the JSON answer.
+impl ConsoleClient {
+    /// Posts `body` with one header and parses the JSON response.
     pub(crate) async fn post(
         &self,
         path: &str,
         header: (&str, &str),
         body: String,
-    ) -> Result<Value, Failure> {
-        let authorities = reqwest::Certificate::from_pem_bundle(
+    ) -> Result<Value, BoxError> {
+        let roots = reqwest::Certificate::from_pem_bundle(
             &self.ca.as_ref().map(fs::read).transpose()?.unwrap_or_default(),
         )?;
         let client = reqwest::Client::builder()
-            .tls_certs_merge(authorities)
+            .tls_certs_merge(roots)
             .redirect(reqwest::redirect::Policy::none())
             .timeout(Duration::from_secs(30))
             .build()?;
-        let answer = client
+        let response = client
             .post(format!("{}{path}", self.url))
             .header(header.0, header.1)
             .body(body)
             .send()
             .await?;
-        let status = answer.status();
-        let answer: Value = serde_json::from_slice(&answer.bytes().await?).map_err(|_| {
+        let status = response.status();
+        let response: Value = serde_json::from_slice(&response.bytes().await?).map_err(|_| {
             format!("{} answered {status}: is it the console's own address?", self.url)
         })?;
-        if status.is_success() { Ok(answer) } else { Err(text(&answer, "/message").into()) }
+        if status.is_success() {
+            Ok(response)
+        } else {
+            Err(string_at(&response, "/message").into())
+        }
     }
 }
 
-/// The text at a JSON pointer; empty where there is none.
-pub(crate) fn text(value: &Value, pointer: &str) -> String {
+/// Returns the string at a JSON pointer, or an empty string.
+pub(crate) fn string_at(value: &Value, pointer: &str) -> String {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
-/// The content of the file.
+/// The contents of the token cache file.
 #[derive(Deserialize, Serialize)]
-pub(crate) struct Login {
-    pub(crate) console: Console,
+pub(crate) struct LoginSession {
+    pub(crate) console: ConsoleClient,
     pub(crate) client_id: String,
-    /// The key that the tokens are bound to: PKCS #8 in hexadecimal.
+    /// The key that the tokens are bound to, as hex-encoded PKCS #8.
     pub(crate) key: String,
-    /// The last answer of the token endpoint.
+    /// The last response from the token endpoint.
     pub(crate) tokens: Value,
-    /// The end of its credentials, in seconds since the Unix epoch.
+    /// When the credentials expire, in seconds since the Unix epoch.
     pub(crate) expires: u64,
 }
 
-impl Login {
-    /// Trades a grant for tokens, and replaces the file.
-    pub(crate) async fn exchange(&mut self, grant: Value, path: &Path) -> Result<(), Failure> {
-        // The old token is used up by the call, so the place for the new one comes first.
+impl LoginSession {
+    /// Exchanges a grant for tokens and atomically replaces the file.
+    pub(crate) async fn exchange(&mut self, grant: Value, path: &Path) -> Result<(), BoxError> {
+        // The request consumes the old token, so create the new file first.
         let mut file =
             tempfile::NamedTempFile::new_in(path.parent().ok_or("the tokens have no folder")?)?;
         let url = format!("{}/v1/token", self.console.url);
-        let proof =
-            tidegate_authn::sign_dpop(&hex::decode(&self.key)?, &url, &random(), now().as_secs())
-                .ok_or("the key of the tokens can't be read")?;
+        let proof = tidegate_authn::sign_dpop(
+            &hex::decode(&self.key)?,
+            &url,
+            &random_hex(),
+            now().as_secs(),
+        )
+        .ok_or("the key of the tokens can't be read")?;
         self.tokens = self.console.post("/v1/token", ("dpop", &proof), grant.to_string()).await?;
         self.expires = now().as_secs()
             + self.tokens.get("expiresIn").and_then(Value::as_u64).unwrap_or_default();
@@ -101,20 +109,21 @@ impl Login {
     }
 }
 
-/// The credentials in a file of tokens.
-pub(crate) async fn credentials(path: &Path) -> Result<Credentials, Failure> {
-    let mut login: Login = serde_json::from_slice(&fs::read(path)?)?;
-    if login.expires <= now().as_secs() + MARGIN_SECONDS {
+/// Returns the credentials in a token cache file, refreshing them if they expire soon.
+pub(crate) async fn credentials(path: &Path) -> Result<Credentials, BoxError> {
+    let mut login: LoginSession = serde_json::from_slice(&fs::read(path)?)?;
+    if login.expires <= now().as_secs() + REFRESH_MARGIN_SECONDS {
         let grant = json!({ "clientId": login.client_id, "grantType": "refresh_token", "refreshToken": login.tokens.get("refreshToken") });
         let refreshed = login.exchange(grant, path).await;
-        // The home may be away. Each node refuses the old credentials if their session has ended.
+        // The home region may be unreachable, so ignore refresh errors until expiry. Nodes still
+        // reject the old credentials if the session was revoked.
         if login.expires <= now().as_secs() {
             refreshed?;
         }
     }
     Ok(Credentials {
-        access_key_id: text(&login.tokens, "/accessToken/accessKeyId"),
-        secret_access_key: text(&login.tokens, "/accessToken/secretAccessKey"),
-        session_token: Some(text(&login.tokens, "/accessToken/sessionToken")),
+        access_key_id: string_at(&login.tokens, "/accessToken/accessKeyId"),
+        secret_access_key: string_at(&login.tokens, "/accessToken/secretAccessKey"),
+        session_token: Some(string_at(&login.tokens, "/accessToken/sessionToken")),
     })
 }

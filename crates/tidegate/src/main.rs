@@ -1,8 +1,9 @@
-//! The one executable.
+//! The `tidegate` executable.
 
 use std::process::ExitCode;
 
-/// A node makes and drops many small values a second: the system's allocator took a fifth of its time.
+/// Nodes make many small, short-lived allocations. The system allocator took a fifth of their CPU
+/// time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,4 @@
-//! The client's profile: where the nodes are and who is calling.
+//! The client profile: node endpoints and credentials.
 
 use std::{
     fs, io,
@@ -9,85 +9,76 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tidegate_client::{Client, ClientError, Credentials};
 
-/// The profile that clients read.
+/// The contents of a profile file.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub(crate) struct Profile {
-    /// Access key id of the operator's root user.
+    /// The access key ID. Empty if `login` is set.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) access_key_id: String,
-    /// Its secret.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) secret_access_key: String,
-    /// The tokens of `tidegate login`, in place of a key.
+    /// Path of the token cache from `tidegate login`, used instead of an access key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) login: Option<PathBuf>,
-    /// The session token, with temporary credentials.
+    /// The session token of temporary credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) session_token: Option<String>,
-    /// Path of the authority's certificate.
+    /// Path of the CA certificate.
     pub(crate) ca: PathBuf,
-    /// Path of the private half of the recovery key, where an operator has it at hand.
+    /// Path of the private recovery key, for operators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) recovery_key: Option<PathBuf>,
-    /// Nodes to call.
     pub(crate) endpoints: Vec<Endpoint>,
-    /// Where a development cluster takes orders about itself.
+    /// The admin endpoint of a development cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) admin: Option<Admin>,
-    /// In a development cluster, a node outside the home region: with a propagation model, changes
-    /// are late there. It is one of `endpoints`.
+    pub(crate) admin: Option<AdminEndpoint>,
+    /// A development cluster node outside the home region, where the propagation model delays
+    /// changes. Also listed in `endpoints`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) delayed: Option<Endpoint>,
 }
 
 /// The admin endpoint of a development cluster.
 #[derive(Clone, Deserialize, Serialize)]
-pub(crate) struct Admin {
-    /// Its address, `127.0.0.1:port`: plain HTTP.
+pub(crate) struct AdminEndpoint {
+    /// The `host:port` to connect to over plain HTTP.
     pub(crate) address: String,
-    /// The address that it listens on, where that is another one.
+    /// The bind address, if it differs from `address`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) listen: Option<SocketAddr>,
-    /// What a caller proves himself with, as `authorization: Bearer …`.
+    /// The bearer token that requests must include.
     pub(crate) token: String,
 }
 
-/// One node that serves clients.
+/// The client-facing addresses of one node.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Endpoint {
-    /// Its region.
     pub(crate) region: String,
-    /// Its name, `n1`.
+    /// The node's name, such as `n1`.
     pub(crate) node: String,
-    /// Its client address, `https://host:port`.
+    /// The gRPC URL, `https://host:port`.
     pub(crate) address: String,
-    /// Its address for clients of AWS, `https://host:port`; empty: it has none.
+    /// The AWS-compatible API's URL, or empty if the node does not serve it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) aws: String,
-    /// The URL of its console; empty: it serves none.
+    /// The console's URL, or empty if the node does not serve it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) console: String,
 }
 
-/// Why the profile gave no client.
+/// Failure to load, save or connect with a profile.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProfileError {
-    /// A file.
     #[error("`{path}` can't be read; is a cluster running? `tidegate dev` makes one")]
     Read { path: PathBuf, source: io::Error },
-    /// Its contents.
     #[error("`{path}` is no profile")]
     Syntax { path: PathBuf, source: toml::de::Error },
-    /// It can't be written.
     #[error("`{path}` can't be written")]
     Write { path: PathBuf, source: io::Error },
-    /// No node of that region or name.
-    #[error("the profile has no node or region `{wanted}`; it has {known}")]
-    NoSuchNode { wanted: String, known: String },
-    /// It has no credentials that work.
+    #[error("the profile has no node or region `{target}`; it has {known}")]
+    NoSuchNode { target: String, known: String },
     #[error("the profile has no credentials; `tidegate login` gets new ones")]
-    Login(#[source] crate::Failure),
-    /// The connection.
+    Login(#[source] crate::BoxError),
     #[error(transparent)]
     Client(#[from] ClientError),
 }
@@ -99,40 +90,41 @@ pub(crate) fn read(path: &Path) -> Result<Profile, ProfileError> {
     toml::from_str(&text).map_err(|source| ProfileError::Syntax { path: path.into(), source })
 }
 
-/// Writes a profile that only its owner may read.
+/// Writes a profile that only its owner can read.
 ///
 /// # Errors
-/// Where the file exists already: it may hold the only copy of another secret.
+///
+/// Fails if the file exists, since it may contain the only copy of another secret.
 pub(crate) fn write_new(path: &Path, profile: &Profile) -> Result<(), ProfileError> {
     use io::Write as _;
-    let fail = |source| ProfileError::Write { path: path.into(), source };
-    let text = toml::to_string(profile).map_err(|e| fail(io::Error::other(e)))?;
+    let write_error = |source| ProfileError::Write { path: path.into(), source };
+    let text = toml::to_string(profile).map_err(|e| write_error(io::Error::other(e)))?;
     let mut options = fs::File::options();
     options.write(true).create_new(true);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.open(path).and_then(|mut file| file.write_all(text.as_bytes())).map_err(fail)
+    options.open(path).and_then(|mut file| file.write_all(text.as_bytes())).map_err(write_error)
 }
 
-/// The nodes of a profile that `wanted` names (`n4`, or a region; empty: all).
+/// Returns the endpoints that match a node or region name, or all of them if it is empty.
 pub(crate) fn endpoints<'a>(
     profile: &'a Profile,
-    wanted: &str,
+    target: &str,
 ) -> Result<Vec<&'a Endpoint>, ProfileError> {
-    let named = |e: &&Endpoint| wanted.is_empty() || e.node == wanted || e.region == wanted;
-    let found: Vec<&Endpoint> = profile.endpoints.iter().filter(named).collect();
+    let is_match = |e: &&Endpoint| target.is_empty() || e.node == target || e.region == target;
+    let found: Vec<&Endpoint> = profile.endpoints.iter().filter(is_match).collect();
     if found.is_empty() {
         let known = profile.endpoints.iter().map(|e| format!("{} in {}", e.node, e.region));
         let known = known.collect::<Vec<_>>().join(", ");
-        return Err(ProfileError::NoSuchNode { wanted: wanted.to_owned(), known });
+        return Err(ProfileError::NoSuchNode { target: target.to_owned(), known });
     }
     Ok(found)
 }
 
-/// Connects to the nodes of a profile that `wanted` names (`n4`, or a region; empty: any).
-pub(crate) async fn connect(profile: &Profile, wanted: &str) -> Result<Client, ProfileError> {
+/// Connects to the endpoints that match a node or region name, or to any if it is empty.
+pub(crate) async fn connect(profile: &Profile, target: &str) -> Result<Client, ProfileError> {
     let addresses: Vec<String> =
-        endpoints(profile, wanted)?.into_iter().map(|e| e.address.clone()).collect();
+        endpoints(profile, target)?.into_iter().map(|e| e.address.clone()).collect();
     let ca = fs::read_to_string(&profile.ca)
         .map_err(|source| ProfileError::Read { path: profile.ca.clone(), source })?;
     let credentials = match &profile.login {

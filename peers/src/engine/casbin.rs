@@ -1,4 +1,4 @@
-//! casbin: one rule a statement, its lists in one field each, compared by functions written in Rust.
+//! Casbin, with one rule per statement, one field per list and matcher functions written in Rust.
 
 use std::{error::Error, net::Ipv4Addr};
 
@@ -12,10 +12,10 @@ use tidegate_policy::wildcard_matches;
 use super::Engine;
 use crate::{
     policy::{Effect, Policy, Statement},
-    workload::Question,
+    workload::TestRequest,
 };
 
-/// An empty field is a condition that is not there.
+/// An empty field means that the condition is absent.
 const MODEL: &str = "
 [request_definition]
 r = action, resource, region, address, mfa
@@ -27,14 +27,14 @@ e = some(where (p.eft == allow)) && !some(where (p.eft == deny))
 m = anyOf(r.mfa, p.mfa) && anyLike(r.action, p.action) && anyLike(r.resource, p.resource) && anyOf(r.region, p.region) && inAny(r.address, p.address)
 ";
 
-/// Its enforcer without an adapter: rules live in the model.
+/// An enforcer without an adapter. Rules are stored in the model.
 pub(super) struct Casbin {
     enforcer: Enforcer,
 }
 
-fn any(text: &Dynamic, list: &Dynamic, holds: impl Fn(&str, &str) -> bool) -> Dynamic {
+fn matches_any(text: &Dynamic, list: &Dynamic, predicate: impl Fn(&str, &str) -> bool) -> Dynamic {
     let (text, list) = (dynamic_to_str(text), dynamic_to_str(list));
-    (list.is_empty() || list.split('|').any(|one| holds(&text, one))).into()
+    (list.is_empty() || list.split('|').any(|item| predicate(&text, item))).into()
 }
 
 fn in_network(address: &str, network: &str) -> bool {
@@ -76,30 +76,30 @@ impl Engine for Casbin {
             let mut enforcer = Enforcer::new(model, ()).await?;
             enforcer.add_function(
                 "anyOf",
-                OperatorFunction::Arg2(|text, list| any(&text, &list, |text, one| text == one)),
+                OperatorFunction::Arg2(|text, list| matches_any(&text, &list, |text, item| text == item)),
             );
             enforcer.add_function(
                 "anyLike",
                 OperatorFunction::Arg2(|text, list| {
-                    any(&text, &list, |text, one| wildcard_matches(one, text))
+                    matches_any(&text, &list, |text, item| wildcard_matches(item, text))
                 }),
             );
             enforcer.add_function(
                 "inAny",
-                OperatorFunction::Arg2(|text, list| any(&text, &list, in_network)),
+                OperatorFunction::Arg2(|text, list| matches_any(&text, &list, in_network)),
             );
             enforcer.add_policies(source.clone()).await?;
             Ok(Self { enforcer })
         })
     }
 
-    fn request(&self, question: &Question) -> Vec<Dynamic> {
+    fn request(&self, input: &TestRequest) -> Vec<Dynamic> {
         vec![
-            question.action.into(),
-            question.resource.clone().into(),
-            question.region.into(),
-            question.address.clone().into(),
-            question.mfa.to_string().into(),
+            input.action.into(),
+            input.resource.clone().into(),
+            input.region.into(),
+            input.address.clone().into(),
+            input.mfa.to_string().into(),
         ]
     }
 

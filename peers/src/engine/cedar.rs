@@ -1,4 +1,5 @@
-//! Cedar: exact actions in the scope, `like` for wildcards, `contains` and `isInRange` for conditions.
+//! Cedar, with exact actions in the scope, `like` for wildcards, and `contains` and `isInRange` for
+//! conditions.
 
 use std::{error::Error, fmt::Write, str::FromStr};
 
@@ -10,10 +11,10 @@ use cedar_policy::{
 use super::Engine;
 use crate::{
     policy::{Effect, Policy, Statement},
-    workload::Question,
+    workload::TestRequest,
 };
 
-/// Cedar's authorizer without entities: actions and resources have no parents here.
+/// A Cedar authorizer without entities, since the workloads have no hierarchies.
 pub(super) struct Cedar {
     authorizer: Authorizer,
     policies: PolicySet,
@@ -23,46 +24,47 @@ pub(super) struct Cedar {
     resource: EntityTypeName,
 }
 
-/// A list of texts in Cedar's notation.
+/// Formats strings as a Cedar set.
 fn list<'a>(values: impl Iterator<Item = &'a String>, prefix: &str) -> String {
     let quoted: Vec<String> = values.map(|value| format!("{prefix}{value:?}")).collect();
     format!("[{}]", quoted.join(", "))
 }
 
-/// Whether an attribute matches one of the patterns: the exact ones in one look-up, the others one by one.
+/// Builds an expression that matches any of the patterns: one set lookup for the exact ones and one
+/// `like` per wildcard.
 fn any_like(attribute: &str, patterns: &[String]) -> String {
     let (wild, exact): (Vec<_>, Vec<_>) = patterns.iter().partition(|p| p.contains('*'));
-    let mut ways: Vec<String> = Vec::new();
+    let mut alternatives: Vec<String> = Vec::new();
     if !exact.is_empty() {
-        ways.push(format!("{}.contains({attribute})", list(exact.into_iter(), "")));
+        alternatives.push(format!("{}.contains({attribute})", list(exact.into_iter(), "")));
     }
-    ways.extend(wild.iter().map(|pattern| format!("{attribute} like {pattern:?}")));
-    format!("({})", ways.join(" || "))
+    alternatives.extend(wild.iter().map(|pattern| format!("{attribute} like {pattern:?}")));
+    format!("({})", alternatives.join(" || "))
 }
 
-fn statement(statement: &Statement) -> String {
-    let effect = if statement.effect == Effect::Deny { "forbid" } else { "permit" };
-    let exact = statement.action.iter().all(|action| !action.contains('*'));
+fn translate_statement(translate_statement: &Statement) -> String {
+    let effect = if translate_statement.effect == Effect::Deny { "forbid" } else { "permit" };
+    let exact = translate_statement.action.iter().all(|action| !action.contains('*'));
     let scope = if exact {
-        format!("action in {}", list(statement.action.iter(), "Action::"))
+        format!("action in {}", list(translate_statement.action.iter(), "Action::"))
     } else {
         "action".to_owned()
     };
     let mut conditions = Vec::new();
-    if let Some(mfa) = statement.condition.mfa() {
+    if let Some(mfa) = translate_statement.condition.mfa() {
         conditions.push(if mfa { "context.mfa" } else { "!context.mfa" }.to_owned());
     }
     if !exact {
-        conditions.push(any_like("context.action", &statement.action));
+        conditions.push(any_like("context.action", &translate_statement.action));
     }
-    conditions.push(any_like("context.resource", &statement.resource));
-    if let Some(regions) = statement.condition.regions() {
+    conditions.push(any_like("context.resource", &translate_statement.resource));
+    if let Some(regions) = translate_statement.condition.regions() {
         conditions.push(format!("{}.contains(context.region)", list(regions.iter(), "")));
     }
-    if let Some(networks) = statement.condition.networks() {
-        let ways: Vec<String> =
+    if let Some(networks) = translate_statement.condition.networks() {
+        let alternatives: Vec<String> =
             networks.iter().map(|n| format!("context.address.isInRange(ip({n:?}))")).collect();
-        conditions.push(format!("({})", ways.join(" || ")));
+        conditions.push(format!("({})", alternatives.join(" || ")));
     }
     format!("{effect}(principal, {scope}, resource) when {{ {} }};\n", conditions.join(" && "))
 }
@@ -73,8 +75,8 @@ impl Engine for Cedar {
     type Request = Request;
 
     fn translate(policies: &[Policy]) -> String {
-        policies.iter().flat_map(|policy| &policy.statement).fold(String::new(), |mut text, one| {
-            _ = write!(text, "{}", statement(one));
+        policies.iter().flat_map(|policy| &policy.statement).fold(String::new(), |mut text, item| {
+            _ = write!(text, "{}", translate_statement(item));
             text
         })
     }
@@ -90,22 +92,22 @@ impl Engine for Cedar {
         })
     }
 
-    fn request(&self, question: &Question) -> Request {
+    fn request(&self, input: &TestRequest) -> Request {
         let text = |value: &str| RestrictedExpression::new_string(value.to_owned());
         let context = Context::from_pairs([
-            ("action".to_owned(), text(question.action)),
-            ("resource".to_owned(), text(&question.resource)),
-            ("region".to_owned(), text(question.region)),
-            ("address".to_owned(), RestrictedExpression::new_ip(&question.address)),
-            ("mfa".to_owned(), RestrictedExpression::new_bool(question.mfa)),
+            ("action".to_owned(), text(input.action)),
+            ("resource".to_owned(), text(&input.resource)),
+            ("region".to_owned(), text(input.region)),
+            ("address".to_owned(), RestrictedExpression::new_ip(&input.address)),
+            ("mfa".to_owned(), RestrictedExpression::new_bool(input.mfa)),
         ]);
         let entity = |kind: &EntityTypeName, name: &str| {
             EntityUid::from_type_name_and_id(kind.clone(), EntityId::new(name))
         };
         Request::new(
             self.caller.clone(),
-            entity(&self.action, question.action),
-            entity(&self.resource, &question.resource),
+            entity(&self.action, input.action),
+            entity(&self.resource, &input.resource),
             context.expect("keys are distinct and the address is one"),
             None,
         )
@@ -113,7 +115,7 @@ impl Engine for Cedar {
     }
 
     fn decide(&mut self, request: &Request) -> bool {
-        let answer = self.authorizer.is_authorized(request, &self.policies, &self.entities);
-        answer.decision() == Decision::Allow
+        let response = self.authorizer.is_authorized(request, &self.policies, &self.entities);
+        response.decision() == Decision::Allow
     }
 }

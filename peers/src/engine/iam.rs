@@ -1,4 +1,4 @@
-//! iam-rs, which reads AWS's JSON itself.
+//! iam-rs, which reads AWS policy JSON directly.
 
 use std::error::Error;
 
@@ -7,9 +7,9 @@ use iam_rs::{
 };
 
 use super::Engine;
-use crate::{policy::Policy, workload::Question};
+use crate::{policy::Policy, workload::TestRequest};
 
-/// Its evaluator with its default options.
+/// The iam-rs evaluator with default options.
 pub(super) struct Iam {
     evaluator: PolicyEvaluator,
 }
@@ -20,7 +20,7 @@ impl Engine for Iam {
     type Request = IAMRequest;
 
     fn translate(policies: &[Policy]) -> Vec<String> {
-        policies.iter().map(Policy::text).collect()
+        policies.iter().map(Policy::to_json).collect()
     }
 
     fn load(source: &Vec<String>) -> Result<Self, Box<dyn Error>> {
@@ -28,16 +28,16 @@ impl Engine for Iam {
         Ok(Self { evaluator: PolicyEvaluator::with_policies(policies?) })
     }
 
-    fn request(&self, question: &Question) -> IAMRequest {
+    fn request(&self, input: &TestRequest) -> IAMRequest {
         let caller = PrincipalId::String("arn:aws:iam::123456789012:user/ada".to_owned());
         IAMRequest::new_with_context(
             Principal::Aws(caller),
-            question.action,
-            Arn::parse(&question.resource).expect("an ARN of the workload"),
+            input.action,
+            Arn::parse(&input.resource).expect("an ARN of the workload"),
             Context::new()
-                .with_string("aws:RequestedRegion", question.region)
-                .with_string("aws:SourceIp", question.address.as_str())
-                .with_boolean("aws:MultiFactorAuthPresent", question.mfa),
+                .with_string("aws:RequestedRegion", input.region)
+                .with_string("aws:SourceIp", input.address.as_str())
+                .with_boolean("aws:MultiFactorAuthPresent", input.mfa),
         )
     }
 

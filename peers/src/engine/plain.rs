@@ -1,20 +1,21 @@
-//! The baseline: a loop over all statements, as well written as a loop can be.
+//! The baseline: an optimized linear scan over all statements.
 //!
-//! It knows only what the workloads need: patterns are cut at their stars when they are loaded, actions are in lower case, values
-//! of conditions have their types, denies come first and the first allow ends the search. A request brings its address parsed.
+//! It supports only what the workloads need. Patterns are split at load time, actions are
+//! lowercased, condition values and addresses are parsed up front, denies are checked first and the
+//! first allow ends the scan.
 
 use std::{error::Error, net::Ipv4Addr};
 
 use super::Engine;
 use crate::{
     policy::{Effect, Policy, Statement},
-    workload::Question,
+    workload::TestRequest,
 };
 
-/// A pattern cut at its stars.
+/// A pattern split at its wildcards.
 enum Pattern {
     Exact(Box<str>),
-    /// A star behind and nowhere else.
+    /// A single trailing wildcard.
     Prefix(Box<str>),
     Parts {
         head: Box<str>,
@@ -45,8 +46,8 @@ impl Pattern {
             Self::Parts { head, middle, tail } => {
                 let Some(mut rest) = text.strip_prefix(&**head) else { return false };
                 for part in middle {
-                    let Some((_, behind)) = rest.split_once(&**part) else { return false };
-                    rest = behind;
+                    let Some((_, after)) = rest.split_once(&**part) else { return false };
+                    rest = after;
                 }
                 rest.ends_with(&**tail)
             }
@@ -71,7 +72,7 @@ impl Network {
     }
 }
 
-struct Lowered {
+struct CompiledStatement {
     actions: Box<[Pattern]>,
     resources: Box<[Pattern]>,
     mfa: Option<bool>,
@@ -79,7 +80,7 @@ struct Lowered {
     regions: Option<Box<[Box<str>]>>,
 }
 
-impl Lowered {
+impl CompiledStatement {
     fn new(statement: &Statement) -> Result<Self, Box<dyn Error>> {
         let condition = &statement.condition;
         let networks = condition.networks().map(|list| list.iter().map(|n| Network::parse(n)));
@@ -98,8 +99,8 @@ impl Lowered {
         })
     }
 
-    /// Whether the statement applies; what costs least is asked first.
-    fn applies(&self, request: &Lowercased) -> bool {
+    /// Returns `true` if the statement applies. Runs the cheapest checks first.
+    fn applies(&self, request: &PlainRequest) -> bool {
         self.mfa.is_none_or(|mfa| mfa == request.mfa)
             && self.actions.iter().any(|pattern| pattern.matches(&request.action))
             && self.resources.iter().any(|pattern| pattern.matches(&request.resource))
@@ -114,8 +115,8 @@ impl Lowered {
     }
 }
 
-/// A request ready to be compared.
-pub(super) struct Lowercased {
+/// A request with its values normalized and parsed.
+pub(super) struct PlainRequest {
     action: String,
     resource: String,
     region: String,
@@ -123,19 +124,18 @@ pub(super) struct Lowercased {
     mfa: bool,
 }
 
-/// All statements.
 pub(super) struct Plain {
-    denies: Vec<Lowered>,
-    allows: Vec<Lowered>,
+    denies: Vec<CompiledStatement>,
+    allows: Vec<CompiledStatement>,
 }
 
 impl Engine for Plain {
     const NAME: &'static str = "plain compiled loop";
     type Source = Vec<String>;
-    type Request = Lowercased;
+    type Request = PlainRequest;
 
     fn translate(policies: &[Policy]) -> Vec<String> {
-        policies.iter().map(Policy::text).collect()
+        policies.iter().map(Policy::to_json).collect()
     }
 
     fn load(source: &Vec<String>) -> Result<Self, Box<dyn Error>> {
@@ -144,23 +144,23 @@ impl Engine for Plain {
             let policy: Policy = serde_json::from_str(text)?;
             for statement in &policy.statement {
                 let list = if statement.effect == Effect::Deny { &mut denies } else { &mut allows };
-                list.push(Lowered::new(statement)?);
+                list.push(CompiledStatement::new(statement)?);
             }
         }
         Ok(Self { denies, allows })
     }
 
-    fn request(&self, question: &Question) -> Lowercased {
-        Lowercased {
-            action: question.action.to_ascii_lowercase(),
-            resource: question.resource.clone(),
-            region: question.region.to_owned(),
-            address: question.address.parse().expect("an address of the workload"),
-            mfa: question.mfa,
+    fn request(&self, input: &TestRequest) -> PlainRequest {
+        PlainRequest {
+            action: input.action.to_ascii_lowercase(),
+            resource: input.resource.clone(),
+            region: input.region.to_owned(),
+            address: input.address.parse().expect("an address of the workload"),
+            mfa: input.mfa,
         }
     }
 
-    fn decide(&mut self, request: &Lowercased) -> bool {
+    fn decide(&mut self, request: &PlainRequest) -> bool {
         !self.denies.iter().any(|statement| statement.applies(request))
             && self.allows.iter().any(|statement| statement.applies(request))
     }
@@ -171,7 +171,7 @@ mod tests {
     use super::Pattern;
 
     #[test]
-    fn patterns_match_as_tidegate_s_do() {
+    fn patterns_agree_with_tidegate() {
         for pattern in ["", "a", "*", "a*", "*a", "a*b", "a*b*", "a*b*c", "*ab*b", "**b"] {
             for text in ["", "a", "b", "ab", "abb", "acb", "abcbc", "bab", "ababb"] {
                 let expected = tidegate_policy::wildcard_matches(pattern, text);

@@ -1,4 +1,4 @@
-//! regorus: each statement a rule of its own, compiled for its virtual machine.
+//! Regorus (Rego), with one rule per statement, compiled for its virtual machine.
 
 use std::{error::Error, fmt::Write};
 
@@ -9,15 +9,16 @@ use regorus::{
 use super::Engine;
 use crate::{
     policy::{Effect, Policy, Statement},
-    workload::Question,
+    workload::TestRequest,
 };
 
 /// The virtual machine with the rules loaded.
 pub(super) struct Rego {
-    machine: RegoVM,
+    vm: RegoVM,
 }
 
-/// The lines that hold when `text` matches a pattern with stars: its parts found one behind the other.
+/// Generates a rule body that matches `text` against a wildcard pattern by finding its parts in
+/// order.
 fn like(text: &str, pattern: &str) -> String {
     let parts: Vec<&str> = pattern.split('*').collect();
     let [head, middle @ .., tail] = parts.as_slice() else { return String::new() };
@@ -25,8 +26,8 @@ fn like(text: &str, pattern: &str) -> String {
         format!("\tstartswith({text}, {head:?})\n\tr0 := trim_prefix({text}, {head:?})\n");
     for (number, part) in middle.iter().enumerate() {
         _ = writeln!(lines, "\ti{number} := indexof(r{number}, {part:?})\n\ti{number} >= 0");
-        let behind = format!("substring(r{number}, i{number} + {}, -1)", part.chars().count());
-        _ = writeln!(lines, "\tr{} := {behind}", number + 1);
+        let remainder = format!("substring(r{number}, i{number} + {}, -1)", part.chars().count());
+        _ = writeln!(lines, "\tr{} := {remainder}", number + 1);
     }
     if !tail.is_empty() {
         _ = writeln!(lines, "\tendswith(r{}, {tail:?})", middle.len());
@@ -34,7 +35,7 @@ fn like(text: &str, pattern: &str) -> String {
     lines
 }
 
-/// Rules under one name that hold when `text` matches one of the patterns.
+/// Generates rules called `name` that are true if `text` matches any of the patterns.
 fn any_like(name: &str, text: &str, patterns: &[String]) -> String {
     let mut bodies = Vec::new();
     let exact: Vec<_> = patterns.iter().filter(|p| !p.contains('*')).collect();
@@ -43,13 +44,13 @@ fn any_like(name: &str, text: &str, patterns: &[String]) -> String {
         bodies.push(format!("\t{text} in {{{}}}\n", set.join(", ")));
     }
     let prefix = |p: &&String| p.find('*').is_some_and(|star| star + 1 == p.len());
-    let heads: Vec<String> =
+    let prefixes: Vec<String> =
         patterns.iter().filter(prefix).map(|p| format!("{:?}", p.trim_end_matches('*'))).collect();
-    match heads.as_slice() {
+    match prefixes.as_slice() {
         [] => {}
         [head] => bodies.push(format!("\tstartswith({text}, {head})\n")),
-        heads => {
-            bodies.push(format!("\tstrings.any_prefix_match({text}, [{}])\n", heads.join(", ")));
+        prefixes => {
+            bodies.push(format!("\tstrings.any_prefix_match({text}, [{}])\n", prefixes.join(", ")));
         }
     }
     let others = patterns.iter().filter(|p| p.contains('*') && !prefix(p));
@@ -91,7 +92,7 @@ impl Engine for Rego {
 
     fn translate(policies: &[Policy]) -> String {
         let mut text = "package iam\n\nallow if {\n\tpermit\n\tnot deny\n}\n".to_owned();
-        // A set without a deny would leave the name unknown.
+        // Ensure that `deny` is defined even if no statement denies.
         text += "deny if {\n\tinput.action == \"\"\n}\n";
         for (number, statement) in policies.iter().flat_map(|p| &p.statement).enumerate() {
             text += &rule(number, statement);
@@ -106,21 +107,21 @@ impl Engine for Rego {
         let compiled = interpreter.compile_with_entrypoint(&entry)?;
         let program = Compiler::compile_from_policy(&compiled, &[&*entry])
             .map_err(|error| format!("{error:?}"))?;
-        let mut machine = RegoVM::new();
-        machine.load_program(program);
-        machine.set_max_instructions(usize::MAX);
-        Ok(Self { machine })
+        let mut vm = RegoVM::new();
+        vm.load_program(program);
+        vm.set_max_instructions(usize::MAX);
+        Ok(Self { vm })
     }
 
-    fn request(&self, question: &Question) -> Value {
+    fn request(&self, source: &TestRequest) -> Value {
         let mut input = Value::new_object();
         let fields = input.as_object_mut().expect("a new object");
         for (key, value) in [
-            ("action", Value::from(question.action)),
-            ("resource", Value::from(question.resource.as_str())),
-            ("region", Value::from(question.region)),
-            ("address", Value::from(question.address.as_str())),
-            ("mfa", Value::from(question.mfa)),
+            ("action", Value::from(source.action)),
+            ("resource", Value::from(source.resource.as_str())),
+            ("region", Value::from(source.region)),
+            ("address", Value::from(source.address.as_str())),
+            ("mfa", Value::from(source.mfa)),
         ] {
             fields.insert(Value::from(key), value);
         }
@@ -128,7 +129,7 @@ impl Engine for Rego {
     }
 
     fn decide(&mut self, request: &Value) -> bool {
-        self.machine.set_input(request.clone());
-        self.machine.execute().expect("the rules can't fail") == Value::from(true)
+        self.vm.set_input(request.clone());
+        self.vm.execute().expect("the rules can't fail") == Value::from(true)
     }
 }

@@ -1,7 +1,8 @@
-//! rustfs-policy, which reads AWS's JSON for S3 itself.
+//! rustfs-policy, which reads S3 policy JSON directly.
 //!
-//! It knows no wildcard in an action but `s3:*`, nor the keys of the region and the second factor. So a wildcard is written out as
-//! the actions that it covers, and two keys that it compares in the same way stand in for these.
+//! It supports no action wildcard except `s3:*`, and neither the region nor the MFA condition key.
+//! Wildcards are therefore expanded, and two keys that are compared in the same way are
+//! substituted.
 
 use std::{collections::HashMap, error::Error};
 
@@ -12,7 +13,7 @@ use tidegate_policy::wildcard_matches;
 use super::Engine;
 use crate::{policy::Policy, workload::Question};
 
-/// The actions on objects and buckets that it knows and the patterns of the workloads could cover.
+/// The supported object and bucket actions that workload patterns can match.
 const ACTIONS: &str = "AbortMultipartUpload CreateBucket DeleteBucket DeleteBucketPolicy \
     DeleteBucketPublicAccessBlock DeleteBucketCors DeleteObject GetBucketLocation GetBucketNotification \
     GetBucketPolicy GetBucketPublicAccessBlock GetBucketCors GetBucketAcl PutBucketAcl GetObject GetObjectAcl \
@@ -26,12 +27,12 @@ const ACTIONS: &str = "AbortMultipartUpload CreateBucket DeleteBucket DeleteBuck
     GetBucketEncryption PutBucketVersioning GetBucketVersioning GetReplicationConfiguration \
     PutReplicationConfiguration RestoreObject";
 
-/// All policies merged into one, as its server does.
+/// All policies merged into one, as the RustFS server does.
 pub(super) struct Rustfs {
     policy: S3Policy,
 }
 
-/// A request; its bucket is the part of the resource up to `slash`.
+/// A request. The bucket is the part of `resource` before `slash`.
 pub(super) struct Asked {
     action: Action,
     resource: String,
@@ -40,7 +41,7 @@ pub(super) struct Asked {
     claims: HashMap<String, serde_json::Value>,
 }
 
-/// The actions that a pattern covers.
+/// Returns the actions that a pattern matches.
 fn written_out(pattern: &str) -> Vec<String> {
     if !pattern.contains('*') || pattern == "s3:*" {
         return vec![pattern.to_owned()];

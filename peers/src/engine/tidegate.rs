@@ -1,4 +1,4 @@
-//! Tidegate, composed and policy by policy.
+//! Tidegate's evaluator, with composed and per-policy indexes.
 
 use std::{error::Error, sync::Arc, time::Duration};
 
@@ -8,31 +8,32 @@ use tidegate_policy::{
 };
 
 use super::Engine;
-use crate::{policy::Policy, workload::Question};
+use crate::{policy::Policy, workload::TestRequest};
 
 /// A request without its caller.
-pub(super) struct Asked {
+pub(super) struct RequestParts {
     action: Action,
     resource: String,
     context: Context,
     mfa: bool,
 }
 
-fn asked(question: &Question) -> Asked {
-    Asked {
-        action: Action::parse(question.action).expect("an action of the workload"),
-        resource: question.resource.clone(),
+fn request_parts(input: &TestRequest) -> RequestParts {
+    RequestParts {
+        action: Action::parse(input.action).expect("an action of the workload"),
+        resource: input.resource.clone(),
         context: Context::default()
-            .with("aws:RequestedRegion", question.region)
-            .with("aws:SourceIp", question.address.as_str()),
-        mfa: question.mfa,
+            .with("aws:RequestedRegion", input.region)
+            .with("aws:SourceIp", input.address.as_str()),
+        mfa: input.mfa,
     }
 }
 
-/// The user in two sessions: whether a second factor was used is known of a session, and never taken from a request's context.
+/// One user with and without MFA. Tidegate reads MFA from the session, never from the request
+/// context.
 struct Callers {
     with_mfa: Principal,
-    without: Principal,
+    without_mfa: Principal,
 }
 
 impl Callers {
@@ -41,29 +42,29 @@ impl Callers {
         let user = Principal::user(account, "/", "ada", "AIDAADA0000000000000");
         let session = SessionContext::new(UnixMillis(1_767_225_600_000));
         let with_mfa = session.clone().with_mfa(Duration::from_secs(60));
-        Self { with_mfa: user.clone().with_session(with_mfa), without: user.with_session(session) }
+        Self { with_mfa: user.clone().with_session(with_mfa), without_mfa: user.with_session(session) }
     }
 
-    fn request<'a>(&'a self, asked: &'a Asked) -> Request<'a> {
-        let caller = if asked.mfa { &self.with_mfa } else { &self.without };
-        Request::new(caller, &asked.action, &asked.resource, &asked.context)
+    fn request<'a>(&'a self, parts: &'a RequestParts) -> Request<'a> {
+        let caller = if parts.mfa { &self.with_mfa } else { &self.without_mfa };
+        Request::new(caller, &parts.action, &parts.resource, &parts.context)
     }
 }
 
-fn set(texts: &[String]) -> Result<PolicySet, Box<dyn Error>> {
-    let mut set = PolicySet::default();
+fn compile_set(texts: &[String]) -> Result<PolicySet, Box<dyn Error>> {
+    let mut compile_set = PolicySet::default();
     for text in texts {
         let document = PolicyDocument::parse(text, PolicyKind::Identity)?;
-        set.identity.push(Arc::new(CompiledPolicy::compile(PolicySource::Session(0), &document)));
+        compile_set.identity.push(Arc::new(CompiledPolicy::compile(PolicySource::Session(0), &document)));
     }
-    Ok(set)
+    Ok(compile_set)
 }
 
 fn texts(policies: &[Policy]) -> Vec<String> {
-    policies.iter().map(Policy::text).collect()
+    policies.iter().map(Policy::to_json).collect()
 }
 
-/// All policies under one index.
+/// All policies in one index.
 pub(super) struct Composed {
     policies: ComposedPolicies,
     callers: Callers,
@@ -72,32 +73,32 @@ pub(super) struct Composed {
 impl Engine for Composed {
     const NAME: &'static str = "**Tidegate, composed**";
     type Source = Vec<String>;
-    type Request = Asked;
+    type Request = RequestParts;
 
     fn translate(policies: &[Policy]) -> Vec<String> {
         texts(policies)
     }
 
     fn load(source: &Vec<String>) -> Result<Self, Box<dyn Error>> {
-        Ok(Self { policies: ComposedPolicies::new(set(source)?), callers: Callers::new() })
+        Ok(Self { policies: ComposedPolicies::new(compile_set(source)?), callers: Callers::new() })
     }
 
-    fn request(&self, question: &Question) -> Asked {
-        asked(question)
+    fn request(&self, input: &TestRequest) -> RequestParts {
+        request_parts(input)
     }
 
-    fn decide(&mut self, asked: &Asked) -> bool {
-        self.policies.authorize(&self.callers.request(asked)).is_allowed()
+    fn decide(&mut self, parts: &RequestParts) -> bool {
+        self.policies.authorize(&self.callers.request(parts)).is_allowed()
     }
 }
 
-/// The same without the statements that decided: the yes or no that the other engines answer.
-pub(super) struct EffectAlone(Composed);
+/// Like [`Composed`], but returns only allow or deny, as the other engines do.
+pub(super) struct EffectOnly(Composed);
 
-impl Engine for EffectAlone {
+impl Engine for EffectOnly {
     const NAME: &'static str = "**Tidegate, effect alone**";
     type Source = Vec<String>;
-    type Request = Asked;
+    type Request = RequestParts;
 
     fn translate(policies: &[Policy]) -> Vec<String> {
         texts(policies)
@@ -107,42 +108,42 @@ impl Engine for EffectAlone {
         Composed::load(source).map(Self)
     }
 
-    fn request(&self, question: &Question) -> Asked {
-        asked(question)
+    fn request(&self, input: &TestRequest) -> RequestParts {
+        request_parts(input)
     }
 
-    fn decide(&mut self, asked: &Asked) -> bool {
+    fn decide(&mut self, parts: &RequestParts) -> bool {
         let Composed { policies, callers } = &self.0;
-        policies.effect(&callers.request(asked)) == Effect::Allow
+        policies.effect(&callers.request(parts)) == Effect::Allow
     }
 }
 
-/// Each policy through its own index.
-pub(super) struct PolicyByPolicy {
+/// One index per policy.
+pub(super) struct PerPolicy {
     policies: PolicySet,
     callers: Callers,
 }
 
-impl Engine for PolicyByPolicy {
+impl Engine for PerPolicy {
     const NAME: &'static str = "**Tidegate, policy by policy**";
     type Source = Vec<String>;
-    type Request = Asked;
+    type Request = RequestParts;
 
     fn translate(policies: &[Policy]) -> Vec<String> {
         texts(policies)
     }
 
     fn load(source: &Vec<String>) -> Result<Self, Box<dyn Error>> {
-        let policies = set(source)?;
+        let policies = compile_set(source)?;
         policies.prepare();
         Ok(Self { policies, callers: Callers::new() })
     }
 
-    fn request(&self, question: &Question) -> Asked {
-        asked(question)
+    fn request(&self, input: &TestRequest) -> RequestParts {
+        request_parts(input)
     }
 
-    fn decide(&mut self, asked: &Asked) -> bool {
-        authorize(&self.policies, &self.callers.request(asked)).is_allowed()
+    fn decide(&mut self, parts: &RequestParts) -> bool {
+        authorize(&self.policies, &self.callers.request(parts)).is_allowed()
     }
 }

@@ -1,25 +1,26 @@
-//! Policies as tools write them: exact actions, a dozen exact objects and a few folders a statement, a condition in every second.
+//! Tool-generated policies: exact actions, 12 objects and 4 prefixes per statement, and a condition
+//! on every other statement.
 
-use super::Draft;
+use super::RequestBuilder;
 use crate::policy::{Effect, Policy, Statement};
 
 const READ: &[&str] = &["GetObject", "GetObjectVersion", "GetObjectTagging"];
 const WRITE: &[&str] = &["PutObject", "PutObjectTagging", "PutObjectAcl"];
 const CHANGE: &[&str] = &["GetObject", "PutObject", "DeleteObject"];
 
-/// Objects that a statement names one by one.
+/// Objects that a statement lists individually.
 const OBJECTS: usize = 12;
-/// Folders that it names with a star behind.
+/// Prefixes that a statement matches with a trailing wildcard.
 const FOLDERS: usize = 4;
 
 fn folders(bucket: &str) -> impl Iterator<Item = String> + '_ {
     (0..FOLDERS).map(move |n| format!("{bucket}/data/{n}/*"))
 }
 
-pub(super) fn policy(t: &str) -> Policy {
+pub(super) fn policy(team: &str) -> Policy {
     let mut statements: Vec<Statement> = (0..6)
         .map(|app| {
-            let bucket = format!("{t}-app{app}");
+            let bucket = format!("{team}-app{app}");
             let objects = (0..OBJECTS).map(|n| format!("{bucket}/config/{n}.json"));
             let resources = objects.chain(folders(&bucket)).collect();
             let actions = [READ, WRITE, CHANGE][app % 3];
@@ -27,7 +28,7 @@ pub(super) fn policy(t: &str) -> Policy {
             if app % 2 == 1 { statement.in_regions(&["us-east-1", "eu-west-1"]) } else { statement }
         })
         .collect();
-    let protected = || folders(&format!("{t}-app2")).chain(folders(&format!("{t}-app5"))).collect();
+    let protected = || folders(&format!("{team}-app2")).chain(folders(&format!("{team}-app5"))).collect();
     let deletes = ["DeleteObject", "DeleteObjectVersion"];
     statements.push(Statement::new(7, Effect::Deny, &deletes, protected()).with_mfa(false));
     let puts = ["PutObject", "PutObjectAcl"];
@@ -36,26 +37,26 @@ pub(super) fn policy(t: &str) -> Policy {
     Policy::new(statements)
 }
 
-pub(super) fn question(draft: &mut Draft, kind: usize, t: &str) {
-    let (o, object, folder) =
-        (draft.number.clone(), draft.choice % OBJECTS, draft.choice % FOLDERS);
+pub(super) fn fill_request(builder: &mut RequestBuilder, kind: usize, team: &str) {
+    let (suffix, object, folder) =
+        (builder.number.clone(), builder.choice % OBJECTS, builder.choice % FOLDERS);
     match kind {
-        0 => _ = draft.ask("s3:GetObject", &format!("{t}-app0/config/{object}.json")),
-        1 => _ = draft.ask("s3:PutObject", &format!("{t}-app1/data/{folder}/{o}")),
-        2 => _ = draft.ask("s3:DeleteObject", &format!("{t}-app2/data/{folder}/{o}")).mfa(),
-        3 => _ = draft.ask("s3:GetObjectTagging", &format!("{t}-app3/config/{object}.json")),
+        0 => _ = builder.target("s3:GetObject", &format!("{team}-app0/config/{object}.json")),
+        1 => _ = builder.target("s3:PutObject", &format!("{team}-app1/data/{folder}/{suffix}")),
+        2 => _ = builder.target("s3:DeleteObject", &format!("{team}-app2/data/{folder}/{suffix}")).mfa(),
+        3 => _ = builder.target("s3:GetObjectTagging", &format!("{team}-app3/config/{object}.json")),
         4 => {
-            let resource = format!("{t}-app3/data/{folder}/{o}");
-            draft.ask("s3:GetObject", &resource).region("ap-south-1").denied();
+            let resource = format!("{team}-app3/data/{folder}/{suffix}");
+            builder.target("s3:GetObject", &resource).region("ap-south-1").denied();
         }
         5 => {
-            draft.ask("s3:GetObject", &format!("{t}-app0/config/{}.json", OBJECTS + object));
-            draft.denied();
+            builder.target("s3:GetObject", &format!("{team}-app0/config/{}.json", OBJECTS + object));
+            builder.denied();
         }
         6 => {
-            let resource = format!("{t}-app2/data/{folder}/{o}");
-            draft.ask("s3:PutObject", &resource).at("203.0.113.7").denied();
+            let resource = format!("{team}-app2/data/{folder}/{suffix}");
+            builder.target("s3:PutObject", &resource).source_ip("203.0.113.7").denied();
         }
-        _ => draft.ask("s3:DeleteObject", &format!("{t}-app2/data/{folder}/{o}")).denied(),
+        _ => builder.target("s3:DeleteObject", &format!("{team}-app2/data/{folder}/{suffix}")).denied(),
     }
 }

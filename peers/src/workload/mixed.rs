@@ -1,9 +1,9 @@
-//! The shape of `crates/policy/testdata/decision-workload/generate.py`, word for word.
+//! An exact port of the workload in `crates/policy/testdata/decision-workload/generate.py`.
 
-use super::Draft;
+use super::RequestBuilder;
 use crate::policy::{Effect, Policy, Statement};
 
-pub(super) fn policy(t: &str) -> Policy {
+pub(super) fn policy(team: &str) -> Policy {
     let allow = |number, actions: &[&str], resources: &[String]| {
         Statement::new(number, Effect::Allow, actions, resources.to_vec())
     };
@@ -11,44 +11,44 @@ pub(super) fn policy(t: &str) -> Policy {
         Statement::new(number, Effect::Deny, actions, resources.to_vec())
     };
     Policy::new(vec![
-        allow(1, &["GetObject", "GetObjectVersion", "PutObject"], &[format!("{t}-data/*")])
+        allow(1, &["GetObject", "GetObjectVersion", "PutObject"], &[format!("{team}-data/*")])
             .in_regions(&["us-east-1", "eu-west-1"]),
-        allow(2, &["Get*", "List*"], &[format!("{t}-pub"), format!("{t}-pub/*")])
+        allow(2, &["Get*", "List*"], &[format!("{team}-pub"), format!("{team}-pub/*")])
             .on_networks(&["10.0.0.0/8", "192.168.0.0/16"]),
-        allow(3, &["GetObject", "Put*"], &[format!("{t}-work/*/tmp/*")])
+        allow(3, &["GetObject", "Put*"], &[format!("{team}-work/*/tmp/*")])
             .with_mfa(true)
             .in_regions(&["us-east-1"]),
-        allow(4, &["DeleteObject", "DeleteObjectVersion"], &[format!("{t}-data/trash/*")])
+        allow(4, &["DeleteObject", "DeleteObjectVersion"], &[format!("{team}-data/trash/*")])
             .with_mfa(true)
             .on_networks(&["10.0.0.0/8"]),
-        allow(5, &["PutBucket*", "GetBucket*"], &[format!("{t}-*")]).in_regions(&["us-east-1"]),
-        allow(6, &["ListBucket", "ListBucketVersions"], &[format!("{t}-data")])
+        allow(5, &["PutBucket*", "GetBucket*"], &[format!("{team}-*")]).in_regions(&["us-east-1"]),
+        allow(6, &["ListBucket", "ListBucketVersions"], &[format!("{team}-data")])
             .on_networks(&["10.0.0.0/8", "172.16.0.0/12"]),
-        deny(7, &["Delete*"], &[format!("{t}-*/protected/*")]).with_mfa(false),
-        deny(8, &["*"], &[format!("{t}-data/restricted/*")])
+        deny(7, &["Delete*"], &[format!("{team}-*/protected/*")]).with_mfa(false),
+        deny(8, &["*"], &[format!("{team}-data/restricted/*")])
             .on_networks(&["203.0.113.0/24"])
             .in_regions(&["us-east-1", "us-west-2"]),
     ])
 }
 
-pub(super) fn question(draft: &mut Draft, kind: usize, t: &str) {
-    let o = draft.number.clone();
-    let report = format!("{t}-data/reports/2026/{o}.csv");
+pub(super) fn fill_request(builder: &mut RequestBuilder, kind: usize, team: &str) {
+    let suffix = builder.number.clone();
+    let report = format!("{team}-data/reports/2026/{suffix}.csv");
     match kind {
-        0 => _ = draft.ask("s3:GetObject", &report),
-        1 => _ = draft.ask("s3:ListBucket", &format!("{t}-pub")),
-        2 => _ = draft.ask("s3:PutObject", &format!("{t}-work/u{o}/tmp/f{o}")).mfa(),
-        3 => _ = draft.ask("s3:DeleteObject", &format!("{t}-data/trash/{o}")).mfa(),
-        4 => draft.ask("s3:GetObject", &report).region("ap-south-1").at("172.16.3.4").denied(),
+        0 => _ = builder.target("s3:GetObject", &report),
+        1 => _ = builder.target("s3:ListBucket", &format!("{team}-pub")),
+        2 => _ = builder.target("s3:PutObject", &format!("{team}-work/u{suffix}/tmp/f{suffix}")).mfa(),
+        3 => _ = builder.target("s3:DeleteObject", &format!("{team}-data/trash/{suffix}")).mfa(),
+        4 => builder.target("s3:GetObject", &report).region("ap-south-1").source_ip("172.16.3.4").denied(),
         5 => {
-            draft.ask("s3:GetObject", &format!("other-bucket-{o}/some/key/{o}")).denied();
+            builder.target("s3:GetObject", &format!("other-bucket-{suffix}/some/key/{suffix}")).denied();
         }
         6 => {
-            let restricted = format!("{t}-data/restricted/{o}");
-            draft.ask("s3:GetObject", &restricted).at("203.0.113.7").denied();
+            let restricted = format!("{team}-data/restricted/{suffix}");
+            builder.target("s3:GetObject", &restricted).source_ip("203.0.113.7").denied();
         }
         _ => {
-            draft.ask("s3:DeleteObject", &format!("{t}-data/trash/protected/{o}")).denied();
+            builder.target("s3:DeleteObject", &format!("{team}-data/trash/protected/{suffix}")).denied();
         }
     }
 }

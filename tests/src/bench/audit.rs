@@ -1,4 +1,4 @@
-//! Searches in a long audit trail beside a short one, while 1,000 records a second arrive.
+//! Benchmarks searches in short and long audit logs while 1,000 records per second are written.
 
 use std::{
     path::Path,
@@ -13,27 +13,27 @@ use tidegate_proto::{
     audit::v1::{LookupAttribute, LookupEventsRequest},
     sts::v1::GetCallerIdentityRequest,
 };
-use tidegate_tests::{Cluster, Failure};
+use tidegate_tests::{BoxError, Cluster};
 
-use crate::figures::{millis, percentile};
+use crate::stats::{millis, percentile};
 
-/// The sizes to measure.
+/// Options for the audit benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Records of each trail.
+    /// Audit log sizes, in records
     #[arg(long, value_delimiter = ',', default_value = "100000,10000000")]
     records: Vec<u64>,
-    /// Records of a block: a node signs one every half second.
+    /// Records per block (a node signs one block every half second)
     #[arg(long, default_value_t = 100)]
     block: u64,
-    /// Seconds of searching in each.
+    /// Seconds of searching per size
     #[arg(long, default_value_t = 30)]
     seconds: u64,
 }
 
-/// The trail covers 90 days.
+/// The generated log spans 90 days.
 const SPAN_MILLIS: u64 = 90 * 86_400_000;
-/// Each search has these attributes of one event of the trail.
+/// The attributes used by each search. Their values come from an existing event.
 const SEARCHES: [&str; 12] = [
     "",
     "EventId",
@@ -49,16 +49,16 @@ const SEARCHES: [&str; 12] = [
     "Username EventName ResourceName",
 ];
 
-/// One of the calls of 5,000 users on 100,000 roles. A fiftieth is denied.
+/// Generates a request by one of 5,000 users on one of 100,000 roles. One in 50 is denied.
 fn event(number: u64, time: u64) -> Event {
     let id = Event::default().derived_id(&number.to_be_bytes());
-    let drawn = id.first_chunk().copied().map_or(0, u64::from_be_bytes);
-    let (user, role) = (drawn % 5_000, (drawn >> 16) % 100_000);
+    let random = id.first_chunk().copied().map_or(0, u64::from_be_bytes);
+    let (user, role) = (random % 5_000, (random >> 16) % 100_000);
     let mut event = Event {
         time,
         account: 1,
         service: "iam".into(),
-        name: format!("Operation{}", (drawn >> 40) % 100),
+        name: format!("Operation{}", (random >> 40) % 100),
         identity: Identity {
             kind: "IAMUser".into(),
             principal_id: format!("AIDA{user:017}"),
@@ -90,7 +90,7 @@ fn event(number: u64, time: u64) -> Event {
     event
 }
 
-fn fill(file: &Path, records: u64, block: u64) -> Result<(), Failure> {
+fn fill(file: &Path, records: u64, block: u64) -> Result<(), BoxError> {
     let start =
         u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())? - SPAN_MILLIS;
     let (archive, mut blocks) = (Archive::open(file, false)?, Vec::new());
@@ -98,19 +98,19 @@ fn fill(file: &Path, records: u64, block: u64) -> Result<(), Failure> {
     for first in (0..records).step_by(block.try_into()?) {
         let events = (first..first + block).map(|number| event(number, time(number))).collect();
         blocks.extend(
-            Block { node: 1 + first / block % 5, first, ..Block::default() }.filled(events),
+            Block { node: 1 + first / block % 5, first, ..Block::default() }.with_events(events),
         );
         if blocks.len() >= 100 || first + block >= records {
             archive.append(&core::mem::take(&mut blocks), &[], time(first))?;
-            // As a node does while its trail grows.
+            // Summarize incrementally, as a running node does.
             while archive.summarize()? {}
         }
     }
     Ok(std::fs::File::open(file)?.sync_all()?)
 }
 
-/// The time to a full first page, or to the end of the trail.
-async fn search(client: &Client, keys: &str, event: &Event) -> Result<Duration, Failure> {
+/// Returns the time taken to fetch the first page of results.
+async fn search(client: &Client, keys: &str, event: &Event) -> Result<Duration, BoxError> {
     let attribute = |key: &str| {
         let attribute_value = match key {
             "EventId" => uuid(&event.id),
@@ -138,12 +138,12 @@ async fn search(client: &Client, keys: &str, event: &Event) -> Result<Duration, 
     Ok(start.elapsed())
 }
 
-async fn measure(binary: &Path, records: u64, args: &Args) -> Result<(), Failure> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::lay_out(binary, folder.path())?;
-    cluster.keep(&[1])?;
-    tidegate_store::init_data_directory(&folder.path().join("n1/store"))?;
-    let file = folder.path().join("n1/store/trail.sqlite");
+async fn measure(binary: &Path, records: u64, args: &Args) -> Result<(), BoxError> {
+    let dir = tempfile::tempdir()?;
+    let mut cluster = Cluster::create(binary, dir.path())?;
+    cluster.retain_nodes(&[1])?;
+    tidegate_store::init_data_directory(&dir.path().join("n1/store"))?;
+    let file = dir.path().join("n1/store/trail.sqlite");
     fill(&file, records, args.block)?;
     let bytes = file.metadata()?.len() / records;
     cluster.start(1)?;
@@ -155,8 +155,8 @@ async fn measure(binary: &Path, records: u64, args: &Args) -> Result<(), Failure
     let calls = ticks
         .take_until(tokio::time::sleep_until(end.into()))
         .map(|_| client.send(&GetCallerIdentityRequest {}));
-    let arrived =
-        calls.buffer_unordered(64).fold(0, async |sum, answer| sum + u64::from(answer.is_ok()));
+    let recorded =
+        calls.buffer_unordered(64).fold(0, async |sum, response| sum + u64::from(response.is_ok()));
     let searching = async {
         let (mut times, mut number) = (SEARCHES.map(|_| Vec::new()), 0);
         while Instant::now() < end {
@@ -165,10 +165,10 @@ async fn measure(binary: &Path, records: u64, args: &Args) -> Result<(), Failure
                 times.push(search(client, keys, &event(number, 0)).await?);
             }
         }
-        Ok::<_, Failure>(times)
+        Ok::<_, BoxError>(times)
     };
-    let (arrived, times) = tokio::join!(arrived, searching);
-    let (rate, resident) = (arrived / args.seconds, cluster.resident(1)? >> 20);
+    let (recorded, times) = tokio::join!(recorded, searching);
+    let (rate, resident) = (recorded / args.seconds, cluster.resident_bytes(1)? >> 20);
     println!(
         "\n{records} records of {bytes} bytes each on disk; {rate} more a second; the node has {resident} MiB\n"
     );
@@ -185,8 +185,8 @@ async fn measure(binary: &Path, records: u64, args: &Args) -> Result<(), Failure
     Ok(())
 }
 
-/// Prints a table for each size.
-pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
+/// Runs the benchmark and prints a table for each size.
+pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
     for records in &args.records {
         measure(binary, *records, args).await?;
     }

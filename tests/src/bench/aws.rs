@@ -1,4 +1,5 @@
-//! `GetUser` through the door for clients of AWS: TLS, HTTP/1.1, signature, authorization, answer in XML.
+//! Benchmarks `GetUser` on the AWS endpoint, including TLS, HTTP/1.1, signature verification,
+//! authorization and XML encoding.
 
 use std::{
     path::Path,
@@ -14,7 +15,7 @@ use aws_sigv4::{
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
 use tidegate_client::Credentials;
 use tidegate_proto::iam::v1::{CreateUserRequest, iam_service_client::IamServiceClient};
-use tidegate_tests::{Cluster, Failure};
+use tidegate_tests::{BoxError, Cluster};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -22,25 +23,25 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use crate::figures::{Round, load, millis, spread};
+use crate::stats::{Round, load, millis, min_median_max};
 
-/// What to measure.
+/// Options for the AWS endpoint benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Rounds of each.
+    /// Number of rounds
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Seconds of a round.
+    /// Seconds per round
     #[arg(long, default_value_t = 2)]
     seconds: u64,
 }
 
-/// Clients at once: one for the time of a call, and as many as keep two processors busy.
+/// Concurrency levels: one client for latency, and enough to saturate two CPUs.
 const CLIENTS: [usize; 2] = [1, 32];
 const BODY: &str = "Action=GetUser&Version=2010-05-08&UserName=ada";
 
-/// A request as it goes over the wire, signed by the published signer. Good for fifteen minutes.
-fn request(address: &str, credentials: &Credentials) -> Result<Vec<u8>, Failure> {
+/// Returns a raw HTTP request signed with `aws-sigv4`. It is valid for 15 minutes.
+fn request(address: &str, credentials: &Credentials) -> Result<Vec<u8>, BoxError> {
     let (id, secret) = (&credentials.access_key_id, &credentials.secret_access_key);
     let identity = AwsCredentials::new(id, secret, None, None, "bench").into();
     let params = v4::SigningParams::builder()
@@ -51,8 +52,8 @@ fn request(address: &str, credentials: &Credentials) -> Result<Vec<u8>, Failure>
         .settings(SigningSettings::default())
         .build()?
         .into();
-    let kind = "application/x-www-form-urlencoded; charset=utf-8";
-    let headers = [("host", address), ("content-type", kind)];
+    let content_type = "application/x-www-form-urlencoded; charset=utf-8";
+    let headers = [("host", address), ("content-type", content_type)];
     let body = SignableBody::Bytes(BODY.as_bytes());
     let url = format!("https://{address}/");
     let signable = SignableRequest::new("POST", url, headers.into_iter(), body)?;
@@ -65,16 +66,16 @@ fn request(address: &str, credentials: &Credentials) -> Result<Vec<u8>, Failure>
     Ok(head.into_bytes())
 }
 
-/// A connection that is kept.
+/// A persistent connection.
 struct Connection {
     stream: TlsStream<TcpStream>,
     buffer: Vec<u8>,
 }
 
 impl Connection {
-    async fn open(address: &str, authority: &str) -> Result<Self, Failure> {
+    async fn open(address: &str, ca_pem: &str) -> Result<Self, BoxError> {
         let mut roots = rustls::RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(authority.as_bytes()) {
+        for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
             roots.add(certificate?)?;
         }
         let config =
@@ -86,8 +87,8 @@ impl Connection {
         Ok(Self { stream, buffer: Vec::new() })
     }
 
-    /// Sends a request and reads the whole answer, which must be one that went well.
-    async fn call(&mut self, request: &[u8]) -> Result<(), Failure> {
+    /// Sends a request and reads the full response, which must be successful.
+    async fn call(&mut self, request: &[u8]) -> Result<(), BoxError> {
         self.stream.write_all(request).await?;
         self.buffer.clear();
         loop {
@@ -115,11 +116,11 @@ async fn round(
     seconds: u64,
     cluster: &Cluster,
     request: &Arc<Vec<u8>>,
-) -> Result<Round, Failure> {
-    let (address, authority) = (cluster.aws_address(1)?, cluster.authority()?);
+) -> Result<Round, BoxError> {
+    let (address, ca_pem) = (cluster.aws_address(1)?, cluster.ca_pem()?);
     let mut connections = Vec::new();
     for _ in 0..clients {
-        let connection = Connection::open(&address, &authority).await?;
+        let connection = Connection::open(&address, &ca_pem).await?;
         connections.push(Arc::new(Mutex::new(connection)));
     }
     load(clients, Duration::from_secs(seconds), 1, |task| {
@@ -132,11 +133,11 @@ async fn round(
     .await
 }
 
-/// Runs the rounds and prints a table.
-pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::lay_out(binary, folder.path())?;
-    cluster.keep(&[1])?;
+/// Runs the benchmark and prints a table.
+pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
+    let dir = tempfile::tempdir()?;
+    let mut cluster = Cluster::create(binary, dir.path())?;
+    cluster.retain_nodes(&[1])?;
     cluster.start(1)?;
     let operator = cluster.client(1).await?;
     let message = CreateUserRequest {
@@ -153,13 +154,13 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
         for _ in 0..args.rounds {
             rounds.push(round(clients, args.seconds, &cluster, &request).await?);
         }
-        let (least, median, most) = spread(rounds.iter().map(|r| r.rate));
-        let time = |of: fn(&Round) -> Duration| {
-            let (_, median, _) = spread(rounds.iter().map(|r| of(r).as_secs_f64()));
+        let (min, median, max) = min_median_max(rounds.iter().map(|r| r.rate));
+        let time = |metric: fn(&Round) -> Duration| {
+            let (_, median, _) = min_median_max(rounds.iter().map(|r| metric(r).as_secs_f64()));
             millis(Duration::from_secs_f64(median))
         };
         let (p50, p99) = (time(|r| r.p50), time(|r| r.p99));
-        println!("| {clients} | {median:.0} ({least:.0} to {most:.0}) | {p50} | {p99} |");
+        println!("| {clients} | {median:.0} ({min:.0} to {max:.0}) | {p50} | {p99} |");
     }
     Ok(())
 }

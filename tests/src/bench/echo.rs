@@ -1,4 +1,5 @@
-//! A bare tonic service that gives the same answer to everyone: the ceiling for a decision service of the same messages.
+//! A bare tonic service that returns fixed responses. It sets the upper bound for a decision
+//! service with the same messages.
 
 use std::{fs, path::PathBuf, pin::Pin};
 
@@ -10,26 +11,26 @@ use tidegate_proto::decision::v1::{
     BatchAuthorizeRequest, BatchAuthorizeResponse, ExplainRequest, ExplainResponse,
     decision_service_server::{DecisionService, DecisionServiceServer},
 };
-use tidegate_tests::Failure;
+use tidegate_tests::BoxError;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{
     Request, Response, Status, Streaming,
     transport::{Identity, Server, ServerTlsConfig},
 };
 
-/// What the echo is told.
+/// Options for the echo server.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Settings of a node, for its certificate.
+    /// Node configuration file to take the TLS certificate from
     #[arg(long)]
     config: PathBuf,
-    /// Folder with the answers to give.
+    /// Directory that contains the responses to return
     #[arg(long)]
     answers: PathBuf,
 }
 
 struct Echo {
-    one: AuthorizeResponse,
+    unary: AuthorizeResponse,
     batch: BatchAuthorizeResponse,
 }
 
@@ -39,7 +40,7 @@ impl DecisionService for Echo {
         &self,
         _: Request<AuthorizeRequest>,
     ) -> Result<Response<AuthorizeResponse>, Status> {
-        Ok(Response::new(self.one.clone()))
+        Ok(Response::new(self.unary.clone()))
     }
 
     async fn batch_authorize(
@@ -56,15 +57,15 @@ impl DecisionService for Echo {
         &self,
         request: Request<Streaming<AuthorizeStreamRequest>>,
     ) -> Result<Response<Self::AuthorizeStreamStream>, Status> {
-        let one = self.one.clone();
-        let answers = request.into_inner().map(move |question| {
-            question.map(|q| AuthorizeStreamResponse {
+        let unary = self.unary.clone();
+        let responses = request.into_inner().map(move |request| {
+            request.map(|q| AuthorizeStreamResponse {
                 correlation_id: q.correlation_id,
-                answer: one.answer.clone(),
-                evidence: one.evidence.clone(),
+                answer: unary.answer.clone(),
+                evidence: unary.evidence.clone(),
             })
         });
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn explain(
@@ -75,13 +76,13 @@ impl DecisionService for Echo {
     }
 }
 
-/// Serves until it is killed. Prints its address.
-pub(crate) async fn run(args: Args) -> Result<(), Failure> {
+/// Prints the listen address and serves until killed.
+pub(crate) async fn run(args: Args) -> Result<(), BoxError> {
     let config = NodeConfig::from_toml(&fs::read_to_string(&args.config)?)?;
     let identity =
         Identity::from_pem(fs::read(&config.tls.certificate)?, fs::read(&config.tls.key)?);
     let echo = Echo {
-        one: AuthorizeResponse::decode(fs::read(args.answers.join("one"))?.as_slice())?,
+        unary: AuthorizeResponse::decode(fs::read(args.answers.join("one"))?.as_slice())?,
         batch: BatchAuthorizeResponse::decode(fs::read(args.answers.join("batch"))?.as_slice())?,
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;

@@ -1,4 +1,4 @@
-//! Three nodes of etcd on this machine, and puts to their leader over gRPC.
+//! A local three-node etcd cluster and a minimal gRPC client for it.
 
 use std::{
     net::TcpListener,
@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use tidegate_tests::Failure;
+use tidegate_tests::BoxError;
 use tonic::{
     client::Grpc,
     codegen::http::uri::PathAndQuery,
@@ -24,16 +24,16 @@ pub(crate) struct Put {
     pub(crate) value: Vec<u8>,
 }
 
-/// `etcdserverpb.ResponseHeader`, as far as it is needed.
+/// The required fields of `etcdserverpb.ResponseHeader`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Header {
     #[prost(uint64, tag = "2")]
     member: u64,
 }
 
-/// `etcdserverpb.PutResponse` and `StatusResponse`, as far as they are needed.
+/// The required fields of `etcdserverpb.PutResponse` and `StatusResponse`.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Answer {
+struct EtcdResponse {
     #[prost(message, optional, tag = "1")]
     header: Option<Header>,
     #[prost(uint64, tag = "4")]
@@ -42,9 +42,9 @@ struct Answer {
 
 /// `etcdserverpb.StatusRequest`.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Nothing {}
+struct StatusRequest {}
 
-/// Three processes, three data folders. They end with the value.
+/// Three etcd processes, which are killed on drop.
 pub(crate) struct Etcd {
     processes: Vec<Child>,
     addresses: Vec<String>,
@@ -59,19 +59,23 @@ impl Drop for Etcd {
     }
 }
 
-fn free_ports(count: usize) -> Result<Vec<u16>, Failure> {
-    let held =
+fn free_ports(count: usize) -> Result<Vec<u16>, BoxError> {
+    let listeners =
         (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
-    held.iter().map(|l| Ok(l.local_addr()?.port())).collect()
+    listeners.iter().map(|l| Ok(l.local_addr()?.port())).collect()
 }
 
-async fn ask<M>(channel: &Channel, path: &'static str, message: M) -> Result<Answer, Failure>
+async fn call<M>(
+    channel: &Channel,
+    path: &'static str,
+    message: M,
+) -> Result<EtcdResponse, BoxError>
 where
     M: prost::Message + Send + Sync + 'static,
 {
     let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await?;
-    let codec = ProstCodec::<M, Answer>::default();
+    let codec = ProstCodec::<M, EtcdResponse>::default();
     Ok(grpc
         .unary(tonic::Request::new(message), PathAndQuery::from_static(path), codec)
         .await?
@@ -79,36 +83,34 @@ where
 }
 
 /// Puts one value.
-pub(crate) async fn put(channel: &Channel, message: Put) -> Result<(), Failure> {
-    let answer = ask(channel, "/etcdserverpb.KV/Put", message).await?;
-    answer.header.map(drop).ok_or_else(|| "the put was not answered".into())
+pub(crate) async fn put(channel: &Channel, message: Put) -> Result<(), BoxError> {
+    let response = call(channel, "/etcdserverpb.KV/Put", message).await?;
+    response.header.map(drop).ok_or_else(|| "the put was not answered".into())
 }
 
 impl Etcd {
-    /// Starts three nodes with their data below `folder`.
-    pub(crate) fn start(folder: &Path) -> Result<Self, Failure> {
+    /// Starts three nodes with their data under `dir`.
+    pub(crate) fn start(dir: &Path) -> Result<Self, BoxError> {
         let ports = free_ports(6)?;
         let pairs: Vec<(u16, u16)> =
             ports.chunks(2).filter_map(|c| Some((*c.first()?, *c.last()?))).collect();
-        let everyone: Vec<String> = pairs
+        let initial_cluster: Vec<String> = pairs
             .iter()
             .enumerate()
             .map(|(n, (_, peer))| format!("e{n}=http://127.0.0.1:{peer}"))
             .collect();
-        let everyone = everyone.join(",");
+        let initial_cluster = initial_cluster.join(",");
         let mut etcd = Self { processes: Vec::new(), addresses: Vec::new() };
         for (n, (client, peer)) in pairs.iter().enumerate() {
             let (client, peer) =
                 (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
             let mut command = Command::new("etcd");
-            command
-                .args(["--name", &format!("e{n}"), "--data-dir"])
-                .arg(folder.join(format!("e{n}")));
+            command.args(["--name", &format!("e{n}"), "--data-dir"]).arg(dir.join(format!("e{n}")));
             command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
             command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
             command.args([
                 "--initial-cluster",
-                &everyone,
+                &initial_cluster,
                 "--logger",
                 "zap",
                 "--log-level",
@@ -124,15 +126,15 @@ impl Etcd {
         Ok(etcd)
     }
 
-    /// A connection to the leader. Waits until there is one.
-    pub(crate) async fn leader(&self) -> Result<Channel, Failure> {
+    /// Waits for a leader and returns a connection to it.
+    pub(crate) async fn leader(&self) -> Result<Channel, BoxError> {
         for _ in 0..600 {
             for address in &self.addresses {
                 let Ok(channel) = Endpoint::from_shared(address.clone())?.connect().await else {
                     continue;
                 };
                 let Ok(status) =
-                    ask(&channel, "/etcdserverpb.Maintenance/Status", Nothing {}).await
+                    call(&channel, "/etcdserverpb.Maintenance/Status", StatusRequest {}).await
                 else {
                     continue;
                 };

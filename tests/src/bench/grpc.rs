@@ -1,4 +1,5 @@
-//! Decisions over gRPC beside a bare echo: same TLS, same metadata, messages of the same size, each server in its own process.
+//! Compares gRPC authorization with a bare echo server. Both run in their own process and use the
+//! same TLS, metadata and message sizes.
 
 use std::{
     fs,
@@ -21,22 +22,22 @@ use tidegate_proto::{
         iam_service_client::IamServiceClient,
     },
 };
-use tidegate_tests::{Cluster, Failure};
+use tidegate_tests::{BoxError, Cluster};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, metadata::MetadataMap};
 
-use crate::figures::{Round, compare, load, percentile};
+use crate::stats::{Round, compare, load, percentile};
 
-/// What to measure.
+/// Options for the gRPC benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Rounds of each, in turns.
+    /// Number of alternating rounds per server
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Seconds of a round.
+    /// Seconds per round
     #[arg(long, default_value_t = 3)]
     seconds: u64,
-    /// Only `unary`, `batch` or `stream`.
+    /// Run only `unary`, `batch` or `stream`
     #[arg(long, default_value = "")]
     only: String,
 }
@@ -46,7 +47,7 @@ const UNARY_IN_FLIGHT: usize = 64;
 const BATCHES_IN_FLIGHT: usize = 4;
 const BATCH: usize = 100;
 const STREAM_WINDOW: usize = 32;
-/// Policies of the caller; each decision looks at all of them.
+/// The caller's policies. Every decision evaluates all of them.
 const POLICIES: [&str; 4] = [
     "AmazonS3ReadOnlyAccess",
     "AmazonSQSReadOnlyAccess",
@@ -54,7 +55,7 @@ const POLICIES: [&str; 4] = [
     "AmazonEC2ReadOnlyAccess",
 ];
 
-/// A process that ends with the value.
+/// A child process that is killed on drop.
 struct Guard(Child);
 
 impl Drop for Guard {
@@ -64,8 +65,8 @@ impl Drop for Guard {
     }
 }
 
-/// A user who may ask for decisions and read S3, with a key.
-async fn asker(operator: &Client) -> Result<Credentials, Failure> {
+/// Creates a user that can call `Authorize` and read S3, and returns its credentials.
+async fn create_caller(operator: &Client) -> Result<Credentials, BoxError> {
     let mut iam = IamServiceClient::new(operator.channel());
     let path = |method: &str| format!("/tidegate.iam.v1.IamService/{method}");
     let user_name = "asker".to_owned();
@@ -94,11 +95,11 @@ async fn asker(operator: &Client) -> Result<Credentials, Failure> {
     };
     iam.put_user_policy(operator.sign(&path("PutUserPolicy"), message)?).await?;
     let message = CreateAccessKeyRequest { user_name, request_id: id("key"), validate_only: false };
-    let made = iam
+    let created = iam
         .create_access_key(operator.sign(&path("CreateAccessKey"), message)?)
         .await?
         .into_inner();
-    let key = made.access_key.ok_or("no key was made")?;
+    let key = created.access_key.ok_or("no key was made")?;
     Ok(Credentials {
         access_key_id: key.access_key.unwrap_or_default().access_key_id,
         secret_access_key: key.secret_access_key,
@@ -106,7 +107,7 @@ async fn asker(operator: &Client) -> Result<Credentials, Failure> {
     })
 }
 
-fn question(n: usize) -> Question {
+fn sample_request(n: usize) -> Question {
     Question {
         action: "s3:GetObject".to_owned(),
         resource: format!("arn:aws:s3:::photos/2026/{n:04}.jpg"),
@@ -114,14 +115,14 @@ fn question(n: usize) -> Question {
     }
 }
 
-/// A message with the metadata that signs it; used again by every call.
+/// A message and its signature metadata, reused for every call.
 struct Prepared<M> {
     message: M,
     metadata: MetadataMap,
 }
 
 impl<M: Message + Clone> Prepared<M> {
-    fn new(client: &Client, method: &str, message: M) -> Result<Self, Failure> {
+    fn new(client: &Client, method: &str, message: M) -> Result<Self, BoxError> {
         let path = format!("/tidegate.decision.v1.DecisionService/{method}");
         let metadata = client.sign(&path, message.clone())?.metadata().clone();
         Ok(Self { message, metadata })
@@ -134,22 +135,22 @@ impl<M: Message + Clone> Prepared<M> {
     }
 }
 
-/// One of the two servers, and calls that are signed for it.
-struct Side {
+/// Connections to one of the two servers, and a signer for it.
+struct Server {
     clients: Vec<DecisionServiceClient<tonic::transport::Channel>>,
     signer: Client,
 }
 
-impl Side {
+impl Server {
     async fn connect(
         address: &str,
-        authority: &str,
+        ca_pem: &str,
         credentials: &Credentials,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, BoxError> {
         let (mut clients, mut signer) = (Vec::new(), None);
         for _ in 0..CONNECTIONS {
             let client =
-                Client::connect(&[address.to_owned()], authority, credentials.clone()).await?;
+                Client::connect(&[address.to_owned()], ca_pem, credentials.clone()).await?;
             clients.push(DecisionServiceClient::new(client.channel()));
             signer = Some(client);
         }
@@ -159,30 +160,30 @@ impl Side {
     fn client(
         &self,
         task: usize,
-    ) -> Result<DecisionServiceClient<tonic::transport::Channel>, Failure> {
+    ) -> Result<DecisionServiceClient<tonic::transport::Channel>, BoxError> {
         Ok(self.clients.get(task % CONNECTIONS).ok_or("no connection")?.clone())
     }
 
-    async fn unary(&self, time: Duration) -> Result<Round, Failure> {
+    async fn unary(&self, time: Duration) -> Result<Round, BoxError> {
         let prepare = |n| {
             Prepared::new(
                 &self.signer,
                 "Authorize",
-                AuthorizeRequest { question: Some(question(n)), consistency: None },
+                AuthorizeRequest { question: Some(sample_request(n)), consistency: None },
             )
         };
         let calls = (0..UNARY_IN_FLIGHT)
             .map(|n| Ok((self.client(n)?, Arc::new(prepare(n)?))))
-            .collect::<Result<Vec<_>, Failure>>()?;
+            .collect::<Result<Vec<_>, BoxError>>()?;
         load(UNARY_IN_FLIGHT, time, 1, |task| {
             let calls = calls.get(task).cloned();
             move || {
                 let calls = calls.clone();
                 async move {
                     let (mut client, call) = calls.ok_or("no call")?;
-                    let answer = client.authorize(call.request()).await?.into_inner();
-                    allowed(
-                        answer.answer.as_ref().map(tidegate_proto::decision::v1::Answer::effect),
+                    let response = client.authorize(call.request()).await?.into_inner();
+                    expect_allow(
+                        response.answer.as_ref().map(tidegate_proto::decision::v1::Answer::effect),
                     )
                 }
             }
@@ -190,9 +191,9 @@ impl Side {
         .await
     }
 
-    async fn batch(&self, time: Duration) -> Result<Round, Failure> {
+    async fn batch(&self, time: Duration) -> Result<Round, BoxError> {
         let message = BatchAuthorizeRequest {
-            questions: (0..BATCH).map(question).collect(),
+            questions: (0..BATCH).map(sample_request).collect(),
             consistency: None,
         };
         let call = Arc::new(Prepared::new(&self.signer, "BatchAuthorize", message)?);
@@ -203,70 +204,70 @@ impl Side {
             move || {
                 let (client, call) = (client.clone(), Arc::clone(&call));
                 async move {
-                    let answers = client
+                    let decisions = client
                         .ok_or("no client")?
                         .batch_authorize(call.request())
                         .await?
                         .into_inner()
                         .answers;
-                    if answers.len() != BATCH {
+                    if decisions.len() != BATCH {
                         return Err("the batch is not whole".into());
                     }
-                    allowed(answers.last().map(tidegate_proto::decision::v1::Answer::effect))
+                    expect_allow(decisions.last().map(tidegate_proto::decision::v1::Answer::effect))
                 }
             }
         })
         .await
     }
 
-    /// One stream a connection, with a window of questions on their way.
-    async fn stream(&self, time: Duration) -> Result<Round, Failure> {
+    /// Runs one stream per connection, each with a fixed number of requests in flight.
+    async fn stream(&self, time: Duration) -> Result<Round, BoxError> {
         let start = Instant::now();
         let mut running = Vec::new();
         for n in 0..CONNECTIONS {
-            let (questions, waiting) = tokio::sync::mpsc::channel(STREAM_WINDOW);
+            let (sender, receiver) = tokio::sync::mpsc::channel(STREAM_WINDOW);
             let path = "/tidegate.decision.v1.DecisionService/AuthorizeStream";
-            let request = self.signer.sign_stream(path, ReceiverStream::new(waiting))?;
+            let request = self.signer.sign_stream(path, ReceiverStream::new(receiver))?;
             let mut client = self.client(n)?;
             running.push(tokio::spawn(async move {
-                let ask = |id: u64| AuthorizeStreamRequest {
+                let make_request = |id: u64| AuthorizeStreamRequest {
                     correlation_id: id,
-                    question: Some(question(usize::try_from(id % 64).unwrap_or(0))),
+                    question: Some(sample_request(usize::try_from(id % 64).unwrap_or(0))),
                     ..AuthorizeStreamRequest::default()
                 };
                 for id in 0..u64::try_from(STREAM_WINDOW)? {
-                    questions.send(ask(id)).await?;
+                    sender.send(make_request(id)).await?;
                 }
                 let mut sent: Vec<Instant> = vec![Instant::now(); STREAM_WINDOW];
-                let mut answers = client.authorize_stream(request).await?.into_inner();
-                let mut took = Vec::new();
+                let mut responses = client.authorize_stream(request).await?.into_inner();
+                let mut latencies = Vec::new();
                 while start.elapsed() < time {
-                    let answer = answers.message().await?.ok_or("the stream ended")?;
-                    allowed(
-                        answer.answer.as_ref().map(tidegate_proto::decision::v1::Answer::effect),
+                    let response = responses.message().await?.ok_or("the stream ended")?;
+                    expect_allow(
+                        response.answer.as_ref().map(tidegate_proto::decision::v1::Answer::effect),
                     )?;
-                    let next = answer.correlation_id + u64::try_from(STREAM_WINDOW)?;
+                    let next = response.correlation_id + u64::try_from(STREAM_WINDOW)?;
                     if let Some(sent) = sent.get_mut(usize::try_from(next)? % STREAM_WINDOW) {
-                        took.push(sent.elapsed());
+                        latencies.push(sent.elapsed());
                         *sent = Instant::now();
                     }
-                    questions.send(ask(next)).await?;
+                    sender.send(make_request(next)).await?;
                 }
-                Ok::<_, Failure>(took)
+                Ok::<_, BoxError>(latencies)
             }));
         }
-        let mut took = Vec::new();
+        let mut latencies = Vec::new();
         for task in running {
-            took.extend(task.await??);
+            latencies.extend(task.await??);
         }
         let elapsed = start.elapsed();
-        took.sort();
-        let rate = f64::from(u32::try_from(took.len())?) / elapsed.as_secs_f64();
-        Ok(Round { rate, p50: percentile(&took, 0.5), p99: percentile(&took, 0.99) })
+        latencies.sort();
+        let rate = f64::from(u32::try_from(latencies.len())?) / elapsed.as_secs_f64();
+        Ok(Round { rate, p50: percentile(&latencies, 0.5), p99: percentile(&latencies, 0.99) })
     }
 }
 
-fn allowed(effect: Option<Effect>) -> Result<(), Failure> {
+fn expect_allow(effect: Option<Effect>) -> Result<(), BoxError> {
     if effect == Some(Effect::Allow) {
         Ok(())
     } else {
@@ -274,72 +275,74 @@ fn allowed(effect: Option<Effect>) -> Result<(), Failure> {
     }
 }
 
-/// Starts the echo with the answers that the node gave.
-async fn echo(node: &Side, cluster: &Cluster, folder: &Path) -> Result<(Guard, String), Failure> {
+/// Starts the echo server with responses captured from the real node.
+async fn echo(node: &Server, cluster: &Cluster, dir: &Path) -> Result<(Guard, String), BoxError> {
     let one = Prepared::new(
         &node.signer,
         "Authorize",
-        AuthorizeRequest { question: Some(question(0)), consistency: None },
+        AuthorizeRequest { question: Some(sample_request(0)), consistency: None },
     )?;
-    let message =
-        BatchAuthorizeRequest { questions: (0..BATCH).map(question).collect(), consistency: None };
+    let message = BatchAuthorizeRequest {
+        questions: (0..BATCH).map(sample_request).collect(),
+        consistency: None,
+    };
     let batch = Prepared::new(&node.signer, "BatchAuthorize", message)?;
     let mut client = node.client(0)?;
-    let (asked, given) =
+    let (request_len, response) =
         (one.message.encoded_len(), client.authorize(one.request()).await?.into_inner());
     println!(
-        "request {asked} bytes, answer {} bytes, {} metadata entries\n",
-        given.encoded_len(),
+        "request {request_len} bytes, answer {} bytes, {} metadata entries\n",
+        response.encoded_len(),
         one.metadata.len()
     );
-    fs::write(folder.join("one"), given.encode_to_vec())?;
+    fs::write(dir.join("one"), response.encode_to_vec())?;
     fs::write(
-        folder.join("batch"),
+        dir.join("batch"),
         client.batch_authorize(batch.request()).await?.into_inner().encode_to_vec(),
     )?;
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["echo", "--config"]).arg(cluster.settings(1)).arg("--answers").arg(folder);
+    command.args(["echo", "--config"]).arg(cluster.config_path(1)).arg("--answers").arg(dir);
     let mut child = command.stdout(Stdio::piped()).spawn()?;
     let mut line = String::new();
     BufReader::new(child.stdout.take().ok_or("no output")?).read_line(&mut line)?;
     Ok((Guard(child), line.trim().to_owned()))
 }
 
-/// Measures both in turns and prints a table.
-pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::lay_out(binary, folder.path())?;
-    cluster.keep(&[1])?;
+/// Measures both servers in alternating rounds and prints a table.
+pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
+    let dir = tempfile::tempdir()?;
+    let mut cluster = Cluster::create(binary, dir.path())?;
+    cluster.retain_nodes(&[1])?;
     cluster.start(1)?;
-    let credentials = asker(&cluster.client(1).await?).await?;
-    let authority = cluster.authority()?;
-    let ours = Side::connect(&cluster.address(1)?, &authority, &credentials).await?;
-    let (_echo, address) = echo(&ours, &cluster, folder.path()).await?;
-    let theirs = Side::connect(&address, &authority, &credentials).await?;
+    let credentials = create_caller(&cluster.client(1).await?).await?;
+    let ca_pem = cluster.ca_pem()?;
+    let ours = Server::connect(&cluster.address(1)?, &ca_pem, &credentials).await?;
+    let (_echo, address) = echo(&ours, &cluster, dir.path()).await?;
+    let theirs = Server::connect(&address, &ca_pem, &credentials).await?;
     let time = Duration::from_secs(args.seconds);
     println!(
         "| decisions a second | Tidegate | bare echo | ratio | Tidegate p50 / p99 | echo p50 / p99 |\n|---|---|---|---|---|---|"
     );
-    for what in ["unary", "batch", "stream"] {
-        if !args.only.is_empty() && args.only != what {
+    for mode in ["unary", "batch", "stream"] {
+        if !args.only.is_empty() && args.only != mode {
             continue;
         }
-        let (mut mine, mut echoes) = (Vec::new(), Vec::new());
+        let (mut our_rounds, mut echo_rounds) = (Vec::new(), Vec::new());
         for _ in 0..args.rounds {
-            for (side, rounds) in [(&theirs, &mut echoes), (&ours, &mut mine)] {
-                rounds.push(match what {
+            for (side, rounds) in [(&theirs, &mut echo_rounds), (&ours, &mut our_rounds)] {
+                rounds.push(match mode {
                     "unary" => side.unary(time).await?,
                     "batch" => side.batch(time).await?,
                     _ => side.stream(time).await?,
                 });
             }
         }
-        let name = match what {
+        let name = match mode {
             "unary" => format!("unary, {UNARY_IN_FLIGHT} in flight"),
             "batch" => format!("batches of {BATCH}, {BATCHES_IN_FLIGHT} in flight"),
             _ => format!("{CONNECTIONS} streams, {STREAM_WINDOW} in flight each"),
         };
-        compare(&name, &mine, &echoes);
+        compare(&name, &our_rounds, &echo_rounds);
     }
     Ok(())
 }

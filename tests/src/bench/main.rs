@@ -1,74 +1,77 @@
-//! The benchmarks that need a running cluster: `cargo run --release -p tidegate-tests --bin bench -- <what>`, after
-//! `cargo build --release`. Each prints a table for `docs/reference/performance.md`; peers run in the same run, in turns.
+//! Benchmarks that need a running cluster.
+//!
+//! Run `cargo build --release`, then `cargo run --release -p tidegate-tests --bin bench --
+//! <benchmark>`. Each benchmark prints a table for `docs/reference/performance.md`. Baselines are
+//! measured in the same run, in alternating rounds.
 
 mod audit;
 mod aws;
 mod backup;
 mod echo;
 mod etcd;
-mod figures;
 mod grpc;
 mod memory;
 mod propagation;
+mod stats;
 mod urgent;
 mod writes;
 
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Parser, Subcommand};
-use tidegate_tests::Failure;
+use tidegate_tests::BoxError;
 
-/// Benchmarks beside peers, in one run.
+/// Run Tidegate's cluster benchmarks
 #[derive(Debug, Parser)]
 #[command(name = "bench")]
 struct Cli {
-    /// The tidegate binary; by default the one beside this one.
+    /// Path to the tidegate binary [default: next to this one]
     #[arg(long, global = true)]
     binary: Option<PathBuf>,
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
-    /// Unary, streamed and batched decisions over gRPC beside a bare tonic echo.
+enum Benchmark {
+    /// Compare gRPC authorization with a bare tonic echo server
     Grpc(grpc::Args),
-    /// `GetUser` through the door for clients of AWS, from the request's bytes to the answer's.
+    /// Measure end-to-end `GetUser` latency on the AWS endpoint
     Aws(aws::Args),
-    /// Durable writes on three nodes beside three nodes of etcd, and the disk's own rate.
+    /// Compare durable writes on three nodes with etcd
     Writes(writes::Args),
-    /// How long changes take to decide elsewhere, beside what is published about it.
+    /// Compare actual and reported propagation times
     Propagation(propagation::Args),
-    /// How long a quarantine takes when the cluster is idle, busy, or has changes to catch up on.
+    /// Measure quarantine latency on an idle, busy or lagging cluster
     Urgent(urgent::Args),
-    /// How large a backup of many users is, and how long it and its restore take.
+    /// Measure backup size and backup and restore times
     Backup(backup::Args),
-    /// Memory and start-up time with many users.
+    /// Measure memory use and startup time with many users
     Memory(memory::Args),
-    /// Searches in a long audit trail beside a short one, while records arrive.
+    /// Measure audit log searches at different log sizes under load
     Audit(audit::Args),
-    /// The echo, in a process of its own.
+    /// Run the echo server (used internally by `grpc`)
     #[command(hide = true)]
     Echo(echo::Args),
 }
 
-async fn run(cli: Cli) -> Result<(), Failure> {
-    let beside = std::env::current_exe()?.with_file_name("tidegate");
-    let binary = cli.binary.unwrap_or(beside);
+async fn run(cli: Cli) -> Result<(), BoxError> {
+    let sibling = std::env::current_exe()?.with_file_name("tidegate");
+    let binary = cli.binary.unwrap_or(sibling);
     match cli.what {
-        What::Grpc(args) => grpc::run(&binary, &args).await,
-        What::Aws(args) => aws::run(&binary, &args).await,
-        What::Writes(args) => writes::run(&binary, &args).await,
-        What::Propagation(args) => propagation::run(&binary, &args).await,
-        What::Urgent(args) => urgent::run(&binary, &args).await,
-        What::Backup(args) => backup::run(&binary, &args).await,
-        What::Memory(args) => memory::run(&binary, &args).await,
-        What::Audit(args) => audit::run(&binary, &args).await,
-        What::Echo(args) => echo::run(args).await,
+        Benchmark::Grpc(args) => grpc::run(&binary, &args).await,
+        Benchmark::Aws(args) => aws::run(&binary, &args).await,
+        Benchmark::Writes(args) => writes::run(&binary, &args).await,
+        Benchmark::Propagation(args) => propagation::run(&binary, &args).await,
+        Benchmark::Urgent(args) => urgent::run(&binary, &args).await,
+        Benchmark::Backup(args) => backup::run(&binary, &args).await,
+        Benchmark::Memory(args) => memory::run(&binary, &args).await,
+        Benchmark::Audit(args) => audit::run(&binary, &args).await,
+        Benchmark::Echo(args) => echo::run(args).await,
     }
 }
 
-/// The same allocator as the product's: the echo must not be slower for want of it.
+/// Use the same allocator as Tidegate, so that the echo baseline is fair.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,4 @@
-//! Memory and start-up time of one node with many users.
+//! Benchmarks the memory use and startup time of one node with many users.
 
 use std::{
     path::Path,
@@ -14,23 +14,23 @@ use tidegate_proto::iam::v1::{
     AttachUserPolicyRequest, CreateAccountRequest, CreateUserRequest,
     account_service_client::AccountServiceClient, iam_service_client::IamServiceClient,
 };
-use tidegate_tests::{Cluster, Failure};
+use tidegate_tests::{BoxError, Cluster};
 
-/// What to measure.
+/// Options for the memory benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Users.
+    /// Number of users
     #[arg(long, default_value_t = 10_000)]
     users: usize,
 }
 
-/// AWS's quota of users in an account.
-const USERS_OF_ACCOUNT: usize = 5_000;
+/// AWS's quota for users per account.
+const USERS_PER_ACCOUNT: usize = 5_000;
 const TASKS: usize = 128;
-/// One user of so many has a managed policy attached.
-const ATTACHED_ONE_OF: usize = 10;
+/// Every nth user has a managed policy attached.
+const ATTACH_EVERY: usize = 10;
 
-async fn account(operator: &Client, n: usize) -> Result<Client, Failure> {
+async fn create_account(operator: &Client, n: usize) -> Result<Client, BoxError> {
     let message = CreateAccountRequest {
         name: format!("account {n}"),
         email: format!("root{n}@example.com"),
@@ -38,9 +38,9 @@ async fn account(operator: &Client, n: usize) -> Result<Client, Failure> {
         ..Default::default()
     };
     let request = operator.sign("/tidegate.iam.v1.AccountService/CreateAccount", message)?;
-    let made =
+    let created =
         AccountServiceClient::new(operator.channel()).create_account(request).await?.into_inner();
-    let key = made.root_access_key.ok_or("no key")?;
+    let key = created.root_access_key.ok_or("no key")?;
     Ok(operator
         .with_credentials(Credentials {
             access_key_id: key.access_key.unwrap_or_default().access_key_id,
@@ -50,7 +50,7 @@ async fn account(operator: &Client, n: usize) -> Result<Client, Failure> {
         .session())
 }
 
-async fn user(root: &Client, n: usize) -> Result<(), Failure> {
+async fn create_user(root: &Client, n: usize) -> Result<(), BoxError> {
     let mut iam = IamServiceClient::new(root.channel());
     let user_name = format!("user{n:07}");
     let message = CreateUserRequest {
@@ -59,7 +59,7 @@ async fn user(root: &Client, n: usize) -> Result<(), Failure> {
         ..Default::default()
     };
     iam.create_user(root.sign("/tidegate.iam.v1.IamService/CreateUser", message)?).await?;
-    if n.is_multiple_of(ATTACHED_ONE_OF) {
+    if n.is_multiple_of(ATTACH_EVERY) {
         let message = AttachUserPolicyRequest {
             user_name,
             policy_arn: "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess".to_owned(),
@@ -72,11 +72,11 @@ async fn user(root: &Client, n: usize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Makes users in as many accounts as they need; some have a policy.
-pub(crate) async fn fill(operator: &Client, users: usize) -> Result<(), Failure> {
+/// Creates `users` users in as many accounts as needed, and attaches a policy to some.
+pub(crate) async fn fill(operator: &Client, users: usize) -> Result<(), BoxError> {
     let mut roots = Vec::new();
-    for n in 0..users.div_ceil(USERS_OF_ACCOUNT) {
-        roots.push(account(operator, n).await?);
+    for n in 0..users.div_ceil(USERS_PER_ACCOUNT) {
+        roots.push(create_account(operator, n).await?);
     }
     let (roots, next) = (Arc::new(roots), Arc::new(AtomicUsize::new(0)));
     let running: Vec<_> = (0..TASKS)
@@ -86,9 +86,9 @@ pub(crate) async fn fill(operator: &Client, users: usize) -> Result<(), Failure>
                 loop {
                     let n = next.fetch_add(1, Ordering::Relaxed);
                     if n >= users {
-                        return Ok::<_, Failure>(());
+                        return Ok::<_, BoxError>(());
                     }
-                    user(roots.get(n / USERS_OF_ACCOUNT).ok_or("no account")?, n).await?;
+                    create_user(roots.get(n / USERS_PER_ACCOUNT).ok_or("no account")?, n).await?;
                 }
             })
         })
@@ -99,24 +99,24 @@ pub(crate) async fn fill(operator: &Client, users: usize) -> Result<(), Failure>
     Ok(())
 }
 
-/// Fills one node, looks at its memory, restarts it, and prints a row.
-pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::lay_out(binary, folder.path())?;
-    cluster.keep(&[1])?;
+/// Populates one node, measures its memory before and after a restart, and prints the results.
+pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
+    let dir = tempfile::tempdir()?;
+    let mut cluster = Cluster::create(binary, dir.path())?;
+    cluster.retain_nodes(&[1])?;
     cluster.start(1)?;
     let operator = cluster.client(1).await?;
-    let empty = cluster.resident(1)?;
+    let empty = cluster.resident_bytes(1)?;
     let start = Instant::now();
     fill(&operator, args.users).await?;
     let filled = start.elapsed();
-    let full = cluster.resident(1)?;
+    let full = cluster.resident_bytes(1)?;
     cluster.kill(1)?;
     let start = Instant::now();
     cluster.start(1)?;
     cluster.client(1).await?;
     let ready = start.elapsed();
-    let restarted = cluster.resident(1)?;
+    let restarted = cluster.resident_bytes(1)?;
     let mib = |bytes: u64| bytes / (1024 * 1024);
     println!(
         "| users | resident, empty | resident, filled | resident, restarted | start to first answer | filled in |\n|---|---|---|---|---|---|"

@@ -1,5 +1,7 @@
-//! How long a change takes until it decides at each node, by one clock, beside what the home publishes about it. Five nodes in this
-//! process, with real gRPC and mutual TLS between them and the link model below.
+//! Compares the actual propagation time of changes with the time that the home region reports.
+//!
+//! Five nodes run in this process so that they share a clock. They use real gRPC and mutual TLS,
+//! with injected latency.
 
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc, time::Duration};
 
@@ -15,49 +17,48 @@ use tidegate_proto::{
         wait_for_propagation_response::Event,
     },
 };
-use tidegate_tests::{Cluster, Failure};
+use tidegate_tests::{BoxError, Cluster};
 
-use crate::figures::percentile;
+use crate::stats::percentile;
 
-/// What to measure.
+/// Options for the propagation benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Changes.
+    /// Number of changes
     #[arg(long, default_value_t = 200)]
     changes: u32,
-    /// One-way delays in milliseconds: home to the second region, second to third, home to the third.
+    /// One-way delays in ms for region pairs 1-2, 2-3 and 1-3
     #[arg(long, value_delimiter = ',', default_value = "40,80,120")]
     delays: Vec<u64>,
 }
 
-/// Regions of the nodes, the home first.
+/// The nodes' regions, starting with the home region.
 pub(crate) const REGIONS: [&str; 3] = ["eu-central-1", "us-east-1", "ap-southeast-2"];
-/// Pairs of regions in the order of the delays.
+/// Region pairs, in the order of the `--delays` values.
 pub(crate) const PAIRS: [(usize, usize); 3] = [(0, 1), (1, 2), (0, 2)];
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Times of one node, one for each change.
+/// One node's propagation times in seconds, one per change.
 #[derive(Default)]
-struct Seen {
+struct NodeTimes {
     region: String,
-    truth: Vec<f64>,
+    actual: Vec<f64>,
     upper: Vec<f64>,
     estimate: Vec<f64>,
-    /// Published upper bounds that were below the truth.
-    below: u32,
+    /// Number of reported upper bounds that were below the actual time.
+    bound_violations: u32,
 }
 
-fn region(n: usize) -> Result<Region, Failure> {
+fn region(n: usize) -> Result<Region, BoxError> {
     Ok(Region::new(REGIONS.get(n).ok_or("no such region")?)?)
 }
 
-/// Starts five nodes in this process, on one clock, with links as slow as that.
-async fn start(cluster: &Cluster, delays: &[u64]) -> Result<Vec<Arc<Node>>, Failure> {
+/// Starts five nodes in this process with a shared clock and the given link delays.
+async fn start(cluster: &Cluster, delays: &[u64]) -> Result<Vec<Arc<Node>>, BoxError> {
     let mut nodes = Vec::new();
-    // One clock for all.
     let platform = Arc::new(TokioPlatform::new());
     for number in 1..=5 {
-        let config = NodeConfig::from_toml(&fs::read_to_string(cluster.settings(number))?)?;
+        let config = NodeConfig::from_toml(&fs::read_to_string(cluster.config_path(number))?)?;
         let node = Node::start(config, Arc::<TokioPlatform>::clone(&platform)).await?;
         for ((a, b), delay) in PAIRS.iter().zip(delays) {
             let link = Link::delayed(Duration::from_millis(*delay));
@@ -72,7 +73,7 @@ async fn start(cluster: &Cluster, delays: &[u64]) -> Result<Vec<Arc<Node>>, Fail
     Ok(nodes)
 }
 
-async fn arrivals(client: &Client, token: String) -> Result<Vec<Arrival>, Failure> {
+async fn arrivals(client: &Client, token: String) -> Result<Vec<Arrival>, BoxError> {
     let message = WaitForPropagationRequest { token, scope: None, timeout: None };
     let request =
         client.sign("/tidegate.propagation.v1.PropagationService/WaitForPropagation", message)?;
@@ -99,13 +100,13 @@ fn seconds(d: Option<&prost_types::Duration>) -> Option<f64> {
     Some(Duration::new(d.seconds.unsigned_abs(), d.nanos.unsigned_abs()).as_secs_f64())
 }
 
-/// One change: when each node's published view covered it, and what the home says of that.
-async fn change(
+/// Makes one change and records when it became visible on each node, along with the reported times.
+async fn measure_change(
     nodes: &[Arc<Node>],
     client: &Client,
     n: u32,
-    seen: &mut BTreeMap<String, Seen>,
-) -> Result<(), Failure> {
+    times: &mut BTreeMap<String, NodeTimes>,
+) -> Result<(), BoxError> {
     let message = PutUserPolicyRequest {
         user_name: "ada".to_owned(),
         policy_name: "p".to_owned(),
@@ -116,10 +117,12 @@ async fn change(
         validate_only: false,
     };
     let request = client.sign("/tidegate.iam.v1.IamService/PutUserPolicy", message)?;
-    let done = IamServiceClient::new(client.channel()).put_user_policy(request).await?.into_inner();
-    let token = done.metadata.ok_or("no token")?.token;
-    // Side by side, so that no later view is taken for the one that brought the change.
-    let watching: Vec<_> = nodes
+    let response =
+        IamServiceClient::new(client.channel()).put_user_policy(request).await?.into_inner();
+    let token = response.metadata.ok_or("no token")?.token;
+    // Watch all nodes concurrently, so that a later view is not mistaken for the first one with the
+    // change.
+    let watchers: Vec<_> = nodes
         .iter()
         .map(|node| {
             let (node, token) = (Arc::clone(node), token.clone());
@@ -127,36 +130,36 @@ async fn change(
         })
         .collect();
     let mut published = BTreeMap::new();
-    for watch in watching {
+    for watch in watchers {
         let (node, at) = watch.await?;
         let at = at?.ok_or_else(|| format!("{node} did not get the change"))?;
         published.insert(node.to_string(), at);
     }
     let first = published.values().min().copied().unwrap_or_default();
-    let truth: BTreeMap<String, f64> = published
+    let actual: BTreeMap<String, f64> = published
         .into_iter()
         .map(|(node, at)| (node, at.saturating_sub(first).as_secs_f64()))
         .collect();
     for arrival in arrivals(client, token).await? {
-        let Some(truth) = truth.get(&arrival.node) else { continue };
+        let Some(actual) = actual.get(&arrival.node) else { continue };
         let (upper, estimate) =
             (seconds(arrival.upper_bound.as_ref()), seconds(arrival.estimate.as_ref()));
-        let seen = seen.entry(arrival.node).or_default();
-        seen.region = arrival.region;
-        seen.truth.push(*truth);
+        let times = times.entry(arrival.node).or_default();
+        times.region = arrival.region;
+        times.actual.push(*actual);
         if let (Some(upper), Some(estimate)) = (upper, estimate) {
-            seen.below += u32::from(upper < *truth);
-            seen.upper.push(upper);
-            seen.estimate.push(estimate);
+            times.bound_violations += u32::from(upper < *actual);
+            times.upper.push(upper);
+            times.estimate.push(estimate);
         }
     }
     Ok(())
 }
 
-/// Measures and prints a table.
-pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
-    let folder = tempfile::tempdir()?;
-    let cluster = Cluster::lay_out(binary, folder.path())?;
+/// Runs the benchmark and prints a table.
+pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
+    let dir = tempfile::tempdir()?;
+    let cluster = Cluster::create(binary, dir.path())?;
     let nodes = start(&cluster, &args.delays).await?;
     let client = cluster.client(1).await?;
     let message = CreateUserRequest {
@@ -166,10 +169,10 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
     };
     let request = client.sign("/tidegate.iam.v1.IamService/CreateUser", message)?;
     IamServiceClient::new(client.channel()).create_user(request).await?;
-    let mut seen = BTreeMap::new();
+    let mut times = BTreeMap::new();
     for n in 0..args.changes {
-        change(&nodes, &client, n, &mut seen).await?;
-        // Not in step with any timer of the nodes.
+        measure_change(&nodes, &client, n, &mut times).await?;
+        // Vary the pause to avoid synchronizing with the nodes' timers.
         tokio::time::sleep(Duration::from_millis(u64::from(n * 37 % 97))).await;
     }
     println!(
@@ -179,27 +182,28 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
     println!(
         "\n| node | region | decides p50 / p99 | upper bound p50 / p99 | estimate p50 | estimate less truth p50 / p99 of its size | upper bound below truth |\n|---|---|---|---|---|---|---|"
     );
-    for (node, s) in &seen {
+    for (node, s) in &times {
         let sorted = |values: &[f64]| {
             let mut values = values.to_vec();
             values.sort_by(f64::total_cmp);
             values
         };
-        let ms = |values: &[f64], share| format!("{:.1}", percentile(values, share) * 1e3);
-        let (truth, upper, estimate) = (sorted(&s.truth), sorted(&s.upper), sorted(&s.estimate));
-        let off = sorted(&s.estimate.iter().zip(&s.truth).map(|(e, t)| e - t).collect::<Vec<_>>());
-        let size = sorted(&off.iter().map(|o| o.abs()).collect::<Vec<_>>());
+        let ms = |values: &[f64], quantile| format!("{:.1}", percentile(values, quantile) * 1e3);
+        let (actual, upper, estimate) = (sorted(&s.actual), sorted(&s.upper), sorted(&s.estimate));
+        let errors =
+            sorted(&s.estimate.iter().zip(&s.actual).map(|(e, t)| e - t).collect::<Vec<_>>());
+        let abs_errors = sorted(&errors.iter().map(|o| o.abs()).collect::<Vec<_>>());
         println!(
             "| {node} | {} | {} / {} | {} / {} | {} | {} / {} | {} of {} |",
             s.region,
-            ms(&truth, 0.5),
-            ms(&truth, 0.99),
+            ms(&actual, 0.5),
+            ms(&actual, 0.99),
             ms(&upper, 0.5),
             ms(&upper, 0.99),
             ms(&estimate, 0.5),
-            ms(&off, 0.5),
-            ms(&size, 0.99),
-            s.below,
+            ms(&errors, 0.5),
+            ms(&abs_errors, 0.99),
+            s.bound_violations,
             s.upper.len()
         );
     }

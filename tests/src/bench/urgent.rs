@@ -1,7 +1,10 @@
-//! How long a quarantine takes until it decides at each node: on an idle cluster, among writes at full speed, and in the moment in which
-//! links heal that held changes back, beside links that held nothing back. Then how long quarantines take that come one behind the other
-//! while nodes fetch what they have missed. Five nodes, each a process of its own, with real gRPC and mutual
-//! TLS between them, real disks and the link model.
+//! Benchmarks how long a quarantine takes to take effect on each node.
+//!
+//! The scenarios are an idle cluster, a cluster under full write load, and links that are unfrozen
+//! with or without a backlog. A second table covers bursts of quarantines while nodes catch up
+//! after a partition.
+//!
+//! Five node processes use real gRPC, mutual TLS and disks, with injected latency.
 
 use std::{
     collections::BTreeMap,
@@ -13,82 +16,82 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tidegate_client::{Client, Receipt};
+use tidegate_client::{Client, QuarantineEvent};
 use tidegate_proto::{
     cluster::v1::{Link, SetLinkRequest},
     decision::v1::{AuthorizeRequest, Question},
     iam::v1::{CreateUserRequest, PutUserPolicyRequest},
     region::v1::{LiftQuarantineRequest, QuarantineRequest, Target, target},
 };
-use tidegate_tests::{Cluster, Failure};
+use tidegate_tests::{BoxError, Cluster};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::{
-    figures::percentile,
     propagation::{PAIRS, REGIONS},
+    stats::percentile,
     writes::document,
 };
 
-/// What to measure.
+/// Options for the quarantine benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Quarantines of each situation, in turns.
+    /// Number of quarantines per scenario
     #[arg(long, default_value_t = 3)]
     rounds: u32,
-    /// Changes that the link holds back, or loses. Each is of a key of its own.
+    /// Number of changes in the backlog, each to a different key
     #[arg(long, default_value_t = 1_000)]
     changes: u64,
-    /// Clients that write.
+    /// Number of concurrent writers
     #[arg(long, default_value_t = 64)]
     writers: usize,
-    /// One-way delays in milliseconds: home to the second region, second to third, home to the third.
+    /// One-way delays in ms for region pairs 1-2, 2-3 and 1-3
     #[arg(long, value_delimiter = ',', default_value = "40,80,120")]
     delays: Vec<u64>,
 }
 
-/// What else is going on while a quarantine is taken.
+/// The state of the cluster when a quarantine is issued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Situation {
-    /// Nothing.
+enum Scenario {
+    /// No other load.
     Idle,
-    /// Clients write as fast as the cluster takes it.
+    /// Clients write at full speed.
     Busy,
-    /// Changes that were held back between the regions set out in the same moment.
+    /// Frozen links release a backlog of changes at the same moment.
     Behind,
-    /// The same as long after the links were frozen, and nothing was held back.
+    /// The control for `Behind`: links are frozen for equally long, with no backlog.
     Frozen,
 }
 
-const SITUATIONS: [Situation; 4] =
-    [Situation::Idle, Situation::Busy, Situation::Behind, Situation::Frozen];
-/// Between two questions to a node: five nodes are asked, and who asks must not be what they are busy with.
-const ASK_EVERY: Duration = Duration::from_millis(5);
-/// How long a quarantine may take.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Nodes of the home region.
+const SCENARIOS: [Scenario; 4] =
+    [Scenario::Idle, Scenario::Busy, Scenario::Behind, Scenario::Frozen];
+/// Interval between polls of a node. Long enough that polling does not dominate the load.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Maximum time to wait for a quarantine.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The nodes in the home region.
 const HOME: [u64; 3] = [1, 2, 3];
-/// Policies of a user that are written: so many fit beside each other.
+/// Number of inline policies per user. This many fit within the size quota.
 const POLICIES: u64 = 7;
-/// Quarantines one behind the other, and from one to the next.
-const BURST: u32 = 30;
-const BURST_EVERY: Duration = Duration::from_millis(50);
+/// Number of quarantines in a burst.
+const BURST_SIZE: u32 = 30;
+const BURST_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Milliseconds until it decided, for each situation and node.
+/// Milliseconds until the quarantine took effect, by scenario and node.
 type Times = BTreeMap<(usize, u64), Vec<f64>>;
 
-async fn make_user(client: &Client, user: &str) -> Result<(), Failure> {
+async fn create_user(client: &Client, user: &str) -> Result<(), BoxError> {
     let message = CreateUserRequest { user_name: user.to_owned(), ..CreateUserRequest::default() };
     client.send(&message).await?;
     Ok(())
 }
 
-/// Users whose policies are written, so that as many changes have keys of their own.
+/// Returns the number of users needed for each of `changes` writes to have its own key.
 fn users(changes: u64) -> u64 {
     changes.div_ceil(POLICIES)
 }
 
-/// Change `n` of the policies of so many users.
-async fn write(client: &Client, users: u64, n: u64) -> Result<String, Failure> {
+/// Performs write `n`, spread over `users` users, and returns its token.
+async fn write(client: &Client, users: u64, n: u64) -> Result<String, BoxError> {
     let message = PutUserPolicyRequest {
         user_name: format!("user{}", n % users),
         policy_name: format!("p{}", n / users % POLICIES),
@@ -98,10 +101,10 @@ async fn write(client: &Client, users: u64, n: u64) -> Result<String, Failure> {
     Ok(client.send(&message).await?.metadata.ok_or("no token")?.token)
 }
 
-/// Writers that go on until they are stopped, or have made so many changes.
+/// Concurrent writers that run until they are stopped or reach a given write count.
 struct Writers {
     stop: Arc<AtomicBool>,
-    tasks: Vec<JoinHandle<Result<(), Failure>>>,
+    tasks: Vec<JoinHandle<Result<(), BoxError>>>,
 }
 
 impl Writers {
@@ -125,7 +128,7 @@ impl Writers {
         Self { stop, tasks }
     }
 
-    async fn finish(self) -> Result<(), Failure> {
+    async fn finish(self) -> Result<(), BoxError> {
         for task in self.tasks {
             task.await??;
         }
@@ -133,27 +136,27 @@ impl Writers {
     }
 }
 
-/// Asks a node about `arn` until it refuses because of a quarantine; gives when it had.
-async fn refused_at(client: Client, arn: String, end: Instant) -> Result<Instant, Failure> {
-    let question = Question {
+/// Polls a node until it denies `arn` because of a quarantine, and returns that time.
+async fn wait_until_denied(client: Client, arn: String, end: Instant) -> Result<Instant, BoxError> {
+    let request = Question {
         principal: arn,
         action: "s3:GetObject".to_owned(),
         resource: "arn:aws:s3:::photos/cat.jpg".to_owned(),
         ..Question::default()
     };
-    let message = AuthorizeRequest { question: Some(question), consistency: None };
+    let message = AuthorizeRequest { question: Some(request), consistency: None };
     while Instant::now() < end {
-        let answer = client.send(&message).await?.answer.unwrap_or_default();
-        if answer.quarantine.is_some() {
+        let decision = client.send(&message).await?.answer.unwrap_or_default();
+        if decision.quarantine.is_some() {
             return Ok(Instant::now());
         }
-        tokio::time::sleep(ASK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err("a node did not hear of the quarantine".into())
 }
 
-/// From one region to another, so many milliseconds one way.
-fn link((from, to): (usize, usize), delay: u64) -> Result<Link, Failure> {
+/// Returns a link between two regions with a one-way delay in milliseconds.
+fn link((from, to): (usize, usize), delay: u64) -> Result<Link, BoxError> {
     let region = |n: usize| REGIONS.get(n).map(|name| (*name).to_owned()).ok_or("no such region");
     let delay = Duration::from_millis(delay);
     Ok(Link {
@@ -169,93 +172,93 @@ struct Bench<'a> {
     clients: BTreeMap<u64, Client>,
     account: String,
     written: Arc<AtomicU64>,
-    /// How long the links were frozen the last time.
+    /// How long the links were last frozen.
     frozen: Duration,
     times: Times,
-    /// Milliseconds until an acknowledgement, for each node, with and without changes that were missed.
+    /// Milliseconds until acknowledgment, keyed by whether changes were missed and by node.
     bursts: BTreeMap<(bool, String), Vec<f64>>,
 }
 
 impl Bench<'_> {
-    fn home(&self) -> Result<&Client, Failure> {
+    fn home(&self) -> Result<&Client, BoxError> {
         Ok(self.clients.get(&1).ok_or("no connection")?)
     }
 
-    /// Sets links at each of these nodes.
-    async fn set(&self, nodes: &[u64], links: &[Link]) -> Result<(), Failure> {
-        let mut setting = JoinSet::new();
+    /// Configures `links` on each of `nodes`.
+    async fn set_links(&self, nodes: &[u64], links: &[Link]) -> Result<(), BoxError> {
+        let mut tasks = JoinSet::new();
         for node in nodes {
             let client = self.clients.get(node).ok_or("no connection")?;
             for link in links {
                 let (client, link) = (client.clone(), link.clone());
-                setting.spawn(async move {
+                tasks.spawn(async move {
                     client.send(&SetLinkRequest { link: Some(link) }).await.map(drop)
                 });
             }
         }
-        while let Some(set) = setting.join_next().await {
+        while let Some(set) = tasks.join_next().await {
             set??;
         }
         Ok(())
     }
 
-    /// Makes all links as slow as was asked for.
-    async fn delay(&self) -> Result<(), Failure> {
+    /// Applies the configured delays to all links.
+    async fn apply_delays(&self) -> Result<(), BoxError> {
         let mut links = Vec::new();
         for (pair, delay) in PAIRS.iter().zip(&self.args.delays) {
             links.extend([link(*pair, *delay)?, link((pair.1, pair.0), *delay)?]);
         }
-        self.set(&[1, 2, 3, 4, 5], &links).await
+        self.set_links(&[1, 2, 3, 4, 5], &links).await
     }
 
-    /// Sets the links that leave the home for another region.
-    async fn set_home(&self, change: impl Fn(&mut Link)) -> Result<(), Failure> {
+    /// Updates the links from the home region to other regions.
+    async fn update_home_links(&self, change: impl Fn(&mut Link)) -> Result<(), BoxError> {
         let mut links = Vec::new();
         for (pair, delay) in PAIRS.iter().zip(&self.args.delays).filter(|(pair, _)| pair.0 == 0) {
             let mut link = link(*pair, *delay)?;
             change(&mut link);
             links.push(link);
         }
-        self.set(&HOME, &links).await
+        self.set_links(&HOME, &links).await
     }
 
-    /// Holds everything back that leaves the home for another region, or lets it go.
-    async fn hold(&self, frozen: bool) -> Result<(), Failure> {
-        self.set_home(|link| link.frozen = frozen).await
+    /// Freezes or unfreezes the links out of the home region.
+    async fn set_frozen(&self, frozen: bool) -> Result<(), BoxError> {
+        self.update_home_links(|link| link.frozen = frozen).await
     }
 
-    /// Loses everything that leaves the home for another region, or no more.
-    async fn break_off(&self, partitioned: bool) -> Result<(), Failure> {
-        self.set_home(|link| link.partitioned = partitioned).await
+    /// Partitions or heals the links out of the home region.
+    async fn set_partitioned(&self, partitioned: bool) -> Result<(), BoxError> {
+        self.update_home_links(|link| link.partitioned = partitioned).await
     }
 
     fn arn(&self, user: &str) -> String {
         format!("arn:aws:iam::{}:user/{user}", self.account)
     }
 
-    /// Takes a quarantine of a user at the home, and writes down when it decides where.
-    async fn quarantine(&mut self, place: usize, user: &str) -> Result<(), Failure> {
+    /// Quarantines a user from the home region and records when it takes effect on each node.
+    async fn quarantine(&mut self, scenario: usize, user: &str) -> Result<(), BoxError> {
         let arn = self.arn(user);
-        let end = Instant::now() + PATIENCE;
-        let watching: Vec<_> = self
+        let end = Instant::now() + TIMEOUT;
+        let watchers: Vec<_> = self
             .clients
             .iter()
             .map(|(number, client)| {
-                (*number, tokio::spawn(refused_at(client.clone(), arn.clone(), end)))
+                (*number, tokio::spawn(wait_until_denied(client.clone(), arn.clone(), end)))
             })
             .collect();
         let home = self.home()?.clone();
-        if matches!(SITUATIONS.get(place), Some(Situation::Behind | Situation::Frozen)) {
-            self.hold(false).await?;
+        if matches!(SCENARIOS.get(scenario), Some(Scenario::Behind | Scenario::Frozen)) {
+            self.set_frozen(false).await?;
         }
-        let began = Instant::now();
-        let mut receipts = home.quarantine(request(&arn), PATIENCE).await?;
-        for (number, watch) in watching {
-            let took = watch.await??.saturating_duration_since(began);
-            self.times.entry((place, number)).or_default().push(took.as_secs_f64() * 1e3);
+        let start = Instant::now();
+        let mut events = home.quarantine(request(&arn), TIMEOUT).await?;
+        for (number, watch) in watchers {
+            let elapsed = watch.await??.saturating_duration_since(start);
+            self.times.entry((scenario, number)).or_default().push(elapsed.as_secs_f64() * 1e3);
         }
-        while let Some(receipt) = receipts.next().await? {
-            if let Receipt::Finished(end) = receipt
+        while let Some(event) = events.next().await? {
+            if let QuarantineEvent::Finished(end) = event
                 && !end.covered
             {
                 return Err(format!("missing at {:?}", end.missing).into());
@@ -264,8 +267,8 @@ impl Bench<'_> {
         Ok(())
     }
 
-    /// Writes as many changes as links are to hold back.
-    async fn write_all(&self) -> Result<(), Failure> {
+    /// Writes the configured number of backlog changes.
+    async fn write_backlog(&self) -> Result<(), BoxError> {
         let end = self.written.load(Ordering::Relaxed) + self.args.changes;
         let writers = Writers::start(self.home()?, self.args, &self.written, end);
         writers.finish().await?;
@@ -273,80 +276,81 @@ impl Bench<'_> {
         Ok(())
     }
 
-    /// Waits until everybody has everything.
-    async fn rest(&self) -> Result<(), Failure> {
+    /// Waits until all nodes have caught up.
+    async fn settle(&self) -> Result<(), BoxError> {
         let home = self.home()?;
         let n = self.written.fetch_add(1, Ordering::Relaxed);
         let token = write(home, users(self.args.changes), n).await?;
-        let seen = home.wait_for_propagation(&token, None, PATIENCE, drop).await?;
-        if !seen.covered {
-            return Err(format!("missing at {:?}", seen.missing).into());
+        let result = home.wait_for_propagation(&token, None, TIMEOUT, drop).await?;
+        if !result.covered {
+            return Err(format!("missing at {:?}", result.missing).into());
         }
         Ok(())
     }
 
-    async fn round(&mut self, place: usize, user: &str) -> Result<(), Failure> {
+    async fn round(&mut self, scenario: usize, user: &str) -> Result<(), BoxError> {
         let home = self.home()?.clone();
-        make_user(&home, user).await?;
-        self.rest().await?;
-        match SITUATIONS.get(place) {
-            Some(Situation::Busy) => {
+        create_user(&home, user).await?;
+        self.settle().await?;
+        match SCENARIOS.get(scenario) {
+            Some(Scenario::Busy) => {
                 let writers = Writers::start(&home, self.args, &self.written, u64::MAX);
                 tokio::time::sleep(Duration::from_secs(2)).await;
-                let took = self.quarantine(place, user).await;
+                let result = self.quarantine(scenario, user).await;
                 writers.stop.store(true, Ordering::Relaxed);
                 writers.finish().await?;
-                took
+                result
             }
-            Some(Situation::Behind) => {
-                self.hold(true).await?;
-                let began = Instant::now();
-                self.write_all().await?;
-                self.frozen = began.elapsed();
-                self.quarantine(place, user).await
+            Some(Scenario::Behind) => {
+                self.set_frozen(true).await?;
+                let start = Instant::now();
+                self.write_backlog().await?;
+                self.frozen = start.elapsed();
+                self.quarantine(scenario, user).await
             }
-            Some(Situation::Frozen) => {
-                self.hold(true).await?;
+            Some(Scenario::Frozen) => {
+                self.set_frozen(true).await?;
                 tokio::time::sleep(self.frozen).await;
-                self.quarantine(place, user).await
+                self.quarantine(scenario, user).await
             }
-            _ => self.quarantine(place, user).await,
+            _ => self.quarantine(scenario, user).await,
         }
     }
 
-    /// Quarantines one behind the other, from the moment in which links heal that lost every change; or with nothing lost.
-    async fn burst(&mut self, round: u32, missed: bool) -> Result<(), Failure> {
+    /// Issues a burst of quarantines. If `missed` is set, the burst starts just as a partition
+    /// heals.
+    async fn burst(&mut self, round: u32, missed: bool) -> Result<(), BoxError> {
         let home = self.home()?.clone();
         let user = |n: u32| format!("burst-{round}-{missed}-{n}");
-        for n in 0..BURST {
-            make_user(&home, &user(n)).await?;
+        for n in 0..BURST_SIZE {
+            create_user(&home, &user(n)).await?;
         }
-        self.rest().await?;
+        self.settle().await?;
         if missed {
-            self.break_off(true).await?;
-            self.write_all().await?;
-            self.break_off(false).await?;
+            self.set_partitioned(true).await?;
+            self.write_backlog().await?;
+            self.set_partitioned(false).await?;
         }
-        let mut taking = JoinSet::new();
-        for n in 0..BURST {
+        let mut tasks = JoinSet::new();
+        for n in 0..BURST_SIZE {
             let (home, arn) = (home.clone(), self.arn(&user(n)));
-            taking.spawn(async move {
-                tokio::time::sleep(BURST_EVERY * n).await;
-                acknowledged(&home, &arn).await
+            tasks.spawn(async move {
+                tokio::time::sleep(BURST_INTERVAL * n).await;
+                time_acknowledgments(&home, &arn).await
             });
         }
-        let mut names = Vec::new();
-        while let Some(taken) = taking.join_next().await {
-            let (name, times) = taken??;
-            names.push(name);
-            for (node, took) in times {
-                self.bursts.entry((missed, node)).or_default().push(took);
+        let mut ids = Vec::new();
+        while let Some(result) = tasks.join_next().await {
+            let (id, times) = result??;
+            ids.push(id);
+            for (node, elapsed) in times {
+                self.bursts.entry((missed, node)).or_default().push(elapsed);
             }
         }
         let lift = LiftQuarantineRequest {
             request_id: format!("lift-{round}-{missed}"),
             account_id: self.account.clone(),
-            quarantine_ids: names,
+            quarantine_ids: ids,
         };
         home.send(&lift).await?;
         Ok(())
@@ -362,40 +366,45 @@ fn request(arn: &str) -> QuarantineRequest {
     }
 }
 
-/// Takes a quarantine: its name, and after how many milliseconds each other node had acknowledged it.
-async fn acknowledged(client: &Client, arn: &str) -> Result<(String, Vec<(String, f64)>), Failure> {
-    let (mut name, mut times) = (String::new(), Vec::new());
-    let mut receipts = client.quarantine(request(arn), PATIENCE).await?;
-    while let Some(receipt) = receipts.next().await? {
-        match receipt {
-            Receipt::Accepted(quarantine) => name = quarantine.quarantine_id,
-            Receipt::Acknowledged(arrived) => {
-                let took = arrived.upper_bound.map(|took| took.as_secs_f64() * 1e3);
-                times.extend(took.map(|took| (arrived.node, took)));
+/// Issues a quarantine. Returns its ID and the milliseconds until each other node acknowledged it.
+async fn time_acknowledgments(
+    client: &Client,
+    arn: &str,
+) -> Result<(String, Vec<(String, f64)>), BoxError> {
+    let (mut id, mut times) = (String::new(), Vec::new());
+    let mut events = client.quarantine(request(arn), TIMEOUT).await?;
+    while let Some(event) = events.next().await? {
+        match event {
+            QuarantineEvent::Accepted(quarantine) => id = quarantine.quarantine_id,
+            QuarantineEvent::Acknowledged(arrival) => {
+                let elapsed = arrival.upper_bound.map(|elapsed| elapsed.as_secs_f64() * 1e3);
+                times.extend(elapsed.map(|elapsed| (arrival.node, elapsed)));
             }
-            Receipt::Finished(end) if end.covered => {}
-            Receipt::Finished(end) => return Err(format!("missing at {:?}", end.missing).into()),
+            QuarantineEvent::Finished(end) if end.covered => {}
+            QuarantineEvent::Finished(end) => {
+                return Err(format!("missing at {:?}", end.missing).into());
+            }
         }
     }
-    Ok((name, times))
+    Ok((id, times))
 }
 
 fn print_bursts(bursts: &BTreeMap<(bool, String), Vec<f64>>, args: &Args) {
     println!(
-        "\n{BURST} quarantines one behind the other, every {} ms; ms from the commit at n1 until it has heard that the node decides, p50 / most\n",
-        BURST_EVERY.as_millis()
+        "\n{BURST_SIZE} quarantines one behind the other, every {} ms; ms from the commit at n1 until it has heard that the node decides, p50 / most\n",
+        BURST_INTERVAL.as_millis()
     );
     println!(
         "| node | idle | from the moment in which links heal that lost {} changes | later | most later |\n|---|---|---|---|---|",
         args.changes
     );
     for node in (2..=5).map(|number| format!("n{number}")) {
-        let of = |missed| {
+        let stats = |missed| {
             let mut all = bursts.get(&(missed, node.clone())).cloned().unwrap_or_default();
             all.sort_by(f64::total_cmp);
             (percentile(&all, 0.5), percentile(&all, 1.0))
         };
-        let (idle, missed) = (of(false), of(true));
+        let (idle, missed) = (stats(false), stats(true));
         println!(
             "| {node} | {:.1} / {:.1} | {:.1} / {:.1} | {:.1} | {:.1} |",
             idle.0,
@@ -418,29 +427,29 @@ fn print(times: &Times, args: &Args) {
         args.writers, args.changes
     );
     for number in 1..=5 {
-        let of = |place| {
-            let mut all = times.get(&(place, number)).cloned().unwrap_or_default();
+        let stats = |scenario| {
+            let mut all = times.get(&(scenario, number)).cloned().unwrap_or_default();
             all.sort_by(f64::total_cmp);
             (percentile(&all, 0.5), percentile(&all, 1.0))
         };
-        let (idle, busy, behind, frozen) = (of(0), of(1), of(2), of(3));
-        let both = |(p50, most): (f64, f64)| format!("{p50:.1} / {most:.1}");
+        let (idle, busy, backlog, frozen) = (stats(0), stats(1), stats(2), stats(3));
+        let both = |(p50, max): (f64, f64)| format!("{p50:.1} / {max:.1}");
         println!(
             "| n{number} | {} | {} | {:.1} | {} | {} | {:.1} |",
             both(idle),
             both(busy),
             busy.0 - idle.0,
             both(frozen),
-            both(behind),
-            behind.0 - frozen.0
+            both(backlog),
+            backlog.0 - frozen.0
         );
     }
 }
 
-/// Measures in turns and prints a table.
-pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
-    let folder = tempfile::tempdir()?;
-    let mut cluster = Cluster::lay_out(binary, folder.path())?;
+/// Runs the scenarios in alternating rounds and prints the tables.
+pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
+    let dir = tempfile::tempdir()?;
+    let mut cluster = Cluster::create(binary, dir.path())?;
     (1..=5).try_for_each(|number| cluster.start(number))?;
     let mut clients = BTreeMap::new();
     for number in 1..=5 {
@@ -449,16 +458,16 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
     let home = clients.get(&1).ok_or("no connection")?;
     let account = home.send(&tidegate_proto::sts::v1::GetCallerIdentityRequest {}).await?.account;
     for n in 0..users(args.changes) {
-        make_user(home, &format!("user{n}")).await?;
+        create_user(home, &format!("user{n}")).await?;
     }
     let (written, times) = (Arc::new(AtomicU64::new(0)), Times::new());
     let frozen = Duration::ZERO;
     let mut bench =
         Bench { args, clients, account, written, frozen, times, bursts: BTreeMap::new() };
-    bench.delay().await?;
+    bench.apply_delays().await?;
     for round in 0..args.rounds {
-        for place in 0..SITUATIONS.len() {
-            bench.round(place, &format!("target-{round}-{place}")).await?;
+        for scenario in 0..SCENARIOS.len() {
+            bench.round(scenario, &format!("target-{round}-{scenario}")).await?;
         }
         for missed in [false, true] {
             bench.burst(round, missed).await?;

@@ -1,5 +1,8 @@
-//! Durable writes on three nodes, ours and etcd's, and what the disk itself can do. Each system: three processes, three data folders on
-//! the same file system, all clients at the leader, values of the same size. Ours come signed, over TLS, and are authorized twice.
+//! Compares durable writes on three Tidegate nodes with three etcd nodes and with the raw disk.
+//!
+//! Both systems run as three processes on the same file system, with all clients connected to the
+//! leader and values of the same size. Tidegate's writes are also signed, sent over TLS and
+//! authorized twice.
 
 use std::{
     fs,
@@ -17,80 +20,81 @@ use tidegate_proto::iam::v1::{
     CreateAccessKeyRequest, CreateUserRequest, PutUserPolicyRequest,
     iam_service_client::IamServiceClient,
 };
-use tidegate_tests::{Cluster, Failure, status};
+use tidegate_tests::{BoxError, Cluster, status};
 use tonic::transport::Channel;
 
 use crate::{
     etcd::{Etcd, Put, put},
-    figures::{Round, compare, load, millis, percentile},
+    stats::{Round, compare, load, millis, percentile},
 };
 
-/// What to measure.
+/// Options for the write benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Rounds of each, in turns.
+    /// Number of alternating rounds per system
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Seconds of a round.
+    /// Seconds per round
     #[arg(long, default_value_t = 3)]
     seconds: u64,
-    /// Numbers of clients.
+    /// Concurrency levels to measure
     #[arg(long, value_delimiter = ',', default_value = "1,64,256")]
     clients: Vec<usize>,
-    /// Where the data goes; the folder for temporary files by default.
+    /// Data directory
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: std::path::PathBuf,
-    /// Without etcd.
+    /// Skip the etcd baseline
     #[arg(long)]
     alone: bool,
-    /// Write as an IAM user with a policy, not as the root user.
+    /// Write as an IAM user instead of the root user
     #[arg(long)]
     user: bool,
 }
 
-/// Users whose policy is written, keys whose value is put.
+/// Number of distinct users (Tidegate) or keys (etcd) written.
 const ENTITIES: usize = 64;
-/// Bytes of a value.
-const VALUE: usize = 256;
-/// Spreads numbers over all 128 bits: an odd factor gives each another one.
+/// Size of each value.
+const VALUE_BYTES: usize = 256;
+/// An odd multiplier, which scatters a counter over 128 bits without collisions.
 const SPREAD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
-/// The disk alone is measured for no longer than this.
+/// Maximum duration of the raw disk measurement.
 const DISK_TIME: Duration = Duration::from_secs(3);
-/// Connections that the clients share.
+/// Number of connections shared by the clients.
 const CONNECTIONS: usize = 8;
 
-/// Appends 1 KiB and waits for the disk, one after the other.
-fn disk(folder: &Path, time: Duration) -> Result<Round, Failure> {
-    let mut file = fs::File::create(folder.join("disk"))?;
-    let (start, mut took) = (Instant::now(), Vec::new());
+/// Measures sequential 1 KiB appends, each followed by `fdatasync`.
+fn measure_disk(dir: &Path, time: Duration) -> Result<Round, BoxError> {
+    let mut file = fs::File::create(dir.join("disk"))?;
+    let (start, mut latencies) = (Instant::now(), Vec::new());
     while start.elapsed() < time {
-        let one = Instant::now();
+        let write_start = Instant::now();
         file.write_all(&[7; 1024])?;
         file.sync_data()?;
-        took.push(one.elapsed());
+        latencies.push(write_start.elapsed());
     }
-    took.sort();
-    let rate = f64::from(u32::try_from(took.len())?) / start.elapsed().as_secs_f64();
-    Ok(Round { rate, p50: percentile(&took, 0.5), p99: percentile(&took, 0.99) })
+    latencies.sort();
+    let rate = f64::from(u32::try_from(latencies.len())?) / start.elapsed().as_secs_f64();
+    Ok(Round { rate, p50: percentile(&latencies, 0.5), p99: percentile(&latencies, 0.99) })
 }
 
-/// A policy of [`VALUE`] bytes that differs with `n`.
+/// Returns a policy of [`VALUE_BYTES`] bytes that is unique to `n`.
 pub(crate) fn document(n: u64) -> String {
     let mut text = format!(
         r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::photos/{n:020}/"#
     );
     let tail = r#"*"}}"#;
-    text.extend(std::iter::repeat_n('x', VALUE.saturating_sub(text.len() + tail.len())));
+    text.extend(std::iter::repeat_n('x', VALUE_BYTES.saturating_sub(text.len() + tail.len())));
     text + tail
 }
 
-/// Connections to the node that leads the operator's group.
-async fn leader(cluster: &Cluster) -> Result<Vec<Client>, Failure> {
+/// Returns connections to the leader of the operator account's Raft group.
+async fn leader(cluster: &Cluster) -> Result<Vec<Client>, BoxError> {
     let first = cluster.client(1).await?;
     for _ in 0..600 {
-        let seen = status(&first).await?;
-        let leading = seen.groups.iter().find(|g| g.group == 1).map(|g| g.leader.clone());
-        if let Some(number) = leading.and_then(|l| l.strip_prefix('n')?.parse().ok()) {
+        let replication = status(&first).await?;
+        let leader_name =
+            replication.groups.iter().find(|g| g.group == 1).map(|g| g.leader.clone());
+        if let Some(number) = leader_name.and_then(|l| l.strip_prefix('n')?.parse().ok()) {
             let mut clients = Vec::new();
             for _ in 0..CONNECTIONS {
                 clients.push(cluster.client(number).await?);
@@ -102,7 +106,7 @@ async fn leader(cluster: &Cluster) -> Result<Vec<Client>, Failure> {
     Err("group 1 has no leader".into())
 }
 
-async fn users(client: &Client) -> Result<(), Failure> {
+async fn create_users(client: &Client) -> Result<(), BoxError> {
     for n in 0..ENTITIES {
         let message = CreateUserRequest {
             user_name: format!("user{n}"),
@@ -115,10 +119,10 @@ async fn users(client: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The same connections for an IAM user who may do everything.
-async fn as_user(clients: Vec<Client>) -> Result<Vec<Client>, Failure> {
+/// Returns the same connections with the credentials of a new administrator user.
+async fn as_user(clients: Vec<Client>) -> Result<Vec<Client>, BoxError> {
     let root = clients.first().ok_or("no connection")?;
-    let (name, id) = ("writer".to_owned(), |what: &str| format!("writer-{what}"));
+    let (name, id) = ("writer".to_owned(), |suffix: &str| format!("writer-{suffix}"));
     let request = CreateUserRequest {
         user_name: name.clone(),
         request_id: id("user"),
@@ -140,8 +144,8 @@ async fn as_user(clients: Vec<Client>) -> Result<Vec<Client>, Failure> {
     let request =
         CreateAccessKeyRequest { user_name: name, request_id: id("key"), validate_only: false };
     let request = root.sign("/tidegate.iam.v1.IamService/CreateAccessKey", request)?;
-    let answer = IamServiceClient::new(root.channel()).create_access_key(request).await?;
-    let key = answer.into_inner().access_key.ok_or("no access key")?;
+    let response = IamServiceClient::new(root.channel()).create_access_key(request).await?;
+    let key = response.into_inner().access_key.ok_or("no access key")?;
     let credentials = Credentials {
         access_key_id: key.access_key.ok_or("no access key")?.access_key_id,
         secret_access_key: key.secret_access_key,
@@ -150,12 +154,12 @@ async fn as_user(clients: Vec<Client>) -> Result<Vec<Client>, Failure> {
     Ok(clients.into_iter().map(|client| client.with_credentials(credentials.clone())).collect())
 }
 
-async fn ours(
+async fn measure_tidegate(
     clients: &[Client],
     tasks: usize,
     time: Duration,
     count: &Arc<AtomicU64>,
-) -> Result<Round, Failure> {
+) -> Result<Round, BoxError> {
     load(tasks, time, 1, |task| {
         let client = clients.get(task % CONNECTIONS).cloned();
         let count = Arc::clone(count);
@@ -167,7 +171,7 @@ async fn ours(
                     user_name: format!("user{}", n % ENTITIES as u64),
                     policy_name: "p".to_owned(),
                     policy_document: document(n),
-                    // As clients draw them: in no order.
+                    // Real clients use random, unordered request IDs.
                     request_id: format!("{:032x}", u128::from(n).wrapping_mul(SPREAD)),
                     validate_only: false,
                 };
@@ -180,12 +184,12 @@ async fn ours(
     .await
 }
 
-async fn theirs(
+async fn measure_etcd(
     channels: &[Channel],
     tasks: usize,
     time: Duration,
     count: &Arc<AtomicU64>,
-) -> Result<Round, Failure> {
+) -> Result<Round, BoxError> {
     load(tasks, time, 1, |task| {
         let channel = channels.get(task % CONNECTIONS).cloned();
         let count = Arc::clone(count);
@@ -202,27 +206,27 @@ async fn theirs(
     .await
 }
 
-/// Measures in turns and prints a table.
-pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
-    let folder = tempfile::tempdir_in(&args.folder)?;
+/// Measures both systems in alternating rounds and prints a table.
+pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
+    let dir = tempfile::tempdir_in(&args.folder)?;
     let time = Duration::from_secs(args.seconds);
-    let raw = disk(folder.path(), time.min(DISK_TIME))?;
+    let raw = measure_disk(dir.path(), time.min(DISK_TIME))?;
     println!(
         "append of 1 KiB and fdatasync, one writer: {:.0} a second, p50 {}\n",
         raw.rate,
         millis(raw.p50)
     );
-    let mut cluster = Cluster::lay_out(binary, &folder.path().join("tidegate"))?;
-    cluster.keep(&[1, 2, 3])?;
+    let mut cluster = Cluster::create(binary, &dir.path().join("tidegate"))?;
+    cluster.retain_nodes(&[1, 2, 3])?;
     for node in 1..=3 {
         cluster.start(node)?;
     }
     let mut clients = leader(&cluster).await?;
-    users(clients.first().ok_or("no connection")?).await?;
+    create_users(clients.first().ok_or("no connection")?).await?;
     if args.user {
         clients = as_user(clients).await?;
     }
-    let etcd = if args.alone { None } else { Some(Etcd::start(folder.path())?) };
+    let etcd = if args.alone { None } else { Some(Etcd::start(dir.path())?) };
     let mut channels = Vec::new();
     if let Some(etcd) = &etcd {
         for _ in 0..CONNECTIONS {
@@ -234,17 +238,17 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
         "| writes a second | Tidegate | etcd | ratio | Tidegate p50 / p99 | etcd p50 / p99 |\n|---|---|---|---|---|---|"
     );
     for tasks in &args.clients {
-        let (mut mine, mut others) = (Vec::new(), Vec::new());
+        let (mut our_rounds, mut etcd_rounds) = (Vec::new(), Vec::new());
         for _ in 0..args.rounds {
             if etcd.is_some() {
-                others.push(theirs(&channels, *tasks, time, &count).await?);
+                etcd_rounds.push(measure_etcd(&channels, *tasks, time, &count).await?);
             }
-            mine.push(ours(&clients, *tasks, time, &count).await?);
+            our_rounds.push(measure_tidegate(&clients, *tasks, time, &count).await?);
         }
         compare(
             &format!("{tasks} clients"),
-            &mine,
-            if others.is_empty() { &mine } else { &others },
+            &our_rounds,
+            if etcd_rounds.is_empty() { &our_rounds } else { &etcd_rounds },
         );
     }
     Ok(())

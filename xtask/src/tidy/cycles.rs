@@ -8,7 +8,7 @@ use std::{
 use super::{
     Source,
     imports::{self, Graph},
-    rust,
+    rust_sources,
 };
 
 /// A set of modules that may import each other.
@@ -36,13 +36,13 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
             "caller",
             "command",
             "federation",
+            "idempotency",
             "key",
             "membership",
             "mfa",
-            "needs",
+            "node_local",
+            "permissions",
             "quota",
-            "region",
-            "requests",
             "resource",
             "secrets",
             "sign_in",
@@ -57,14 +57,14 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         directory: "crates/policy",
-        modules: &["action", "action_test"],
+        modules: &["action", "action_matcher"],
         justification: "an `Action` caches the prefix that action patterns are matched against",
     },
     Exception {
         directory: "crates/policy",
         modules: &[
             "aws",
-            "catalogue",
+            "catalog",
             "condition",
             "context",
             "document",
@@ -90,7 +90,15 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         directory: "crates/service",
-        modules: &["authenticate", "contain", "decide", "federation", "judge", "standing", "sts"],
+        modules: &[
+            "authenticate",
+            "claims",
+            "decide",
+            "federation",
+            "quarantine",
+            "quarantine_status",
+            "sts",
+        ],
         justification: "authentication checks quarantines and federated sessions, while \
             creating either requires an authenticated `Caller`; `Caller` and its checks could \
             move down",
@@ -143,7 +151,7 @@ fn describe(directory: &Path, graph: &Graph, members: &BTreeSet<&str>, cycle: &[
 /// Reports cycles without an exception, and exceptions without a cycle.
 pub(super) fn check(sources: &[Source], exceptions: &[Exception]) -> Vec<String> {
     let files: BTreeMap<&Path, &str> =
-        rust(sources).map(|source| (source.path.as_path(), source.text.as_str())).collect();
+        rust_sources(sources).map(|source| (source.path.as_path(), source.text.as_str())).collect();
     let roots = files.keys().filter(|f| f.ends_with("src/lib.rs") || f.ends_with("src/main.rs"));
     let mut unused: Vec<&Exception> = exceptions.iter().collect();
     let mut errors = Vec::new();

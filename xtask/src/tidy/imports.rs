@@ -18,7 +18,7 @@ use syn::{
 /// For each top-level module, the modules that it imports, each with one file that does so.
 pub(super) type Graph = BTreeMap<String, BTreeMap<String, PathBuf>>;
 
-/// Stands for the last segment of a glob import.
+/// The last segment of a glob import.
 const GLOB: &str = "*";
 
 /// A path as written in the source.
@@ -69,17 +69,17 @@ fn is_test_only(attributes: &[Attribute]) -> bool {
 /// Returns an item's attributes, and its name if other modules can import it.
 fn describe(item: &Item) -> (&[Attribute], Option<&syn::Ident>) {
     let (attributes, visibility, name) = match item {
-        Item::Const(it) => (&it.attrs, &it.vis, &it.ident),
-        Item::Enum(it) => (&it.attrs, &it.vis, &it.ident),
-        Item::Fn(it) => (&it.attrs, &it.vis, &it.sig.ident),
-        Item::Mod(it) => (&it.attrs, &it.vis, &it.ident),
-        Item::Static(it) => (&it.attrs, &it.vis, &it.ident),
-        Item::Struct(it) => (&it.attrs, &it.vis, &it.ident),
-        Item::Trait(it) => (&it.attrs, &it.vis, &it.ident),
-        Item::Type(it) => (&it.attrs, &it.vis, &it.ident),
-        Item::Impl(it) => return (&it.attrs, None),
-        Item::Macro(it) => return (&it.attrs, None),
-        Item::Use(it) => return (&it.attrs, None),
+        Item::Const(node) => (&node.attrs, &node.vis, &node.ident),
+        Item::Enum(node) => (&node.attrs, &node.vis, &node.ident),
+        Item::Fn(node) => (&node.attrs, &node.vis, &node.sig.ident),
+        Item::Mod(node) => (&node.attrs, &node.vis, &node.ident),
+        Item::Static(node) => (&node.attrs, &node.vis, &node.ident),
+        Item::Struct(node) => (&node.attrs, &node.vis, &node.ident),
+        Item::Trait(node) => (&node.attrs, &node.vis, &node.ident),
+        Item::Type(node) => (&node.attrs, &node.vis, &node.ident),
+        Item::Impl(node) => return (&node.attrs, None),
+        Item::Macro(node) => return (&node.attrs, None),
+        Item::Use(node) => return (&node.attrs, None),
         _ => return (&[], None),
     };
     (attributes, (!matches!(visibility, syn::Visibility::Inherited)).then_some(name))
@@ -89,13 +89,13 @@ fn describe(item: &Item) -> (&[Attribute], Option<&syn::Ident>) {
 fn flatten(tree: &UseTree, prefix: &[String]) -> Vec<(Vec<String>, String)> {
     let with = |last: String| [prefix, &[last]].concat();
     match tree {
-        UseTree::Path(it) => flatten(&it.tree, &with(it.ident.to_string())),
-        UseTree::Group(it) => it.items.iter().flat_map(|tree| flatten(tree, prefix)).collect(),
-        UseTree::Name(it) if it.ident == "self" => {
+        UseTree::Path(node) => flatten(&node.tree, &with(node.ident.to_string())),
+        UseTree::Group(node) => node.items.iter().flat_map(|tree| flatten(tree, prefix)).collect(),
+        UseTree::Name(node) if node.ident == "self" => {
             vec![(prefix.to_vec(), prefix.last().cloned().unwrap_or_default())]
         }
-        UseTree::Name(it) => vec![(with(it.ident.to_string()), it.ident.to_string())],
-        UseTree::Rename(it) => vec![(with(it.ident.to_string()), it.rename.to_string())],
+        UseTree::Name(node) => vec![(with(node.ident.to_string()), node.ident.to_string())],
+        UseTree::Rename(node) => vec![(with(node.ident.to_string()), node.rename.to_string())],
         UseTree::Glob(_) => vec![(with(GLOB.to_owned()), GLOB.to_owned())],
     }
 }
@@ -157,8 +157,9 @@ impl Collector<'_> {
             }
         }
         // After `use crate::*`, any path may start with a name from the root.
-        let globs = self.references.iter().filter(|it| it.root_name().is_some_and(|n| n == GLOB));
-        let globbing: Vec<&Vec<String>> = globs.map(|it| &it.module).collect();
+        let globs =
+            self.references.iter().filter(|node| node.root_name().is_some_and(|n| n == GLOB));
+        let globbing: Vec<&Vec<String>> = globs.map(|node| &node.module).collect();
         let mut graph = Graph::new();
         for reference in &self.references {
             let has_glob = globbing.contains(&&reference.module);

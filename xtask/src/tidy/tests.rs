@@ -1,4 +1,4 @@
-//! The tree is tidy, and each check sees what it is for.
+//! Checks that the repository is tidy and that each check detects its violation.
 
 use super::*;
 
@@ -7,25 +7,25 @@ fn source(path: &str, text: &str) -> Source {
 }
 
 #[test]
-fn the_tree_is_tidy() {
-    let found = broken(&crate::root()).unwrap();
+fn repository_is_tidy() {
+    let found = violations(&crate::root()).unwrap();
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
 #[test]
-fn a_file_without_purpose_or_with_too_many_is_seen() {
+fn reports_missing_header_and_long_file() {
     let long = format!("//! Long.\n{}", "\n".repeat(LINES_MAX));
     let tree =
         [source("crates/a/src/lib.rs", "fn main() {}"), source("crates/a/src/long.rs", &long)];
-    let found = shape(&tree);
+    let found = file_headers_and_length(&tree);
     assert_eq!(found.len(), 2, "{found:?}");
     assert!(found[0].contains("first line") && found[1].contains("split"), "{found:?}");
 }
 
 #[test]
-fn what_is_left_over_is_seen() {
+fn reports_leftover_markers() {
     let tree = [source("a.rs", concat!("//! A.\n// TO", "DO: later"))];
-    assert_eq!(left_over(&tree), [concat!("a.rs:2: `TO", "DO` is left over")]);
+    assert_eq!(leftover_markers(&tree), [concat!("a.rs:2: `TO", "DO` is left over")]);
 }
 
 #[test]
@@ -45,11 +45,14 @@ fn undocumented_limits_of_server_crates_are_reported() {
         source("crates/net/src/a.rs", code),
         source("crates/policy/src/a.rs", code),
     ];
-    assert_eq!(limited(&tree), ["docs/reference/limits.md: `NEW_MAX` of `net/a.rs` is missing"]);
+    assert_eq!(
+        undocumented_limits(&tree),
+        ["docs/reference/limits.md: `NEW_MAX` of `net/a.rs` is missing"]
+    );
 }
 
 #[test]
-fn a_file_that_no_module_names_is_seen() {
+fn reports_undeclared_files() {
     let tree = [
         source("crates/a/src/lib.rs", "mod kept;\npub mod folder;"),
         source("crates/a/src/kept.rs", "#[cfg(test)]\nmod tests;"),
@@ -61,8 +64,8 @@ fn a_file_that_no_module_names_is_seen() {
 }
 
 #[test]
-fn the_table_of_crates_is_read() {
-    let rows = table(
+fn parses_crate_table() {
+    let rows = parse_crate_table(
         "| crate | kind |\n|---|---|\n| `a` | pure | words | none |\n| `b` | shell | words | a, c |",
     );
     assert_eq!(rows.len(), 2);
@@ -70,7 +73,7 @@ fn the_table_of_crates_is_read() {
 }
 
 #[test]
-fn a_metric_and_a_setting_without_a_word_are_seen() {
+fn reports_undocumented_metrics_and_settings() {
     let tree = [
         source("docs/guides/operations.md", "`tidegate_known` and `node`"),
         source(
@@ -82,7 +85,7 @@ fn a_metric_and_a_setting_without_a_word_are_seen() {
             "    pub node: u64,\n    pub fresh: u64,\n    pub fn check(&self: x) {}",
         ),
     ];
-    let found = documented(&tree);
+    let found = undocumented_metrics_and_settings(&tree);
     assert_eq!(found.len(), 2, "{found:?}");
     assert!(found[0].contains("tidegate_new") && found[1].contains("`fresh`"), "{found:?}");
 }

@@ -2,10 +2,10 @@
 
 use core::fmt::Display;
 
-use tidegate_audit::{Check, Event, Identity, alarms, cut, resource_type};
+use tidegate_audit::{Check, Event, Identity, alarms, resource_type, truncate_text};
 use tidegate_audit_log::DAY_MILLIS;
 use tidegate_cluster::Cluster;
-use tidegate_model::{AccountState, EntityKind, Subject};
+use tidegate_model::{AccountState, EntityKind, TargetResource};
 use tidegate_policy::{Effect, PrincipalKind};
 use tidegate_service::{Caller, PermissionCheck};
 
@@ -43,25 +43,25 @@ pub(crate) fn identity(caller: &Caller) -> Identity {
 }
 
 /// Returns how many days the caller's access key went unused, if that is long enough for an alarm.
-pub(super) fn quiet_days(cluster: &Cluster, caller: &Caller) -> Option<u64> {
+pub(super) fn unused_days(cluster: &Cluster, caller: &Caller) -> Option<u64> {
     let (key, now) =
         (caller.state.access_key(&caller.reference.access_key)?, cluster.platform.wall().0);
     let days = |since: u64| {
-        Some(now.saturating_sub(since) / DAY_MILLIS).filter(|days| *days >= alarms::QUIET_DAYS)
+        Some(now.saturating_sub(since) / DAY_MILLIS).filter(|days| *days >= alarms::DORMANT_DAYS)
     };
     let age = days(key.created)?;
     let used = cluster
         .views
         .load()
         .region
-        .uses(now)
+        .usage(now)
         .last_used(caller.reference.account, &key.id)
         .map(|used| used.minute);
     used.map_or(Some(age), |minute| days(minute.saturating_mul(60_000)))
 }
 
 /// Names a statement by its policy, its index and its `Sid`.
-fn statement(policy: &dyn Display, index: usize, sid: &str) -> String {
+fn describe_statement(policy: &dyn Display, index: usize, sid: &str) -> String {
     let (number, sid) = (index + 1, sid.trim_end());
     let space = if sid.is_empty() { "" } else { " " };
     format!("{policy}, statement {number}{space}{sid:.128}")
@@ -75,11 +75,11 @@ pub(crate) fn add_check(event: &mut Event, check: &PermissionCheck) {
         Effect::ExplicitDeny => "ExplicitDeny",
     };
     let statements = decision.statements.iter();
-    let statements =
-        statements.map(|s| statement(s.policy.source(), s.index, s.sid().unwrap_or_default()));
+    let statements = statements
+        .map(|s| describe_statement(s.policy.source(), s.index, s.sid().unwrap_or_default()));
     event.add_check(Check {
         action: action.clone(),
-        resource: cut(resource),
+        resource: truncate_text(resource),
         effect: effect.to_owned(),
         policy_type: decision.policy_type.map(|kind| kind.to_string()).unwrap_or_default(),
         statements: statements.collect(),
@@ -92,7 +92,7 @@ const ACCOUNT: &str = "accountId";
 const ROLE: &str = "roleArn";
 const TARGET: &str = "targetPrincipal";
 
-/// The kind and the resource type of the entity that a member names by its name.
+/// Returns the kind and resource type of the entity that a member such as `userName` refers to.
 fn entity_named_by(member: &str) -> Option<(EntityKind, &'static str)> {
     match member {
         "userName" => Some((EntityKind::User, "AWS::IAM::User")),
@@ -108,10 +108,10 @@ fn is_arn(member: &str) -> bool {
 
 /// The members of a request or response that facts are derived from, as names and values.
 #[derive(Debug, Default)]
-pub(super) struct Named(Vec<(String, String)>);
+pub(super) struct KeyMembers(Vec<(String, String)>);
 
-impl Named {
-    fn of<'a>(texts: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+impl KeyMembers {
+    fn new<'a>(texts: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
         let relevant = texts.filter(|(name, _)| {
             entity_named_by(name).is_some()
                 || is_arn(name)
@@ -124,15 +124,18 @@ impl Named {
         members.iter().filter_map(|(name, value)| Some((&**name, value.as_str()?)))
     }
 
-    pub(super) fn of_request(members: &Members) -> Self {
-        Self::of(Self::texts(members).chain(members.contains_key(DRY_RUN).then_some((DRY_RUN, ""))))
+    pub(super) fn from_request(members: &Members) -> Self {
+        Self::new(
+            Self::texts(members).chain(members.contains_key(DRY_RUN).then_some((DRY_RUN, ""))),
+        )
     }
 
     /// A response's account is the one that the request created.
-    pub(super) fn of_response(members: &Members) -> Self {
-        let made = members.get("account").and_then(|account| account.get("id")?.as_str());
+    pub(super) fn from_response(members: &Members) -> Self {
+        let created_account =
+            members.get("account").and_then(|account| account.get("id")?.as_str());
         let others = Self::texts(members).filter(|(name, _)| *name != ACCOUNT);
-        Self::of(others.chain(made.map(|id| (ACCOUNT, id))))
+        Self::new(others.chain(created_account.map(|id| (ACCOUNT, id))))
     }
 
     pub(super) fn get(&self, member: &str) -> Option<&str> {
@@ -140,15 +143,20 @@ impl Named {
     }
 }
 
-/// Adds the entities that the members name, beside those that permissions were checked on.
-pub(super) fn add_resources(event: &mut Event, account: Option<&AccountState>, members: &Named) {
+/// Adds the entities that the members refer to, in addition to those that permissions were checked
+/// on.
+pub(super) fn add_resources(
+    event: &mut Event,
+    account: Option<&AccountState>,
+    members: &KeyMembers,
+) {
     for (name, text) in &members.0 {
         if is_arn(name) {
             event.add_resource(text);
         } else if let Some((account, (kind, type_name))) = account.zip(entity_named_by(name))
             && event.resources.iter().all(|arn| resource_type(arn) != type_name)
         {
-            event.add_resource(Subject::entity(account, kind, text).arn());
+            event.add_resource(TargetResource::entity(account, kind, text).arn());
         }
     }
 }
@@ -158,16 +166,21 @@ pub(super) fn add_resources(event: &mut Event, account: Option<&AccountState>, m
 pub(super) fn other_account(
     operation: &Operation,
     event: &Event,
-    [request, response]: [&Named; 2],
+    [request, response]: [&KeyMembers; 2],
     operator: impl Fn() -> u64,
 ) -> Option<u64> {
-    let own = event.account;
+    let own_account = event.account;
     let other = |text: &str| {
-        text.split(':').nth(4).unwrap_or(text).parse().ok().filter(|account| *account != own)
+        text.split(':')
+            .nth(4)
+            .unwrap_or(text)
+            .parse()
+            .ok()
+            .filter(|account| *account != own_account)
     };
     let found = match operation.service {
         _ if operation.has(Flag::CrossAccount) => other(request.get(TARGET).or(request.get(ROLE))?),
-        Service::Tidegate | Service::CloudTrail if own == operator() => {
+        Service::Tidegate | Service::CloudTrail if own_account == operator() => {
             let named = [request, response].into_iter().filter_map(|members| members.get(ACCOUNT));
             named.chain(event.resources.iter().map(String::as_str)).find_map(other)
         }

@@ -16,11 +16,11 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use serde_json::{Map, Value};
 use tidegate_audit::{
-    Event, Identity, Pending, alarms, cut,
-    members::{self, Sieve},
-    uuid,
+    Event, Identity, OutboxEvent, alarms,
+    redaction::{self, Redactor},
+    truncate_text, uuid,
 };
-use tidegate_audit_log::{Payer, administrator::note_administrator};
+use tidegate_audit_log::{Payer, administrator::flag_administrator_change};
 use tidegate_authn::merkle;
 use tidegate_aws_protocol::Code;
 use tidegate_consensus::ENTRY_MAX;
@@ -29,7 +29,7 @@ use tidegate_net::platform::random_id;
 use tidegate_proto::peer::v1::Arrival;
 use tidegate_service::{Caller, CheckLog, Reason, ServiceError};
 
-use super::facts::{self, Named};
+use super::facts::{self, KeyMembers};
 use crate::{
     error::ApiError,
     operation::{Flag, Kind, Operation},
@@ -37,10 +37,10 @@ use crate::{
     state::Api,
 };
 
-/// The response header that contains the event id.
+/// The response header that contains the event ID.
 static EVENT_ID: HeaderName = HeaderName::from_static("x-tidegate-event-id");
 /// A voter uses the forwarding node's timestamp if it is within this many milliseconds of its own.
-const FORWARDED_SKEW_MILLIS: u64 = 60_000;
+const FORWARDED_SKEW_MAX_MS: u64 = 60_000;
 /// Upper bound on the key and length prefix of [`Envelope::audit`].
 const AUDIT_PREFIX_BYTES: usize = 8;
 /// The error code of a request whose client disconnected.
@@ -63,9 +63,9 @@ pub struct AuditRecord {
 struct Draft {
     event: Event,
     attribution: Attribution,
-    request: Named,
-    response: Named,
-    redactor: Sieve,
+    request: KeyMembers,
+    response: KeyMembers,
+    redactor: Redactor,
     /// The caller's account before the request.
     account: Option<Arc<AccountState>>,
     /// True once a Raft log entry contains the event.
@@ -77,7 +77,7 @@ struct Draft {
     second_operation: Option<Operation>,
 }
 
-/// Whose budget an event counts against.
+/// The budget that an event counts against.
 #[derive(Clone, Copy, Debug, Default)]
 enum Attribution {
     /// The client has not authenticated. A failure is only counted.
@@ -110,71 +110,71 @@ impl AuditRecord {
         self.operation().service.name()
     }
 
-    fn with<T>(&self, change: impl FnOnce(&mut Draft) -> T) -> Option<T> {
+    fn with_draft<T>(&self, change: impl FnOnce(&mut Draft) -> T) -> Option<T> {
         self.draft.lock().as_deref_mut().map(change)
     }
 
     /// Sets a member of `additionalEventData`.
     pub fn note(&self, name: &str, value: impl Display) {
-        self.with(|draft| draft.event.note(name, value.to_string()));
+        self.with_draft(|draft| draft.event.set_fact(name, value.to_string()));
     }
 
     /// Names the event after another registry row, for a request whose effect is not known until
     /// its handler runs. The request is still handled as its own row specifies.
     pub fn record_as(&self, operation: &Operation) {
-        self.with(|draft| name_event(&mut draft.event, operation));
+        self.with_draft(|draft| name_event(&mut draft.event, operation));
     }
 
     /// Adds an event for a second effect of the same commit. It is written if the request succeeds.
     pub fn also_record_as(&self, operation: &Operation) {
-        self.with(|draft| draft.second_operation = Some(*operation));
+        self.with_draft(|draft| draft.second_operation = Some(*operation));
     }
 
     /// Lets the request proceed even if the audit budget is exhausted or this node cannot write its
     /// audit log; the event is still recorded. For steps that revoke or restore access and cannot
     /// be repeated at will. Call it before identifying the caller.
     pub fn exempt_from_limits(&self) {
-        self.with(|draft| draft.is_exempt = true);
+        self.with_draft(|draft| draft.is_exempt = true);
     }
 
     /// Records the request as failed, before a commit that is a consequence of the failure.
     pub fn fail(&self, error: &ApiError) {
-        self.with(|draft| draft.fail(Some(failure_of(error))));
+        self.with_draft(|draft| draft.fail(Some(failure_of(error))));
     }
 
     /// Returns true if the request has been attributed to a caller or an account.
     pub fn is_attributed(&self) -> bool {
-        self.with(|draft| !matches!(draft.attribution, Attribution::Unknown)).unwrap_or(false)
+        self.with_draft(|draft| !matches!(draft.attribution, Attribution::Unknown)).unwrap_or(false)
     }
 
     /// Records `requestParameters`. `redact` passes every value through the redactor.
-    pub fn request(&self, redact: impl FnOnce(&mut Sieve) -> Members) {
-        self.with(|draft| {
+    pub fn request(&self, redact: impl FnOnce(&mut Redactor) -> Members) {
+        self.with_draft(|draft| {
             let members = redact(&mut draft.redactor);
-            draft.request = Named::of_request(&members);
-            draft.event.request = members::written(&members);
+            draft.request = KeyMembers::from_request(&members);
+            draft.event.request = redaction::serialize_members(&members);
         });
     }
 
     /// Records `responseElements`, if the operation's record has them.
-    pub fn response(&self, redact: impl FnOnce(&mut Sieve) -> Members) {
+    pub fn response(&self, redact: impl FnOnce(&mut Redactor) -> Members) {
         if !self.operation().records_response() {
             return;
         }
-        self.with(|draft| {
-            let mut redactor = Sieve::default();
+        self.with_draft(|draft| {
+            let mut redactor = Redactor::default();
             let mut members = redact(&mut redactor);
             // IAM returns an entity's policy documents percent-encoded.
             for (name, value) in members.values_mut().filter_map(Value::as_object_mut).flatten() {
                 if let ("assumeRolePolicyDocument" | "document", Value::String(text)) =
                     (&**name, value)
                 {
-                    *text = tidegate_aws_protocol::percent_encoded(text);
+                    *text = tidegate_aws_protocol::percent_encode(text);
                 }
             }
-            draft.response = Named::of_response(&members);
-            draft.event.response = members::written(&members);
-            draft.returns_secret = redactor.has_withheld();
+            draft.response = KeyMembers::from_response(&members);
+            draft.event.response = redaction::serialize_members(&members);
+            draft.returns_secret = redactor.has_redacted();
         });
     }
 
@@ -184,9 +184,9 @@ impl AuditRecord {
     /// # Errors
     /// `Overloaded` if the caller or its account has exhausted its audit budget.
     pub fn identify(&self, caller: &mut Caller) -> Result<(), ServiceError> {
-        let is_recorded = self.with(|draft| {
-            if let Some(days) = facts::quiet_days(&self.api.cluster, caller) {
-                draft.event.note(alarms::QUIET, days.to_string());
+        let is_recorded = self.with_draft(|draft| {
+            if let Some(days) = facts::unused_days(&self.api.cluster, caller) {
+                draft.event.set_fact(alarms::DORMANT, days.to_string());
             }
             draft.account = Some(Arc::clone(&caller.state));
         });
@@ -202,7 +202,7 @@ impl AuditRecord {
     pub fn identify_as(&self, account: u64, identity: Identity) -> Result<(), ServiceError> {
         let mut slot = self.draft.lock();
         let Some(draft) = slot.as_deref_mut() else { return Ok(()) };
-        let payer = Payer::of(account, &identity, draft.event.time);
+        let payer = Payer::new(account, &identity, draft.event.time);
         if !draft.is_exempt && !self.api.audit_log.admits(payer, &identity, &draft.event.name) {
             draft.attribution = Attribution::Unknown;
             return Err(ServiceError::new(
@@ -220,7 +220,7 @@ impl AuditRecord {
     /// limits the number of such requests. An error message that `describe` sets takes precedence
     /// over the handler's error.
     pub fn unauthenticated(&self, is_bounded: bool, describe: impl FnOnce(&mut Event)) {
-        self.with(|draft| {
+        self.with_draft(|draft| {
             // An event in a log entry keeps the budget that admitted it.
             if !draft.is_in_log_entry {
                 draft.attribution = Attribution::Unauthenticated { is_bounded };
@@ -233,9 +233,9 @@ impl AuditRecord {
         self.checks.any_allowed()
     }
 
-    /// Returns the event id and time that accompany the request if it is forwarded.
+    /// Returns the event ID and time that accompany the request if it is forwarded.
     pub(crate) fn arrival(&self) -> Option<Arrival> {
-        self.with(|Draft { event, .. }| Arrival {
+        self.with_draft(|Draft { event, .. }| Arrival {
             event_id: event.id.clone(),
             time: event.time,
             tls: event.tls.clone(),
@@ -262,13 +262,13 @@ impl AuditRecord {
         }
         let log = &self.api.audit_log;
         // Failed sign-ins must always count towards a lockout, and an error would reveal the user.
-        let is_exempt = self.with(|draft| {
+        let is_exempt = self.with_draft(|draft| {
             draft.is_exempt || matches!(draft.attribution, Attribution::Unauthenticated { .. })
         });
         if is_exempt != Some(true) {
             log.check_writable()?;
         }
-        let audit = self.with(|draft| {
+        let audit = self.with_draft(|draft| {
             // Other session operations only consume an MFA code, and are recorded when they finish.
             let is_sign_in = matches!(envelope.command, Some(Command::SignIn(_)));
             if self.operation().kind != Kind::Write && !is_sign_in {
@@ -282,8 +282,9 @@ impl AuditRecord {
                         || log.reserve_unauthenticated(&draft.event, is_bounded) => {}
                 Attribution::Unauthenticated { .. } | Attribution::Unknown => return None,
             }
-            let room = ENTRY_MAX.saturating_sub(envelope.encoded_len() + AUDIT_PREFIX_BYTES);
-            let audit = Pending::to_entry(&draft.event, self.api.cluster.me.0, room);
+            let available_bytes =
+                ENTRY_MAX.saturating_sub(envelope.encoded_len() + AUDIT_PREFIX_BYTES);
+            let audit = OutboxEvent::to_entry(&draft.event, self.api.cluster.me.0, available_bytes);
             draft.is_in_log_entry = audit.is_some();
             audit
         });
@@ -312,15 +313,16 @@ impl AuditRecord {
             // A write gets here twice: before the change and after it.
             let view = self.api.cluster.views.load();
             let account = view.account(before.id()).unwrap_or(before);
-            note_administrator(event, account);
+            flag_administrator_change(event, account);
         }
     }
 
-    /// Writes the record and adds its event id to the response headers.
+    /// Writes the record and adds its event ID to the response headers.
     ///
     /// # Errors
-    /// `DiskFull` if the response contains credentials whose record is not durable. The client
-    /// must not receive them.
+    ///
+    /// `DiskFull` if the response contains credentials whose record is not durable. The client must
+    /// not receive them.
     pub(crate) async fn finish(
         &self,
         error: Option<&ApiError>,
@@ -390,7 +392,7 @@ impl AuditRecord {
     pub(crate) fn count_failure(&self, code: Code) {
         let RequestHead { parts, source, .. } = &*self.head;
         let address = source.address.to_string();
-        self.api.audit_log.count_failure(&address, &cut(claimed_access_key(parts)), code);
+        self.api.audit_log.count_failure(&address, &truncate_text(claimed_access_key(parts)), code);
     }
 }
 
@@ -420,14 +422,14 @@ impl Draft {
         if !event.error_message.is_empty() {
             return;
         }
-        // The change may still take effect. The voters then record that under the original id.
+        // The change may still take effect. The voters then record that under the original ID.
         if matches!(code, CANCELED | "ServiceUnavailable" | "InternalFailure") {
             if event.request_id.is_empty() {
                 event.request_id = uuid(&event.id);
             }
             event.id = event.derived_id(b"unknown");
         }
-        event.fail(code, self.redactor.message(message));
+        event.fail(code, self.redactor.filter_message(message));
     }
 }
 
@@ -462,7 +464,7 @@ fn new_event(api: &Api, head: &RequestHead) -> Event {
     let signature = if operation.has(Flag::Unsigned) { &[] } else { bytes(AUTHORIZATION) };
     let id = match (arrival.map(|arrival| &arrival.event_id[..]), signature) {
         (None | Some([]), _) | (_, []) => random_id(api.cluster.platform.as_ref()).to_vec(),
-        // Every voter derives the same id, and the forwarding node cannot choose that of another
+        // Every voter derives the same ID, and the forwarding node cannot choose that of another
         // request.
         (Some(id), signature) => merkle::leaf([id, signature]).split_at(16).0.to_vec(),
     };
@@ -470,24 +472,24 @@ fn new_event(api: &Api, head: &RequestHead) -> Event {
     let time = arrival.map(|arrival| arrival.time);
     Event {
         id: id.into(),
-        time: time.filter(|time| time.abs_diff(now) < FORWARDED_SKEW_MILLIS).unwrap_or(now),
+        time: time.filter(|time| time.abs_diff(now) < FORWARDED_SKEW_MAX_MS).unwrap_or(now),
         service: operation.service.name().to_owned(),
         name: operation.name.to_owned(),
         read_only: operation.is_read_only(),
         permission_change: operation.permission_change().into(),
         region: forwarded.map_or(api.cluster.region.as_str(), |from| &from.region).to_owned(),
         address: source.address.to_string(),
-        user_agent: cut(&String::from_utf8_lossy(bytes(USER_AGENT))),
+        user_agent: truncate_text(&String::from_utf8_lossy(bytes(USER_AGENT))),
         request_id: head.request_id.clone(),
-        tls: cut(arrival.map_or(&source.tls, |arrival| &arrival.tls)),
-        host: cut(header(parts, "host").unwrap_or_default()),
+        tls: truncate_text(arrival.map_or(&source.tls, |arrival| &arrival.tls)),
+        host: truncate_text(header(parts, "host").unwrap_or_default()),
         ..Event::default()
     }
 }
 
 fn insert_event_id(event: &Event, headers: &mut HeaderMap) {
     if let Ok(mut id) = HeaderValue::from_str(&uuid(&event.id)) {
-        // Ids never repeat, so they would only crowd HTTP/2's header table. One in 2,048 is still
+        // IDs never repeat, so they would only crowd HTTP/2's header table. One in 2,048 is still
         // indexed, which keeps the header's name in the table.
         id.set_sensitive(!matches!(*event.id, [0, ..0x20, ..]));
         headers.insert(&EVENT_ID, id);

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use tidegate_model::{
-    AccountState, Command, check_command, check_documents, check_reserved_tags, check_texts,
-    needs::needs,
+    AccountState, Command, check_command, check_control_characters, check_documents,
+    check_reserved_tags, permissions::required_permissions,
 };
 use tidegate_replica::GroupId;
-use tidegate_service::{Caller, Reason, ServiceError, View, check, check_needs, is_operator};
+use tidegate_service::{Caller, Reason, ServiceError, View, check, check_permissions, is_operator};
 
 use super::{Context, ResourceRef};
 use crate::{
@@ -29,7 +29,7 @@ impl Context {
     /// Fails unless a permission check has passed or the operation needs none.
     pub(crate) fn require_authorization(&self) -> Result<(), ServiceError> {
         let operation = self.operation();
-        // A decision's permission depends on whom it is about, and is checked per decision.
+        // The permission for a decision depends on its principal, and is checked per decision.
         let is_exempt = operation.kind == Kind::Decision
             || operation.has(Flag::NoPermission)
             || operation.has(Flag::Unsigned);
@@ -50,7 +50,7 @@ impl Context {
 
     fn revalidated(&self, view: &View, caller: &Caller) -> Result<Caller, ServiceError> {
         let mut caller = caller.clone();
-        caller.renew(view, self.now())?;
+        caller.revalidate(view, self.now())?;
         Ok(caller)
     }
 
@@ -62,8 +62,9 @@ impl Context {
             Consistency::Strong if self.state.lock().has_waited => Consistency::Eventual,
             other => other,
         };
-        let view = ReadView::of_account(&self.api.cluster, &consistency, account, self.remaining())
-            .await?;
+        let view =
+            ReadView::for_account(&self.api.cluster, &consistency, account, self.remaining())
+                .await?;
         let mut state = self.state.lock();
         state.has_waited = true;
         state.last_read = Some((view.clone(), view.groups_of(account)));
@@ -78,7 +79,7 @@ impl Context {
     /// request's consistency option together with the caller's account in it.
     ///
     /// # Errors
-    /// `AccessDenied`, and the errors of [`ReadView::of_account`] and [`Self::revalidate`].
+    /// `AccessDenied`, and the errors of [`ReadView::for_account`] and [`Self::revalidate`].
     pub async fn read(
         &self,
         resource: ResourceRef<'_>,
@@ -95,13 +96,16 @@ impl Context {
     ) -> Result<(ReadView, Arc<AccountState>), ServiceError> {
         let view = self.consistent_view().await?;
         let account = Arc::clone(view.account(caller.account)?);
-        check_needs(&self.revalidated(&view, caller)?, &[resource.permission(&account, action)])?;
+        check_permissions(
+            &self.revalidated(&view, caller)?,
+            &[resource.permission(&account, action)],
+        )?;
         self.authorized();
         Ok((view, account))
     }
 
     /// Like [`Self::read`], for a signed-in user's own profile and sessions. The sign-in session
-    /// takes the place of a permission.
+    /// substitutes for a permission.
     pub async fn read_own_sign_in(&self) -> Result<(ReadView, Arc<AccountState>), ServiceError> {
         let view = self.consistent_view().await?;
         let (caller, account) = (self.caller()?, self.revalidate(&view)?.state);
@@ -117,7 +121,7 @@ impl Context {
         self.state.lock().last_read = Some((view.clone(), groups.to_vec()));
     }
 
-    /// Returns the ARN that stands for an account in permission checks: that of its root user.
+    /// Returns the ARN that represents an account in permission checks: that of its root user.
     pub fn account_arn(&self, account: tidegate_policy::AccountId) -> String {
         tidegate_service::account_arn(&self.api.cluster.views.load(), account)
     }
@@ -125,7 +129,7 @@ impl Context {
     /// Returns a view of the caller's account without checking a permission.
     ///
     /// # Errors
-    /// As for [`Self::api`] and [`ReadView::of_account`].
+    /// As for [`Self::api`] and [`ReadView::for_account`].
     pub async fn view(&self) -> Result<ReadView, ServiceError> {
         self.api()?;
         self.consistent_view().await
@@ -134,7 +138,7 @@ impl Context {
     /// Like [`Self::view`], for a response that depends on `groups`.
     pub async fn view_of(&self, groups: &[GroupId]) -> Result<ReadView, ServiceError> {
         let (cluster, consistency) = (self.cluster()?, self.consistency());
-        let view = ReadView::of_groups(cluster, &consistency, groups, self.remaining()).await?;
+        let view = ReadView::for_groups(cluster, &consistency, groups, self.remaining()).await?;
         self.state.lock().last_read = Some((view.clone(), groups.to_vec()));
         Ok(view)
     }
@@ -179,7 +183,7 @@ impl Context {
     pub async fn confirm(&self, action: &str, resource: &str) -> Result<Caller, ServiceError> {
         let (cluster, account) = (&self.api.cluster, self.caller()?.account);
         let view =
-            ReadView::of_account(cluster, &Consistency::Strong, account, self.remaining()).await?;
+            ReadView::for_account(cluster, &Consistency::Strong, account, self.remaining()).await?;
         let caller = self.revalidate(&view)?;
         check(&caller, action, resource)?;
         self.authorized();
@@ -211,9 +215,9 @@ impl Context {
     ) -> Result<Caller, ServiceError> {
         let caller = self.revalidated(view, caller)?;
         check_command(&caller.state, &caller.reference, &caller.resolved, command)?;
-        check_needs(&caller, &needs(command, &caller.state))?;
+        check_permissions(&caller, &required_permissions(command, &caller.state))?;
         check_reserved_tags(command)?;
-        check_texts(command)?;
+        check_control_characters(command)?;
         check_documents(command)?;
         self.authorized();
         Ok(caller)

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidegate_authn::payload_hash;
-use tidegate_cluster::{forks, propagation_delay::Model, router::Proposal};
+use tidegate_cluster::{forks, propagation_delay::PropagationModel, router::Proposal};
 use tidegate_model::{
     AccountState, Command, Envelope, REQUEST_ID_BYTES_MAX, ResourceKind,
-    command::{ReplyBox, caller_kind},
-    encode_context, needs,
+    command::{VersionedReply, caller_kind},
+    encode_context, permissions,
 };
 use tidegate_net::telemetry::trace;
 use tidegate_policy::{AccountId, PrincipalKind};
@@ -45,7 +45,7 @@ pub struct CommitResult {
     /// The caller's account before the change.
     pub account: Arc<AccountState>,
     /// The command's result.
-    pub reply: ReplyBox,
+    pub reply: VersionedReply,
     /// Where it was committed; `None` in a dry run.
     pub position: Option<LogPosition>,
     /// The idempotency key, as the client knows it.
@@ -92,7 +92,7 @@ impl Context {
         let envelope = Envelope {
             request_id: scoped_key(&caller, &idempotency_key),
             account: caller.account.as_u64(),
-            circumstances: encoded_condition_keys(&caller),
+            request_context: encoded_condition_keys(&caller),
             caller: Some(caller.reference),
             trace: trace::traceparent(&span).unwrap_or_default(),
             command: Some(command),
@@ -105,9 +105,9 @@ impl Context {
         let submitted = self.submit_to_account(caller.account, &envelope).instrument(span).await;
         let (position, reply) =
             submitted.map_err(|error| with_client_key(error, &envelope, &idempotency_key))?;
-        if tidegate_cluster::Cluster::development(&view) {
+        if tidegate_cluster::Cluster::is_development(&view) {
             let author = &caller.resolved.principal.arn;
-            cluster.propagation_delay.note(position.group, position.index, author);
+            cluster.propagation_delay.record_change(position.group, position.index, author);
         }
         self.state.lock().last_commit = Some((idempotency_key.clone(), reply.revision));
         self.wait_until_visible().await?;
@@ -124,7 +124,7 @@ impl Context {
         view: &View,
         account: AccountId,
         envelope: Envelope,
-    ) -> Result<ReplyBox, ServiceError> {
+    ) -> Result<VersionedReply, ServiceError> {
         /// After every real index, with room for the offset that a migrated account adds.
         const INDEX: u64 = u64::MAX / 2;
         let mut state = view.groups.get(&view.group_of(account)?.0).cloned().ok_or_else(|| {
@@ -168,7 +168,7 @@ impl Context {
         let envelope = Envelope {
             request_id: scoped_key(caller, &idempotency_key),
             account: account.as_u64(),
-            circumstances: encoded_condition_keys(caller),
+            request_context: encoded_condition_keys(caller),
             caller: Some(caller.reference.clone()),
             command: Some(command),
             ..Envelope::default()
@@ -190,7 +190,7 @@ impl Context {
         &self,
         account: AccountId,
         envelope: &Envelope,
-    ) -> Result<(LogPosition, ReplyBox), ServiceError> {
+    ) -> Result<(LogPosition, VersionedReply), ServiceError> {
         let cluster = self.cluster()?;
         loop {
             let group = cluster.views.load().group_of(account)?;
@@ -227,7 +227,7 @@ impl Context {
         &self,
         group: GroupId,
         envelope: &Envelope,
-    ) -> Result<(LogPosition, ReplyBox), ServiceError> {
+    ) -> Result<(LogPosition, VersionedReply), ServiceError> {
         let cluster = self.cluster()?;
         forks::check(cluster, group)?;
         let is_system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
@@ -257,7 +257,7 @@ impl Context {
             return Ok(());
         }
         let committed = self.state.lock().committed.clone();
-        if cluster.propagation_delay.setting().0 == Model::Settled {
+        if cluster.propagation_delay.settings().0 == PropagationModel::Settled {
             Box::pin(wait_for_all_nodes(cluster, &committed, self.remaining())).await
         } else if self.reads_own_writes() {
             self.wait_for_write(&committed).await
@@ -266,8 +266,8 @@ impl Context {
         }
     }
 
-    /// Responds without waiting for the write to become visible here, also if the request is
-    /// forwarded. It is for a command that cuts this node off, which may then never receive it.
+    /// Responds without waiting for the write to become visible here, even if the request is
+    /// forwarded. Use it for a command that disconnects this node, which may then never receive it.
     pub fn skip_visibility_wait(&self) {
         self.state.lock().skips_visibility_wait = true;
     }
@@ -281,8 +281,8 @@ impl Context {
         if self.state.lock().skips_visibility_wait {
             return Ok(());
         }
-        let waited = wait_for_positions(&self.api.cluster, positions, self.remaining()).await;
-        waited.map_err(|mut error| {
+        let result = wait_for_positions(&self.api.cluster, positions, self.remaining()).await;
+        result.map_err(|mut error| {
             error.message = format!("the change was committed, but {}", error.message);
             error
         })
@@ -291,8 +291,8 @@ impl Context {
     /// Declares that the request changes a resource of `kind`. [`Self::commit`] does this itself;
     /// a handler that may be forwarded before it gets there calls it first.
     pub fn changes_resource(&self, kind: ResourceKind) {
-        let model = self.api.cluster.propagation_delay.setting().0;
-        if model == Model::AwsLike && READ_BACK_BY_AWS_CLIENTS.contains(&kind) {
+        let model = self.api.cluster.propagation_delay.settings().0;
+        if model == PropagationModel::AwsLike && READ_BACK_BY_AWS_CLIENTS.contains(&kind) {
             self.state.lock().options.read_your_writes = true;
         }
     }
@@ -341,19 +341,20 @@ impl Context {
     }
 
     /// Returns the idempotency key for the request's next command: the client's own, one derived
-    /// from the SDK's invocation id or the forwarded signature, or else a random one.
+    /// from the SDK's invocation ID or the forwarded signature, or else a random one.
     ///
     /// # Errors
+    ///
     /// `ValidationError` if the client's key is too long.
     pub fn next_idempotency_key(&self) -> Result<String, ServiceError> {
         let state = &mut *self.state.lock();
-        let given = &state.options.idempotency_key;
-        if given.len() > REQUEST_ID_BYTES_MAX {
+        let client_key = &state.options.idempotency_key;
+        if client_key.len() > REQUEST_ID_BYTES_MAX {
             let message = format!("The request id is longer than {REQUEST_ID_BYTES_MAX} bytes.");
             return Err(ServiceError::new(Reason::ValidationError, message));
         }
-        if !given.is_empty() {
-            return Ok(given.clone());
+        if !client_key.is_empty() {
+            return Ok(client_key.clone());
         }
         state.derived_keys += 1;
         Ok(match &state.retry_key {
@@ -363,11 +364,11 @@ impl Context {
     }
 }
 
-/// Returns the name of an idempotency record. Keys are scoped to the principal, so that nobody can
-/// use up another's; all sessions of a role share a scope.
+/// Returns the name of an idempotency record. Keys are scoped to the principal, so that one
+/// principal cannot consume another's; all sessions of a role share a scope.
 pub fn scoped_key(caller: &Caller, idempotency_key: &str) -> String {
     let principal = &caller.resolved.principal;
-    // A federated user's id begins with the account id, which is also the root user's id.
+    // A federated user's ID begins with the account ID, which is also the root user's ID.
     let scope = match principal.kind {
         PrincipalKind::FederatedUser => &principal.user_id,
         _ => principal.user_id.split(':').next().unwrap_or_default(),
@@ -388,7 +389,9 @@ fn encoded_condition_keys(caller: &Caller) -> Bytes {
         return Bytes::new();
     }
     match &caller.organization {
-        Some(organization) => encode_context(&needs::within(caller.context.clone(), organization)),
+        Some(organization) => {
+            encode_context(&permissions::with_organization(caller.context.clone(), organization))
+        }
         None => encode_context(&caller.context),
     }
 }

@@ -26,12 +26,13 @@ impl Context {
         let mac = Mac::new(self.cluster_key(), "page v1");
         let prefix = format!("{}\0", self.operation().name);
         let read_token = || {
-            let text = String::from_utf8(mac.read(token).ok()?).ok()?;
+            let text = String::from_utf8(mac.decode(token).ok()?).ok()?;
             text.strip_prefix(&prefix).map(str::to_owned)
         };
-        let foreign =
+        let invalid_token =
             || invalid("the page token was not made by this operation of this cluster".into());
-        let after = if token.is_empty() { None } else { Some(read_token().ok_or_else(foreign)?) };
+        let after =
+            if token.is_empty() { None } else { Some(read_token().ok_or_else(invalid_token)?) };
         let size = match size {
             0 => PAGE_DEFAULT,
             1..=PAGE_MAX => size,
@@ -53,6 +54,6 @@ impl Context {
         }
         // Padding with NUL bytes is harmless: no key sorts between `last` and the padded key.
         let padded = |zeros| format!("{prefix}{last}{}", "\0".repeat(zeros as usize));
-        Ok((page, mac.write_word(|zeros| padded(zeros).into_bytes())))
+        Ok((page, mac.encode_without_leading_hyphen(|zeros| padded(zeros).into_bytes())))
     }
 }

@@ -1,13 +1,13 @@
 //! The resource of a read operation, and the permission that reading it requires.
 
-use tidegate_model::{self as model, AccountState, Collection, Need, ResourceKind};
+use tidegate_model::{self as model, AccountState, Collection, RequiredPermission, ResourceKind};
 
 /// A reference to the resource that an operation reads.
 #[derive(Clone, Copy, Debug)]
 pub enum ResourceRef<'a> {
     /// A user. An empty name means the root user, and only the root user may pass it.
     User(&'a str),
-    /// The owner of a credential that was looked up by id. An empty name means the root user;
+    /// The owner of a credential that was looked up by ID. An empty name means the root user;
     /// unlike with `User`, other callers may be allowed to read it.
     Holder(&'a str),
     /// A group.
@@ -26,21 +26,21 @@ pub enum ResourceRef<'a> {
 
 impl ResourceRef<'_> {
     /// Resolves the reference to the resource that policies are evaluated against.
-    fn resolve(self, account: &AccountState) -> model::Subject {
+    fn resolve(self, account: &AccountState) -> model::TargetResource {
         match self {
-            Self::Holder("") => model::Subject::recorded(&account.root_arn()),
-            Self::User(name) | Self::Holder(name) => model::Subject::user(account, name),
-            Self::Group(name) => model::Subject::group(account, name),
-            Self::Role(name) => model::Subject::role(account, name),
-            Self::Resource(kind, name) => model::Subject::resource(account, kind, name),
-            Self::Arn(arn) => model::Subject::named(account, arn),
-            Self::All(kind) => model::Subject::all(account, kind),
-            Self::Account => model::Subject::everything(),
+            Self::Holder("") => model::TargetResource::from_trusted_arn(&account.root_arn()),
+            Self::User(name) | Self::Holder(name) => model::TargetResource::user(account, name),
+            Self::Group(name) => model::TargetResource::group(account, name),
+            Self::Role(name) => model::TargetResource::role(account, name),
+            Self::Resource(kind, name) => model::TargetResource::resource(account, kind, name),
+            Self::Arn(arn) => model::TargetResource::entity_by_arn(account, arn),
+            Self::All(kind) => model::TargetResource::all(account, kind),
+            Self::Account => model::TargetResource::wildcard(),
         }
     }
 
     /// Returns the permission required to perform `action` on this resource.
-    pub(super) fn permission(self, account: &AccountState, action: &str) -> Need {
-        Need::new(action, self.resolve(account))
+    pub(super) fn permission(self, account: &AccountState, action: &str) -> RequiredPermission {
+        RequiredPermission::new(action, self.resolve(account))
     }
 }

@@ -1,23 +1,23 @@
 //! Metrics and opt-in audit records for decisions.
 
 use serde_json::json;
-use tidegate_audit::{Event, cut};
+use tidegate_audit::{Event, truncate_text};
 use tidegate_cluster::{Cluster, config::audit as config};
 use tidegate_net::{platform::random_id, telemetry::metrics::EffectLabel};
 use tidegate_policy::{Effect, wildcard_matches};
-use tidegate_service::{Answered, Caller, PermissionCheck, shown};
+use tidegate_service::{AuthorizationResponse, Caller, PermissionCheck, open_caller_token};
 
 use super::AuthorizationRequest;
 use crate::{audit::facts, consistency::ConsistencyMetadata, state::Api};
 
 /// Counts a decision by its effect.
-pub(super) fn count(cluster: &Cluster, answered: &Answered) {
-    let effect = match answered.decision.effect {
+pub(super) fn count(cluster: &Cluster, outcome: &AuthorizationResponse) {
+    let effect = match outcome.decision.effect {
         Effect::Allow => "allow",
         Effect::ImplicitDeny => "implicit_deny",
         Effect::ExplicitDeny => "explicit_deny",
     };
-    cluster.metrics.decisions.get_or_create(&EffectLabel { effect }).inc();
+    cluster.metrics.decision_histogram.get_or_create(&EffectLabel { effect }).inc();
 }
 
 /// Records a decision as a data event, if the setting `audit.decisions` selects it.
@@ -25,13 +25,13 @@ pub(super) fn audit(
     api: &Api,
     caller: &Caller,
     request: &AuthorizationRequest,
-    answered: &Answered,
+    outcome: &AuthorizationResponse,
     metadata: &ConsistencyMetadata,
 ) {
-    let (cluster, is_allowed) = (&api.cluster, answered.decision.is_allowed());
+    let (cluster, is_allowed) = (&api.cluster, outcome.decision.is_allowed());
     let effect = if is_allowed { config::Effect::Allow } else { config::Effect::Deny };
-    let selects = |filter: &config::Decisions| {
-        filter.effect.is_none_or(|wanted| wanted == effect)
+    let selects = |filter: &config::DecisionSelector| {
+        filter.effect.is_none_or(|selected| selected == effect)
             && wildcard_matches(&filter.resource, &request.resource)
     };
     if !cluster.config.audit.decisions.iter().any(selects) {
@@ -39,12 +39,12 @@ pub(super) fn audit(
     }
     let context = |key| {
         let value = caller.context.get(key).and_then(|value| value.as_slice().first());
-        value.map(|text| cut(text)).unwrap_or_default()
+        value.map(|text| truncate_text(text)).unwrap_or_default()
     };
-    // A caller token lets its holder ask about the session, so only its access key id is recorded.
-    let principal = shown(&request.principal, &cluster.cluster_key)
-        .map_or_else(|| cut(&request.principal), |session| session.access_key);
-    let (action, resource) = (cut(&request.action), cut(&request.resource));
+    // A caller token lets its holder query the session, so only its access key ID is recorded.
+    let principal = open_caller_token(&request.principal, &cluster.cluster_key)
+        .map_or_else(|| truncate_text(&request.principal), |session| session.access_key);
+    let (action, resource) = (truncate_text(&request.action), truncate_text(&request.resource));
     let mut event = Event {
         id: random_id(cluster.platform.as_ref()).to_vec().into(),
         time: api.audit_log.now(),
@@ -61,16 +61,16 @@ pub(super) fn audit(
         is_data: true,
         ..Event::default()
     };
-    let decision = answered.decision.clone();
+    let decision = outcome.decision.clone();
     facts::add_check(
         &mut event,
         &PermissionCheck { action, resource: request.resource.clone(), decision },
     );
     event.add_resource(&principal);
-    event.note("decisionId", &metadata.decision_id);
-    event.note("token", &metadata.token);
+    event.set_fact("decisionId", &metadata.decision_id);
+    event.set_fact("token", &metadata.token);
     if !is_allowed {
-        event.fail("AccessDenied", answered.sentence.as_deref().unwrap_or_default());
+        event.fail("AccessDenied", outcome.message.as_deref().unwrap_or_default());
     }
     api.audit_log.append_data_event(&event);
 }

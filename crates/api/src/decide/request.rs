@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use tidegate_authn::ClusterKey;
-use tidegate_policy::{Budget, Context, Value, catalogue::condition_key};
-use tidegate_service::{Question, Reason, ServiceError, shown};
+use tidegate_policy::{Budget, Context, Value, catalog::condition_key};
+use tidegate_service::{Reason, ServiceError, open_caller_token};
 
 /// Condition keys in one request. Building a context takes quadratic time.
 const CONTEXT_KEYS_MAX: usize = 512;
@@ -37,7 +37,7 @@ impl AuthorizationRequest {
         key: &ClusterKey,
         global_keys: &Arc<Context>,
         budget: Budget<'_>,
-    ) -> Result<Question<'_>, ServiceError> {
+    ) -> Result<tidegate_service::AuthorizationRequest<'_>, ServiceError> {
         let keys = self.context.len();
         if keys > CONTEXT_KEYS_MAX {
             let message = format!("{keys} condition keys are more than {CONTEXT_KEYS_MAX}");
@@ -45,12 +45,18 @@ impl AuthorizationRequest {
         }
         budget.spend(REQUEST_STEPS + 4 * keys * keys);
         budget.check()?;
-        let mut context = Context::default().over(Arc::clone(global_keys));
+        let mut context = Context::default().with_fallback(Arc::clone(global_keys));
         for (name, values) in &self.context {
             context.insert(name, typed_value(name, values)?);
         }
         let Self { principal, action, resource, .. } = self;
-        Ok(Question { principal, shown: shown(principal, key), action, resource, context })
+        Ok(tidegate_service::AuthorizationRequest {
+            principal,
+            token_caller: open_caller_token(principal, key),
+            action,
+            resource,
+            context,
+        })
     }
 }
 
@@ -59,11 +65,11 @@ impl AuthorizationRequest {
 fn typed_value(name: &str, values: &[String]) -> Result<Value, ServiceError> {
     let key = condition_key(name);
     if let Some(key) = key {
-        let (name, wanted) = (key.name, key.value_type);
-        if let Some(value) = values.iter().find(|value| !wanted.admits(value)) {
+        let (name, expected_type) = (key.name, key.value_type);
+        if let Some(value) = values.iter().find(|value| !expected_type.accepts(value)) {
             let quoted: String = value.chars().take(QUOTED_CHARS).collect();
             return Err(invalid(format!(
-                "the condition key {name} has the type {wanted}, and `{quoted}` is none"
+                "the condition key {name} has the type {expected_type}, and `{quoted}` is none"
             )));
         }
         if !key.multivalued && values.len() > 1 {

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use tidegate_authn::Session;
-use tidegate_cluster::{Cluster, peer_authz::hears};
+use tidegate_cluster::{Cluster, peer_authz::is_reachable};
 use tidegate_policy::AccountId;
 use tidegate_proto::peer::v1::{CarriedCall, CarryResponse};
 use tidegate_replica::GroupId;
@@ -61,7 +61,7 @@ pub(super) async fn try_voters(
     for node in voters.into_iter().chain(directory_voters) {
         let remaining = deadline.saturating_sub(cluster.platform.monotonic());
         let unreachable = async {
-            while hears(cluster, node) {
+            while is_reachable(cluster, node) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };

@@ -6,8 +6,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use tidegate_audit_log::DAY_MILLIS;
-use tidegate_authn::{Presented, Secret, SigningKey, amz_date};
-use tidegate_cluster::{Cluster, peers::CallError};
+use tidegate_authn::{RequestSignature, Secret, SigningKey, amz_date};
+use tidegate_cluster::{Cluster, peers::PeerCallError};
 use tidegate_policy::UnixMillis;
 use tidegate_proto::peer::v1::{CarriedCall, DayKey, GrantRequest};
 use tidegate_replica::GroupId;
@@ -21,7 +21,7 @@ const DAYS_AHEAD: u64 = 2;
 
 /// Derives the signing keys for a verified signature: those of its date, today and the next days.
 /// Returns `None` if this node does not hold the secret either.
-pub fn derive(cluster: &Cluster, signature: &Presented) -> Option<Vec<DayKey>> {
+pub fn derive(cluster: &Cluster, signature: &RequestSignature) -> Option<Vec<DayKey>> {
     let (view, id) = (cluster.views.load(), &signature.access_key_id);
     let stored = view.account(view.directory.account_of_key(id)?).ok()?.access_key(id)?;
     let secret = cluster.cluster_key.open_secret(id, &stored.sealed_secret).ok()?;
@@ -31,7 +31,7 @@ pub fn derive(cluster: &Cluster, signature: &Presented) -> Option<Vec<DayKey>> {
     let mut dates: BTreeSet<String> = (0..=DAYS_AHEAD).map(date).collect();
     dates.insert(signature.date.clone());
     let key = |date: String| {
-        let key = SigningKey::bytes_of(&secret, &date, &signature.region, &signature.service);
+        let key = SigningKey::derive_bytes(&secret, &date, &signature.region, &signature.service);
         DayKey { date, key: key.into() }
     };
     Some(dates.into_iter().map(key).collect())
@@ -48,7 +48,7 @@ fn locate(cluster: &Cluster, id: &str) -> Option<(GroupId, u64)> {
 /// Has a voter verify `request`, and caches the signing keys that it returns.
 pub(crate) async fn fetch(
     api: &Api,
-    signature: &Presented,
+    signature: &RequestSignature,
     request: CarriedCall,
     timeout: Duration,
 ) -> Result<(), ServiceError> {
@@ -73,7 +73,7 @@ pub(crate) async fn fetch(
                 }
                 return Ok(());
             }
-            Err(CallError::Status(status)) if status.code() == tonic::Code::Unauthenticated => {
+            Err(PeerCallError::Status(status)) if status.code() == tonic::Code::Unauthenticated => {
                 let message = "the signature does not match the request";
                 return Err(ServiceError::new(Reason::SignatureDoesNotMatch, message));
             }
@@ -85,5 +85,5 @@ pub(crate) async fn fetch(
          ask a voter now: {cause}",
         signature.access_key_id
     );
-    Err(ServiceError::new(Reason::NotReady, message).with("node", cluster.me))
+    Err(ServiceError::new(Reason::NotReady, message).with_detail("node", cluster.me))
 }

@@ -52,23 +52,23 @@ impl Platform for TestPlatform {
     }
 }
 
-/// What a server answers at a path: the head behind the status, and the body.
+/// Responses by path: the status line with any extra headers, and the body.
 type Pages = Arc<Mutex<BTreeMap<String, (String, String)>>>;
 
 /// A document server, reachable until it is dropped.
 struct Server {
     address: SocketAddr,
     pages: Pages,
-    asked: Arc<AtomicUsize>,
+    request_count: Arc<AtomicUsize>,
     tls: Option<TlsAcceptor>,
 }
 
-async fn answer(mut io: BoxedIo, pages: Pages, asked: Arc<AtomicUsize>) -> io::Result<()> {
+async fn respond(mut io: BoxedIo, pages: Pages, request_count: Arc<AtomicUsize>) -> io::Result<()> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(io.read_u8().await?);
     }
-    asked.fetch_add(1, Ordering::SeqCst);
+    request_count.fetch_add(1, Ordering::SeqCst);
     let head = String::from_utf8(head).unwrap();
     let path = head.split(' ').nth(1).unwrap();
     let page = pages.lock().get(path).cloned();
@@ -77,23 +77,23 @@ async fn answer(mut io: BoxedIo, pages: Pages, asked: Arc<AtomicUsize>) -> io::R
         return core::future::pending().await;
     }
     let length = body.len();
-    let answer =
+    let response =
         format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{body}");
-    io.write_all(answer.as_bytes()).await?;
+    io.write_all(response.as_bytes()).await?;
     io.shutdown().await
 }
 
 impl Server {
     fn connect(&self) -> BoxedIo {
         let (client, io) = tokio::io::duplex(64 << 10);
-        let (tls, pages, asked) =
-            (self.tls.clone(), Arc::clone(&self.pages), Arc::clone(&self.asked));
+        let (tls, pages, request_count) =
+            (self.tls.clone(), Arc::clone(&self.pages), Arc::clone(&self.request_count));
         tokio::spawn(async move {
             let io: BoxedIo = match tls {
                 Some(tls) => Box::new(tls.accept(io).await?),
                 None => Box::new(io),
             };
-            answer(io, pages, asked).await
+            respond(io, pages, request_count).await
         });
         Box::new(client)
     }
@@ -102,7 +102,7 @@ impl Server {
         self.pages.lock().insert(path.to_owned(), (status.to_owned(), body.to_owned()));
     }
 
-    /// Becomes an issuer with these keys.
+    /// Publishes a discovery document and these keys.
     fn publish(&self, issuer: &str, keys: &[&TokenKey]) {
         let named = keys.iter().enumerate().map(|(n, key)| key.jwk(&format!("k{n}")));
         let keys = json!({ "keys": named.collect::<Vec<Value>>() });
@@ -111,21 +111,22 @@ impl Server {
         self.page("/.well-known/openid-configuration", "200 OK", &document.to_string());
     }
 
-    fn asked(&self) -> usize {
-        self.asked.load(Ordering::SeqCst)
+    fn request_count(&self) -> usize {
+        self.request_count.load(Ordering::SeqCst)
     }
 }
 
-struct World {
+struct Fixture {
     platform: Arc<TestPlatform>,
-    issuers: JwksCache,
+    cache: JwksCache,
 }
 
-impl World {
+impl Fixture {
     fn new() -> Self {
         let platform = Arc::new(TestPlatform::default());
-        let issuers = JwksCache::new(&config::Federation::default(), Arc::clone(&platform) as _);
-        Self { platform, issuers: issuers.unwrap() }
+        let issuers =
+            JwksCache::new(&config::FederationConfig::default(), Arc::clone(&platform) as _);
+        Self { platform, cache: issuers.unwrap() }
     }
 
     fn serve(&self, tls: Option<TlsAcceptor>) -> Arc<Server> {
@@ -133,21 +134,21 @@ impl World {
         let port = 8000 + u16::try_from(servers.len()).unwrap();
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let server =
-            Arc::new(Server { address, pages: Arc::default(), asked: Arc::default(), tls });
+            Arc::new(Server { address, pages: Arc::default(), request_count: Arc::default(), tls });
         servers.insert(address.to_string(), Arc::downgrade(&server));
         server
     }
 
-    fn at(&self, seconds: u64) {
+    fn set_time(&self, seconds: u64) {
         self.platform.seconds.store(seconds, Ordering::SeqCst);
     }
 
-    async fn ask(&self, issuer: &str, token: &Jws) -> Result<Arc<JwkSet>, FetchError> {
-        self.issuers.keys(1, issuer, Vec::new(), true, token).await
+    async fn keys(&self, issuer: &str, token: &Jws) -> Result<Arc<JwkSet>, FetchError> {
+        self.cache.keys(1, issuer, Vec::new(), true, token).await
     }
 
     async fn get(&self, url: &str) -> Result<Vec<u8>, FetchError> {
-        self.issuers.fetcher.get(url, &[], true).await
+        self.cache.fetcher.get(url, &[], true).await
     }
 }
 
@@ -160,130 +161,130 @@ fn signed(key: &TokenKey, id: &str) -> Jws {
 }
 
 #[tokio::test(start_paused = true)]
-async fn keys_are_kept_and_new_ones_are_found_without_asking_more_than_every_ten_seconds() {
-    let world = World::new();
-    let server = world.serve(None);
+async fn caches_keys_and_rate_limits_refetches() {
+    let fixture = Fixture::new();
+    let server = fixture.serve(None);
     let issuer = format!("http://{}", server.address);
     let (old, new) = (key(), key());
     server.publish(&issuer, &[&old]);
     let by_old = signed(&old, "k0");
     for second in [0, 1, 899] {
-        world.at(second);
-        assert_eq!(world.ask(&issuer, &by_old).await.unwrap().verify(&by_old), Ok(()));
+        fixture.set_time(second);
+        assert_eq!(fixture.keys(&issuer, &by_old).await.unwrap().verify(&by_old), Ok(()));
     }
-    assert_eq!(server.asked(), 2, "the document and the keys, once");
-    // The issuer changes its key: the token that it signs is the first sign of it.
+    assert_eq!(server.request_count(), 2, "the document and the keys, once");
+    // The issuer rotates its key, and a token signed with the new key triggers a fetch.
     server.publish(&issuer, &[&old, &new]);
     let by_new = signed(&new, "k1");
-    assert_eq!(world.ask(&issuer, &by_new).await.unwrap().verify(&by_new), Ok(()));
-    assert_eq!(server.asked(), 4);
-    // Ids that nobody knows ask no more than that.
+    assert_eq!(fixture.keys(&issuer, &by_new).await.unwrap().verify(&by_new), Ok(()));
+    assert_eq!(server.request_count(), 4);
+    // Unknown key IDs cause at most one fetch every ten seconds.
     for _ in 0..50 {
         let forged = signed(&new, "k2");
-        assert!(!world.ask(&issuer, &forged).await.unwrap().knows(&forged));
+        assert!(!fixture.keys(&issuer, &forged).await.unwrap().has_key_for(&forged));
     }
-    assert_eq!(server.asked(), 4);
-    world.at(910);
-    world.ask(&issuer, &signed(&new, "k2")).await.unwrap();
-    assert_eq!(server.asked(), 6);
-    // A key that was taken back is good no longer once the keys are due.
+    assert_eq!(server.request_count(), 4);
+    fixture.set_time(910);
+    fixture.keys(&issuer, &signed(&new, "k2")).await.unwrap();
+    assert_eq!(server.request_count(), 6);
+    // A withdrawn key is rejected once the cache is refreshed.
     server.publish(&issuer, &[&new]);
-    world.at(910 + 900);
-    let keys = world.ask(&issuer, &by_old).await.unwrap();
+    fixture.set_time(910 + 900);
+    let keys = fixture.keys(&issuer, &by_old).await.unwrap();
     assert!(keys.verify(&by_old).is_err());
 }
 
 #[tokio::test(start_paused = true)]
-async fn cut_off_from_an_issuer_its_keys_are_good_for_a_day() {
-    let world = World::new();
-    let server = world.serve(None);
+async fn serves_stale_keys_for_a_day() {
+    let fixture = Fixture::new();
+    let server = fixture.serve(None);
     let issuer = format!("http://{}", server.address);
-    let own = key();
-    server.publish(&issuer, &[&own]);
-    let token = signed(&own, "k0");
-    world.ask(&issuer, &token).await.unwrap();
+    let signing_key = key();
+    server.publish(&issuer, &[&signing_key]);
+    let token = signed(&signing_key, "k0");
+    fixture.keys(&issuer, &token).await.unwrap();
     drop(server);
     for second in [900, 3_600, 86_399] {
-        world.at(second);
-        assert_eq!(world.ask(&issuer, &token).await.unwrap().verify(&token), Ok(()), "{second}");
+        fixture.set_time(second);
+        assert_eq!(fixture.keys(&issuer, &token).await.unwrap().verify(&token), Ok(()), "{second}");
     }
-    world.at(86_400);
-    assert_eq!(world.ask(&issuer, &token).await.unwrap_err(), FetchError::Unreachable);
-    // Within ten seconds nobody is asked, and told the same.
-    assert_eq!(world.ask(&issuer, &token).await.unwrap_err(), FetchError::Unreachable);
+    fixture.set_time(86_400);
+    assert_eq!(fixture.keys(&issuer, &token).await.unwrap_err(), FetchError::Unreachable);
+    // Within ten seconds, the cached error is returned without a fetch.
+    assert_eq!(fixture.keys(&issuer, &token).await.unwrap_err(), FetchError::Unreachable);
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_tokens_at_once_ask_once() {
-    let world = World::new();
-    let server = world.serve(None);
+async fn coalesces_concurrent_fetches() {
+    let fixture = Fixture::new();
+    let server = fixture.serve(None);
     let issuer = format!("http://{}", server.address);
-    let own = key();
-    server.publish(&issuer, &[&own]);
-    let token = signed(&own, "k0");
-    let all = (0..20).map(|_| world.ask(&issuer, &token));
+    let signing_key = key();
+    server.publish(&issuer, &[&signing_key]);
+    let token = signed(&signing_key, "k0");
+    let all = (0..20).map(|_| fixture.keys(&issuer, &token));
     assert!(futures::future::join_all(all).await.into_iter().all(|keys| keys.is_ok()));
-    assert_eq!(server.asked(), 2);
-    // Who waits is bounded: a slow issuer does not hold up everybody.
-    let slow = world.serve(None);
+    assert_eq!(server.request_count(), 2);
+    // The number of waiters on a slow issuer is bounded.
+    let slow = fixture.serve(None);
     slow.page("/.well-known/openid-configuration", "silence", "");
     let issuer = format!("http://{}", slow.address);
-    let all = (0..40).map(|_| world.ask(&issuer, &token));
-    let verdicts = futures::future::join_all(all).await;
-    let turned_away = verdicts.iter().filter(|v| matches!(v, Err(FetchError::Soon))).count();
-    assert_eq!(turned_away, 40 - WAITING_MAX.0);
-    assert!(verdicts.iter().all(Result::is_err));
+    let all = (0..40).map(|_| fixture.keys(&issuer, &token));
+    let results = futures::future::join_all(all).await;
+    let throttled = results.iter().filter(|v| matches!(v, Err(FetchError::Soon))).count();
+    assert_eq!(throttled, 40 - WAITERS_MAX.0);
+    assert!(results.iter().all(Result::is_err));
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_providers_of_one_account_keep_no_other_waiting() {
-    let world = World::new();
-    let (slow, good) = (world.serve(None), world.serve(None));
-    let own = key();
-    let token = signed(&own, "k0");
+async fn slow_providers_do_not_block_other_accounts() {
+    let fixture = Fixture::new();
+    let (slow, good) = (fixture.serve(None), fixture.serve(None));
+    let signing_key = key();
+    let token = signed(&signing_key, "k0");
     for n in 0..99 {
         slow.page(&format!("/{n}/.well-known/openid-configuration"), "silence", "");
     }
     let issuers: Vec<_> = (0..99).map(|n| format!("http://{}/{n}", slow.address)).collect();
-    let all = issuers.iter().map(|issuer| world.ask(issuer, &token));
+    let all = issuers.iter().map(|issuer| fixture.keys(issuer, &token));
     let mut waiting = std::pin::pin!(futures::future::join_all(all));
     // The paused clock advances only once every task is blocked.
     assert!(tokio::time::timeout(Duration::from_secs(1), &mut waiting).await.is_err());
-    assert_eq!(slow.asked(), ASKED_OF_ACCOUNT_MAX);
+    assert_eq!(slow.request_count(), FETCHES_PER_ACCOUNT_MAX);
     let issuer = format!("http://{}", good.address);
-    good.publish(&issuer, &[&own]);
-    let other = world.issuers.keys(2, &issuer, Vec::new(), true, &token);
+    good.publish(&issuer, &[&signing_key]);
+    let other = fixture.cache.keys(2, &issuer, Vec::new(), true, &token);
     tokio::select! {
         biased;
         _ = &mut waiting => panic!("nobody waits for the slow ones"),
         keys = other => assert_eq!(keys.unwrap().verify(&token), Ok(())),
     }
-    assert_eq!(slow.asked(), ASKED_OF_ACCOUNT_MAX);
+    assert_eq!(slow.request_count(), FETCHES_PER_ACCOUNT_MAX);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_not_the_issuers_document_is_refused() {
-    let world = World::new();
-    let server = world.serve(None);
+async fn rejects_invalid_discovery_documents() {
+    let fixture = Fixture::new();
+    let server = fixture.serve(None);
     let issuer = format!("http://{}", server.address);
-    let (own, elsewhere) = (key(), world.serve(None));
-    let token = signed(&own, "k0");
+    let (signing_key, elsewhere) = (key(), fixture.serve(None));
+    let token = signed(&signing_key, "k0");
     let document = "/.well-known/openid-configuration";
     let mut second = 0;
     let mut check = async |expected: FetchError| {
         second += 10;
-        world.at(second);
-        assert_eq!(world.ask(&issuer, &token).await.unwrap_err(), expected);
+        fixture.set_time(second);
+        assert_eq!(fixture.keys(&issuer, &token).await.unwrap_err(), expected);
     };
     check(FetchError::Status).await;
     let other = format!("http://{}", elsewhere.address);
     server.page(document, &format!("302 Found\r\nlocation: {other}{document}"), "");
-    elsewhere.publish(&issuer, &[&own]);
+    elsewhere.publish(&issuer, &[&signing_key]);
     check(FetchError::Status).await;
-    assert_eq!(elsewhere.asked(), 0, "redirects are not followed");
-    server.publish(&other, &[&own]);
+    assert_eq!(elsewhere.request_count(), 0, "redirects are not followed");
+    server.publish(&other, &[&signing_key]);
     check(FetchError::Content).await;
-    server.publish(&issuer, &[&own]);
+    server.publish(&issuer, &[&signing_key]);
     server.page("/keys", "200 OK", "{}");
     check(FetchError::Content).await;
     server.page("/keys", "200 OK", &" ".repeat((256 << 10) + 1));
@@ -301,32 +302,32 @@ async fn what_is_not_the_issuers_document_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_issuer_is_given_up() {
-    let world = World::new();
-    let server = world.serve(None);
+async fn times_out_on_unresponsive_issuer() {
+    let fixture = Fixture::new();
+    let server = fixture.serve(None);
     server.page("/silent", "silence", "");
     let url = format!("http://{}/silent", server.address);
-    let asked = tokio::time::timeout(Duration::from_secs(30), world.get(&url)).await;
-    assert_eq!(asked.unwrap().unwrap_err(), FetchError::Unreachable);
+    let result = tokio::time::timeout(Duration::from_secs(30), fixture.get(&url)).await;
+    assert_eq!(result.unwrap().unwrap_err(), FetchError::Unreachable);
 }
 
 #[tokio::test(start_paused = true)]
-async fn outside_of_development_this_machine_is_not_asked() {
-    let world = World::new();
-    let server = world.serve(None);
+async fn rejects_loopback_outside_development() {
+    let fixture = Fixture::new();
+    let server = fixture.serve(None);
     for (url, expected) in [
         (format!("http://{}/", server.address), FetchError::Url),
         (format!("https://{}/", server.address), FetchError::Address),
         (format!("https://localhost:{}/", server.address.port()), FetchError::Address),
     ] {
-        let got = world.issuers.fetcher.get(&url, &[], false).await;
-        assert_eq!(got.unwrap_err(), expected, "{url}");
+        let result = fixture.cache.fetcher.get(&url, &[], false).await;
+        assert_eq!(result.unwrap_err(), expected, "{url}");
     }
-    assert_eq!(server.asked(), 0);
+    assert_eq!(server.request_count(), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_is_believed_by_a_registered_thumbprint_alone() {
+async fn trusts_registered_thumbprints() {
     let ca_key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(Vec::<String>::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -345,12 +346,12 @@ async fn a_server_is_believed_by_a_registered_thumbprint_alone() {
             PrivateKeyDer::try_from(leaf_key.serialize_der()).unwrap(),
         )
         .unwrap();
-    let world = World::new();
-    let server = world.serve(Some(TlsAcceptor::from(Arc::new(config))));
+    let fixture = Fixture::new();
+    let server = fixture.serve(Some(TlsAcceptor::from(Arc::new(config))));
     server.page("/x", "200 OK", "here");
     let get = async |host: &str, thumbprints: &[String]| {
         let url = format!("https://{host}:{}/x", server.address.port());
-        world.issuers.fetcher.get(&url, thumbprints, true).await
+        fixture.cache.fetcher.get(&url, thumbprints, true).await
     };
     let (by_ca, by_leaf) = (certificate_thumbprint(ca.der()), certificate_thumbprint(leaf.der()));
     assert_eq!(get("localhost", &[]).await.unwrap_err(), FetchError::Certificate);
@@ -359,7 +360,7 @@ async fn a_server_is_believed_by_a_registered_thumbprint_alone() {
     for registered in [by_ca, by_leaf.to_uppercase()] {
         let registered = [registered];
         assert_eq!(get("localhost", &registered).await.unwrap(), b"here");
-        // The name counts, whoever vouches.
+        // The host name must match even with a registered thumbprint.
         assert_eq!(get("127.0.0.1", &registered).await.unwrap_err(), FetchError::Certificate);
     }
 }

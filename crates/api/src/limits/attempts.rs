@@ -1,80 +1,87 @@
-//! How often a secret that is short enough to be guessed may be guessed wrong at one node: codes of MFA devices, and old passwords.
+//! Limits failed guesses of short secrets on one node: MFA codes and current passwords.
 //!
-//! Three codes of a million are good at once. Five wrong ones every ten minutes at each of nine nodes are 6,480 a day, which is a chance of 2 %
-//! a day, for somebody who already holds the user's access key; and each is refused aloud.
+//! Three of a million MFA codes are valid at any time. Five failures per ten minutes on each of
+//! nine nodes allow 6,480 guesses a day. That is a 2% daily chance for an attacker who already has
+//! the user's access key, and every failure is reported.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
 use tidegate_policy::AccountId;
 
-/// Wrong tries of one secret in one period.
-const WRONG_MAX: u32 = 5;
-/// How long a period is.
+/// Maximum failed attempts per secret and period.
+const FAILURES_MAX: u32 = 5;
 const PERIOD: Duration = Duration::from_secs(600);
-/// Secrets of one account of which tries are counted at once. Past it the one is forgotten that was tried least.
-const COUNTED_MAX: usize = 1_000;
-/// The same of all accounts. Past it the account that has most forgets one.
-const ALL_COUNTED_MAX: usize = 50_000;
+/// Maximum tracked secrets per account. Beyond it, the one with the fewest attempts is evicted.
+const SECRETS_PER_ACCOUNT_MAX: usize = 1_000;
+/// Maximum tracked secrets in total. Beyond it, one is evicted from the account with the most.
+const SECRETS_MAX: usize = 50_000;
 
-/// Tries of the present period.
+/// A fixed-window limit on failed attempts per secret.
 #[derive(Debug, Default)]
-pub struct Attempts(Mutex<Counted>);
+pub struct AttemptLimiter(Mutex<Window>);
 
-type Tries = BTreeMap<String, u32>;
+type AttemptCounts = BTreeMap<String, u32>;
 
 #[derive(Debug, Default)]
-struct Counted {
+struct Window {
     period: u64,
     count: usize,
-    accounts: BTreeMap<AccountId, Tries>,
+    accounts: BTreeMap<AccountId, AttemptCounts>,
 }
 
-/// Forgets the secret that was tried least.
-fn forget_one(tries: &mut Tries) {
-    let least = tries.iter().min_by_key(|(_, count)| **count).map(|(secret, _)| secret.clone());
-    if let Some(secret) = least {
-        tries.remove(&secret);
+/// Evicts the secret with the fewest attempts.
+fn evict_one(counts: &mut AttemptCounts) {
+    let least_attempted =
+        counts.iter().min_by_key(|(_, count)| **count).map(|(secret, _)| secret.clone());
+    if let Some(secret) = least_attempted {
+        counts.remove(&secret);
     }
 }
 
-impl Attempts {
-    /// Whether `secret` of an account may be tried once more at `now`, on the node's monotonic clock. The try counts as a wrong one until it
-    /// was [`Attempts::right`].
-    pub fn take(&self, account: AccountId, secret: &str, now: Duration) -> bool {
-        self.take_up_to(WRONG_MAX, account, secret, now)
+impl AttemptLimiter {
+    /// Returns whether another attempt at `secret` is allowed at monotonic time `now`. The attempt
+    /// counts as a failure until [`Self::record_success`] is called.
+    pub fn try_attempt(&self, account: AccountId, secret: &str, now: Duration) -> bool {
+        self.try_attempt_with_limit(FAILURES_MAX, account, secret, now)
     }
 
-    /// Like [`Self::take`], with another number of failed attempts per period.
-    pub fn take_up_to(&self, limit: u32, account: AccountId, secret: &str, now: Duration) -> bool {
+    /// Like [`Self::try_attempt`], with a custom limit on failed attempts per period.
+    pub fn try_attempt_with_limit(
+        &self,
+        limit: u32,
+        account: AccountId,
+        secret: &str,
+        now: Duration,
+    ) -> bool {
         let period = now.as_secs() / PERIOD.as_secs();
-        let mut counted = self.0.lock();
-        if counted.period != period {
-            *counted = Counted { period, ..Counted::default() };
+        let mut window = self.0.lock();
+        if window.period != period {
+            *window = Window { period, ..Window::default() };
         }
-        let tries = counted.accounts.entry(account).or_default();
-        if let Some(count) = tries.get_mut(secret) {
-            let may = *count < limit;
-            *count += u32::from(may);
-            return may;
+        let counts = window.accounts.entry(account).or_default();
+        if let Some(count) = counts.get_mut(secret) {
+            let is_allowed = *count < limit;
+            *count += u32::from(is_allowed);
+            return is_allowed;
         }
-        if tries.len() >= COUNTED_MAX {
-            forget_one(tries);
-            counted.count -= 1;
-        } else if counted.count >= ALL_COUNTED_MAX {
-            let most = counted.accounts.values_mut().max_by_key(|tries| tries.len());
-            most.into_iter().for_each(forget_one);
-            counted.count -= 1;
+        if counts.len() >= SECRETS_PER_ACCOUNT_MAX {
+            evict_one(counts);
+            window.count -= 1;
+        } else if window.count >= SECRETS_MAX {
+            let largest = window.accounts.values_mut().max_by_key(|counts| counts.len());
+            largest.into_iter().for_each(evict_one);
+            window.count -= 1;
         }
-        counted.count += 1;
-        counted.accounts.entry(account).or_default().insert(secret.to_owned(), 1);
+        window.count += 1;
+        window.accounts.entry(account).or_default().insert(secret.to_owned(), 1);
         true
     }
 
-    /// Takes back a try that was right.
-    pub fn right(&self, account: AccountId, secret: &str) {
-        let mut counted = self.0.lock();
-        if let Some(count) = counted.accounts.get_mut(&account).and_then(|t| t.get_mut(secret)) {
+    /// Removes a successful attempt from the count.
+    pub fn record_success(&self, account: AccountId, secret: &str) {
+        let mut window = self.0.lock();
+        if let Some(count) = window.accounts.get_mut(&account).and_then(|t| t.get_mut(secret)) {
             *count = count.saturating_sub(1);
         }
     }
@@ -89,35 +96,36 @@ mod tests {
     }
 
     #[test]
-    fn five_wrong_tries_a_period_and_others_have_their_own() {
-        let attempts = Attempts::default();
-        let (one, at) = (account(1), PERIOD + Duration::from_secs(1));
-        for _ in 0..WRONG_MAX {
-            assert!(attempts.take(one, "phone", at));
-            // Right ones do not count.
-            assert!(attempts.take(one, "watch", at));
-            attempts.right(one, "watch");
+    fn limits_failures_per_secret_and_period() {
+        let attempts = AttemptLimiter::default();
+        let (one, now) = (account(1), PERIOD + Duration::from_secs(1));
+        for _ in 0..FAILURES_MAX {
+            assert!(attempts.try_attempt(one, "phone", now));
+            // Successful attempts do not count.
+            assert!(attempts.try_attempt(one, "watch", now));
+            attempts.record_success(one, "watch");
         }
-        assert!(!attempts.take(one, "phone", PERIOD + Duration::from_secs(599)));
-        assert!(attempts.take(account(2), "phone", at));
-        assert!(attempts.take(one, "watch", at));
-        assert!(attempts.take(one, "phone", PERIOD * 2));
+        assert!(!attempts.try_attempt(one, "phone", PERIOD + Duration::from_secs(599)));
+        assert!(attempts.try_attempt(account(2), "phone", now));
+        assert!(attempts.try_attempt(one, "watch", now));
+        assert!(attempts.try_attempt(one, "phone", PERIOD * 2));
     }
 
     #[test]
-    fn who_tries_very_many_secrets_neither_fills_the_memory_nor_stops_others() {
-        let attempts = Attempts::default();
-        let locked = || (0..WRONG_MAX).all(|_| attempts.take(account(1), "phone", PERIOD));
+    fn flood_of_secrets_is_bounded_and_isolated() {
+        let attempts = AttemptLimiter::default();
+        let locked =
+            || (0..FAILURES_MAX).all(|_| attempts.try_attempt(account(1), "phone", PERIOD));
         assert!(locked());
-        for of in 2..60 {
-            for n in 0..COUNTED_MAX + 5 {
-                assert!(attempts.take(account(of), &n.to_string(), PERIOD));
+        for id in 2..60 {
+            for n in 0..SECRETS_PER_ACCOUNT_MAX + 5 {
+                assert!(attempts.try_attempt(account(id), &n.to_string(), PERIOD));
             }
         }
-        assert!(attempts.0.lock().count <= ALL_COUNTED_MAX);
-        assert!(attempts.take(account(61), "phone", PERIOD), "a newcomer is counted, too");
+        assert!(attempts.0.lock().count <= SECRETS_MAX);
+        assert!(attempts.try_attempt(account(61), "phone", PERIOD), "a newcomer is counted, too");
         assert!(
-            !attempts.take(account(1), "phone", PERIOD),
+            !attempts.try_attempt(account(1), "phone", PERIOD),
             "nobody makes others' tries forgotten"
         );
     }

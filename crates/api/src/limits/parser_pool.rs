@@ -6,50 +6,51 @@ use tokio::sync::Semaphore;
 
 use tidegate_net::connection_limiter::ConnectionLimiter;
 
-/// Documents that are read at once.
-const READERS_MAX: usize = 2;
-/// Strangers who wait until theirs is read.
-const WAITING_MAX: usize = 64;
-/// How long one of them waits.
-const WAIT_MAX: Duration = Duration::from_secs(2);
+/// Maximum documents parsed concurrently.
+const WORKERS_MAX: usize = 2;
+/// Maximum requests waiting for a worker.
+const QUEUED_MAX: usize = 64;
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reads documents of strangers.
+/// A pool that parses documents from unauthenticated clients.
 #[derive(Debug)]
 pub struct ParserPool {
-    waiting: Arc<ConnectionLimiter>,
-    turns: Arc<Semaphore>,
+    queue: Arc<ConnectionLimiter>,
+    workers: Arc<Semaphore>,
 }
 
 impl Default for ParserPool {
     fn default() -> Self {
         Self {
-            waiting: ConnectionLimiter::new(WAITING_MAX),
-            turns: Arc::new(Semaphore::new(READERS_MAX)),
+            queue: ConnectionLimiter::new(QUEUED_MAX),
+            workers: Arc::new(Semaphore::new(WORKERS_MAX)),
         }
     }
 }
 
 impl ParserPool {
-    /// What `read` gives, once it is this stranger's turn; `None`: others were first for too long, or too
-    /// many came from his address. What has begun ends: the parser bounds what it costs.
-    pub async fn read<T: Send + 'static>(
+    /// Runs `parse` once a worker is free. Returns `None` if the wait times out, or if the request
+    /// is evicted because too many came from its address.
+    ///
+    /// A job that has started runs to completion, so the parser must bound its own cost.
+    pub async fn run<T: Send + 'static>(
         &self,
-        from: IpAddr,
-        read: impl FnOnce() -> T + Send + 'static,
+        source: IpAddr,
+        parse: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let place = self.waiting.take(from)?;
-        let turn = tokio::select! {
+        let slot = self.queue.try_acquire(source)?;
+        let permit = tokio::select! {
             biased;
-            turn = Arc::clone(&self.turns).acquire_owned() => turn.ok()?,
-            () = place.gone() => return None,
-            () = tokio::time::sleep(WAIT_MAX) => return None,
+            permit = Arc::clone(&self.workers).acquire_owned() => permit.ok()?,
+            () = slot.evicted() => return None,
+            () = tokio::time::sleep(QUEUE_TIMEOUT) => return None,
         };
-        drop(place);
-        let done = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
-            read()
+        drop(slot);
+        let job = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            parse()
         });
-        done.await.ok()
+        job.await.ok()
     }
 }
 
@@ -58,37 +59,37 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_floods_keeps_himself_waiting() {
-        let readers = Arc::new(ParserPool::default());
+    async fn flood_does_not_starve_other_addresses() {
+        let pool = Arc::new(ParserPool::default());
         let (bad, good) = (IpAddr::from([127, 0, 0, 2]), IpAddr::from([127, 0, 0, 1]));
-        let held: Vec<_> =
-            (0..READERS_MAX).map(|_| Arc::clone(&readers.turns).try_acquire_owned()).collect();
-        let flood: Vec<_> = (0..2 * WAITING_MAX)
+        let permits: Vec<_> =
+            (0..WORKERS_MAX).map(|_| Arc::clone(&pool.workers).try_acquire_owned()).collect();
+        let flood: Vec<_> = (0..2 * QUEUED_MAX)
             .map(|_| {
-                let readers = Arc::clone(&readers);
-                tokio::spawn(async move { readers.read(bad, || ()).await.is_some() })
+                let pool = Arc::clone(&pool);
+                tokio::spawn(async move { pool.run(bad, || ()).await.is_some() })
             })
             .collect();
         tokio::time::sleep(Duration::from_millis(1)).await;
-        let mine = tokio::spawn({
-            let readers = Arc::clone(&readers);
-            async move { readers.read(good, || 7).await }
+        let honest = tokio::spawn({
+            let pool = Arc::clone(&pool);
+            async move { pool.run(good, || 7).await }
         });
         tokio::time::sleep(Duration::from_millis(1)).await;
-        drop(held);
-        assert_eq!(mine.await.unwrap(), Some(7));
-        let mut read = 0;
-        for one in flood {
-            read += usize::from(one.await.unwrap());
+        drop(permits);
+        assert_eq!(honest.await.unwrap(), Some(7));
+        let mut completed = 0;
+        for task in flood {
+            completed += usize::from(task.await.unwrap());
         }
-        assert_eq!(read, WAITING_MAX - 1);
+        assert_eq!(completed, QUEUED_MAX - 1);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nobody_waits_for_ever() {
-        let readers = ParserPool::default();
-        let _held: Vec<_> =
-            (0..READERS_MAX).map(|_| Arc::clone(&readers.turns).try_acquire_owned()).collect();
-        assert!(readers.read(IpAddr::from([127, 0, 0, 1]), || ()).await.is_none());
+    async fn queue_wait_times_out() {
+        let pool = ParserPool::default();
+        let _permits: Vec<_> =
+            (0..WORKERS_MAX).map(|_| Arc::clone(&pool.workers).try_acquire_owned()).collect();
+        assert!(pool.run(IpAddr::from([127, 0, 0, 1]), || ()).await.is_none());
     }
 }

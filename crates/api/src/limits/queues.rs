@@ -9,24 +9,24 @@ use tokio::{runtime::Handle, sync::watch};
 
 use crate::operation::Queue;
 
-/// Signals that the request for some work has been cancelled.
+/// Signals that the request for some work has been canceled.
 #[derive(Clone, Debug)]
 pub struct Cancellation(watch::Receiver<()>);
 
 impl Cancellation {
-    /// Returns true once the request has been cancelled. Long loops poll this.
+    /// Returns true once the request has been canceled. Long loops poll this.
     pub fn is_cancelled(&self) -> bool {
         self.0.has_changed().is_err()
     }
 }
 
-/// The error of cancelled work. No client receives it.
+/// Returns the error for canceled work. No client receives it.
 pub(crate) fn cancelled() -> ServiceError {
     ServiceError::new(Reason::Overloaded, "the request was cancelled")
 }
 
 /// One [`FairQueue`] for each [`Queue`]: an account runs one job of a kind at a time, and few jobs
-/// of a kind run at once.
+/// of a kind run concurrently.
 pub struct WorkQueues {
     platform: Arc<dyn Platform>,
     reports: FairQueue,
@@ -77,7 +77,7 @@ impl WorkQueues {
             Queue::Decisions => &self.decisions,
             Queue::Analysis => &self.analysis,
         };
-        let permit = queue.of(account.as_u64()).await;
+        let permit = queue.acquire(account.as_u64()).await;
         let (_cancel_on_drop, mut receiver) = watch::channel(());
         let work = tracing::Instrument::in_current_span(work(Cancellation(receiver.clone())));
         if !self.platform.has_threads() {

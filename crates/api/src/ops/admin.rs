@@ -39,8 +39,8 @@ async fn commit_as_operator(
     wire::write_metadata(cx, &result)
 }
 
-/// Declares that the request cuts `node` off from the cluster. If that is this node, its peers may
-/// stop replicating to it before it receives the change, so it must not wait for it.
+/// Declares that the request disconnects `node` from the cluster. If that is this node, its peers
+/// may stop replicating to it before it receives the change, so it must not wait for it.
 fn disconnects(cx: &Context, node: u64) {
     if node == cx.node().0 {
         cx.skip_visibility_wait();

@@ -1,19 +1,20 @@
 //! Searches and follows the audit log, and manages its sinks.
 //!
-//! Reads are authorized by [`Reader::admit`], which also lets operators read other accounts' logs.
+//! Reads are authorized by [`AuditReader::authorize`], which also lets operators read other
+//! accounts' logs.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tidegate_archive::{Archive, KnownDigest};
-use tidegate_audit::{Filter, Found};
+use tidegate_audit::{Filter, LoggedEvent};
 use tidegate_audit_log::{
     AuditLog, pull,
-    search::{Reader, Search},
-    sinks::{self, Target},
+    search::{AuditReader, Search},
+    sinks::{self, SinkTarget},
 };
 use tidegate_model::{
     Command, ResourceKind,
-    resource::{AuditSink, Body, Change, ChangeResource, Resource},
+    resource::{AuditSink, ChangeResource, Resource, ResourceBody, ResourceChange},
 };
 use tidegate_policy::UnixMillis;
 use tidegate_proto::audit::v1 as pb;
@@ -31,7 +32,7 @@ const PAGE_DEFAULT: usize = 50;
 const DIGEST_TIMES: usize = PAGE_MAX / 2;
 /// How often a follower that has caught up polls for new events.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
-/// How many bytes of events a follower reads at once.
+/// How many bytes of events a follower reads per batch.
 const FOLLOW_BATCH_BYTES: usize = 256 << 10;
 
 /// Authorizes `action` on the log of `account`; empty for the caller's own.
@@ -39,9 +40,9 @@ fn authorize<'cx>(
     cx: &'cx Context,
     account: &str,
     action: &str,
-) -> Result<(&'cx Arc<AuditLog>, Reader), ServiceError> {
+) -> Result<(&'cx Arc<AuditLog>, AuditReader), ServiceError> {
     let log = &cx.api()?.audit_log;
-    Ok((log, Reader::admit(log, cx.caller()?, account, action, "*")?))
+    Ok((log, AuditReader::authorize(log, cx.caller()?, account, action, "*")?))
 }
 
 pub(crate) async fn lookup_events(
@@ -62,8 +63,8 @@ pub(crate) async fn lookup_events(
         token: request.page_token,
     };
     let gaps = gaps(log);
-    let (found, next_page_token) = reader.search(log, &search).await?;
-    let events = found.iter().map(|found| to_event(log, found)).collect();
+    let (stored, next_page_token) = reader.search(log, &search).await?;
+    let events = stored.iter().map(|stored| to_event(log, stored)).collect();
     Ok(pb::LookupEventsResponse { events, next_page_token, gaps })
 }
 
@@ -79,7 +80,7 @@ pub(crate) async fn follow_events(
     let permit = log.follower_permit(caller.account.as_u64()).ok_or_else(|| {
         ServiceError::new(Reason::Overloaded, "too many streams follow this account's trail")
     })?;
-    let mut row = log.with(Archive::end).await?;
+    let mut row = log.with_archive(Archive::last_row).await?;
     Ok(Box::pin(async_stream::try_stream! {
         let (_permit, cluster, mut reported_gaps) = (permit, log.cluster(), None);
         loop {
@@ -89,15 +90,15 @@ pub(crate) async fn follow_events(
             }
             let scope = (filter.account, 0);
             let read = move |archive: &Archive| {
-                archive.events(row, archive.end()?.max(row), scope, FOLLOW_BATCH_BYTES)
+                archive.events(row, archive.last_row()?.max(row), scope, FOLLOW_BATCH_BYTES)
             };
-            let (found, next_row) = log.with(read).await?;
+            let (stored, next_row) = log.with_archive(read).await?;
             // The stream ends as soon as the caller loses its permission.
             cluster.check_ready()?;
-            caller.renew(&cluster.views.load(), cluster.platform.wall())?;
-            Reader::admit(&log, &caller, &account_id, LOOKUP_EVENTS, "*")?;
-            for found in found.iter().filter(|found| filter.matches(&found.event)) {
-                let event = Some(to_event(&log, found));
+            caller.revalidate(&cluster.views.load(), cluster.platform.wall())?;
+            AuditReader::authorize(&log, &caller, &account_id, LOOKUP_EVENTS, "*")?;
+            for stored in stored.iter().filter(|stored| filter.matches(&stored.event)) {
+                let event = Some(to_event(&log, stored));
                 yield pb::FollowEventsResponse { event, gaps: Vec::new() };
             }
             if core::mem::replace(&mut row, next_row) == next_row {
@@ -114,9 +115,10 @@ pub(crate) async fn list_digests(
     let (log, reader) = authorize(cx, &request.account_id, "cloudtrail:GetTrailStatus")?;
     let account = reader.account().as_u64();
     let after = parse_millis(request.after.as_ref())?.unwrap_or(0);
-    let digests =
-        reader.in_turn(log, move |archive| archive.digests(account, after, DIGEST_TIMES)).await?;
-    let to_digest = |KnownDigest { note, node, witnesses }| pb::Digest {
+    let digests = reader
+        .run_queued(log, move |archive| archive.digests(account, after, DIGEST_TIMES))
+        .await?;
+    let to_digest = |KnownDigest { record: note, node, witnesses }| pb::Digest {
         sink_name: note.sink,
         key: note.key,
         hash: note.hash,
@@ -136,11 +138,11 @@ pub(crate) async fn list_sinks(
 ) -> Result<pb::ListSinksResponse, ApiError> {
     let (log, reader) = authorize(cx, &request.account_id, "cloudtrail:DescribeTrails")?;
     let view = cx.cluster()?.views.load();
-    // By whether the account owns the sink, and its name.
+    // Keyed by whether the account owns the sink, and by its name.
     let mut sinks = BTreeMap::new();
     let account = view.account(reader.account()).ok();
     for stored in account.iter().flat_map(|account| account.resources(ResourceKind::AuditSink)) {
-        if let Some(Body::AuditSink(sink)) = &stored.value.body {
+        if let Some(ResourceBody::AuditSink(sink)) = &stored.value.body {
             sinks.insert((true, stored.value.name.clone()), to_sink(&stored.value.name, sink));
         }
     }
@@ -163,7 +165,7 @@ pub(crate) async fn create_sink(
     cx: &Context,
     request: pb::CreateSinkRequest,
 ) -> Result<pb::CreateSinkResponse, ApiError> {
-    let target = Target {
+    let target = SinkTarget {
         name: request.sink_name,
         kind: request.kind,
         address: request.address,
@@ -174,7 +176,7 @@ pub(crate) async fn create_sink(
     };
     let id = hex::encode(cx.random_id());
     let mut resource = Resource { name: target.name.clone(), id, ..Resource::default() };
-    cx.authorize_command(&sink_command(&target.name, Change::Create(resource.clone())))?;
+    cx.authorize_command(&sink_command(&target.name, ResourceChange::Create(resource.clone())))?;
     // A sink reads the log on its creator's behalf.
     let (log, reader) = authorize(cx, "", LOOKUP_EVENTS)?;
     target.check(!target.secret.is_empty()).map_err(ApiError::invalid)?;
@@ -186,8 +188,8 @@ pub(crate) async fn create_sink(
     let sealed = sinks::seal(log, &resource.id, &target)?;
     let stored = AuditSink { kind: target.kind.clone(), host: target.host(), sealed };
     let sink = Some(to_sink(&target.name, &stored));
-    resource.body = Some(Body::AuditSink(stored));
-    let result = cx.commit(sink_command(&target.name, Change::Create(resource))).await?;
+    resource.body = Some(ResourceBody::AuditSink(stored));
+    let result = cx.commit(sink_command(&target.name, ResourceChange::Create(resource))).await?;
     Ok(pb::CreateSinkResponse { sink, metadata: wire::write_metadata(cx, &result)? })
 }
 
@@ -195,11 +197,11 @@ pub(crate) async fn delete_sink(
     cx: &Context,
     request: pb::DeleteSinkRequest,
 ) -> Result<pb::DeleteSinkResponse, ApiError> {
-    let result = cx.commit(sink_command(&request.sink_name, Change::Delete(true))).await?;
+    let result = cx.commit(sink_command(&request.sink_name, ResourceChange::Delete(true))).await?;
     Ok(pb::DeleteSinkResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
-fn sink_command(name: &str, change: Change) -> Command {
+fn sink_command(name: &str, change: ResourceChange) -> Command {
     Command::ChangeResource(ChangeResource::new(ResourceKind::AuditSink, name.to_owned(), change))
 }
 
@@ -212,9 +214,13 @@ fn parse_attributes(attributes: Vec<pb::LookupAttribute>) -> Vec<(String, String
     attributes.into_iter().map(|pair| (pair.attribute_key, pair.attribute_value)).collect()
 }
 
-fn to_event(log: &AuditLog, found: &Found) -> pb::Event {
-    let distrusted = log.cluster().views.load().directory.is_distrusted(found.node);
-    pb::Event { record: found.record().to_string(), node: format!("n{}", found.node), distrusted }
+fn to_event(log: &AuditLog, stored: &LoggedEvent) -> pb::Event {
+    let is_revoked = log.cluster().views.load().directory.is_revoked(stored.node);
+    pb::Event {
+        record: stored.record().to_string(),
+        node: format!("n{}", stored.node),
+        distrusted: is_revoked,
+    }
 }
 
 fn to_sink(name: &str, sink: &AuditSink) -> pb::Sink {

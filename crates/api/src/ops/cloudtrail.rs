@@ -9,10 +9,10 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::HeaderName;
 use serde_json::{Value, json};
 use tidegate_archive::Archive;
-use tidegate_audit::{Found, SinkStatus, files::fingerprint};
+use tidegate_audit::{LoggedEvent, SinkStatus, files::fingerprint};
 use tidegate_audit_log::{
     AuditLog, DAY_MILLIS, pull,
-    search::{Reader, Search, invalid},
+    search::{AuditReader, Search, invalid},
     sinks,
 };
 use tidegate_service::{Reason, ServiceError};
@@ -28,7 +28,7 @@ const RESULTS_MAX: usize = 50;
 /// `ListTags` ignores the resources after this many.
 const TAGGED_RESOURCES: usize = 20;
 /// A signing key that is in use is announced at least this often.
-const KEY_ANNOUNCEMENT_MILLIS: u64 = DAY_MILLIS;
+const KEY_ANNOUNCEMENT_INTERVAL_MS: u64 = DAY_MILLIS;
 
 pub(crate) async fn lookup_events(cx: &Context, input: &Value) -> Result<Value, ApiError> {
     let (log, reader) = authorize(cx, "*")?;
@@ -52,7 +52,7 @@ pub(crate) async fn lookup_events(cx: &Context, input: &Value) -> Result<Value, 
             return Err(invalid("InvalidEventCategoryException", message).into());
         }
     };
-    let events: Value = events.iter().map(Found::listed).collect();
+    let events: Value = events.iter().map(LoggedEvent::to_lookup_event).collect();
     respond(cx, json!({ "Events": events, "NextToken": (!token.is_empty()).then_some(token) }))
 }
 
@@ -61,18 +61,18 @@ pub(crate) async fn list_public_keys(cx: &Context, input: &Value) -> Result<Valu
     let now = cx.cluster()?.platform.real_wall().0;
     let start = time(input, "StartTime")?.unwrap_or(now);
     let end = time(input, "EndTime")?.unwrap_or(now);
-    let keys = log.with(Archive::public_keys).await?.into_iter();
+    let keys = log.with_archive(Archive::public_keys).await?.into_iter();
     let keys = keys
         .filter(|(_, first, last)| {
-            first.saturating_sub(KEY_ANNOUNCEMENT_MILLIS) <= end
-                && start <= last + KEY_ANNOUNCEMENT_MILLIS
+            first.saturating_sub(KEY_ANNOUNCEMENT_INTERVAL_MS) <= end
+                && start <= last + KEY_ANNOUNCEMENT_INTERVAL_MS
         })
         .map(|(key, first, last)| {
             json!({
                 "Value": BASE64_STANDARD.encode(&key),
                 "Fingerprint": fingerprint(&key),
                 "ValidityStartTime": first / 1_000,
-                "ValidityEndTime": (last + KEY_ANNOUNCEMENT_MILLIS) / 1_000,
+                "ValidityEndTime": (last + KEY_ANNOUNCEMENT_INTERVAL_MS) / 1_000,
             })
         });
     respond(cx, json!({ "PublicKeyList": keys.collect::<Value>() }))
@@ -157,9 +157,9 @@ pub(crate) async fn reject_change(cx: &Context, input: &Value) -> Result<Value, 
 fn authorize<'cx>(
     cx: &'cx Context,
     resource: &str,
-) -> Result<(&'cx AuditLog, Reader), ServiceError> {
+) -> Result<(&'cx AuditLog, AuditReader), ServiceError> {
     let log = &cx.api()?.audit_log;
-    Ok((log, Reader::admit(log, cx.caller()?, "", &cx.operation().action(), resource)?))
+    Ok((log, AuditReader::authorize(log, cx.caller()?, "", &cx.operation().action(), resource)?))
 }
 
 /// Adds [`GAPS_HEADER`] to a successful response.

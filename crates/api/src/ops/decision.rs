@@ -8,12 +8,12 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use tidegate_policy::{Effect, StatementRef, UnixMillis};
 use tidegate_proto::{common::v1::Consistency as WireConsistency, decision::v1 as pb};
-use tidegate_service::{Answered, Reason, ServiceError};
+use tidegate_service::{AuthorizationResponse, Reason, ServiceError};
 
 use super::wire::{self, MessageStream};
 use crate::{
     context::Context,
-    decide::{self, AuthorizationRequest, Decisions, Explained},
+    decide::{self, AuthorizationRequest, Decisions, ExplainedDecision},
     error::ApiError,
 };
 
@@ -23,9 +23,9 @@ pub(crate) async fn authorize(
 ) -> Result<pb::AuthorizeResponse, ApiError> {
     let Decisions { mut results, metadata } =
         decide_all(cx, to_requests(input.question), input.consistency.as_ref()).await?;
-    let answer = to_answer(results.pop().ok_or_else(missing_question)??);
-    let evidence = wire::to_evidence(cx.cluster()?, metadata);
-    Ok(pb::AuthorizeResponse { answer: Some(answer), evidence: Some(evidence) })
+    let decision = to_wire_decision(results.pop().ok_or_else(missing_request)??);
+    let consistency_metadata = wire::to_wire_metadata(cx.cluster()?, metadata);
+    Ok(pb::AuthorizeResponse { answer: Some(decision), evidence: Some(consistency_metadata) })
 }
 
 pub(crate) async fn batch_authorize(
@@ -35,8 +35,8 @@ pub(crate) async fn batch_authorize(
     let Decisions { results, metadata } =
         decide_all(cx, to_requests(input.questions), input.consistency.as_ref()).await?;
     Ok(pb::BatchAuthorizeResponse {
-        answers: results.into_iter().map(to_answer_or_error).collect(),
-        evidence: Some(wire::to_evidence(cx.cluster()?, metadata)),
+        answers: results.into_iter().map(to_wire_decision_or_error).collect(),
+        evidence: Some(wire::to_wire_metadata(cx.cluster()?, metadata)),
     })
 }
 
@@ -51,17 +51,17 @@ pub(crate) async fn explain(
     cx: &Context,
     input: pb::ExplainRequest,
 ) -> Result<pb::ExplainResponse, ApiError> {
-    let request = to_request(input.question.ok_or_else(missing_question)?);
-    let Explained { answered, explanation, .. } = decide::explain(cx, &request).await?;
-    let text = match answered.sentence.as_ref().filter(|_| answered.quarantine.is_some()) {
+    let request = to_request(input.question.ok_or_else(missing_request)?);
+    let ExplainedDecision { outcome, explanation, .. } = decide::explain(cx, &request).await?;
+    let text = match outcome.message.as_ref().filter(|_| outcome.quarantine.is_some()) {
         Some(quarantine) => format!("{quarantine}\n\nWithout that:\n\n{explanation}"),
         None => explanation.to_string(),
     };
     Ok(pb::ExplainResponse {
-        answer: Some(to_answer(answered)),
+        answer: Some(to_wire_decision(outcome)),
         text,
         missing_keys: explanation.missing_keys,
-        evidence: wire::evidence(cx)?,
+        evidence: wire::read_metadata(cx)?,
     })
 }
 
@@ -75,18 +75,18 @@ async fn decide_all(
     api.decide(&mut caller, requests, &consistency, cx.remaining()).await
 }
 
-fn missing_question() -> ServiceError {
+fn missing_request() -> ServiceError {
     ServiceError::new(Reason::ValidationError, "the request holds no question")
 }
 
-fn to_request(question: pb::Question) -> AuthorizationRequest {
-    let pb::Question { principal, action, resource, context } = question;
+fn to_request(request: pb::Question) -> AuthorizationRequest {
+    let pb::Question { principal, action, resource, context } = request;
     let context = context.into_iter().map(|entry| (entry.key, entry.values)).collect();
     AuthorizationRequest { principal, action, resource, context }
 }
 
-fn to_requests(questions: impl IntoIterator<Item = pb::Question>) -> Vec<AuthorizationRequest> {
-    questions.into_iter().map(to_request).collect()
+fn to_requests(requests: impl IntoIterator<Item = pb::Question>) -> Vec<AuthorizationRequest> {
+    requests.into_iter().map(to_request).collect()
 }
 
 fn to_statement(statement: &StatementRef) -> pb::StatementRef {
@@ -101,8 +101,8 @@ fn to_statement(statement: &StatementRef) -> pb::StatementRef {
     }
 }
 
-fn to_answer(answered: Answered) -> pb::Answer {
-    let Answered { decision, sentence, quarantine, .. } = answered;
+fn to_wire_decision(outcome: AuthorizationResponse) -> pb::Answer {
+    let AuthorizationResponse { decision, message, quarantine, .. } = outcome;
     let effect = match decision.effect {
         Effect::Allow => pb::Effect::Allow,
         Effect::ImplicitDeny => pb::Effect::ImplicitDeny,
@@ -112,7 +112,7 @@ fn to_answer(answered: Answered) -> pb::Answer {
         effect: effect.into(),
         statements: decision.statements.iter().map(to_statement).collect(),
         policy_type: decision.policy_type.map(|kind| kind.to_string()).unwrap_or_default(),
-        message: sentence.unwrap_or_default(),
+        message: message.unwrap_or_default(),
         error: None,
         quarantine: quarantine.map(|quarantine| pb::Containment {
             quarantine_id: quarantine.id.clone(),
@@ -123,11 +123,11 @@ fn to_answer(answered: Answered) -> pb::Answer {
 }
 
 /// Converts one result of a batch or stream, where an error does not affect the others.
-fn to_answer_or_error(result: Result<Answered, ServiceError>) -> pb::Answer {
+fn to_wire_decision_or_error(result: Result<AuthorizationResponse, ServiceError>) -> pb::Answer {
     let to_error = |error: ServiceError| {
-        let (reason, retryable) = (error.reason as i32, error.retryable());
+        let (reason, retryable) = (error.reason as i32, error.is_retryable());
         let error = pb::QuestionError { reason, retryable, message: error.message };
         pb::Answer { error: Some(error), ..pb::Answer::default() }
     };
-    result.map_or_else(to_error, to_answer)
+    result.map_or_else(to_error, to_wire_decision)
 }

@@ -8,11 +8,11 @@ mod published;
 pub(crate) mod saml;
 pub(crate) mod web_identity;
 
-use tidegate_audit::{Identity, cut};
+use tidegate_audit::{Identity, truncate_text};
 use tidegate_aws_protocol::{Code, Fields};
 use tidegate_policy::{AccountId, Arn};
 use tidegate_replica::GroupId;
-use tidegate_service::{AssumeFederated, Vouched, assume_federated};
+use tidegate_service::{AssumeFederated, ProviderAssertion, assume_federated};
 
 use crate::{
     consistency::{Consistency, ReadView},
@@ -21,7 +21,7 @@ use crate::{
     ops::sts,
 };
 
-pub use self::{published::published, web_identity::provider_name};
+pub use self::{published::serve_document, web_identity::provider_name};
 
 /// Returns the account in an ARN.
 fn account_of(arn: &str) -> Result<AccountId, ApiError> {
@@ -44,9 +44,9 @@ fn identify(
 ) -> Result<(), ApiError> {
     let identity = Identity {
         kind: kind.to_owned(),
-        principal_id: cut(id),
-        name: cut(subject),
-        provider: cut(provider),
+        principal_id: truncate_text(id),
+        name: truncate_text(subject),
+        provider: truncate_text(provider),
         ..Identity::default()
     };
     let identified = cx.audit().identify_as(account.as_u64(), identity);
@@ -68,7 +68,7 @@ async fn issue_session(
     cx: &Context,
     input: &Fields,
     output: Fields,
-    assertion: &Vouched<'_>,
+    assertion: &ProviderAssertion<'_>,
     session_name: &str,
     account: AccountId,
     groups: &[GroupId],

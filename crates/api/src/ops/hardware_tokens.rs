@@ -4,7 +4,7 @@ use tidegate_authn::{Secret, Seed};
 use tidegate_model::{
     Command, ResourceKind,
     mfa::{MfaDevice, hardware_name},
-    resource::{Body, Change, ChangeResource, Resource},
+    resource::{ChangeResource, Resource, ResourceBody, ResourceChange},
 };
 use tidegate_proto::iam::v1 as pb;
 
@@ -21,8 +21,8 @@ pub(crate) async fn import(
     let id = hex::encode(cx.random_id());
     let mut token = Resource { name: name.clone(), id, ..Resource::default() };
     let sealed_seed = cx.seal_secret(&cx.caller()?.state.mfa_arn(&token), seed.expose())?;
-    token.body = Some(Body::MfaDevice(MfaDevice { sealed_seed, ..MfaDevice::default() }));
-    let result = cx.commit(command(name, Change::Create(token))).await?;
+    token.body = Some(ResourceBody::MfaDevice(MfaDevice { sealed_seed, ..MfaDevice::default() }));
+    let result = cx.commit(command(name, ResourceChange::Create(token))).await?;
     Ok(pb::ImportHardwareTokenResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
@@ -31,7 +31,7 @@ pub(crate) async fn delete(
     request: pb::DeleteHardwareTokenRequest,
 ) -> Result<pb::DeleteHardwareTokenResponse, ApiError> {
     let name = resource_name(&request.serial_number)?;
-    let result = cx.commit(command(name, Change::Delete(true))).await?;
+    let result = cx.commit(command(name, ResourceChange::Delete(true))).await?;
     Ok(pb::DeleteHardwareTokenResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
@@ -40,6 +40,6 @@ fn resource_name(serial_number: &str) -> Result<String, ApiError> {
         .ok_or_else(|| ApiError::invalid("a serial number has 9 to 64 letters, digits or hyphens"))
 }
 
-fn command(name: String, change: Change) -> Command {
+fn command(name: String, change: ResourceChange) -> Command {
     Command::ChangeResource(ChangeResource::new(ResourceKind::MfaDevice, name, change))
 }

@@ -1,7 +1,7 @@
 //! The IAM handlers. [`registry::aws`](crate::registry::aws) maps operations to them.
 //!
 //! Every write must be safe to retry: a replayed commit returns the reply of the first attempt, so
-//! ids and secrets in the output come from the reply, and a precondition that the first attempt
+//! IDs and secrets in the output come from the reply, and a precondition that the first attempt
 //! invalidated goes through `support::replay_or`.
 
 pub(crate) mod account;

@@ -43,7 +43,8 @@ pub(crate) fn count_attempt(
     _authorized: Authorized,
     counter: &str,
 ) -> Result<(), ApiError> {
-    let is_allowed = cx.limits().attempts.take(cx.caller()?.account, counter, cx.monotonic());
+    let is_allowed =
+        cx.limits().attempts.try_attempt(cx.caller()?.account, counter, cx.monotonic());
     is_allowed.then_some(()).ok_or_else(ApiError::throttled)
 }
 
@@ -83,9 +84,9 @@ pub(crate) async fn consume(cx: &Context, input: &Fields) -> Result<Option<u64>,
     let seed = open_seed(cx, authorized, &account.mfa_arn(resource), device)?;
     // A used code is not a guess: it is rejected in the same way, but not counted.
     let unused = MfaDevice { last_step: 0, ..device.clone() };
-    let step = seed.step_of(&code, unused.good_steps(now)).ok_or_else(wrong_code)?;
-    cx.limits().attempts.right(caller.account, &serial);
-    if !device.good_steps(now).contains(&step) {
+    let step = seed.find_step(&code, unused.valid_steps(now)).ok_or_else(wrong_code)?;
+    cx.limits().attempts.record_success(caller.account, &serial);
+    if !device.valid_steps(now).contains(&step) {
         // Even for a retry: replaying a captured request must not yield another session.
         return Err(wrong_code());
     }

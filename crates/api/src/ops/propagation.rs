@@ -9,12 +9,12 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
-use tidegate_cluster::{Cluster, gossip::Input};
+use tidegate_cluster::{Cluster, gossip::GossipInput};
 use tidegate_model::record::Placement;
 use tidegate_policy::UnixMillis;
 use tidegate_proto::propagation::v1::{self as pb, wait_for_propagation_response::Event};
 use tidegate_replica::{
-    Clock, Coverage, Dot, GroupId, NodeId, PropagationEvent, RegionName, Scope,
+    Clock, Coverage, CoverageScope, Dot, GroupId, NodeId, PropagationEvent, RegionName,
 };
 use tidegate_service::{Reason, ServiceError, View, is_operator};
 use tokio::sync::oneshot;
@@ -60,7 +60,7 @@ pub(crate) async fn get_replication_status(
 ) -> Result<pb::GetReplicationStatusResponse, ApiError> {
     cx.authorize("tidegate:GetReplicationStatus", "*")?;
     let (cluster, caller) = (cx.cluster()?, cx.caller()?);
-    let status = query_gossip(cluster, cx.remaining(), Input::Status).await?;
+    let status = query_gossip(cluster, cx.remaining(), GossipInput::Status).await?;
     let view = cluster.views.load();
     // Only operators may learn how much other accounts write.
     let own_groups = view.groups_of(caller.account);
@@ -124,7 +124,7 @@ pub(super) enum Progress {
 pub(super) fn track(
     cluster: Arc<Cluster>,
     positions: Clock,
-    scope: Scope,
+    scope: CoverageScope,
     timeout: Duration,
 ) -> impl Stream<Item = Result<Progress, ApiError>> + Send {
     let view = cluster.views.load();
@@ -137,7 +137,7 @@ pub(super) fn track(
     async_stream::try_stream! {
         let remaining = || deadline.saturating_sub(cluster.platform.monotonic());
         let mut reported: BTreeSet<NodeId> = BTreeSet::new();
-        for event in cluster.gossip.remembered(&dots) {
+        for event in cluster.gossip.recent_events(&dots) {
             if reported.insert(event.node) {
                 yield Progress::Arrival(measured_arrival(&event));
             }
@@ -145,7 +145,7 @@ pub(super) fn track(
         loop {
             // The query may outlast the deadline, so that the last item can list the missing nodes.
             let coverage: Coverage = query_gossip(&cluster, remaining() + GOSSIP_TIMEOUT, |reply| {
-                Input::Coverage { positions: positions.clone(), scope: scope.clone(), reply }
+                GossipInput::Coverage { positions: positions.clone(), scope: scope.clone(), reply }
             })
             .await?;
             // Events were sent before the coverage that includes them. They have timings, so they
@@ -191,17 +191,17 @@ pub(super) fn parse_timeout(
 }
 
 /// Converts the set of nodes to wait for. Unknown nodes and regions would never be reached.
-fn parse_scope(view: &View, scope: Option<pb::Scope>) -> Result<Scope, ApiError> {
+fn parse_scope(view: &View, scope: Option<pb::Scope>) -> Result<CoverageScope, ApiError> {
     use pb::scope::Scope as Kind;
     match scope.and_then(|scope| scope.scope) {
-        None | Some(Kind::QuorumOfEachRegion(false)) => Ok(Scope::All),
-        Some(Kind::QuorumOfEachRegion(true)) => Ok(Scope::QuorumOfEachRegion),
+        None | Some(Kind::QuorumOfEachRegion(false)) => Ok(CoverageScope::All),
+        Some(Kind::QuorumOfEachRegion(true)) => Ok(CoverageScope::QuorumOfEachRegion),
         Some(Kind::Region(region)) => {
             let region =
                 RegionName::new(&region).map_err(|error| ApiError::invalid(error.to_string()))?;
             let known: BTreeSet<&str> = view.directory.nodes().map(|node| &*node.region).collect();
             if known.contains(region.as_str()) {
-                return Ok(Scope::Region(region));
+                return Ok(CoverageScope::Region(region));
             }
             let known = Vec::from_iter(known).join(", ");
             Err(ApiError::invalid(format!("no node is in region `{region}`; there are {known}")))
@@ -210,7 +210,7 @@ fn parse_scope(view: &View, scope: Option<pb::Scope>) -> Result<Scope, ApiError>
             let nodes = list.nodes.into_iter().map(NodeId);
             match nodes.clone().find(|node| view.directory.node(node.0).is_none()) {
                 Some(node) => Err(ApiError::invalid(format!("{node} is no node of this cluster"))),
-                None => Ok(Scope::Nodes(nodes.collect())),
+                None => Ok(CoverageScope::Nodes(nodes.collect())),
             }
         }
     }
@@ -220,11 +220,11 @@ fn parse_scope(view: &View, scope: Option<pb::Scope>) -> Result<Scope, ApiError>
 async fn query_gossip<T>(
     cluster: &Cluster,
     timeout: Duration,
-    query: impl FnOnce(oneshot::Sender<T>) -> Input,
+    query: impl FnOnce(oneshot::Sender<T>) -> GossipInput,
 ) -> Result<T, ServiceError> {
     let (sender, receiver) = oneshot::channel();
     let reply = async {
-        cluster.gossip.tell(query(sender)).await;
+        cluster.gossip.send(query(sender)).await;
         receiver.await
     };
     let reply = tokio::time::timeout(timeout, reply).await.map_err(|_| {

@@ -10,12 +10,12 @@ use prost::Message;
 use tidegate_authn::payload_hash;
 use tidegate_model::{
     Command,
-    region::{Claim, Quarantine, RegionKey, target_kind},
+    node_local::{Claim, NodeLocalKey, Quarantine, target_kind},
 };
 use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_proto::region::v1::{self as pb, quarantine_response::Event, target::Target};
-use tidegate_replica::{Clock, GroupId, Scope};
-use tidegate_service::{self as service, Contain, Named, ServiceError};
+use tidegate_replica::{Clock, CoverageScope, GroupId};
+use tidegate_service::{self as service, QuarantineRequest, QuarantineTarget, ServiceError};
 
 use super::{
     propagation::{Progress, parse_timeout, track},
@@ -23,25 +23,26 @@ use super::{
 };
 use crate::{consistency::ReadView, context::Context, error::ApiError};
 
-/// The number of hexadecimal digits in a quarantine id.
+/// The number of hexadecimal digits in a quarantine ID.
 const ID_DIGITS: usize = 32;
 
-/// Quarantines a target, and then streams each node's acknowledgement.
+/// Quarantines a target, and then streams each node's acknowledgment.
 pub(crate) async fn create(
     cx: &Context,
     request: pb::QuarantineRequest,
 ) -> Result<MessageStream<pb::QuarantineResponse>, ApiError> {
     let (cluster, caller) = (cx.cluster()?, cx.caller()?);
     let target = match request.target.and_then(|target| target.target) {
-        Some(Target::PrincipalArn(arn)) => Named::Principal(arn),
-        Some(Target::AccessKeyId(id)) => Named::AccessKey(id),
-        Some(Target::AccountId(id)) => Named::Account(id),
+        Some(Target::PrincipalArn(arn)) => QuarantineTarget::Principal(arn),
+        Some(Target::AccessKeyId(id)) => QuarantineTarget::AccessKey(id),
+        Some(Target::AccountId(id)) => QuarantineTarget::Account(id),
         None => return Err(ApiError::invalid("the request names no target")),
     };
     let duration =
         request.duration.ok_or_else(|| ApiError::invalid("a quarantine needs an end"))?;
-    let input = Contain {
-        millis: u64::try_from(wire::parse_duration(&duration)?.as_millis()).unwrap_or(u64::MAX),
+    let input = QuarantineRequest {
+        duration_ms: u64::try_from(wire::parse_duration(&duration)?.as_millis())
+            .unwrap_or(u64::MAX),
         id: quarantine_id(cx, &request.request_id, &target)?,
         target,
         reason: request.reason,
@@ -49,7 +50,7 @@ pub(crate) async fn create(
     let timeout = parse_timeout(cx, request.timeout.as_ref())?;
     let view = cluster.views.load();
     let quarantine = service::quarantine(&view, caller, &input, cx.node(), cx.now())?;
-    let key = RegionKey::Quarantine(quarantine.account, quarantine.id.clone());
+    let key = NodeLocalKey::Quarantine(quarantine.account, quarantine.id.clone());
     let position = append(cx, key, &quarantine).await?;
     tracing::warn!(
         quarantine = quarantine.id,
@@ -57,11 +58,12 @@ pub(crate) async fn create(
         issuer = quarantine.issuer,
         "a quarantine was taken"
     );
-    let remaining = service::remaining(&view, caller, &quarantine).into_iter();
-    let remaining = remaining.map(|r| pb::Remaining { what: r.what, command: r.command }).collect();
+    let remaining = service::residual_access(&view, caller, &quarantine).into_iter();
+    let remaining =
+        remaining.map(|r| pb::Remaining { what: r.description, command: r.command }).collect();
     let accepted =
         Event::Accepted(pb::Quarantine { remaining, ..to_quarantine(&quarantine, false) });
-    let progress = track(Arc::clone(cluster), position, Scope::All, timeout);
+    let progress = track(Arc::clone(cluster), position, CoverageScope::All, timeout);
     let progress = progress.map_ok(|progress| match progress {
         Progress::Arrival(arrival) => Event::Acknowledged(arrival),
         Progress::Finished(finished) => Event::Finished(finished),
@@ -81,15 +83,15 @@ pub(crate) async fn list(
         account => account,
     };
     service::check_list(&view, caller, account)?;
-    let items = service::quarantines(&view, account, cx.now()).into_iter();
+    let items = service::list_quarantines(&view, account, cx.now()).into_iter();
     let items = items.map(|(quarantine, is_imported)| {
         let key = format!("{:012}/{}", quarantine.account, quarantine.id);
         (key, to_quarantine(&quarantine, is_imported))
     });
     let (quarantines, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
     let groups = account.map_or_else(|| vec![GroupId::DIRECTORY], |id| view.groups_of(id));
-    let evidence = wire::evidence_of(cx, &view, &groups)?;
-    Ok(pb::ListQuarantinesResponse { quarantines, next_page_token, evidence })
+    let consistency_metadata = wire::read_metadata_for(cx, &view, &groups)?;
+    Ok(pb::ListQuarantinesResponse { quarantines, next_page_token, evidence: consistency_metadata })
 }
 
 pub(crate) async fn lift(
@@ -110,28 +112,33 @@ pub(crate) async fn lift(
     Ok(pb::LiftQuarantineResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
-pub(crate) async fn void_sessions(
+pub(crate) async fn revoke_sessions_before(
     cx: &Context,
     request: pb::VoidSessionsRequest,
 ) -> Result<pb::VoidSessionsResponse, ApiError> {
     let before = request.issued_before.as_ref().map(wire::parse_timestamp).transpose()?;
     let (view, node, now) = (cx.cluster()?.views.load(), cx.node(), cx.now());
     let (account, revocation) =
-        service::void_sessions(&view, cx.caller()?, &request.role_arn, before, node, now)?;
-    let (number, role) = (account.as_u64(), &revocation.role);
-    let is_trusted = service::judge(&view, view.account(account)?);
-    let cutoff = revocation.before.max(view.region.void_before(number, role, now.0, &is_trusted));
+        service::revoke_sessions_before(&view, cx.caller()?, &request.role_arn, before, node, now)?;
+    let (account_id, role) = (account.as_u64(), &revocation.role);
+    let is_trusted = service::claim_validator(&view, view.account(account)?);
+    let cutoff =
+        revocation.before.max(view.region.revoked_before(account_id, role, now.0, &is_trusted));
     // Another node may be revoked later, so only this node's own record makes the write redundant.
     let is_own = |claim: Claim<'_>| matches!(claim, Claim::Void(writer, _) if writer == node);
-    if revocation.before > view.region.void_before(number, role, now.0, &is_own) {
-        append(cx, RegionKey::Void(number, role.clone()), &revocation).await?;
+    if revocation.before > view.region.revoked_before(account_id, role, now.0, &is_own) {
+        append(cx, NodeLocalKey::Void(account_id, role.clone()), &revocation).await?;
     }
     Ok(pb::VoidSessionsResponse { issued_before: Some(wire::timestamp(UnixMillis(cutoff))) })
 }
 
 /// Appends a record to the node-local log and returns its position. The record is visible at this
 /// node on return; waiting for other nodes would fail during a partition.
-async fn append(cx: &Context, key: RegionKey, value: &impl Message) -> Result<Clock, ServiceError> {
+async fn append(
+    cx: &Context,
+    key: NodeLocalKey,
+    value: &impl Message,
+) -> Result<Clock, ServiceError> {
     cx.run_to_completion();
     let dot = cx.cluster()?.local_log.append(vec![(key, value.encode_to_vec().into())]).await?;
     let position = Clock::from_iter([(dot.origin, dot.sequence)]);
@@ -139,9 +146,13 @@ async fn append(cx: &Context, key: RegionKey, value: &impl Message) -> Result<Cl
     Ok(position)
 }
 
-/// Returns a random id or, for an idempotent request, one derived from the key. It covers the
-/// caller's ARN, so that nobody can use up another principal's ids.
-fn quarantine_id(cx: &Context, key: &str, target: &Named) -> Result<String, ServiceError> {
+/// Returns a random ID or, for an idempotent request, one derived from the key. The hash covers the
+/// caller's ARN, so that one principal cannot consume another's IDs.
+fn quarantine_id(
+    cx: &Context,
+    key: &str,
+    target: &QuarantineTarget,
+) -> Result<String, ServiceError> {
     if key.is_empty() {
         return Ok(hex::encode(cx.random_id()));
     }

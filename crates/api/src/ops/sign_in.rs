@@ -9,8 +9,10 @@ use std::collections::BTreeMap;
 
 use tidegate_model::{
     AccountState, Command,
-    region::ROOT_ENTITY,
-    sign_in::{ChangeSignIn, NewProvider, Provider, Revoke, Session, SignInChange},
+    node_local::ROOT_ENTITY,
+    sign_in::{
+        ChangeSignIn, NewProvider, RevokeSignIns, SignInChange, SignInProvider, SignInSession,
+    },
 };
 use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_proto::{common::v1::ResponseMetadata, iam::v1 as pb};
@@ -23,7 +25,7 @@ use crate::{
     passwords,
 };
 
-/// The user name that stands for the root user, and for account-wide settings.
+/// The user name that represents the root user, and account-wide settings.
 const ROOT: &str = "";
 
 pub(crate) async fn get_profile(
@@ -31,25 +33,27 @@ pub(crate) async fn get_profile(
     request: pb::GetSignInProfileRequest,
 ) -> Result<pb::GetSignInProfileResponse, ApiError> {
     let caller = cx.caller()?;
-    let own = own_session(cx, &request.user_name, "")?;
+    let caller_session = own_session(cx, &request.user_name, "")?;
     let user = user_or_caller(caller, &request.user_name);
-    let (_, account) = match own {
+    let (_, account) = match caller_session {
         Some(_) => cx.read_own_sign_in().await?,
         None => cx.read_as(caller, "iam:ListMFADevices", ResourceRef::User(user)).await?,
     };
-    account.entity_of(user).ok_or_else(|| no_such("user", user))?;
+    account.user_id(user).ok_or_else(|| no_such("user", user))?;
     let now = cx.now().0;
     // A role has no user name either, and must not be mistaken for the root user.
-    let is_role = own.is_some_and(|own| user == ROOT && own.entity != ROOT_ENTITY);
+    let is_role = caller_session
+        .is_some_and(|caller_session| user == ROOT && caller_session.entity != ROOT_ENTITY);
     let profile = if is_role {
         pb::GetSignInProfileResponse::default()
     } else {
         profile(&account, user, now)
     };
-    let recovery = account.person(ROOT).map(|root| &root.recovery).filter(|r| r.is_open(now));
+    let recovery =
+        account.sign_in_state(ROOT).map(|root| &root.recovery).filter(|r| r.is_open(now));
     Ok(pb::GetSignInProfileResponse {
         root_recovery_due: recovery.and_then(|recovery| timestamp(recovery.due)),
-        evidence: wire::evidence(cx)?,
+        evidence: wire::read_metadata(cx)?,
         ..profile
     })
 }
@@ -59,20 +63,23 @@ pub(crate) async fn list_sessions(
     request: pb::ListSessionsRequest,
 ) -> Result<pb::ListSessionsResponse, ApiError> {
     let (caller, role) = (cx.caller()?, request.role_name.as_str());
-    let own = own_session(cx, &request.user_name, role)?;
+    let caller_session = own_session(cx, &request.user_name, role)?;
     let user = user_or_caller(caller, &request.user_name);
-    let (_, account) = match (own, role) {
+    let (_, account) = match (caller_session, role) {
         (Some(_), _) => cx.read_own_sign_in().await?,
         (None, "") => cx.read(ResourceRef::User(user)).await?,
         (None, _) => cx.read(ResourceRef::Role(role)).await?,
     };
     let entity = match role {
-        "" => account.entity_of(user).ok_or_else(|| no_such("user", user))?,
+        "" => account.user_id(user).ok_or_else(|| no_such("user", user))?,
         _ => &account.role(role).ok_or_else(|| no_such("role", role))?.value.id,
     };
     let now = cx.now().0;
-    let is_listed = |session: &&Session| {
-        session.lasts(now) && own.map_or(session.entity == entity, |own| own.has_owner_of(session))
+    let is_listed = |session: &&SignInSession| {
+        session.is_active(now)
+            && caller_session.map_or(session.entity == entity, |caller_session| {
+                caller_session.has_same_owner(session)
+            })
     };
     let sorted: BTreeMap<_, _> =
         account.sign_in_sessions().filter(is_listed).map(|s| (s.id.clone(), s)).collect();
@@ -81,7 +88,7 @@ pub(crate) async fn list_sessions(
     Ok(pb::ListSessionsResponse {
         sessions: page.into_iter().map(|session| to_session(session, caller)).collect(),
         next_page_token,
-        evidence: wire::evidence(cx)?,
+        evidence: wire::read_metadata(cx)?,
     })
 }
 
@@ -91,7 +98,7 @@ pub(crate) async fn revoke_sessions(
 ) -> Result<pb::RevokeSessionsResponse, ApiError> {
     let is_own = own_session(cx, &request.user_name, &request.role_name)?.is_some();
     let user = user_or_caller(cx.caller()?, &request.user_name);
-    let revoke = Revoke { role: request.role_name, is_own, id: request.session_id };
+    let revoke = RevokeSignIns { role: request.role_name, is_own, id: request.session_id };
     let metadata = commit(cx, user, SignInChange::Revoke(revoke)).await?;
     Ok(pb::RevokeSessionsResponse { metadata })
 }
@@ -111,7 +118,7 @@ pub(crate) async fn set_root_password(
     cx.authorize_command(&command(ROOT, SignInChange::SetRootPassword(String::new())))?;
     let account = &cx.caller()?.state;
     let password = request.password.trim_end_matches(['\r', '\n']);
-    let remembered = account.passwords_remembered(ROOT);
+    let remembered = account.password_history_len(ROOT);
     let hash = passwords::hash(cx, account, ROOT, password, remembered).await?;
     let metadata = commit(cx, ROOT, SignInChange::SetRootPassword(hash)).await?;
     Ok(pb::SetRootPasswordResponse { metadata })
@@ -136,7 +143,7 @@ pub(crate) async fn get_settings(
     Ok(pb::GetSignInSettingsResponse {
         rules: if account.is_pci() { "pci" } else { "modern" }.to_owned(),
         providers: providers.collect(),
-        evidence: wire::evidence(cx)?,
+        evidence: wire::read_metadata(cx)?,
     })
 }
 
@@ -161,11 +168,11 @@ pub(crate) async fn put_provider(
     if cx.config().console.url.is_empty() {
         return Err(ApiError::invalid(format!("{} lacks the setting console.url", cx.node())));
     }
-    let mut provider = Provider {
+    let mut provider = SignInProvider {
         arn: request.provider_arn,
         client_id: request.client_id,
         allows_unsolicited: request.allow_unsolicited,
-        ..Provider::default()
+        ..SignInProvider::default()
     };
     providers::resolve_endpoints(cx, &mut provider).await?;
     let (id, secret) = (hex::encode(cx.random_id()), request.client_secret.trim());
@@ -213,7 +220,7 @@ fn own_session<'cx>(
     cx: &'cx Context,
     user: &str,
     role: &str,
-) -> Result<Option<&'cx Session>, ApiError> {
+) -> Result<Option<&'cx SignInSession>, ApiError> {
     let caller = cx.caller()?;
     match (user, role) {
         ("", "") => Ok(caller.state.own_session(&caller.reference, cx.now().0)),
@@ -228,32 +235,32 @@ fn timestamp(millis: u64) -> Option<prost_types::Timestamp> {
 }
 
 fn profile(account: &AccountState, user: &str, now: u64) -> pb::GetSignInProfileResponse {
-    let person = account.person(user).cloned().unwrap_or_default();
+    let sign_in_state = account.sign_in_state(user).cloned().unwrap_or_default();
     let factor = |serial_number, kind: &str, label: &str, created| pb::SecondFactor {
         serial_number,
         kind: kind.to_owned(),
         label: label.to_owned(),
         created: timestamp(created),
     };
-    let passkeys = person.passkeys.iter().map(|passkey| {
+    let passkeys = sign_in_state.passkeys.iter().map(|passkey| {
         factor(account.passkey_arn(user, passkey), "passkey", &passkey.label, passkey.created)
     });
     let devices = account.mfa_devices_of(user).map(|(resource, device)| {
         factor(account.mfa_serial(resource), "totp", &resource.name, device.enabled)
     });
-    let lockout = &person.lockout;
+    let lockout = &sign_in_state.lockout;
     pb::GetSignInProfileResponse {
         has_password: account.password(user).is_some(),
         factors: passkeys.chain(devices).collect(),
-        recovery_codes: u32::try_from(person.recovery_codes.len()).unwrap_or_default(),
-        wrong_tries: lockout.wrong_tries(now),
+        recovery_codes: u32::try_from(sign_in_state.recovery_codes.len()).unwrap_or_default(),
+        wrong_tries: lockout.failed_attempts(now),
         locked_until: timestamp(lockout.shared.until).filter(|_| lockout.is_locked(false, now)),
-        last_sign_in: timestamp(person.signed_in),
+        last_sign_in: timestamp(sign_in_state.signed_in),
         ..Default::default()
     }
 }
 
-fn to_session(session: &Session, caller: &Caller) -> pb::SignInSession {
+fn to_session(session: &SignInSession, caller: &Caller) -> pb::SignInSession {
     pb::SignInSession {
         session_id: session.id.clone(),
         client: if session.grant.is_some() { "cli" } else { "browser" }.to_owned(),
@@ -271,7 +278,7 @@ fn to_provider(
     cx: &Context,
     account: AccountId,
     name: &str,
-    provider: &Provider,
+    provider: &SignInProvider,
 ) -> pb::SignInProvider {
     let origin = &cx.config().console.url;
     pb::SignInProvider {

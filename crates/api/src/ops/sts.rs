@@ -7,7 +7,7 @@ use tidegate_model::AccountState;
 use tidegate_policy::{AccountId, Arn, UnixMillis, aws_managed};
 use tidegate_replica::GroupId;
 use tidegate_service::{
-    self as service, AssumeRole, AssumeRoot, GetFederationToken, check_may_assume,
+    self as service, AssumeRole, AssumeRoot, GetFederationToken, check_can_assume_roles,
     decode_authorization_message,
 };
 
@@ -57,9 +57,9 @@ fn policies(input: &Fields, account: &AccountState) -> Result<Vec<String>, ApiEr
     let mut all: Vec<String> = inline_policies(input).collect();
     for descriptor in input.structures("PolicyArns") {
         let arn = descriptor.text_or_empty("arn");
-        let own = account.policy(&arn).and_then(|p| p.versions.get(&p.meta.default_version));
+        let customer = account.policy(&arn).and_then(|p| p.versions.get(&p.meta.default_version));
         // AWS managed policies are too long for a token, and every node has them.
-        let text = own.map(|v| v.document.clone()).or_else(|| {
+        let text = customer.map(|v| v.document.clone()).or_else(|| {
             let name = account.aws_managed(&arn)?;
             aws_managed::find(&name).map(|p| p.arn.to_string())
         });
@@ -160,7 +160,7 @@ fn groups_of(cx: &Context, other: Option<AccountId>) -> Result<Vec<GroupId>, Api
 
 pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     reject_unsupported(cx, input)?;
-    check_may_assume(cx.caller()?)?;
+    check_can_assume_roles(cx.caller()?)?;
     let packed_size = packed_size(input)?;
     let mfa_at = mfa_codes::consume(cx, input).await?;
     let role_arn = input.text_or_empty("RoleArn");
@@ -270,8 +270,8 @@ pub(crate) async fn get_access_key_info(cx: &Context, input: &Fields) -> Result<
     Ok(Fields::new().with("Account", account.to_string()))
 }
 
-/// Parses an account id or the ARN of a root user.
-fn target(text: &str) -> Option<AccountId> {
+/// Parses an account ID or the ARN of a root user.
+fn parse_root_target(text: &str) -> Option<AccountId> {
     if !text.starts_with("arn:") {
         return text.parse().ok();
     }
@@ -282,7 +282,7 @@ fn target(text: &str) -> Option<AccountId> {
 
 pub(crate) async fn assume_root(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let principal = input.text_or_empty("TargetPrincipal");
-    let target = target(&principal).ok_or_else(|| {
+    let parse_root_target = parse_root_target(&principal).ok_or_else(|| {
         let message = format!("The target {principal} is no account and no root user.");
         ApiError::new(Code::ValidationError, message)
     })?;
@@ -292,8 +292,11 @@ pub(crate) async fn assume_root(cx: &Context, input: &Fields) -> Result<Fields, 
     };
     let view = cx.view().await?;
     let caller = cx.revalidate(&view)?;
-    let request =
-        AssumeRoot { target, task_policy: task, duration_seconds: duration_seconds(input) };
+    let request = AssumeRoot {
+        target: parse_root_target,
+        task_policy: task,
+        duration_seconds: duration_seconds(input),
+    };
     let mut entropy = |bytes: &mut [u8]| cx.fill_random(bytes);
     let now = cx.now();
     let assumed = cx.authorize_with(|| {
@@ -310,7 +313,7 @@ pub(crate) async fn assume_root(cx: &Context, input: &Fields) -> Result<Fields, 
 pub(crate) fn caller_token(cx: &Context) -> Result<Option<String>, ApiError> {
     let mut nonce = [0; 12];
     cx.fill_random(&mut nonce);
-    Ok(service::show(&cx.caller()?.reference, cx.cluster_key(), nonce))
+    Ok(service::seal_caller_token(&cx.caller()?.reference, cx.cluster_key(), nonce))
 }
 
 /// Needs no permission, as in AWS.

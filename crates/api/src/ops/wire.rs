@@ -66,28 +66,28 @@ pub fn consistency(
     })
 }
 
-/// Returns the `evidence` field of a response: see [`Context::metadata`].
-pub fn evidence(cx: &Context) -> Result<Option<pb::Evidence>, ServiceError> {
-    let convert = |metadata| evidence_at(cx.node().to_string(), cx.node_region(), metadata);
+/// Returns the consistency metadata of a read's response: see [`Context::metadata`].
+pub fn read_metadata(cx: &Context) -> Result<Option<pb::Evidence>, ServiceError> {
+    let convert = |metadata| wire_metadata(cx.node().to_string(), cx.node_region(), metadata);
     Ok(cx.metadata()?.map(convert))
 }
 
-/// Like [`evidence`], for a view that the handler loaded itself and read `groups` from.
-pub(crate) fn evidence_of(
+/// Like [`read_metadata`], for a view that the handler loaded itself and read `groups` from.
+pub(crate) fn read_metadata_for(
     cx: &Context,
     view: &ReadView,
     groups: &[GroupId],
 ) -> Result<Option<pb::Evidence>, ServiceError> {
     cx.note_read(view, groups);
-    evidence(cx)
+    read_metadata(cx)
 }
 
 /// Converts consistency metadata to its protobuf message.
-pub fn to_evidence(cluster: &Cluster, metadata: ConsistencyMetadata) -> pb::Evidence {
-    evidence_at(cluster.me.to_string(), cluster.region.as_str(), metadata)
+pub fn to_wire_metadata(cluster: &Cluster, metadata: ConsistencyMetadata) -> pb::Evidence {
+    wire_metadata(cluster.me.to_string(), cluster.region.as_str(), metadata)
 }
 
-fn evidence_at(node: String, region: &str, metadata: ConsistencyMetadata) -> pb::Evidence {
+fn wire_metadata(node: String, region: &str, metadata: ConsistencyMetadata) -> pb::Evidence {
     pb::Evidence {
         token: metadata.token,
         staleness_bound: metadata.staleness.map(duration),

@@ -4,7 +4,9 @@ use tidegate_audit::Identity;
 use tidegate_authn::InstanceSecret;
 use tidegate_model::{
     AccountState, Command, Reply, ResourceKind,
-    resource::{Body, Change, ChangeResource, EC2, Instance, Resource, role_of_instance},
+    resource::{
+        ChangeResource, EC2, Instance, Resource, ResourceBody, ResourceChange, instance_role,
+    },
 };
 use tidegate_policy::UnixMillis;
 use tidegate_proto::{sts::v1::Credentials, workload::v1 as pb};
@@ -18,7 +20,7 @@ use crate::{
     forward::sessions::issuing_group,
 };
 
-/// The number of hexadecimal digits in an instance id, as in EC2.
+/// The number of hexadecimal digits in an instance ID, as in EC2.
 const INSTANCE_ID_DIGITS: usize = 17;
 
 pub(crate) async fn register_instance(
@@ -34,15 +36,15 @@ pub(crate) async fn register_instance(
     let instance = Resource {
         name: id.clone(),
         path: region.to_owned(),
-        body: Some(Body::Instance(Instance {
+        body: Some(ResourceBody::Instance(Instance {
             profile: request.instance_profile_name.to_ascii_lowercase(),
             role: request.role_name.to_ascii_lowercase(),
             secret_hash: secret.hash(),
-            entity: String::new(),
+            entity_id: String::new(),
         })),
         ..Resource::default()
     };
-    let result = cx.commit(command(&id, Change::Create(instance))).await?;
+    let result = cx.commit(command(&id, ResourceChange::Create(instance))).await?;
     let Some(Reply::Resource(created)) = &result.reply.reply else {
         let message = "the group gave another answer than an instance";
         return Err(ServiceError::new(Reason::Internal, message).into());
@@ -64,14 +66,14 @@ pub(crate) async fn list_instances(
         .resources(ResourceKind::Instance)
         .map(|stored| (stored.value.name.clone(), to_instance(&account, &stored.value)));
     let (instances, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
-    Ok(pb::ListInstancesResponse { instances, next_page_token, evidence: wire::evidence(cx)? })
+    Ok(pb::ListInstancesResponse { instances, next_page_token, evidence: wire::read_metadata(cx)? })
 }
 
-pub(crate) async fn end_instance(
+pub(crate) async fn deregister_instance(
     cx: &Context,
     request: pb::EndInstanceRequest,
 ) -> Result<pb::EndInstanceResponse, ApiError> {
-    let result = cx.commit(command(&request.instance_id, Change::Delete(true))).await?;
+    let result = cx.commit(command(&request.instance_id, ResourceChange::Delete(true))).await?;
     Ok(pb::EndInstanceResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
@@ -122,20 +124,20 @@ pub(crate) async fn get_role_credentials(
             session_token: issued.token,
             expiration: Some(wire::timestamp(UnixMillis(session.expires))),
         }),
-        evidence: wire::evidence(cx)?,
+        evidence: wire::read_metadata(cx)?,
     })
 }
 
-fn command(id: &str, change: Change) -> Command {
+fn command(id: &str, change: ResourceChange) -> Command {
     Command::ChangeResource(ChangeResource::new(ResourceKind::Instance, id.to_owned(), change))
 }
 
 fn to_instance(account: &AccountState, resource: &Resource) -> pb::Instance {
     let instance = match &resource.body {
-        Some(Body::Instance(instance)) => Some(instance),
+        Some(ResourceBody::Instance(instance)) => Some(instance),
         _ => None,
     };
-    let role = instance.and_then(|instance| role_of_instance(account, instance));
+    let role = instance.and_then(|instance| instance_role(account, instance));
     let profile = instance
         .and_then(|instance| account.resource(ResourceKind::InstanceProfile, &instance.profile));
     pb::Instance {

@@ -5,7 +5,7 @@ use std::{net::IpAddr, time::Duration};
 use bytes::Bytes;
 use http::{HeaderName, header::AUTHORIZATION, request::Parts};
 use tidegate_authn::Session;
-use tidegate_service::{Reason, ServiceError, unknown_key};
+use tidegate_service::{Reason, ServiceError, unknown_key_error};
 
 use crate::{
     consistency::{Consistency, parse_tokens, wait_for_positions},
@@ -134,7 +134,7 @@ fn body_timeout(api: &Api, parts: &Parts) -> Result<Duration, ServiceError> {
     let view = cluster.views.load();
     let account = view.directory.account_of_key(id).and_then(|account| view.account(account).ok());
     let is_session = |token| {
-        Session::open_issued(&cluster.cluster_key, token, cluster.platform.wall().0).is_ok()
+        Session::open_with_issuer(&cluster.cluster_key, token, cluster.platform.wall().0).is_ok()
     };
     if account.is_some_and(|account| account.access_key(id).is_some())
         || header(parts, "x-amz-security-token").is_some_and(is_session)
@@ -145,5 +145,5 @@ fn body_timeout(api: &Api, parts: &Parts) -> Result<Duration, ServiceError> {
     if tokens(parts).is_some() || cluster.check_ready().is_err() {
         return Ok(UNSIGNED_BODY_TIMEOUT);
     }
-    Err(unknown_key(id))
+    Err(unknown_key_error(id))
 }

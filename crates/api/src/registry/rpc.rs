@@ -145,12 +145,12 @@ operations! {
         Tidegate Quarantine => streaming quarantine::create, Write, CustomAuthorization;
         Tidegate ListQuarantines => unary quarantine::list, Read, CustomAuthorization;
         Tidegate LiftQuarantine => unary quarantine::lift, Write, CustomAuthorization;
-        Tidegate VoidSessions => unary quarantine::void_sessions, Write, CustomAuthorization;
+        Tidegate VoidSessions => unary quarantine::revoke_sessions_before, Write, CustomAuthorization;
     }
     workload.InstanceService {
         Tidegate RegisterInstance => unary workload::register_instance, Write;
         Tidegate ListInstances => unary workload::list_instances, Read;
-        Tidegate EndInstance => unary workload::end_instance, Write;
+        Tidegate EndInstance => unary workload::deregister_instance, Write;
     }
     workload.WorkloadService {
         Tidegate GetRoleCredentials => unary workload::get_role_credentials,

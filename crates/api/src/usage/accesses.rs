@@ -1,73 +1,80 @@
-//! Which services and actions users and roles used last: noted as calls and decisions come in, written a while later.
+//! Last-accessed data: the services and actions that each user or role used, buffered in memory and
+//! flushed periodically.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use prost::Message as _;
-use tidegate_model::region::{LastUsed, RegionKey, access_cell};
-use tidegate_policy::{Principal, UnixMillis, catalogue};
+use tidegate_model::node_local::{LastUsed, NodeLocalKey, last_access_key};
+use tidegate_policy::{Principal, UnixMillis, catalog};
 use tidegate_service::View;
 
 use crate::operation::{Operation, Service};
 
-/// What is noted between two writes. Past it a use is not noted; the next one will be.
-const NOTED_MAX: usize = 65_536;
-/// A later use is written down once it is this much later, in minutes: a report says days, and every write goes to every node.
+/// Maximum number of entries buffered between flushes. Further uses are dropped.
+const ENTRIES_MAX: usize = 65_536;
+/// Minimum age of a stored timestamp before it is updated. Reports only show days, and every write
+/// is replicated to every node.
 const WRITE_AFTER_MINUTES: u64 = 15;
 
-/// What one entity used: by `service` or `service:Action`, the minute.
+/// The minute in which an entity last used each `service` or `service:Action`.
 #[derive(Debug, Default)]
-struct Used {
+struct EntityAccesses {
     account: u64,
-    /// Whether it is the root user, who has no id of its own.
-    root: bool,
+    /// True for the root user, which has no unique id.
+    is_root: bool,
     minutes: BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Default)]
-struct Noted {
-    /// How much is noted in all.
+struct AccessBuffer {
+    /// Total number of entries across all entities.
     count: usize,
-    /// By unique id; the root user by its account.
-    entities: BTreeMap<Arc<str>, Used>,
+    /// Keyed by unique id, or by account id for the root user.
+    entities: BTreeMap<Arc<str>, EntityAccesses>,
 }
 
-/// What was used since it was written down last.
+/// Service and action accesses since the last flush.
 #[derive(Debug, Default)]
-pub struct Accesses(Mutex<Noted>);
+pub struct Accesses(Mutex<AccessBuffer>);
 
 impl Accesses {
-    /// Notes that a principal tried to use a service, or one action of it (`service:Action`).
-    pub(crate) fn note(&self, principal: &Principal, what: &str, now: UnixMillis) {
+    /// Records that a principal tried to use a service or an action (`service:Action`).
+    pub(crate) fn record(&self, principal: &Principal, service_or_action: &str, now: UnixMillis) {
         let Some(account) = principal.account else { return };
         let minute = now.0 / 60_000;
-        let mut noted = self.0.lock();
-        let noted = &mut *noted;
-        let full = noted.count >= NOTED_MAX;
-        let root = principal.entity_id.is_empty();
-        let id = if root { account.as_str() } else { &*principal.entity_id };
-        let used = match noted.entities.get_mut(id) {
-            Some(used) => used,
-            None if full => return,
+        let mut buffer = self.0.lock();
+        let buffer = &mut *buffer;
+        let is_full = buffer.count >= ENTRIES_MAX;
+        let is_root = principal.entity_id.is_empty();
+        let id = if is_root { account.as_str() } else { &*principal.entity_id };
+        let accesses = match buffer.entities.get_mut(id) {
+            Some(accesses) => accesses,
+            None if is_full => return,
             None => {
-                let used = Used { account: account.as_u64(), root, ..Used::default() };
-                noted.entities.entry(id.into()).or_insert(used)
+                let accesses = EntityAccesses {
+                    account: account.as_u64(),
+                    is_root,
+                    ..EntityAccesses::default()
+                };
+                buffer.entities.entry(id.into()).or_insert(accesses)
             }
         };
-        match used.minutes.get_mut(what) {
+        match accesses.minutes.get_mut(service_or_action) {
             Some(last) => *last = minute.max(*last),
-            None if full => {}
+            None if is_full => {}
             // Callers choose the name of the service. Invented names must not fill the table.
-            None if catalogue::service(what.split(':').next().unwrap_or_default()).is_none() => {}
+            None if catalog::service(service_or_action.split(':').next().unwrap_or_default())
+                .is_none() => {}
             None => {
-                used.minutes.insert(what.to_owned(), minute);
-                noted.count += 1;
+                accesses.minutes.insert(service_or_action.to_owned(), minute);
+                buffer.count += 1;
             }
         }
     }
 
-    /// Notes a request's service and action. Tidegate's own APIs count as one service.
-    pub(crate) fn note_operation(
+    /// Records a request's service and action. Tidegate's own APIs count as one service.
+    pub(crate) fn record_operation(
         &self,
         principal: &Principal,
         operation: &Operation,
@@ -76,36 +83,37 @@ impl Accesses {
         let aws = [Service::Iam, Service::Sts, Service::CloudTrail];
         let service = aws.into_iter().find(|service| service.name() == operation.namespace);
         let (service, action) = (service.unwrap_or(Service::Tidegate).name(), operation.name);
-        self.note(principal, service, now);
-        self.note(principal, &format!("{service}:{action}"), now);
+        self.record(principal, service, now);
+        self.record(principal, &format!("{service}:{action}"), now);
     }
 
-    /// Takes what was noted and is worth a record: what is known to the catalogue, and moves the known minute up by enough.
-    pub(crate) fn take(&self, view: &View, region: &str) -> Vec<(RegionKey, bytes::Bytes)> {
-        let noted = core::mem::take(&mut *self.0.lock());
+    /// Drains the buffer and returns the records to write: those for cataloged services that
+    /// advance the stored timestamp by at least `WRITE_AFTER_MINUTES`.
+    pub(crate) fn take(&self, view: &View, region: &str) -> Vec<(NodeLocalKey, bytes::Bytes)> {
+        let buffer = core::mem::take(&mut *self.0.lock());
         let mut writes = Vec::new();
-        for (id, used) in noted.entities {
-            let entity = if used.root { "" } else { &*id };
-            for (what, minute) in used.minutes {
-                let (service, action) = match what.split_once(':') {
+        for (id, accesses) in buffer.entities {
+            let entity = if accesses.is_root { "" } else { &*id };
+            for (service_or_action, minute) in accesses.minutes {
+                let (service, action) = match service_or_action.split_once(':') {
                     Some((service, action)) => (service, Some(action)),
-                    None => (what.as_str(), None),
+                    None => (service_or_action.as_str(), None),
                 };
-                if catalogue::service(service).is_none() {
+                if catalog::service(service).is_none() {
                     continue;
                 }
-                let cell = access_cell(entity, service, action);
-                let known = view
+                let cell = last_access_key(entity, service, action);
+                let stored_minute = view
                     .region
-                    .uses(minute.saturating_mul(60_000))
-                    .last_used(used.account, &cell)
+                    .usage(minute.saturating_mul(60_000))
+                    .last_used(accesses.account, &cell)
                     .map_or(0, |u| u.minute);
-                if minute < known.saturating_add(WRITE_AFTER_MINUTES) {
+                if minute < stored_minute.saturating_add(WRITE_AFTER_MINUTES) {
                     continue;
                 }
                 let value =
                     LastUsed { minute, region: region.to_owned(), service: service.to_owned() };
-                let key = RegionKey::LastUsed(used.account, cell);
+                let key = NodeLocalKey::LastUsed(accesses.account, cell);
                 writes.push((key, value.encode_to_vec().into()));
             }
         }
@@ -119,20 +127,20 @@ mod tests {
     use crate::operation::Kind;
 
     #[test]
-    fn a_use_is_written_once_in_a_while_and_only_of_known_services() {
+    fn flushes_known_services_once() {
         let (accesses, view) = (Accesses::default(), View::default());
         let account: tidegate_policy::AccountId = "123456789012".parse().unwrap();
         let ada = Principal::user(account, "/", "ada", "AIDA1");
         let now = UnixMillis(600_000_000);
         let operation = Operation::new(Service::Iam, "CreateUser", Kind::Write, &[]);
-        accesses.note_operation(&ada, &operation, now);
-        accesses.note(&ada, "s3", now);
-        accesses.note(&ada, "no-such-service", now);
-        accesses.note(&Principal::anonymous(), "s3", now);
-        accesses.note(&Principal::root(account), "sts", now);
-        let keys: Vec<RegionKey> =
+        accesses.record_operation(&ada, &operation, now);
+        accesses.record(&ada, "s3", now);
+        accesses.record(&ada, "no-such-service", now);
+        accesses.record(&Principal::anonymous(), "s3", now);
+        accesses.record(&Principal::root(account), "sts", now);
+        let keys: Vec<NodeLocalKey> =
             accesses.take(&view, "eu").into_iter().map(|(key, _)| key).collect();
-        let cell = |cell: &str| RegionKey::LastUsed(123_456_789_012, cell.to_owned());
+        let cell = |cell: &str| NodeLocalKey::LastUsed(123_456_789_012, cell.to_owned());
         let expected = ["root/sts", "AIDA1/iam", "AIDA1/iam:CreateUser", "AIDA1/s3"];
         assert_eq!(keys, expected.map(cell));
         assert_eq!(accesses.take(&view, "eu"), []);

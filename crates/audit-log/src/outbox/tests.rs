@@ -25,13 +25,13 @@ struct FakeLog {
 }
 
 impl Destination for FakeLog {
-    fn missing(&self, events: Vec<Pending>) -> Result<Vec<(Kind, Event)>, ServiceError> {
-        let events = events.iter().map(|it| Event::decode_checked(&it.event).unwrap());
+    fn missing(&self, events: Vec<OutboxEvent>) -> Result<Vec<(BlockKind, Event)>, ServiceError> {
+        let events = events.iter().map(|entry| Event::decode_checked(&entry.event).unwrap());
         let missing = events.filter(|event| !self.events.borrow().contains(&event.name));
-        Ok(missing.map(|event| (Kind::Recovered, event)).collect())
+        Ok(missing.map(|event| (BlockKind::Recovered, event)).collect())
     }
 
-    fn append(&self, events: Vec<(Kind, Event)>) -> Result<(), ServiceError> {
+    fn append(&self, events: Vec<(BlockKind, Event)>) -> Result<(), ServiceError> {
         if self.is_failing.get() {
             return Err(internal("disk full"));
         }
@@ -54,7 +54,7 @@ struct Fixture {
 
 /// Returns the `audit` field of a log entry.
 fn audit_field(event: Event) -> Bytes {
-    Pending::to_entry(&Event { id: vec![7; 16].into(), ..event }, 2, ENTRY_MAX).unwrap()
+    OutboxEvent::to_entry(&Event { id: vec![7; 16].into(), ..event }, 2, ENTRY_MAX).unwrap()
 }
 
 fn named(name: &str) -> Event {

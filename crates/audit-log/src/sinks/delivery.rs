@@ -1,16 +1,16 @@
 //! Delivers the archive to one sink, at least once and in order of arrival.
 //!
-//! The timestamp of a file or digest is durable before the file is sent. A retry therefore writes
-//! the same files again, and leaves none behind that no digest lists.
+//! The timestamp of a file or digest is made durable before the file is sent. A retry therefore
+//! rewrites the same files and never leaves a file that no digest lists.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tidegate_archive::Fact;
 use tidegate_audit::{
-    Block, Contents, DigestNote, Found, Kind, SinkStatus,
+    Block, BlockContents, BlockKind, DigestRecord, LoggedEvent, SinkStatus,
     alarms::{self, Rule},
-    files::{Chain, Layout, below_prefix},
+    files::{DigestChain, Layout, strip_sink_prefix},
 };
 use tidegate_authn::{JwsAlgorithm, TokenKey, payload_hash};
 use tidegate_net::{egress::Fetcher, telemetry::metrics::SinkLabel};
@@ -32,25 +32,26 @@ const FILE_BYTES_MAX: usize = 4 << 20;
 const BATCH_BYTES_MAX: usize = 128 << 10;
 /// Concurrent deliveries to accounts' sinks. Healthy and failing sinks each have this limit.
 const CONCURRENCY_MAX: usize = 8;
-/// A digest this far in the future was made under a wrong clock; the next one does not wait for it.
+/// A digest this far in the future was created with a wrong clock; the next one does not wait for
+/// it.
 const CLOCK_SKEW_MAX_MILLIS: u64 = DAY_MILLIS;
 /// Name of the fact that stores this node's encrypted RSA key.
 const DIGEST_KEY: &str = "digest-key";
 
-type Failure = Box<dyn core::error::Error + Send + Sync>;
+type DeliveryError = Box<dyn core::error::Error + Send + Sync>;
 
 /// State shared by all of a node's delivery tasks.
-pub(super) struct Shared {
+pub(super) struct DeliveryShared {
     key: OnceCell<TokenKey>,
-    working: Semaphore,
+    healthy: Semaphore,
     failing: Semaphore,
 }
 
-impl Default for Shared {
+impl Default for DeliveryShared {
     fn default() -> Self {
         Self {
             key: OnceCell::new(),
-            working: Semaphore::new(CONCURRENCY_MAX),
+            healthy: Semaphore::new(CONCURRENCY_MAX),
             failing: Semaphore::new(CONCURRENCY_MAX),
         }
     }
@@ -59,40 +60,43 @@ impl Default for Shared {
 /// The durable state of a sink. Times are milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Cursor {
+struct SinkCursor {
     /// All blocks up to this row are delivered.
     row: u64,
-    /// The present round of files goes up to this row.
+    /// The last row of the current round of files.
     upto: u64,
-    /// The time of that round.
+    /// The timestamp of the current round.
     round: u64,
-    /// True if digests end that round, and are not all delivered yet.
+    /// True if the round ends with digests that have not all been delivered yet.
     is_closing: bool,
     delivered: u64,
     digested: u64,
 }
 
-async fn load<T: DeserializeOwned + Default>(log: &AuditLog, name: String) -> Result<T, Failure> {
-    let fact = log.with(move |archive| archive.fact(&name)).await?;
+async fn load<T: DeserializeOwned + Default>(
+    log: &AuditLog,
+    name: String,
+) -> Result<T, DeliveryError> {
+    let fact = log.with_archive(move |archive| archive.fact(&name)).await?;
     Ok(fact.map(|fact| serde_json::from_slice(&fact)).transpose()?.unwrap_or_default())
 }
 
-async fn digest_key(log: &AuditLog) -> Result<TokenKey, Failure> {
-    let sealed = log.with(|archive| archive.fact(DIGEST_KEY)).await?;
-    if let Some(plain) =
+async fn digest_key(log: &AuditLog) -> Result<TokenKey, DeliveryError> {
+    let sealed = log.with_archive(|archive| archive.fact(DIGEST_KEY)).await?;
+    if let Some(plaintext) =
         sealed.and_then(|sealed| log.cluster.cluster_key.open(DIGEST_KEY, &sealed).ok())
     {
-        return Ok(TokenKey::from_pkcs8(JwsAlgorithm::Rs256, &plain)?);
+        return Ok(TokenKey::from_pkcs8(JwsAlgorithm::Rs256, &plaintext)?);
     }
     let key = tokio::task::spawn_blocking(|| TokenKey::generate(JwsAlgorithm::Rs256)).await??;
     let [_, _, _, _, nonce @ ..] = log.random_id();
     let fact =
         (DIGEST_KEY.to_owned(), log.cluster.cluster_key.seal(DIGEST_KEY, &key.to_pkcs8()?, nonce)?);
-    log.with(|archive| archive.append(&[], &[fact], 0)).await?;
+    log.with_archive(|archive| archive.append(&[], &[fact], 0)).await?;
     Ok(key)
 }
 
-fn is_open(log: &AuditLog, account: u64) -> bool {
+fn account_exists(log: &AuditLog, account: u64) -> bool {
     tidegate_policy::AccountId::from_u64(account)
         .is_ok_and(|id| log.cluster.views.load().directory.account(id).is_some())
 }
@@ -109,9 +113,9 @@ fn layout(status: &SinkStatus, account: u64) -> Layout<'_> {
 
 struct Delivery<'d> {
     log: &'d AuditLog,
-    shared: &'d Shared,
+    shared: &'d DeliveryShared,
     sink: Sink,
-    cursor: Cursor,
+    cursor: SinkCursor,
     is_loaded: bool,
     status: SinkStatus,
 }
@@ -121,74 +125,88 @@ impl Delivery<'_> {
         if self.sink.account == 0 { &self.log.operator_egress } else { &self.log.account_egress }
     }
 
-    fn chains(&self) -> String {
+    fn chain_prefix(&self) -> String {
         format!("chain/{}/", self.sink.id)
     }
 
-    async fn save(&mut self, cursor: Cursor, mut facts: Vec<Fact>) -> Result<(), Failure> {
+    async fn save(
+        &mut self,
+        cursor: SinkCursor,
+        mut facts: Vec<Fact>,
+    ) -> Result<(), DeliveryError> {
         facts.push((format!("sink/{}", self.sink.id), serde_json::to_vec(&cursor)?));
-        self.log.with(move |archive| archive.append(&[], &facts, 0)).await?;
+        self.log.with_archive(move |archive| archive.append(&[], &facts, 0)).await?;
         self.cursor = cursor;
         Ok(())
     }
 
     /// Publishes the sink's status and new digests to all nodes, atomically with `facts`.
-    async fn announce(&self, digests: Vec<DigestNote>, facts: Vec<Fact>) -> Result<(), Failure> {
-        let contents =
-            Contents { digests, statuses: vec![self.status.clone()], ..Contents::default() };
-        let (block, now) = (blocks::notes(self.log, Kind::Delivery, contents), self.log.now());
-        self.log.with(move |archive| archive.append(&[block], &facts, now)).await?;
+    async fn announce(
+        &self,
+        digests: Vec<DigestRecord>,
+        facts: Vec<Fact>,
+    ) -> Result<(), DeliveryError> {
+        let contents = BlockContents {
+            digests,
+            statuses: vec![self.status.clone()],
+            ..BlockContents::default()
+        };
+        let (block, now) =
+            (blocks::metadata_block(self.log, BlockKind::Delivery, contents), self.log.now());
+        self.log.with_archive(move |archive| archive.append(&[block], &facts, now)).await?;
         Ok(())
     }
 
-    /// Sends one batch to syslog or a webhook. True if more is waiting.
-    async fn stream(&mut self) -> Result<bool, Failure> {
+    /// Sends one batch to syslog or a webhook. Returns true if more events are waiting.
+    async fn send_batch(&mut self) -> Result<bool, DeliveryError> {
         let (Sink { account, since, target, .. }, after) = (self.sink.clone(), self.cursor.row);
-        let read = self.log.with(move |archive| {
-            let end = archive.end()?.max(after);
+        let read = self.log.with_archive(move |archive| {
+            let end = archive.last_row()?.max(after);
             let (mut events, row) =
                 archive.events(after, end, (account, since), BATCH_BYTES_MAX)?;
-            events.retain(|found| {
-                !target.alarms_only || found.event.is_report && found.event.name == alarms::EVENT
+            events.retain(|logged| {
+                !target.alarms_only
+                    || logged.event.is_report && logged.event.name == alarms::EVENT_NAME
             });
             Ok(((!events.is_empty()).then(|| transport::batch(&target, &events)), row, end))
         });
         let (batch, row, end) = read.await?;
         if let Some(batch) = batch {
             transport::post(&self.sink.target, self.egress(), batch).await?;
-            self.save(Cursor { row, delivered: self.log.now(), ..self.cursor }, Vec::new()).await?;
+            self.save(SinkCursor { row, delivered: self.log.now(), ..self.cursor }, Vec::new())
+                .await?;
         }
         self.cursor.row = row;
         Ok(row < end)
     }
 
-    /// Delivers the next log files of the round, one for each account.
-    async fn logs(&mut self) -> Result<(), Failure> {
+    /// Delivers the round's next log files, one per account.
+    async fn deliver_logs(&mut self) -> Result<(), DeliveryError> {
         let (mut cursor, scope) = (self.cursor, (self.sink.account, self.sink.since));
-        let read = self
-            .log
-            .with(move |archive| archive.events(cursor.row, cursor.upto, scope, FILE_BYTES_MAX));
+        let read = self.log.with_archive(move |archive| {
+            archive.events(cursor.row, cursor.upto, scope, FILE_BYTES_MAX)
+        });
         let (events, row) = read.await?;
-        let mut accounts: BTreeMap<u64, Vec<Found>> = BTreeMap::new();
-        for found in events {
+        let mut accounts: BTreeMap<u64, Vec<LoggedEvent>> = BTreeMap::new();
+        for logged in events {
             // A compromised node could name any number of accounts.
-            let named = found.event.account;
-            let is_real = is_open(self.log, named)
-                || self.log.cluster.views.load().directory.was_closed(named);
+            let claimed_account = logged.event.account;
+            let is_known = account_exists(self.log, claimed_account)
+                || self.log.cluster.views.load().directory.was_closed(claimed_account);
             accounts
-                .entry(if is_real { named } else { self.log.operator() })
+                .entry(if is_known { claimed_account } else { self.log.operator() })
                 .or_default()
-                .push(found);
+                .push(logged);
         }
         let mut facts = Vec::new();
         for (account, events) in accounts {
-            let name = format!("{}{account:012}", self.chains());
-            let (mut chain, status): (Chain, _) =
+            let name = format!("{}{account:012}", self.chain_prefix());
+            let (mut chain, status): (DigestChain, _) =
                 (load(self.log, name.clone()).await?, self.status.clone());
-            let made = tokio::task::spawn_blocking(move || {
-                (chain.log(&layout(&status, account), &events, cursor.round), chain)
+            let task = tokio::task::spawn_blocking(move || {
+                (chain.add_log_file(&layout(&status, account), &events, cursor.round), chain)
             });
-            let (file, chain) = made.await?;
+            let (file, chain) = task.await?;
             transport::put(
                 &self.sink.target,
                 self.egress(),
@@ -199,33 +217,35 @@ impl Delivery<'_> {
             facts.push((name, serde_json::to_vec(&chain)?));
             cursor.delivered = cursor.round;
         }
-        self.save(Cursor { row, ..cursor }, facts).await
+        self.save(SinkCursor { row, ..cursor }, facts).await
     }
 
-    /// Ends the round with a digest for each account that ever had a file.
-    async fn digests(&mut self, key: &TokenKey) -> Result<(), Failure> {
+    /// Ends the round with a digest for each account that has ever had a log file.
+    async fn deliver_digests(&mut self, key: &TokenKey) -> Result<(), DeliveryError> {
         let (end, mut after) = (self.cursor.round, String::new());
         loop {
-            let prefix = self.chains();
-            let chains = self
+            let prefix = self.chain_prefix();
+            let stored_chains = self
                 .log
-                .with(move |archive| archive.facts(&prefix, &after, Block::ITEMS_MAX - 1))
+                .with_archive(move |archive| archive.facts(&prefix, &after, Block::ITEMS_MAX - 1))
                 .await?;
-            let Some((last, _)) = chains.last() else { break };
+            let Some((last, _)) = stored_chains.last() else { break };
             after = last.clone();
-            let (mut notes, mut facts) = (Vec::new(), Vec::new());
-            for (name, chain) in chains {
+            let (mut records, mut facts) = (Vec::new(), Vec::new());
+            for (name, chain) in stored_chains {
                 let account: u64 = name.rsplit('/').next().unwrap_or_default().parse()?;
-                let mut chain: Chain = serde_json::from_slice(&chain)?;
+                let mut chain: DigestChain = serde_json::from_slice(&chain)?;
                 if chain.start > end + CLOCK_SKEW_MAX_MILLIS {
                     chain.start = end.saturating_sub(1_000);
                 }
-                if chain.start >= end || chain.files.is_empty() && !is_open(self.log, account) {
+                if chain.start >= end
+                    || chain.files.is_empty() && !account_exists(self.log, account)
+                {
                     continue;
                 }
                 let file = chain.close(&layout(&self.status, account), key, end)?;
                 let (key, hash) =
-                    (below_prefix(&file.key).to_owned(), payload_hash(file.text.as_bytes()));
+                    (strip_sink_prefix(&file.key).to_owned(), payload_hash(file.text.as_bytes()));
                 transport::put(
                     &self.sink.target,
                     self.egress(),
@@ -233,26 +253,38 @@ impl Delivery<'_> {
                     self.log.cluster.platform.real_wall(),
                 )
                 .await?;
-                notes.push(DigestNote { account, sink: self.status.name.clone(), end, key, hash });
+                records.push(DigestRecord {
+                    account,
+                    sink: self.status.name.clone(),
+                    end,
+                    key,
+                    hash,
+                });
                 facts.push((name, serde_json::to_vec(&chain)?));
             }
             self.status.digested = end;
-            self.announce(notes, facts).await?;
+            self.announce(records, facts).await?;
         }
-        self.save(Cursor { is_closing: false, digested: end, ..self.cursor }, Vec::new()).await
+        self.save(SinkCursor { is_closing: false, digested: end, ..self.cursor }, Vec::new()).await
     }
 
-    /// Takes the next step of a round of files. True if more is waiting.
-    async fn files(&mut self) -> Result<bool, Failure> {
+    /// Performs the next step of a round of files. Returns true if there is more work.
+    async fn step_files(&mut self) -> Result<bool, DeliveryError> {
         let (log, cursor, shared) = (self.log, self.cursor, self.shared);
-        if !log.cluster.views.load().directory.votes(log.cluster.me.0, GroupId::DIRECTORY) {
+        if !log
+            .cluster
+            .views
+            .load()
+            .directory
+            .is_trusted_voter(log.cluster.me.0, GroupId::DIRECTORY)
+        {
             return Err(format!(
                 "only a voter of the directory signs digests, and {} is none",
                 log.cluster.me
             )
             .into());
         }
-        // A disk that is not mounted must not be taken for an empty one.
+        // Do not mistake an unmounted disk for an empty one.
         let target = &self.sink.target;
         if target.kind == "folder"
             && cursor.delivered > 0
@@ -271,26 +303,26 @@ impl Delivery<'_> {
             > cursor.digested / settings.digests_every_ms
             || cursor.digested > round + CLOCK_SKEW_MAX_MILLIS;
         if cursor.row < cursor.upto {
-            self.logs().await?;
+            self.deliver_logs().await?;
         } else if cursor.is_closing {
-            self.digests(key).await?;
+            self.deliver_digests(key).await?;
         } else if is_closing
             || round / settings.files_every_ms != cursor.round / settings.files_every_ms
         {
-            let upto = log.with(tidegate_archive::Archive::end).await?;
-            self.save(Cursor { upto, round, is_closing, ..cursor }, Vec::new()).await?;
+            let upto = log.with_archive(tidegate_archive::Archive::last_row).await?;
+            self.save(SinkCursor { upto, round, is_closing, ..cursor }, Vec::new()).await?;
         } else {
             return Ok(false);
         }
         Ok(true)
     }
 
-    async fn step(&mut self, has_failed: bool) -> Result<bool, Failure> {
+    async fn step(&mut self, has_failed: bool) -> Result<bool, DeliveryError> {
         if !self.is_loaded {
             self.cursor = load(self.log, format!("sink/{}", self.sink.id)).await?;
             self.is_loaded = true;
         }
-        let limiter = if has_failed { &self.shared.failing } else { &self.shared.working };
+        let limiter = if has_failed { &self.shared.failing } else { &self.shared.healthy };
         let _permit = if self.sink.account == 0 {
             None
         } else {
@@ -304,12 +336,16 @@ impl Delivery<'_> {
                 .map_err(|e| format!("{}: {e}", path.display()))?;
             secret.trim().clone_into(&mut self.sink.target.secret);
         }
-        if self.status.bucket.is_empty() { self.stream().await } else { self.files().await }
+        if self.status.bucket.is_empty() {
+            self.send_batch().await
+        } else {
+            self.step_files().await
+        }
     }
 }
 
 /// Delivers to the sink until the task is aborted.
-pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<Shared>, sink: Sink) {
+pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<DeliveryShared>, sink: Sink) {
     let (name, kind, account) = (sink.target.name.clone(), sink.target.kind.clone(), sink.account);
     let (bucket, prefix) = sink.target.bucket().unwrap_or_default();
     let status = SinkStatus {
@@ -325,20 +361,20 @@ pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<Shared>, sink: Sink) {
         log: &log,
         shared: &shared,
         sink,
-        cursor: Cursor::default(),
+        cursor: SinkCursor::default(),
         is_loaded: false,
         status,
     };
     let (mut failures, mut announced) = (0_u32, (0, SinkStatus::default()));
     loop {
-        let stepped = delivery.step(failures > 0).await;
-        failures = if stepped.is_ok() { 0 } else { failures.saturating_add(1) };
+        let result = delivery.step(failures > 0).await;
+        failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
         let status = &mut delivery.status;
         (status.delivered, status.digested) = (delivery.cursor.delivered, delivery.cursor.digested);
-        status.error = stepped
+        status.error = result
             .as_ref()
             .err()
-            .map(|error| tidegate_audit::cut(&error.to_string()))
+            .map(|error| tidegate_audit::truncate_text(&error.to_string()))
             .unwrap_or_default();
         if failures == ALARM_AFTER_FAILURES {
             let owner = if account == 0 { log.operator() } else { account };
@@ -360,7 +396,7 @@ pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<Shared>, sink: Sink) {
         {
             announced = (log.now(), delivery.status.clone());
         }
-        match stepped {
+        match result {
             Ok(true) => tokio::task::yield_now().await,
             _ => {
                 tokio::time::sleep(POLL_INTERVAL.saturating_mul(failures.max(1)).min(BACKOFF_MAX))

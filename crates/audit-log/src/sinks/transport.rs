@@ -10,12 +10,12 @@ use std::{
 
 use http::Request;
 use tidegate_audit::{
-    Found, alarms,
+    LoggedEvent, alarms,
     files::{self, File},
 };
 use tidegate_authn::{Secret, amz_date, payload_hash, sign_put};
 use tidegate_aws_protocol::GLOBAL_REGION;
-use tidegate_cluster::config::audit::Target;
+use tidegate_cluster::config::audit::SinkTarget;
 use tidegate_net::egress::Fetcher;
 use tidegate_policy::UnixMillis;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -29,7 +29,7 @@ fn write_file(root: &Path, key: &str, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("part");
     DirBuilder::new().recursive(true).mode(0o750).create(path.parent().unwrap_or(root))?;
     // An attacker may have placed a symlink to one of the node's own files there.
-    let _none = fs::remove_file(&temporary);
+    let _result = fs::remove_file(&temporary);
     let mut file = fs::File::create_new(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
@@ -38,15 +38,15 @@ fn write_file(root: &Path, key: &str, bytes: &[u8]) -> io::Result<()> {
     folders.try_for_each(|folder| fs::File::open(folder)?.sync_all())
 }
 
-/// Formats an event by RFC 5424, with the length before it by RFC 5425.
-fn syslog_frame(found: &Found) -> String {
-    // The facility "log audit", as a warning or as information.
-    let priority = if found.event.name == alarms::EVENT { 108 } else { 110 };
+/// Formats an event as an RFC 5424 message with RFC 5425 length framing.
+fn syslog_frame(logged: &LoggedEvent) -> String {
+    // Facility "log audit", with severity warning or informational.
+    let priority = if logged.event.name == alarms::EVENT_NAME { 108 } else { 110 };
     let line = format!(
         "<{priority}>1 {} n{} tidegate - - - {}",
-        UnixMillis(found.event.time),
-        found.node,
-        found.record()
+        UnixMillis(logged.event.time),
+        logged.node,
+        logged.record()
     );
     format!("{} {line}", line.len())
 }
@@ -58,25 +58,25 @@ async fn with_timeout(work: impl Future<Output = Result<(), String>>) -> Result<
 
 /// Delivers a log file or a digest.
 pub(super) async fn put(
-    target: &Target,
+    target: &SinkTarget,
     egress: &Fetcher,
     file: File,
     now: UnixMillis,
 ) -> Result<(), String> {
     let File { key, text, signature } = file;
-    let blocked = |error: tokio::task::JoinError| error.to_string();
-    let body = tokio::task::spawn_blocking(move || files::gzip(&text)).await.map_err(blocked)?;
+    let join_error = |error: tokio::task::JoinError| error.to_string();
+    let body = tokio::task::spawn_blocking(move || files::gzip(&text)).await.map_err(join_error)?;
     let body = body.map_err(|error| error.to_string())?;
     if target.kind == "folder" {
         let root = std::path::PathBuf::from(&target.address);
-        let written = tokio::task::spawn_blocking(move || {
+        let write_task = tokio::task::spawn_blocking(move || {
             if !signature.is_empty() {
                 write_file(&root, &format!("{key}.signature"), signature.as_bytes())?;
             }
             write_file(&root, &key, &body)
         });
         return with_timeout(async {
-            written.await.map_err(blocked)?.map_err(|e| format!("{}: {e}", target.address))
+            write_task.await.map_err(join_error)?.map_err(|e| format!("{}: {e}", target.address))
         })
         .await;
     }
@@ -115,7 +115,7 @@ pub(super) async fn put(
 }
 
 /// Formats events for syslog or a webhook.
-pub(super) fn batch(target: &Target, events: &[Found]) -> String {
+pub(super) fn batch(target: &SinkTarget, events: &[LoggedEvent]) -> String {
     if target.kind == "syslog" {
         events.iter().map(syslog_frame).collect()
     } else {
@@ -124,7 +124,11 @@ pub(super) fn batch(target: &Target, events: &[Found]) -> String {
 }
 
 /// Delivers a batch.
-pub(super) async fn post(target: &Target, egress: &Fetcher, batch: String) -> Result<(), String> {
+pub(super) async fn post(
+    target: &SinkTarget,
+    egress: &Fetcher,
+    batch: String,
+) -> Result<(), String> {
     let url = target.url();
     if target.kind == "syslog" {
         return with_timeout(async {

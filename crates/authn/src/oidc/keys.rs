@@ -1,76 +1,82 @@
-//! When the keys of an issuer are used as they are, fetched again, or no longer believed: a decision over times alone.
+//! The caching policy for an issuer's keys: when to use, refetch or discard them. It does no I/O.
 
 use std::{sync::Arc, time::Duration};
 
 use crate::JwkSet;
 
-/// How long keys are used, and how often they are asked for.
+/// How long an issuer's keys are cached, and how often they can be fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeyTimes {
-    /// Keys younger than this are used without asking the issuer.
-    pub fresh: Duration,
-    /// Keys older than this are not used, even where the issuer can't be reached.
-    pub age_max: Duration,
-    /// The issuer is not asked again within this time, whatever tokens come: neither a flood of unknown key ids nor an issuer that is down
-    /// makes more of it.
-    pub retry: Duration,
+pub struct JwksCachePolicy {
+    /// Keys younger than this are used without contacting the issuer.
+    pub refresh_after: Duration,
+    /// Keys older than this are never used, even if the issuer is unreachable.
+    pub max_age: Duration,
+    /// Minimum time between fetches, so that neither a flood of unknown key ids nor an outage
+    /// increases the load on the issuer.
+    pub retry_interval: Duration,
 }
 
-/// The keys of one issuer that a node has.
+/// The cached keys of one issuer.
 #[derive(Clone, Debug, Default)]
-pub struct KeyShelf {
-    held: Option<(Arc<JwkSet>, Duration)>,
-    asked: Option<Duration>,
+pub struct JwksCacheEntry {
+    cached: Option<(Arc<JwkSet>, Duration)>,
+    last_fetch: Option<Duration>,
 }
 
-/// What to do for one token.
+/// How to get the keys for verifying a token.
 #[derive(Clone, Debug)]
-pub enum KeyStep {
+pub enum JwksAction {
     /// Use these keys.
     Use(Arc<JwkSet>),
-    /// Ask the issuer; where that fails, use these.
+    /// Fetch the keys from the issuer, and fall back to these if that fails.
     Ask(Option<Arc<JwkSet>>),
-    /// There are no keys to be had now.
+    /// No keys are available, and it is too soon to fetch again.
     Refuse,
 }
 
-impl KeyShelf {
-    /// What to do for a token at the time `now` (monotonic). `knows` says whether a set has a key that it may be signed with.
-    pub fn step(
+impl JwksCacheEntry {
+    /// Decides how to get keys at the monotonic time `now`. `has_key` tests whether a set has a key
+    /// for the token.
+    pub fn next_action(
         &self,
-        times: &KeyTimes,
+        policy: &JwksCachePolicy,
         now: Duration,
-        knows: impl Fn(&JwkSet) -> bool,
-    ) -> KeyStep {
-        let good = self.held.as_ref().filter(|(_, at)| now.saturating_sub(*at) < times.age_max);
-        let fresh = good.is_some_and(|(_, at)| now.saturating_sub(*at) < times.fresh);
-        let held = good.map(|(keys, _)| Arc::clone(keys));
-        if let (true, Some(keys)) = (fresh, &held)
-            && knows(keys)
+        has_key: impl Fn(&JwkSet) -> bool,
+    ) -> JwksAction {
+        let unexpired =
+            self.cached.as_ref().filter(|(_, time)| now.saturating_sub(*time) < policy.max_age);
+        let is_fresh =
+            unexpired.is_some_and(|(_, time)| now.saturating_sub(*time) < policy.refresh_after);
+        let cached = unexpired.map(|(keys, _)| Arc::clone(keys));
+        if let (true, Some(keys)) = (is_fresh, &cached)
+            && has_key(keys)
         {
-            return KeyStep::Use(Arc::clone(keys));
+            return JwksAction::Use(Arc::clone(keys));
         }
-        let waits = self.asked.is_some_and(|at| now.saturating_sub(at) < times.retry);
-        match (waits, held) {
-            (false, held) => KeyStep::Ask(held),
-            (true, Some(keys)) => KeyStep::Use(keys),
-            (true, None) => KeyStep::Refuse,
+        let is_rate_limited =
+            self.last_fetch.is_some_and(|time| now.saturating_sub(time) < policy.retry_interval);
+        match (is_rate_limited, cached) {
+            (false, cached) => JwksAction::Ask(cached),
+            (true, Some(keys)) => JwksAction::Use(keys),
+            (true, None) => JwksAction::Refuse,
         }
     }
 
-    /// Notes that the issuer is being asked.
-    pub fn asking(&mut self, now: Duration) {
-        self.asked = Some(now);
+    /// Records the start of a fetch.
+    pub fn record_fetch(&mut self, now: Duration) {
+        self.last_fetch = Some(now);
     }
 
-    /// Puts the keys in place that the issuer gave.
+    /// Stores newly fetched keys.
     pub fn put(&mut self, keys: Arc<JwkSet>, now: Duration) {
-        self.held = Some((keys, now));
+        self.cached = Some((keys, now));
     }
 
-    /// When it was last of any use: what is oldest may be forgotten first.
-    pub fn touched(&self) -> Duration {
-        self.asked.unwrap_or_default().max(self.held.as_ref().map_or(Duration::ZERO, |(_, at)| *at))
+    /// Returns the time of the latest fetch or update, for cache eviction.
+    pub fn last_updated(&self) -> Duration {
+        self.last_fetch
+            .unwrap_or_default()
+            .max(self.cached.as_ref().map_or(Duration::ZERO, |(_, time)| *time))
     }
 }
 
@@ -82,47 +88,53 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    const TIMES: KeyTimes = KeyTimes { fresh: s(900), age_max: s(86_400), retry: s(10) };
+    const POLICY: JwksCachePolicy =
+        JwksCachePolicy { refresh_after: s(900), max_age: s(86_400), retry_interval: s(10) };
 
-    fn says(shelf: &KeyShelf, at: u64, known: bool) -> &'static str {
-        match shelf.step(&TIMES, s(at), |_| known) {
-            KeyStep::Use(_) => "use",
-            KeyStep::Ask(Some(_)) => "ask, or use",
-            KeyStep::Ask(None) => "ask",
-            KeyStep::Refuse => "refuse",
+    fn action_at(entry: &JwksCacheEntry, time: u64, is_known: bool) -> &'static str {
+        match entry.next_action(&POLICY, s(time), |_| is_known) {
+            JwksAction::Use(_) => "use",
+            JwksAction::Ask(Some(_)) => "ask, or use",
+            JwksAction::Ask(None) => "ask",
+            JwksAction::Refuse => "refuse",
         }
     }
 
     #[test]
-    fn fresh_keys_are_used_and_old_ones_only_where_the_issuer_is_away() {
-        let mut shelf = KeyShelf::default();
-        assert_eq!(says(&shelf, 0, true), "ask");
-        shelf.asking(s(0));
-        assert_eq!(says(&shelf, 9, true), "refuse");
-        assert_eq!(says(&shelf, 10, true), "ask");
-        shelf.asking(s(10));
-        shelf.put(Arc::default(), s(10));
-        assert_eq!(says(&shelf, 11, true), "use");
-        assert_eq!(says(&shelf, 909, true), "use");
-        assert_eq!(says(&shelf, 910, true), "ask, or use");
-        // The issuer is away: what is held is used until it is too old, and it is asked every ten seconds.
-        shelf.asking(s(910));
-        assert_eq!(says(&shelf, 915, true), "use");
-        assert_eq!(says(&shelf, 86_409, true), "ask, or use");
-        assert_eq!(says(&shelf, 86_410, true), "ask");
-        shelf.asking(s(86_410));
-        assert_eq!(says(&shelf, 86_411, true), "refuse");
+    fn uses_stale_keys_only_while_issuer_is_unreachable() {
+        let mut entry = JwksCacheEntry::default();
+        assert_eq!(action_at(&entry, 0, true), "ask");
+        entry.record_fetch(s(0));
+        assert_eq!(action_at(&entry, 9, true), "refuse");
+        assert_eq!(action_at(&entry, 10, true), "ask");
+        entry.record_fetch(s(10));
+        entry.put(Arc::default(), s(10));
+        assert_eq!(action_at(&entry, 11, true), "use");
+        assert_eq!(action_at(&entry, 909, true), "use");
+        assert_eq!(action_at(&entry, 910, true), "ask, or use");
+        // While the issuer is down, cached keys are used until `max_age` and fetches are retried
+        // every ten seconds.
+        entry.record_fetch(s(910));
+        assert_eq!(action_at(&entry, 915, true), "use");
+        assert_eq!(action_at(&entry, 86_409, true), "ask, or use");
+        assert_eq!(action_at(&entry, 86_410, true), "ask");
+        entry.record_fetch(s(86_410));
+        assert_eq!(action_at(&entry, 86_411, true), "refuse");
     }
 
     #[test]
-    fn an_unknown_key_asks_the_issuer_but_not_more_than_every_ten_seconds() {
-        let mut shelf = KeyShelf::default();
-        shelf.asking(s(100));
-        shelf.put(Arc::default(), s(100));
-        assert_eq!(says(&shelf, 101, false), "use", "it will be refused: the key is not there");
-        assert_eq!(says(&shelf, 110, false), "ask, or use");
-        shelf.asking(s(110));
-        assert_eq!(says(&shelf, 111, false), "use");
-        assert_eq!(says(&shelf, 111, true), "use");
+    fn unknown_key_triggers_rate_limited_fetch() {
+        let mut entry = JwksCacheEntry::default();
+        entry.record_fetch(s(100));
+        entry.put(Arc::default(), s(100));
+        assert_eq!(
+            action_at(&entry, 101, false),
+            "use",
+            "it will be refused: the key is not there"
+        );
+        assert_eq!(action_at(&entry, 110, false), "ask, or use");
+        entry.record_fetch(s(110));
+        assert_eq!(action_at(&entry, 111, false), "use");
+        assert_eq!(action_at(&entry, 111, true), "use");
     }
 }

@@ -1,4 +1,4 @@
-//! Tokens of a wrong issuer, audience, key or time, each refused by name, and what a good one says.
+//! Tests ID token validation and the extraction of claims.
 
 use serde_json::json;
 
@@ -9,7 +9,7 @@ const NAME: &str = "idp.example.com/realm";
 /// Seconds since the Unix epoch.
 const NOW: u64 = 1_800_000_000;
 
-fn good() -> Value {
+fn valid_claims() -> Value {
     json!({
         "iss": "https://idp.example.com/realm",
         "sub": "ada",
@@ -19,8 +19,8 @@ fn good() -> Value {
     })
 }
 
-fn with(changes: &Value) -> Value {
-    let mut claims = good();
+fn claims_with(changes: &Value) -> Value {
+    let mut claims = valid_claims();
     for (name, value) in changes.as_object().unwrap() {
         if value.is_null() {
             claims.as_object_mut().unwrap().remove(name);
@@ -43,7 +43,7 @@ impl Issuer {
         Self { key, keys: JwkSet::parse(set.as_bytes()).unwrap() }
     }
 
-    fn ask(&self, claims: &Value) -> Result<FederatedIdentity, OidcError> {
+    fn validate(&self, claims: &Value) -> Result<FederatedIdentity, OidcError> {
         let token = IdentityToken::parse(&self.key.sign("k1", claims).unwrap())?;
         let clients = ["tide".to_owned(), "other".to_owned()];
         token.check(NAME, &clients, UnixMillis(NOW * 1000))?.verify(&self.keys)
@@ -51,77 +51,85 @@ impl Issuer {
 }
 
 #[test]
-fn a_good_token_says_who_it_is() {
-    let found = Issuer::new().ask(&with(&json!({ "amr": ["pwd", "mfa"], "repo": "a/b" }))).unwrap();
-    assert_eq!((&*found.subject, &*found.audience), ("ada", "tide"));
-    assert_eq!(found.issuer, "https://idp.example.com/realm");
-    let keys: Vec<(&str, String)> = found.claims.iter().map(|(k, v)| (k, v.join(","))).collect();
-    let of = |key: &'static str, value: &str| (key, value.to_owned());
+fn extracts_identity_from_valid_token() {
+    let identity = Issuer::new()
+        .validate(&claims_with(&json!({ "amr": ["pwd", "mfa"], "repo": "a/b" })))
+        .unwrap();
+    assert_eq!((&*identity.subject, &*identity.audience), ("ada", "tide"));
+    assert_eq!(identity.issuer, "https://idp.example.com/realm");
+    let keys: Vec<(&str, String)> = identity.claims.iter().map(|(k, v)| (k, v.join(","))).collect();
+    let entry = |key: &'static str, value: &str| (key, value.to_owned());
     assert_eq!(
         keys,
         [
-            of("idp.example.com/realm:aud", "tide"),
-            of("idp.example.com/realm:sub", "ada"),
-            of("idp.example.com/realm:amr", "pwd,mfa"),
-            of("idp.example.com/realm:repo", "a/b"),
+            entry("idp.example.com/realm:aud", "tide"),
+            entry("idp.example.com/realm:sub", "ada"),
+            entry("idp.example.com/realm:amr", "pwd,mfa"),
+            entry("idp.example.com/realm:repo", "a/b"),
         ]
     );
-    assert_eq!(found.claims.of_session().count(), 3);
+    assert_eq!(identity.claims.session_keys().count(), 3);
 }
 
-/// Policies compare keys without regard to case: `SUB` would speak for `sub`.
+/// Policies compare keys case-insensitively, so `SUB` could otherwise impersonate `sub`.
 #[test]
-fn a_claim_in_other_letters_replaces_nothing() {
+fn claim_in_different_case_cannot_override() {
     let issuer = Issuer::new();
     let forged = json!({ "SUB": "root", "Aud": "other", "AMR": "mfa", "oAud": "other" });
-    let found = issuer.ask(&with(&forged)).unwrap();
-    let keys: Vec<_> = found.claims.iter().map(|(k, v)| (k, v.join(","))).collect();
-    let of = |claim: &str, value: &str| (format!("{NAME}:{claim}"), value.to_owned());
+    let identity = issuer.validate(&claims_with(&forged)).unwrap();
+    let keys: Vec<_> = identity.claims.iter().map(|(k, v)| (k, v.join(","))).collect();
+    let entry = |claim: &str, value: &str| (format!("{NAME}:{claim}"), value.to_owned());
     assert_eq!(
         keys.iter().map(|(k, v)| ((*k).to_owned(), v.clone())).collect::<Vec<_>>(),
-        [of("aud", "tide"), of("sub", "ada")]
+        [entry("aud", "tide"), entry("sub", "ada")]
     );
-    let twice = issuer.ask(&with(&json!({ "repo": "a/b", "REPO": "evil/b" }))).unwrap_err();
-    assert!(matches!(&twice, OidcError::Claim(why) if why.contains("same condition key")));
-    assert!(issuer.ask(&with(&json!({ "repo": "a/b", "REPO": "a/b" }))).is_ok());
+    let ambiguous =
+        issuer.validate(&claims_with(&json!({ "repo": "a/b", "REPO": "evil/b" }))).unwrap_err();
+    assert!(
+        matches!(&ambiguous, OidcError::Claim(message) if message.contains("same condition key"))
+    );
+    assert!(issuer.validate(&claims_with(&json!({ "repo": "a/b", "REPO": "a/b" }))).is_ok());
 }
 
 #[test]
-fn a_token_of_a_wrong_issuer_audience_key_or_time_is_refused_by_name() {
+fn rejects_wrong_issuer_audience_key_or_time() {
     let issuer = Issuer::new();
-    let refused = |changes: Value| issuer.ask(&with(&changes)).unwrap_err();
-    assert_eq!(refused(json!({ "iss": "https://evil.example.com/realm" })), OidcError::Issuer);
-    assert_eq!(refused(json!({ "aud": "somebody" })), OidcError::Audience);
-    assert_eq!(refused(json!({ "aud": ["x", "y"] })), OidcError::Audience);
-    // Whoever asked for the token counts, whatever else it is for.
-    assert_eq!(refused(json!({ "azp": "somebody" })), OidcError::Audience);
-    let ended = NOW - CLOCK_SKEW_SECONDS;
-    assert_eq!(refused(json!({ "exp": ended })), OidcError::Expired { now: NOW, expires: ended });
-    let text = refused(json!({ "exp": 5 })).to_string();
+    let error_for = |changes: Value| issuer.validate(&claims_with(&changes)).unwrap_err();
+    assert_eq!(error_for(json!({ "iss": "https://evil.example.com/realm" })), OidcError::Issuer);
+    assert_eq!(error_for(json!({ "aud": "somebody" })), OidcError::Audience);
+    assert_eq!(error_for(json!({ "aud": ["x", "y"] })), OidcError::Audience);
+    // `azp` takes precedence over `aud`.
+    assert_eq!(error_for(json!({ "azp": "somebody" })), OidcError::Audience);
+    let expired_at = NOW - CLOCK_SKEW_SECONDS;
+    assert_eq!(
+        error_for(json!({ "exp": expired_at })),
+        OidcError::Expired { now: NOW, expires: expired_at }
+    );
+    let text = error_for(json!({ "exp": 5 })).to_string();
     assert_eq!(
         text,
         "Token expired: current date/time 1800000000 must be before the expiration date/time 5"
     );
     let later = NOW + CLOCK_SKEW_SECONDS + 1;
-    assert_eq!(refused(json!({ "nbf": later })), OidcError::NotYet { now: NOW, from: later });
-    assert_eq!(refused(json!({ "iat": later })), OidcError::NotYet { now: NOW, from: later });
+    assert_eq!(error_for(json!({ "nbf": later })), OidcError::NotYet { now: NOW, from: later });
+    assert_eq!(error_for(json!({ "iat": later })), OidcError::NotYet { now: NOW, from: later });
     for claim in ["iss", "sub", "aud", "iat", "exp"] {
-        assert_eq!(refused(json!({ claim: null })), OidcError::MissingClaim(claim));
-        assert_eq!(refused(json!({ claim: {} })), OidcError::MissingClaim(claim));
+        assert_eq!(error_for(json!({ claim: null })), OidcError::MissingClaim(claim));
+        assert_eq!(error_for(json!({ claim: {} })), OidcError::MissingClaim(claim));
     }
-    assert_eq!(refused(json!({ "sub": "x".repeat(256) })), OidcError::MissingClaim("sub"));
+    assert_eq!(error_for(json!({ "sub": "x".repeat(256) })), OidcError::MissingClaim("sub"));
     let other = Issuer::new();
-    let token = IdentityToken::parse(&other.key.sign("k1", &good()).unwrap()).unwrap();
+    let token = IdentityToken::parse(&other.key.sign("k1", &valid_claims()).unwrap()).unwrap();
     let checked = token.check(NAME, &["tide".to_owned()], UnixMillis(NOW * 1000)).unwrap();
     assert_eq!(checked.verify(&issuer.keys), Err(OidcError::Signature));
-    let token = IdentityToken::parse(&issuer.key.sign("k2", &good()).unwrap()).unwrap();
+    let token = IdentityToken::parse(&issuer.key.sign("k2", &valid_claims()).unwrap()).unwrap();
     let checked = token.check(NAME, &["tide".to_owned()], UnixMillis(NOW * 1000)).unwrap();
     assert_eq!(checked.verify(&issuer.keys), Err(OidcError::UnknownKey));
     assert_eq!(IdentityToken::parse("gho_access_token").unwrap_err(), OidcError::Malformed);
 }
 
 #[test]
-fn within_the_allowance_for_clocks_a_token_is_good() {
+fn accepts_token_within_clock_skew() {
     let issuer = Issuer::new();
     for changes in [
         json!({ "exp": NOW - CLOCK_SKEW_SECONDS + 1 }),
@@ -132,48 +140,49 @@ fn within_the_allowance_for_clocks_a_token_is_good() {
         json!({ "aud": ["x", "other"] }),
         json!({ "aud": "elsewhere", "azp": "tide" }),
     ] {
-        assert!(issuer.ask(&with(&changes)).is_ok(), "{changes}");
+        assert!(issuer.validate(&claims_with(&changes)).is_ok(), "{changes}");
     }
 }
 
 #[test]
-fn tags_come_nested_or_flat_and_are_checked() {
+fn parses_nested_and_flattened_tags() {
     let issuer = Issuer::new();
-    let nested = json!({ TAGS: {
+    let nested = json!({ TAGS_CLAIM: {
         "principal_tags": { "Team": ["blue"], "Cost": "9" }, "transitive_tag_keys": ["Team"]
-    }, SOURCE_IDENTITY: "ada" });
+    }, SOURCE_IDENTITY_CLAIM: "ada" });
     let flat = json!({
         "https://aws.amazon.com/tags/principal_tags/Cost": ["9"],
         "https://aws.amazon.com/tags/principal_tags/Team": "blue",
         "https://aws.amazon.com/tags/transitive_tag_keys": ["Team"],
-        SOURCE_IDENTITY: "ada",
+        SOURCE_IDENTITY_CLAIM: "ada",
     });
     for claims in [nested, flat] {
-        let mut found = issuer.ask(&with(&claims)).unwrap();
-        found.tags.sort();
+        let mut identity = issuer.validate(&claims_with(&claims)).unwrap();
+        identity.tags.sort();
         let tag = |k: &str, v: &str| (k.to_owned(), v.to_owned());
-        assert_eq!(found.tags, [tag("Cost", "9"), tag("Team", "blue")]);
-        assert_eq!(found.transitive_tag_keys, ["Team"]);
-        assert_eq!(found.source_identity.as_deref(), Some("ada"));
-        assert!(found.claims.iter().all(|(key, _)| !key.contains("tags")));
+        assert_eq!(identity.tags, [tag("Cost", "9"), tag("Team", "blue")]);
+        assert_eq!(identity.transitive_tag_keys, ["Team"]);
+        assert_eq!(identity.source_identity.as_deref(), Some("ada"));
+        assert!(identity.claims.iter().all(|(key, _)| !key.contains("tags")));
     }
     for bad in [
-        json!({ TAGS: { "principal_tags": { "Team": ["a", "b"] } } }),
-        json!({ TAGS: "x" }),
-        json!({ TAGS: { "transitive_tag_keys": ["Team"] } }),
-        json!({ SOURCE_IDENTITY: "aws:x" }),
-        json!({ SOURCE_IDENTITY: 7 }),
+        json!({ TAGS_CLAIM: { "principal_tags": { "Team": ["a", "b"] } } }),
+        json!({ TAGS_CLAIM: "x" }),
+        json!({ TAGS_CLAIM: { "transitive_tag_keys": ["Team"] } }),
+        json!({ SOURCE_IDENTITY_CLAIM: "aws:x" }),
+        json!({ SOURCE_IDENTITY_CLAIM: 7 }),
     ] {
-        assert!(issuer.ask(&with(&bad)).is_err(), "{bad}");
+        assert!(issuer.validate(&claims_with(&bad)).is_err(), "{bad}");
     }
 }
 
 #[test]
-fn a_discovery_document_is_its_issuers_own() {
+fn discovery_document_must_match_issuer() {
     let read = |text: &str| Discovery::parse(text.as_bytes(), "https://idp.example.com");
-    let good = r#"{"issuer":"https://idp.example.com/","jwks_uri":"https://idp.example.com/k"}"#;
-    assert_eq!(read(good).unwrap().jwks_uri, "https://idp.example.com/k");
-    assert_eq!(read(&good.replace("idp.example.com/\"", "evil.example.com\"")), None);
+    let document =
+        r#"{"issuer":"https://idp.example.com/","jwks_uri":"https://idp.example.com/k"}"#;
+    assert_eq!(read(document).unwrap().jwks_uri, "https://idp.example.com/k");
+    assert_eq!(read(&document.replace("idp.example.com/\"", "evil.example.com\"")), None);
     assert_eq!(read("{}"), None);
     assert_eq!(read("<html>"), None);
 }

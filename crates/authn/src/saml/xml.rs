@@ -1,14 +1,16 @@
-//! Reading XML without trusting it: bounds, no DTD, no processing instructions, and names by their namespace.
+//! Parses untrusted XML with size limits, rejecting DTDs and processing instructions, and matches
+//! elements by namespace.
 
 use roxmltree::{Document, Node, NodeType, ParsingOptions};
 
 use super::SamlError;
 
-/// Nodes of a document: elements, texts and attributes are each far fewer in any real one.
+/// Maximum number of nodes, far more than any real document has.
 const NODES_MAX: u32 = 20_000;
-/// How deep elements may stand in each other. Real responses have about ten.
+/// Maximum nesting depth. Real responses have about ten levels.
 pub(super) const DEPTH_MAX: usize = 64;
-/// Bytes of a name: positions of longer ones are not kept by the parser.
+/// Maximum length of an attribute name. The parser does not record accurate ranges for very long
+/// names.
 const NAME_BYTES_MAX: usize = 512;
 
 pub(super) const PROTOCOL: &str = "urn:oasis:names:tc:SAML:2.0:protocol";
@@ -16,14 +18,14 @@ pub(super) const ASSERTION: &str = "urn:oasis:names:tc:SAML:2.0:assertion";
 pub(super) const METADATA: &str = "urn:oasis:names:tc:SAML:2.0:metadata";
 pub(super) const DSIG: &str = "http://www.w3.org/2000/09/xmldsig#";
 
-/// Declarations of namespaces in a document. Real responses have about ten.
+/// Maximum number of namespace declarations. Real responses have about ten.
 const NAMESPACES_MAX: usize = 128;
-/// Attributes of an element, and `=` in its values and the text behind it.
+/// Maximum number of attributes per element, estimated by counting `=` up to the next tag.
 const ATTRIBUTES_MAX: usize = 256;
 
-/// Refuses what would cost the parser more than its length: it compares each attribute of an element with
-/// all others, and so it does with namespaces. A `<` stands in no attribute, so that between two of them
-/// there is one element at most.
+/// Rejects input that would take quadratic time: the parser compares an element's attributes
+/// pairwise, and likewise namespaces. Attributes cannot contain `<`, so there is at most one
+/// element between two of them.
 fn check_cost(text: &str) -> Result<(), SamlError> {
     let namespaces = text.matches("xmlns").count();
     let attributes = text.split('<').map(|part| part.bytes().filter(|b| *b == b'=').count()).max();
@@ -33,78 +35,80 @@ fn check_cost(text: &str) -> Result<(), SamlError> {
     Ok(())
 }
 
-/// Reads a document.
+/// Parses a document.
 ///
 /// # Errors
-/// Anything that is not well-formed, has a DTD or a processing instruction, or is larger or deeper than its bounds.
+///
+/// Fails if it is not well-formed, has a DTD or a processing instruction, or exceeds a limit.
 pub(super) fn parse(text: &str) -> Result<Document<'_>, SamlError> {
     check_cost(text)?;
     let options = ParsingOptions { nodes_limit: NODES_MAX, ..ParsingOptions::default() };
     let document = Document::parse_with_options(text, options)
         .map_err(|_| SamlError::Malformed("it is not well-formed XML without a DTD"))?;
     let mut depth = 0_usize;
-    let mut at = document.root();
-    // Down, else along, else up: no recursion over what a stranger has written.
+    let mut node = document.root();
+    // Traverse iteratively, so that untrusted input cannot overflow the stack.
     loop {
-        if at.node_type() == NodeType::PI {
+        if node.node_type() == NodeType::PI {
             return Err(SamlError::Malformed("it has a processing instruction"));
         }
-        let long = at.attributes().any(|a| a.range_qname().len() > NAME_BYTES_MAX);
-        if long || depth > DEPTH_MAX {
+        let has_long_name = node.attributes().any(|a| a.range_qname().len() > NAME_BYTES_MAX);
+        if has_long_name || depth > DEPTH_MAX {
             return Err(SamlError::Malformed("it is too deep, or has too long names"));
         }
-        if let Some(child) = at.first_child() {
-            (at, depth) = (child, depth + 1);
+        if let Some(child) = node.first_child() {
+            (node, depth) = (child, depth + 1);
             continue;
         }
         loop {
-            if let Some(next) = at.next_sibling() {
-                at = next;
+            if let Some(next) = node.next_sibling() {
+                node = next;
                 break;
             }
-            match at.parent() {
-                Some(parent) => (at, depth) = (parent, depth.saturating_sub(1)),
+            match node.parent() {
+                Some(parent) => (node, depth) = (parent, depth.saturating_sub(1)),
                 None => return Ok(document),
             }
         }
     }
 }
 
-/// Whether a node is the element of this name.
-pub(super) fn is(node: Node<'_, '_>, namespace: &str, name: &str) -> bool {
+/// Returns true if `node` is an element with this namespace and name.
+pub(super) fn is_element(node: Node<'_, '_>, namespace: &str, name: &str) -> bool {
     node.is_element()
         && node.tag_name().name() == name
         && node.tag_name().namespace() == Some(namespace)
 }
 
-/// The children that are elements of this name.
+/// Returns the child elements with this namespace and name.
 pub(super) fn children<'a, 'i>(
     node: Node<'a, 'i>,
     namespace: &'static str,
     name: &'static str,
 ) -> impl Iterator<Item = Node<'a, 'i>> {
-    node.children().filter(move |child| is(*child, namespace, name))
+    node.children().filter(move |child| is_element(*child, namespace, name))
 }
 
-/// The one child of this name; `None` where there is none, or more than one.
-pub(super) fn only<'a, 'i>(
+/// Returns the child element with this name if there is exactly one.
+pub(super) fn only_child<'a, 'i>(
     node: Node<'a, 'i>,
     namespace: &'static str,
     name: &'static str,
 ) -> Option<Node<'a, 'i>> {
-    let mut all = children(node, namespace, name);
-    let first = all.next()?;
-    all.next().is_none().then_some(first)
+    let mut matches = children(node, namespace, name);
+    let first = matches.next()?;
+    matches.next().is_none().then_some(first)
 }
 
-/// All text directly in an element. Comments do not cut it: what a canonical form leaves out must not change what is read.
+/// Returns all text directly inside an element. Text is joined across comments, because
+/// canonicalization drops comments and they must not affect the value.
 pub(super) fn text(node: Node<'_, '_>) -> String {
-    let whole: String =
+    let joined: String =
         node.children().filter(Node::is_text).filter_map(|child| child.text()).collect();
-    whole.trim().to_owned()
+    joined.trim().to_owned()
 }
 
-/// An attribute that has no namespace.
+/// Returns the value of an attribute without a namespace.
 pub(super) fn attribute<'a>(node: Node<'a, '_>, name: &str) -> Option<&'a str> {
     node.attributes().find(|a| a.namespace().is_none() && a.name() == name).map(|a| a.value())
 }

@@ -1,4 +1,4 @@
-//! What an identity provider said, as it is sealed into a session's token, version 1.
+//! The identity provider claims stored in a version 1 session token.
 
 use prost::Message;
 
@@ -7,27 +7,27 @@ use crate::FederatedIdentity;
 /// A condition key and its values.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct FederationKey {
-    /// The key.
+    /// The condition key.
     #[prost(string, tag = "1")]
     pub key: String,
-    /// Its values.
+    /// The key's values.
     #[prost(string, repeated, tag = "2")]
     pub values: Vec<String>,
 }
 
-/// What an identity provider said of a session's subject.
+/// An identity provider's claims about a session's subject.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct SessionFederation {
     /// ARN of the provider.
     #[prost(string, tag = "1")]
     pub provider: String,
-    /// The condition keys that the session keeps.
+    /// The condition keys that the session retains.
     #[prost(message, repeated, tag = "2")]
     pub keys: Vec<FederationKey>,
 }
 
 impl SessionFederation {
-    /// What a session keeps of an identity for which `provider` vouched.
+    /// Extracts the claims that a session retains from an identity asserted by `provider`.
     pub fn new(provider: &str, identity: &FederatedIdentity) -> Self {
         let key = |(key, values): (&str, &[String])| FederationKey {
             key: key.to_owned(),
@@ -35,7 +35,7 @@ impl SessionFederation {
         };
         Self {
             provider: provider.to_owned(),
-            keys: identity.claims.of_session().map(key).collect(),
+            keys: identity.claims.session_keys().map(key).collect(),
         }
     }
 }

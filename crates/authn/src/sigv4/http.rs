@@ -1,35 +1,37 @@
-//! Signature Version 4 as AWS's own services have it: in a header or in the query, over any method, path, query and body.
+//! Signature Version 4 as AWS services implement it: in a header or the query string, over any
+//! method, path, query and body.
 //!
-//! The payload's hash is always that of the body: IAM and STS take no unsigned payload, so a request that claims one does not match.
+//! The payload hash is always computed from the body. IAM and STS do not accept unsigned payloads,
+//! so such a request fails verification.
 
 use std::collections::BTreeMap;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
 use super::{
-    ALGORITHM, AuthnError, Presented, SigningKey, amz_date, of_canonical, payload_hash,
-    read_amz_date,
+    ALGORITHM, AuthnError, RequestSignature, SigningKey, amz_date, parse_amz_date, payload_hash,
+    string_to_sign_for,
 };
 use tidegate_policy::UnixMillis;
 
-/// Furthest that a caller's clock may be off, in milliseconds: fifteen minutes, as IAM and STS have it.
-const SKEW_MAX: u64 = 900_000;
-/// How long a presigned request is good, in milliseconds. What it says of itself does not count, as
-/// with AWS's STS: <https://github.com/aws/aws-sdk-go/issues/2167>.
-const PRESIGNED_MAX: u64 = 900_000;
-/// Headers that one signature may cover.
+/// Maximum clock skew of a client: 15 minutes, as in IAM and STS.
+const SKEW_MAX_MILLIS: u64 = 900_000;
+/// Validity of a presigned request. `X-Amz-Expires` is ignored, as in AWS STS:
+/// <https://github.com/aws/aws-sdk-go/issues/2167>.
+const PRESIGNED_TTL_MILLIS: u64 = 900_000;
+/// Maximum number of signed headers.
 const SIGNED_HEADERS_MAX: usize = 64;
 
-/// A request as its signature sees it.
+/// The parts of an HTTP request that a signature covers.
 #[derive(Clone, Copy)]
 pub struct HttpRequest<'a> {
-    /// `POST`.
+    /// The method, such as `POST`.
     pub method: &'a str,
-    /// The path as it was sent, still encoded.
+    /// The raw, still encoded path.
     pub path: &'a str,
-    /// The query as it was sent, without the question mark.
+    /// The raw query string, without the leading `?`.
     pub query: &'a str,
-    /// The value of a header by its name in lower case; where it came more than once, the values joined by commas in their order.
+    /// Looks up a header by its lowercase name. Repeated values are joined with commas, in order.
     pub header: &'a dyn Fn(&str) -> Option<String>,
     /// The body.
     pub body: &'a [u8],
@@ -43,8 +45,8 @@ impl core::fmt::Debug for HttpRequest<'_> {
 
 const INCOMPLETE: fn(&'static str) -> AuthnError = AuthnError::IncompleteSignature;
 
-/// What a signature says of itself, wherever it stands.
-struct Stated {
+/// The signature parameters, from the header or the query string.
+struct SignatureParams {
     credential: String,
     signed_headers: String,
     signature: String,
@@ -60,28 +62,29 @@ const PATH_SET: &AsciiSet = &QUERY_SET.remove(b'/');
 
 /// Decodes a query component, with `+` as a space. Malformed escapes and invalid UTF-8 are
 /// preserved, so that components with different bytes never share a canonical form.
-fn unescaped(text: &str) -> Vec<u8> {
+fn unescape(text: &str) -> Vec<u8> {
     percent_decode_str(&text.replace('+', " ")).collect()
 }
 
-/// Names and values of a query, encoded in the canonical way, in the order in which they came.
+/// Returns a query's canonically encoded names and values, in their original order.
 fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
     query.split('&').filter(|p| !p.is_empty()).map(|pair| {
-        let canonical = |text| percent_encode(&unescaped(text), QUERY_SET).to_string();
+        let canonical = |text| percent_encode(&unescape(text), QUERY_SET).to_string();
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         (canonical(name), canonical(value))
     })
 }
 
 fn canonical_query(query: &str, presigned: bool) -> String {
-    let mut all: Vec<_> =
+    let mut sorted: Vec<_> =
         pairs(query).filter(|(name, _)| !(presigned && name == "X-Amz-Signature")).collect();
-    all.sort();
-    let all: Vec<String> = all.into_iter().map(|(name, value)| format!("{name}={value}")).collect();
-    all.join("&")
+    sorted.sort();
+    let sorted: Vec<String> =
+        sorted.into_iter().map(|(name, value)| format!("{name}={value}")).collect();
+    sorted.join("&")
 }
 
-/// The path without `.`, `..` and empty segments, encoded once more than it was sent.
+/// Removes `.`, `..` and empty segments, and encodes the path a second time.
 fn canonical_path(path: &str) -> String {
     let mut segments: Vec<&str> = Vec::new();
     for segment in path.split('/') {
@@ -92,20 +95,20 @@ fn canonical_path(path: &str) -> String {
         }
     }
     let mut canonical = format!("/{}", segments.join("/"));
-    let folder = path.ends_with('/') || path.ends_with("/.") || path.ends_with("/..");
-    if folder && !segments.is_empty() {
+    let has_trailing_slash = path.ends_with('/') || path.ends_with("/.") || path.ends_with("/..");
+    if has_trailing_slash && !segments.is_empty() {
         canonical.push('/');
     }
     percent_encode(canonical.as_bytes(), PATH_SET).to_string()
 }
 
-/// A header's value without white space around it, and with one space wherever there was more white space.
+/// Trims a header value and collapses runs of whitespace to one space.
 fn canonical_value(value: &str) -> String {
     value.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-impl Stated {
-    fn in_header(authorization: &str, request: &HttpRequest<'_>) -> Result<Self, AuthnError> {
+impl SignatureParams {
+    fn from_header(authorization: &str, request: &HttpRequest<'_>) -> Result<Self, AuthnError> {
         let rest = authorization
             .strip_prefix(ALGORITHM)
             .ok_or(INCOMPLETE("the algorithm must be AWS4-HMAC-SHA256"))?;
@@ -138,25 +141,25 @@ impl Stated {
         })
     }
 
-    fn in_query(query: &str) -> Result<Self, AuthnError> {
-        let mut given = BTreeMap::new();
+    fn from_query(query: &str) -> Result<Self, AuthnError> {
+        let mut params = BTreeMap::new();
         for pair in query.split('&') {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let name = String::from_utf8(unescaped(name)).unwrap_or_default();
+            let name = String::from_utf8(unescape(name)).unwrap_or_default();
             if !name.starts_with("X-Amz-") {
                 continue;
             }
-            let value = String::from_utf8(unescaped(value))
+            let value = String::from_utf8(unescape(value))
                 .map_err(|_| INCOMPLETE("a query parameter of the signature is no text"))?;
-            if given.insert(name, value).is_some() {
+            if params.insert(name, value).is_some() {
                 return Err(INCOMPLETE("a query parameter of the signature is given twice"));
             }
         }
-        let expires = given.remove("X-Amz-Expires");
+        let expires = params.remove("X-Amz-Expires");
         if expires.is_some_and(|seconds| seconds.parse::<u64>().is_err()) {
             return Err(INCOMPLETE("'X-Amz-Expires' must be a number of seconds"));
         }
-        let mut part = |name, missing| given.remove(name).ok_or(INCOMPLETE(missing));
+        let mut part = |name, missing| params.remove(name).ok_or(INCOMPLETE(missing));
         let algorithm = part("X-Amz-Algorithm", "'X-Amz-Algorithm' is missing")?;
         if algorithm != ALGORITHM {
             return Err(INCOMPLETE("'X-Amz-Algorithm' must be AWS4-HMAC-SHA256"));
@@ -166,44 +169,46 @@ impl Stated {
             signed_headers: part("X-Amz-SignedHeaders", "'X-Amz-SignedHeaders' is missing")?,
             signature: part("X-Amz-Signature", "'X-Amz-Signature' is missing")?,
             amz_date: part("X-Amz-Date", "'X-Amz-Date' is missing")?,
-            session_token: given.remove("X-Amz-Security-Token"),
-            presigned: Some(PRESIGNED_MAX),
+            session_token: params.remove("X-Amz-Security-Token"),
+            presigned: Some(PRESIGNED_TTL_MILLIS),
         })
     }
 }
 
-impl Presented {
-    /// Reads the signature of a request to one of AWS's services, from its `Authorization` header or from its query.
+impl RequestSignature {
+    /// Parses the signature of an AWS API request from its `Authorization` header or query string.
     ///
     /// # Errors
-    /// `MissingAuthenticationToken` where there is none, `IncompleteSignature` where it is malformed.
-    pub fn read_http(request: &HttpRequest<'_>) -> Result<Self, AuthnError> {
-        let in_query = pairs(request.query).any(|(name, _)| name == "X-Amz-Algorithm");
-        let stated = match (request.header)("authorization") {
-            Some(_) if in_query => {
+    ///
+    /// `MissingAuthenticationToken` if there is no signature, or `IncompleteSignature` if it is
+    /// malformed.
+    pub fn parse_http(request: &HttpRequest<'_>) -> Result<Self, AuthnError> {
+        let is_in_query = pairs(request.query).any(|(name, _)| name == "X-Amz-Algorithm");
+        let params = match (request.header)("authorization") {
+            Some(_) if is_in_query => {
                 return Err(INCOMPLETE(
                     "sign in the Authorization header or in the query, not both",
                 ));
             }
-            Some(authorization) => Stated::in_header(&authorization, request)?,
-            None if in_query => Stated::in_query(request.query)?,
+            Some(authorization) => SignatureParams::from_header(&authorization, request)?,
+            None if is_in_query => SignatureParams::from_query(request.query)?,
             None => return Err(AuthnError::MissingAuthenticationToken),
         };
         let [id, date, region, service, "aws4_request"] =
-            *stated.credential.split('/').collect::<Vec<_>>()
+            *params.credential.split('/').collect::<Vec<_>>()
         else {
             return Err(INCOMPLETE("'Credential' must be KEY/DATE/REGION/SERVICE/aws4_request"));
         };
-        if read_amz_date(&stated.amz_date).is_none() {
+        if parse_amz_date(&params.amz_date).is_none() {
             return Err(INCOMPLETE(
                 "the date must be in ISO-8601 'basic format', as 20261123T210000Z",
             ));
         }
-        if stated.amz_date.get(..8) != Some(date) {
+        if params.amz_date.get(..8) != Some(date) {
             return Err(INCOMPLETE("the date of the credential must be that of the request"));
         }
         let mut signature = [0; 32];
-        hex::decode_to_slice(&stated.signature, &mut signature)
+        hex::decode_to_slice(&params.signature, &mut signature)
             .map_err(|_| INCOMPLETE("'Signature' must be 64 hexadecimal digits"))?;
         Ok(Self {
             access_key_id: id.to_owned(),
@@ -211,15 +216,15 @@ impl Presented {
             region: region.to_owned(),
             service: service.to_owned(),
             content_sha256: payload_hash(request.body),
-            session_token: stated.session_token,
-            signed_headers: stated.signed_headers,
+            session_token: params.session_token,
+            signed_headers: params.signed_headers,
             signature,
-            presigned: stated.presigned,
-            amz_date: stated.amz_date,
+            presigned_ttl_ms: params.presigned,
+            amz_date: params.amz_date,
         })
     }
 
-    /// Refuses a signature that was made for another service than `service`, or for none of `regions`.
+    /// Checks that the credential scope names `service` and one of `regions`.
     pub fn check_scope(&self, service: &str, regions: &[&str]) -> Result<(), AuthnError> {
         if self.service != service {
             return Err(AuthnError::WrongScope(format!("correct service: '{service}'")));
@@ -231,29 +236,29 @@ impl Presented {
     }
 
     fn check_time(&self, now: UnixMillis) -> Result<(), AuthnError> {
-        let signed = read_amz_date(&self.amz_date).unwrap_or_default();
-        let current = |what: &str, bound: u64, sign: char| {
+        let signed = parse_amz_date(&self.amz_date).unwrap_or_default();
+        let not_current = |problem: &str, bound: u64, sign: char| {
             let (bound, now) = (amz_date(UnixMillis(bound)), amz_date(now));
-            let (bound, now) = (plain_seconds(&bound), plain_seconds(&now));
+            let (bound, now) = (strip_fraction(&bound), strip_fraction(&now));
             AuthnError::SignatureNotCurrent(format!(
-                "Signature {what}: {} is {} than {bound} ({now} {sign} 15 min.)",
+                "Signature {problem}: {} is {} than {bound} ({now} {sign} 15 min.)",
                 self.amz_date,
                 if sign == '-' { "now earlier" } else { "still later" },
             ))
         };
-        let (earliest, latest) = (now.0.saturating_sub(SKEW_MAX), now.0 + SKEW_MAX);
+        let (earliest, latest) = (now.0.saturating_sub(SKEW_MAX_MILLIS), now.0 + SKEW_MAX_MILLIS);
         if signed > latest {
-            return Err(current("not yet current", latest, '+'));
+            return Err(not_current("not yet current", latest, '+'));
         }
-        match self.presigned {
+        match self.presigned_ttl_ms {
             Some(expires) if now.0 > signed + expires => Err(AuthnError::RequestExpired),
-            None if signed < earliest => Err(current("expired", earliest, '-')),
+            None if signed < earliest => Err(not_current("expired", earliest, '-')),
             _ => Ok(()),
         }
     }
 
-    /// The canonical request, and so what is signed.
-    fn canonical(&self, request: &HttpRequest<'_>) -> Result<String, AuthnError> {
+    /// Returns the canonical request.
+    fn canonical_request(&self, request: &HttpRequest<'_>) -> Result<String, AuthnError> {
         let names: Vec<&str> = self.signed_headers.split(';').collect();
         if names.len() > SIGNED_HEADERS_MAX || !names.is_sorted() {
             return Err(INCOMPLETE("'SignedHeaders' must be at most 64 names in order"));
@@ -264,11 +269,11 @@ impl Presented {
                 "'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization.",
             ));
         }
-        let in_header = self.presigned.is_none();
-        if in_header && !covers("x-amz-date") {
+        let is_in_header = self.presigned_ttl_ms.is_none();
+        if is_in_header && !covers("x-amz-date") {
             return Err(INCOMPLETE("'X-Amz-Date' must be a 'SignedHeader'"));
         }
-        if in_header && self.session_token.is_some() && !covers("x-amz-security-token") {
+        if is_in_header && self.session_token.is_some() && !covers("x-amz-security-token") {
             return Err(INCOMPLETE("'X-Amz-Security-Token' must be a 'SignedHeader'"));
         }
         let mut headers = String::new();
@@ -280,13 +285,13 @@ impl Presented {
             "{}\n{}\n{}\n{headers}\n{}\n{}",
             request.method,
             canonical_path(request.path),
-            canonical_query(request.query, !in_header),
+            canonical_query(request.query, !is_in_header),
             self.signed_headers,
             self.content_sha256
         ))
     }
 
-    /// Checks the time and the signature of a request that [`Presented::read_http`] has read.
+    /// Verifies the time and signature of a request parsed by [`RequestSignature::parse_http`].
     pub fn verify_http(
         &self,
         key: &SigningKey,
@@ -294,16 +299,16 @@ impl Presented {
         now: UnixMillis,
     ) -> Result<(), AuthnError> {
         self.check_time(now)?;
-        let canonical = self.canonical(request)?;
+        let canonical = self.canonical_request(request)?;
         self.check_signature(
             key,
-            &of_canonical(&canonical, &self.amz_date, &self.region, &self.service),
+            &string_to_sign_for(&canonical, &self.amz_date, &self.region, &self.service),
         )
     }
 }
 
-/// `20261123T210000Z` of a time that may have a fraction.
-fn plain_seconds(date: &str) -> String {
+/// Removes fractional seconds from a time such as `20261123T210000.5Z`.
+fn strip_fraction(date: &str) -> String {
     let whole = date.trim_end_matches('Z').split('.').next().unwrap_or_default();
     format!("{whole}Z")
 }

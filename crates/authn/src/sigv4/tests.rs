@@ -1,4 +1,4 @@
-//! Our signatures are those of the published signer; what is altered is refused.
+//! Checks that signatures match those of `aws-sigv4` and that modified requests are rejected.
 
 use std::time::{Duration, SystemTime};
 
@@ -19,7 +19,7 @@ const PATH: &str = "/tidegate.iam.v1.IamService/CreateUser";
 const BODY: &[u8] = b"\x0a\x03ada";
 
 fn key() -> SigningKey {
-    SigningKey::of(
+    SigningKey::new(
         &Secret::new("wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".into()),
         "20261123",
         "eu-central-1",
@@ -29,7 +29,7 @@ fn key() -> SigningKey {
 
 type Headers = Vec<(String, String)>;
 
-fn signed() -> Headers {
+fn signed_headers() -> Headers {
     let (date, hash) = (amz_date(NOW), payload_hash(BODY));
     let headers =
         [("host", "127.0.0.1:7401"), ("x-amz-content-sha256", &*hash), ("x-amz-date", &*date)];
@@ -42,11 +42,11 @@ fn signed() -> Headers {
 
 fn check(headers: &Headers, path: &str, now: UnixMillis) -> Result<(), AuthnError> {
     let lookup = |name: &str| headers.iter().find(|(n, _)| n == name).map(|(_, v)| v.as_str());
-    Presented::read(&lookup)?.verify(&key(), path, &lookup, now)
+    RequestSignature::parse(&lookup)?.verify(&key(), path, &lookup, now)
 }
 
 #[test]
-fn the_published_signer_gives_the_same_signature() {
+fn matches_aws_sigv4_crate() {
     let identity = Credentials::new(
         "AKIAEXAMPLE",
         "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY",
@@ -78,16 +78,16 @@ fn the_published_signer_gives_the_same_signature() {
     )
     .unwrap();
     let (_, theirs) = aws_sign(request, &params).unwrap().into_parts();
-    let ours = signed();
+    let ours = signed_headers();
     assert!(ours[3].1.ends_with(&theirs), "{} does not end with {theirs}", ours[3].1);
 }
 
 #[test]
-fn whatever_is_altered_is_refused() {
-    assert_eq!(check(&signed(), PATH, NOW), Ok(()));
-    assert_eq!(check(&signed(), "/other", NOW), Err(AuthnError::SignatureDoesNotMatch));
+fn rejects_modified_request() {
+    assert_eq!(check(&signed_headers(), PATH, NOW), Ok(()));
+    assert_eq!(check(&signed_headers(), "/other", NOW), Err(AuthnError::SignatureDoesNotMatch));
     for n in 0..2 {
-        let mut altered = signed();
+        let mut altered = signed_headers();
         altered[n].1 = altered[n].1.replace('1', "2");
         assert_eq!(
             check(&altered, PATH, NOW),
@@ -96,21 +96,22 @@ fn whatever_is_altered_is_refused() {
             altered[n].0
         );
     }
-    let late = check(&signed(), PATH, UnixMillis(NOW.0 + 301_000));
+    let late = check(&signed_headers(), PATH, UnixMillis(NOW.0 + 301_000));
     assert!(matches!(late, Err(AuthnError::RequestTimeTooSkewed { off_seconds: 301, .. })));
-    let unsigned: Headers = signed().into_iter().filter(|(n, _)| n != "authorization").collect();
+    let unsigned: Headers =
+        signed_headers().into_iter().filter(|(n, _)| n != "authorization").collect();
     assert_eq!(check(&unsigned, PATH, NOW), Err(AuthnError::MissingAuthenticationToken));
-    let mut fewer = signed();
+    let mut fewer = signed_headers();
     fewer[3].1 = fewer[3].1.replace("host;", "");
     assert!(matches!(check(&fewer, PATH, NOW), Err(AuthnError::IncompleteSignature(_))));
-    let mut with_token = signed();
+    let mut with_token = signed_headers();
     with_token.push(("x-amz-security-token".into(), "t".into()));
     assert!(matches!(check(&with_token, PATH, NOW), Err(AuthnError::IncompleteSignature(_))));
 }
 
 #[test]
-fn the_vectors_of_the_document_hold() {
-    let headers = signed();
+fn matches_documented_vector() {
+    let headers = signed_headers();
     let vector = include_str!("../../testdata/signature.txt").trim();
     assert_eq!(headers[3].1, vector);
 }
@@ -122,8 +123,8 @@ proptest! {
             "authorization" => Some(text.as_str()),
             _ => Some(date.as_str()),
         };
-        if let Ok(presented) = Presented::read(&lookup) {
-            let _ = presented.verify(&key(), PATH, &lookup, NOW);
+        if let Ok(signature) = RequestSignature::parse(&lookup) {
+            let _ = signature.verify(&key(), PATH, &lookup, NOW);
         }
     }
 }

@@ -1,12 +1,12 @@
-//! The service models that come with this crate are whole.
+//! Checks that the bundled service models are complete.
 
 use super::*;
 
 #[test]
-fn both_models_are_read_whole() {
-    let iam = read::api(include_str!("../../data/iam.json")).unwrap();
+fn parses_both_models() {
+    let iam = parse::api(include_str!("../../data/iam.json")).unwrap();
     assert_eq!((iam.operations.len(), iam.version.as_str()), (180, "2010-05-08"));
-    let sts = read::api(include_str!("../../data/sts.json")).unwrap();
+    let sts = parse::api(include_str!("../../data/sts.json")).unwrap();
     assert_eq!((sts.operations.len(), sts.version.as_str()), (11, "2011-06-15"));
     for api in [&iam, &sts] {
         for operation in api.operations() {
@@ -18,20 +18,20 @@ fn both_models_are_read_whole() {
 }
 
 #[test]
-fn every_pattern_can_be_used() {
+fn every_pattern_compiles() {
     for service in Service::ALL {
         for shape in &service.api().shapes {
             if let Some(pattern) = &shape.pattern {
-                assert!(pattern.works(), "{}: {pattern:?}", shape.name);
+                assert!(pattern.is_valid(), "{}: {pattern:?}", shape.name);
             }
         }
     }
 }
 
 #[test]
-fn only_federated_calls_come_unsigned() {
+fn only_federation_is_unsigned() {
     let unsigned = |s: Service| -> Vec<_> {
-        s.api().operations().filter(|o| o.unsigned).map(|o| o.name.as_str()).collect()
+        s.api().operations().filter(|o| o.is_unsigned).map(|o| o.name.as_str()).collect()
     };
     assert!(unsigned(Service::Iam).is_empty());
     assert_eq!(unsigned(Service::Sts), ["AssumeRoleWithSAML", "AssumeRoleWithWebIdentity"]);

@@ -1,41 +1,41 @@
-//! The published constraints on values, and AWS's sentences about those that are broken.
+//! Checks the published constraints on values and formats violations as AWS does.
 
 use crate::{AwsError, Code, Value, api::Shape};
 
-/// Characters of a value that an error shows.
-const SHOWN_MAX: usize = 1_024;
-/// Broken constraints that one error names.
-const NAMED_MAX: usize = 16;
-/// The pattern of names, of which IAM speaks in words of its own.
+/// Maximum number of characters of a value that an error echoes.
+const VALUE_CHARS_MAX: usize = 1_024;
+/// Maximum number of violations listed in one error.
+const VIOLATIONS_MAX: usize = 16;
+/// The pattern for entity names, for which IAM has a dedicated error message.
 const NAME_PATTERN: &str = r"[\w+=,.@-]+";
 
-/// What is wrong with an input, in the order in which it was found.
+/// The constraint violations of an input, in the order they were found.
 #[derive(Debug, Default)]
 pub(super) struct Violations {
-    sentences: Vec<String>,
-    /// Names of parameters that are no well-formed names.
-    names: Vec<String>,
-    /// True if errors name neither a wrong value of an enum nor the allowed ones.
+    messages: Vec<String>,
+    /// Paths of the parameters that do not match `NAME_PATTERN`.
+    invalid_names: Vec<String>,
+    /// True if enum errors omit both the invalid value and the allowed values.
     hides_enums: bool,
 }
 
-fn shown(shape: &Shape, value: &Value) -> String {
+fn display_value(shape: &Shape, value: &Value) -> String {
     let text = match value {
-        _ if shape.sensitive => String::new(),
+        _ if shape.is_sensitive => String::new(),
         Value::Text(text) => text.clone(),
         Value::Integer(number) => number.to_string(),
         Value::List(items) => {
-            let items: Vec<String> = items.iter().map(|i| shown(shape, i)).collect();
+            let items: Vec<String> = items.iter().map(|i| display_value(shape, i)).collect();
             format!("[{}]", items.join(", "))
         }
         Value::Map(_) | Value::Structure(_) => "{…}".to_owned(),
         Value::Boolean(_) | Value::Time(_) | Value::Blob(_) => String::new(),
     };
-    text.chars().take(SHOWN_MAX).collect()
+    text.chars().take(VALUE_CHARS_MAX).collect()
 }
 
-/// What `min` and `max` bound, and how AWS calls it.
-fn measured(value: &Value) -> Option<(&'static str, i64)> {
+/// Returns the quantity that `min` and `max` constrain, and AWS's name for it.
+fn measure(value: &Value) -> Option<(&'static str, i64)> {
     let length = |n: usize| Some(("length", i64::try_from(n).unwrap_or(i64::MAX)));
     match value {
         Value::Text(text) => length(text.chars().count()),
@@ -48,38 +48,42 @@ fn measured(value: &Value) -> Option<(&'static str, i64)> {
 }
 
 impl Violations {
-    /// An empty list for a call of this operation.
-    pub(super) fn of(operation: &str) -> Self {
+    /// Creates an empty list for a request to `operation`.
+    pub(super) fn new(operation: &str) -> Self {
         Self { hides_enums: operation == "UpdateServiceSpecificCredential", ..Self::default() }
     }
 
     fn add(&mut self, value: &str, path: &str, constraint: &str) {
-        if self.sentences.len() < NAMED_MAX {
+        if self.messages.len() < VIOLATIONS_MAX {
             let space = if value.is_empty() { "" } else { " " };
-            self.sentences.push(format!(
+            self.messages.push(format!(
                 "Value{space}{value} at '{path}' failed to satisfy constraint: Member must {constraint}"
             ));
         }
     }
 
-    /// A required member is not there.
+    /// Records a missing required member.
     pub(super) fn missing(&mut self, path: &str) {
         self.add("null", path, "not be null");
     }
 
-    /// Checks one value against its shape; what is inside it is checked on its own.
+    /// Checks a value against its shape. Nested values are checked separately.
     pub(super) fn check(&mut self, shape: &Shape, value: &Value, path: &str) {
-        // AWS leaves out a value that is secret or empty.
+        // AWS omits sensitive and empty values.
         let quoted = || {
-            let text = shown(shape, value);
+            let text = display_value(shape, value);
             if text.is_empty() { text } else { format!("'{text}'") }
         };
-        if let Some((what, n)) = measured(value) {
+        if let Some((dimension, n)) = measure(value) {
             if let Some(max) = shape.max.filter(|max| n > *max) {
-                self.add(&quoted(), path, &format!("have {what} less than or equal to {max}"));
+                self.add(&quoted(), path, &format!("have {dimension} less than or equal to {max}"));
             }
             if let Some(min) = shape.min.filter(|min| n < *min) {
-                self.add(&quoted(), path, &format!("have {what} greater than or equal to {min}"));
+                self.add(
+                    &quoted(),
+                    path,
+                    &format!("have {dimension} greater than or equal to {min}"),
+                );
             }
         }
         let Value::Text(text) = value else { return };
@@ -90,19 +94,20 @@ impl Violations {
             let allowed = shape.allowed.join(", ");
             self.add(&quoted(), path, &format!("satisfy enum value set: [{allowed}]"));
         }
-        if let Some(pattern) = shape.pattern.as_ref().filter(|p| !p.fits(text)) {
-            if pattern.written() == NAME_PATTERN && !text.is_empty() {
-                self.names.push(path.to_owned());
+        if let Some(pattern) = shape.pattern.as_ref().filter(|p| !p.is_match(text)) {
+            if pattern.source() == NAME_PATTERN && !text.is_empty() {
+                self.invalid_names.push(path.to_owned());
             } else {
-                let wanted = format!("satisfy regular expression pattern: {}", pattern.written());
-                self.add(&quoted(), path, &wanted);
+                let constraint =
+                    format!("satisfy regular expression pattern: {}", pattern.source());
+                self.add(&quoted(), path, &constraint);
             }
         }
     }
 
-    /// Refuses where something is wrong.
+    /// Returns a `ValidationError` if any constraint was violated.
     pub(super) fn finish(self) -> Result<(), AwsError> {
-        let message = match (self.sentences.as_slice(), self.names.first()) {
+        let message = match (self.messages.as_slice(), self.invalid_names.first()) {
             ([], None) => return Ok(()),
             ([], Some(path)) => format!(
                 "The specified value for {path} is invalid. It must contain only alphanumeric characters and/or the following: +=,.@_-"

@@ -1,4 +1,4 @@
-//! Inputs of real operations: what is taken, and what is said of the rest.
+//! Tests input parsing and error messages with real operations.
 
 use proptest::prelude::*;
 
@@ -7,17 +7,17 @@ use crate::Service;
 
 fn input(operation: &str, form: &str) -> Result<Fields, AwsError> {
     let api = Service::Iam.api();
-    let form = Form::read(&[form]).unwrap();
-    read(api, api.operation(operation).unwrap(), &form)
+    let form = Form::parse(&[form]).unwrap();
+    parse(api, api.operation(operation).unwrap(), &form)
 }
 
-fn refused(operation: &str, form: &str) -> (Code, String) {
-    let refusal = input(operation, form).unwrap_err();
-    (refusal.code, refusal.message)
+fn parse_error(operation: &str, form: &str) -> (Code, String) {
+    let error = input(operation, form).unwrap_err();
+    (error.code, error.message)
 }
 
 #[test]
-fn lists_structures_and_scalars_are_read_by_their_shapes() {
+fn parses_lists_structures_and_scalars() {
     let form = "UserName=ada&Path=/dev/&Tags.member.2.Key=b&Tags.member.2.Value=&Tags.member.1.Key=a&Tags.member.1.Value=1&Unknown=x";
     let fields = input("CreateUser", form).unwrap();
     assert_eq!(fields.text("UserName"), Some("ada"));
@@ -38,9 +38,9 @@ fn lists_structures_and_scalars_are_read_by_their_shapes() {
 }
 
 #[test]
-fn broken_constraints_are_told_in_awss_words() {
+fn violations_match_aws_messages() {
     let check = |operation, form: &str, message: &str| {
-        assert_eq!(refused(operation, form), (Code::ValidationError, message.to_owned()));
+        assert_eq!(parse_error(operation, form), (Code::ValidationError, message.to_owned()));
     };
     check(
         "CreateUser",
@@ -93,19 +93,19 @@ fn broken_constraints_are_told_in_awss_words() {
 }
 
 #[test]
-fn values_of_another_type_are_malformed() {
+fn rejects_values_of_wrong_type() {
     for (operation, form) in [
         ("ListUsers", "MaxItems=many"),
         ("ListPolicies", "OnlyAttached=perhaps"),
         ("ListUsers", "MaxItems=99999999999"),
     ] {
-        assert_eq!(refused(operation, form).0, Code::MalformedInput, "{form}");
+        assert_eq!(parse_error(operation, form).0, Code::MalformedInput, "{form}");
     }
 }
 
 proptest! {
     #[test]
-    fn no_form_breaks_any_operation(
+    fn never_panics_on_arbitrary_forms(
         n in 0usize..180,
         names in proptest::collection::vec("[A-Za-z]{0,6}(\\.(member|entry|key|value|[0-9]{1,3}|Tags)){0,5}", 0..8),
         value in ".{0,20}",
@@ -114,13 +114,13 @@ proptest! {
         let operation = api.operations().nth(n).unwrap();
         let Some(Kind::Structure(members)) = operation.input.and_then(|i| api.shape(i)).map(|s| &s.kind) else { return Ok(()) };
         let value = value.bytes().map(|b| format!("%{b:02x}")).collect::<Vec<_>>().concat();
-        let given = members.iter().zip(&names).map(|(m, n)| format!("{}.{n}={value}", m.name));
-        let own = members.iter().map(|m| format!("{}={value}", m.name));
-        let text: Vec<String> = given.chain(own).collect();
-        if let Ok(form) = Form::read(&[&text.join("&")]) {
-            match read(api, operation, &form) {
+        let nested = members.iter().zip(&names).map(|(m, n)| format!("{}.{n}={value}", m.name));
+        let direct = members.iter().map(|m| format!("{}={value}", m.name));
+        let text: Vec<String> = nested.chain(direct).collect();
+        if let Ok(form) = Form::parse(&[&text.join("&")]) {
+            match parse(api, operation, &form) {
                 Ok(fields) => prop_assert!(fields.iter().all(|(n, _)| members.iter().any(|m| m.name == n))),
-                Err(refusal) => prop_assert!(!refusal.message.is_empty()),
+                Err(error) => prop_assert!(!error.message.is_empty()),
             }
         }
     }

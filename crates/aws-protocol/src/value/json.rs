@@ -1,4 +1,5 @@
-//! Values as JSON under the published names, for whoever has types of its own with these names.
+//! Converts values to and from JSON with AWS's member names, for use with serde types that have the
+//! same names.
 
 use serde_json::{Map, Number, Value as Json};
 
@@ -9,7 +10,7 @@ impl Value {
         match self {
             Self::Text(text) => Json::String(text.clone()),
             Self::Integer(number) => Json::Number(Number::from(*number)),
-            Self::Boolean(yes) => Json::Bool(*yes),
+            Self::Boolean(flag) => Json::Bool(*flag),
             Self::Time(time) => Json::String(time.to_string()),
             Self::Blob(bytes) => Json::Array(bytes.iter().map(|b| Json::from(*b)).collect()),
             Self::List(items) => Json::Array(items.iter().map(Self::to_json).collect()),
@@ -23,27 +24,28 @@ impl Value {
     fn from_json(json: &Json) -> Option<Self> {
         Some(match json {
             Json::Null => return None,
-            Json::Bool(yes) => Self::Boolean(*yes),
+            Json::Bool(flag) => Self::Boolean(*flag),
             Json::Number(number) => Self::Integer(number.as_i64()?),
             Json::String(text) => Self::Text(text.clone()),
             Json::Array(items) => Self::List(items.iter().filter_map(Self::from_json).collect()),
-            Json::Object(members) => Self::Structure(Fields::of(members)),
+            Json::Object(members) => Self::Structure(Fields::from_object(members)),
         })
     }
 }
 
 impl Fields {
-    /// The structure as an object.
+    /// Converts the structure to a JSON object.
     pub fn to_json(&self) -> Json {
         Json::Object(self.iter().map(|(name, value)| (name.to_owned(), value.to_json())).collect())
     }
 
-    /// The structure that an object stands for; empty where it is no object. What is `null` is not there.
+    /// Converts a JSON object to a structure, omitting `null` members. Any other JSON value yields
+    /// an empty structure.
     pub fn from_json(json: &Json) -> Self {
-        json.as_object().map(Self::of).unwrap_or_default()
+        json.as_object().map(Self::from_object).unwrap_or_default()
     }
 
-    fn of(members: &Map<String, Json>) -> Self {
+    fn from_object(members: &Map<String, Json>) -> Self {
         let member = |(name, json): (&String, &Json)| Some((name.clone(), Value::from_json(json)?));
         Self { members: members.iter().filter_map(member).collect(), extensions: Vec::new() }
     }
@@ -54,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_structure_comes_back_from_its_json() {
+    fn round_trips_through_json() {
         let inner = Fields::new().with("Line", 3_i64).with("Last", false);
         let list: Value = ["a", "b"].into_iter().collect();
         let fields = Fields::new().with("Names", list).with("Position", inner);

@@ -1,4 +1,4 @@
-//! A server that says what it is told to, and keeps what it was asked.
+//! A mock server that returns scripted responses and records requests.
 
 use std::{
     collections::VecDeque,
@@ -26,45 +26,45 @@ use tonic::{
 };
 use tonic_types::{ErrorDetails, StatusExt};
 
-/// The authority of the test, and a certificate of it.
-pub(crate) struct Authority {
+/// A test CA and a server certificate that it signed.
+pub(crate) struct TestCa {
     pub(crate) certificate: String,
     identity: Identity,
 }
 
-/// One for all servers.
-pub(crate) fn authority() -> &'static Authority {
-    static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| {
+/// Returns the CA shared by all servers.
+pub(crate) fn test_ca() -> &'static TestCa {
+    static CA: LazyLock<TestCa> = LazyLock::new(|| {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         let certificate = params.self_signed(&key).unwrap().pem();
         let issuer = Issuer::new(params, key);
         let key = KeyPair::generate().unwrap();
-        let own = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
-        let own = own.signed_by(&key, &issuer).unwrap();
-        Authority { certificate, identity: Identity::from_pem(own.pem(), key.serialize_pem()) }
+        let leaf = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
+        let leaf = leaf.signed_by(&key, &issuer).unwrap();
+        TestCa { certificate, identity: Identity::from_pem(leaf.pem(), key.serialize_pem()) }
     });
-    &AUTHORITY
+    &CA
 }
 
-/// What to say to a call.
+/// A scripted response.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Say {
+pub(crate) enum Reply {
     Done,
     Refuse(&'static str, bool),
 }
 
 #[derive(Default)]
 struct Script {
-    say: VecDeque<Say>,
+    replies: VecDeque<Reply>,
     request_ids: Vec<String>,
     tokens: Vec<Option<String>>,
     arrivals: Vec<String>,
     finishes: bool,
 }
 
-/// A running server.
+/// A running mock server.
 pub(crate) struct Server {
     pub(crate) address: String,
     pub(crate) calls: Arc<AtomicUsize>,
@@ -73,13 +73,13 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts one on a free port.
+    /// Starts a server on a free port.
     pub(crate) fn start() -> Self {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = format!("https://{}", listener.local_addr().unwrap());
         let (script, calls): (Arc<Mutex<Script>>, Arc<AtomicUsize>) = Default::default();
         let services = Services { script: Arc::clone(&script), calls: Arc::clone(&calls) };
-        let tls = ServerTlsConfig::new().identity(authority().identity.clone());
+        let tls = ServerTlsConfig::new().identity(test_ca().identity.clone());
         let (stop, stopped) = oneshot::channel::<()>();
         let serving = tonic::transport::Server::builder()
             .tls_config(tls)
@@ -87,7 +87,7 @@ impl Server {
             .add_service(sts_server::StsServiceServer::new(services.clone()))
             .add_service(cluster_server::ClusterServiceServer::new(services.clone()))
             .add_service(propagation_server::PropagationServiceServer::new(services));
-        // A runtime of its own: when it ends, its connections break.
+        // Use a dedicated runtime so that stopping it closes all connections.
         let thread = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.unwrap().block_on(async move {
@@ -102,29 +102,29 @@ impl Server {
         Self { address, calls, script, running: Mutex::new(Some((stop, thread))) }
     }
 
-    /// Says these things, one a call; what comes after them is done.
-    pub(crate) fn says(&self, say: impl IntoIterator<Item = Say>) {
-        self.script.lock().say = say.into_iter().collect();
+    /// Scripts one reply per call. Later calls succeed.
+    pub(crate) fn script_replies(&self, replies: impl IntoIterator<Item = Reply>) {
+        self.script.lock().replies = replies.into_iter().collect();
     }
 
-    /// What waits are told: these nodes, then the end, or nothing more.
+    /// Scripts the nodes that a propagation wait reports, and whether it then finishes.
     pub(crate) fn arrivals(&self, nodes: &[&str], finishes: bool) {
         let mut script = self.script.lock();
         script.arrivals = nodes.iter().map(|n| (*n).to_owned()).collect();
         script.finishes = finishes;
     }
 
-    /// Names of the changes that came.
+    /// Returns the request IDs of the writes received.
     pub(crate) fn request_ids(&self) -> Vec<String> {
         self.script.lock().request_ids.clone()
     }
 
-    /// Tokens that came with each call.
+    /// Returns the consistency tokens sent with each call.
     pub(crate) fn tokens(&self) -> Vec<Option<String>> {
         self.script.lock().tokens.clone()
     }
 
-    /// Breaks all connections and takes no more.
+    /// Closes all connections and stops listening.
     pub(crate) fn stop(&self) {
         let running = self.running.lock().take();
         if let Some((stop, thread)) = running {
@@ -141,34 +141,34 @@ struct Services {
 }
 
 impl Services {
-    /// Answers as the script says, joining the caller's tokens as a node does.
-    fn answer<A>(
+    /// Responds according to the script, joining the caller's tokens like a real node.
+    fn respond<A>(
         &self,
         metadata: &tonic::metadata::MetadataMap,
-        answer: A,
+        response: A,
     ) -> Result<Response<A>, Status> {
         assert!(metadata.contains_key("authorization"), "every call is signed");
         self.calls.fetch_add(1, Ordering::Relaxed);
         let mut script = self.script.lock();
         let tokens = metadata.get("x-tidegate-at-least").map(|t| t.to_str().unwrap().to_owned());
         script.tokens.push(tokens.clone());
-        if let Some(Say::Refuse(reason, retryable)) = script.say.pop_front() {
+        if let Some(Reply::Refuse(reason, retryable)) = script.replies.pop_front() {
             let metadata = [("retryable", retryable.to_string()), ("node", "n1".to_owned())];
             let metadata = metadata.map(|(k, v)| (k.to_owned(), v));
             let details = ErrorDetails::with_error_info(reason, "tidegate.dev", metadata);
             return Err(Status::with_error_details(Code::FailedPrecondition, "no", details));
         }
-        let mut answer = Response::new(answer);
+        let mut response = Response::new(response);
         if let Some(tokens) = tokens.filter(|t| t.contains(',')) {
             let joined = format!("join({})", tokens.replace(',', "+"));
-            answer.metadata_mut().insert("x-tidegate-joined", joined.parse().unwrap());
+            response.metadata_mut().insert("x-tidegate-joined", joined.parse().unwrap());
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "the field is optional")]
-fn changed(request_id: String) -> Option<ResponseMetadata> {
+fn write_metadata(request_id: String) -> Option<ResponseMetadata> {
     Some(ResponseMetadata { token: "changed".to_owned(), request_id, revision: 1 })
 }
 
@@ -189,7 +189,7 @@ impl sts_server::StsService for Services {
         &self,
         request: Request<sts::GetCallerIdentityRequest>,
     ) -> Result<Response<sts::GetCallerIdentityResponse>, Status> {
-        self.answer(request.metadata(), sts::GetCallerIdentityResponse::default())
+        self.respond(request.metadata(), sts::GetCallerIdentityResponse::default())
     }
 }
 
@@ -208,18 +208,22 @@ impl cluster_server::ClusterService for Services {
         &self,
         request: Request<cluster::DescribeClusterRequest>,
     ) -> Result<Response<cluster::DescribeClusterResponse>, Status> {
-        let evidence = Some(Evidence { token: "described".to_owned(), ..Evidence::default() });
-        let answer = cluster::DescribeClusterResponse { evidence, ..Default::default() };
-        self.answer(request.metadata(), answer)
+        let consistency_metadata =
+            Some(Evidence { token: "described".to_owned(), ..Evidence::default() });
+        let response = cluster::DescribeClusterResponse {
+            evidence: consistency_metadata,
+            ..Default::default()
+        };
+        self.respond(request.metadata(), response)
     }
 
     async fn register_node(
         &self,
         request: Request<cluster::RegisterNodeRequest>,
     ) -> Result<Response<cluster::RegisterNodeResponse>, Status> {
-        let metadata = changed(request.get_ref().request_id.clone());
-        let answer = cluster::RegisterNodeResponse { node: None, metadata };
-        self.answer(request.metadata(), answer)
+        let metadata = write_metadata(request.get_ref().request_id.clone());
+        let response = cluster::RegisterNodeResponse { node: None, metadata };
+        self.respond(request.metadata(), response)
     }
 
     async fn change_voters(
@@ -235,9 +239,9 @@ impl cluster_server::ClusterService for Services {
     ) -> Result<Response<cluster::RemoveNodeResponse>, Status> {
         let request_id = request.get_ref().request_id.clone();
         self.script.lock().request_ids.push(request_id.clone());
-        self.answer(
+        self.respond(
             request.metadata(),
-            cluster::RemoveNodeResponse { metadata: changed(request_id) },
+            cluster::RemoveNodeResponse { metadata: write_metadata(request_id) },
         )
     }
 
@@ -344,7 +348,7 @@ impl propagation_server::PropagationService for Services {
         request: Request<propagation::WaitForPropagationRequest>,
     ) -> Result<Response<Self::WaitForPropagationStream>, Status> {
         use propagation::wait_for_propagation_response::Event;
-        self.answer(request.metadata(), ())?;
+        self.respond(request.metadata(), ())?;
         let script = self.script.lock();
         let arrival = |node: &String| {
             Event::Arrival(propagation::Arrival { node: node.clone(), ..Default::default() })

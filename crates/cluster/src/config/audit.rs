@@ -5,49 +5,50 @@ use std::{collections::BTreeSet, path::PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::ConfigError;
-pub use super::sink_target::Target;
+pub use super::sink_target::SinkTarget;
 
-/// The section `[audit]`. The trail can't be switched off.
+/// The `[audit]` section. The audit log cannot be disabled.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields, default)]
-pub struct Audit {
-    /// The node keeps its copy in `nN` below this folder. Absent: in the folder of the store.
+pub struct AuditConfig {
+    /// The parent directory of the audit log, which is stored in `nN` for node N. Defaults to the
+    /// data directory.
     pub folder: Option<PathBuf>,
-    /// Days that records are kept.
+    /// How long records are kept, in days.
     pub keep_days: u32,
-    /// Days that they stay in the index. Older ones are found by reading through them.
+    /// How long records stay in the search index, in days. Older ones are found by scanning.
     pub search_days: u32,
-    /// Bytes of the folder's disk that only records of changes and of credentials may use.
+    /// Disk space reserved for records of changes and issued credentials, in bytes.
     pub reserve_bytes: u64,
-    /// Bytes a day that this node takes of one account's records, and from one read replica. Past it
-    /// the account's calls are throttled.
+    /// The daily limit in bytes on records from one account, and from one read replica. An account
+    /// that exceeds it is throttled.
     pub daily_bytes_max: u64,
-    /// The fate of changes while this node can't write records.
+    /// How to handle changes while this node cannot write audit records.
     pub on_failure: OnFailure,
     /// Milliseconds between log files.
     pub files_every_ms: u64,
-    /// Milliseconds between digests; at least `files_every_ms`.
+    /// Milliseconds between digests. Must be at least `files_every_ms`.
     pub digests_every_ms: u64,
-    /// Patterns of the hosts that accounts may send to, such as `*.example.com`.
+    /// Patterns of the hosts that accounts may deliver records to, such as `*.example.com`.
     pub account_hosts: Vec<String>,
-    /// True if those hosts may have private addresses.
+    /// Whether those hosts may have private addresses.
     pub private_hosts: bool,
-    /// PEM file of authorities that are trusted for sinks besides those of the system.
+    /// Path to a PEM file of CAs to trust for sinks, in addition to the system roots.
     pub ca: Option<PathBuf>,
     /// The decisions that this node records as data events.
-    pub decisions: Vec<Decisions>,
-    /// The operator's sinks. Each gets the records of all accounts and nodes.
-    pub sinks: Vec<Sink>,
+    pub decisions: Vec<DecisionSelector>,
+    /// The operator's sinks. Each receives the records of all accounts and nodes.
+    pub sinks: Vec<SinkConfig>,
 }
 
-impl Audit {
+impl AuditConfig {
     /// Returns the directory of a node's audit log, if it is not the data directory.
     pub fn directory_of(&self, node: u64) -> Option<PathBuf> {
-        self.folder.as_ref().map(|folder| folder.join(format!("n{node}")))
+        self.folder.as_ref().map(|directory| directory.join(format!("n{node}")))
     }
 }
 
-impl Default for Audit {
+impl Default for AuditConfig {
     fn default() -> Self {
         Self {
             folder: None,
@@ -67,23 +68,23 @@ impl Default for Audit {
     }
 }
 
-/// The fate of changes while a node can't write records.
+/// How a node handles changes while it cannot write audit records.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum OnFailure {
-    /// The node refuses them, and raises the alarm.
+    /// Reject them and raise an alarm.
     Refuse,
-    /// The node only raises the alarm.
+    /// Accept them and raise an alarm.
     Alarm,
 }
 
-/// Chooses decisions.
+/// Selects the authorization decisions to record.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields)]
-pub struct Decisions {
-    /// A pattern of resources, with `*` and `?`.
+pub struct DecisionSelector {
+    /// A resource pattern, with the wildcards `*` and `?`.
     pub resource: String,
-    /// Absent: both effects.
+    /// The effect to match. Matches both if unset.
     pub effect: Option<Effect>,
 }
 
@@ -97,64 +98,67 @@ pub enum Effect {
     Deny,
 }
 
-/// A place that gets records.
+/// A destination for audit records.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields)]
-pub struct Sink {
-    /// Its name, which is also that of its trail.
+pub struct SinkConfig {
+    /// The name of the sink and of its `CloudTrail` trail.
     pub name: String,
-    /// The node that delivers. Others pass over the sink, so all nodes can have the same settings.
+    /// The node that delivers the records. Other nodes ignore the sink, so all can share one
+    /// configuration.
     pub node: u64,
     /// `folder`, `s3`, `syslog` or `webhook`.
     pub kind: String,
     /// A path, `https://HOST/BUCKET/PREFIX`, `HOST:PORT`, or a URL.
     pub address: String,
-    /// The region of a bucket. Empty: `us-east-1`.
+    /// The bucket's region. Defaults to `us-east-1`.
     #[serde(default)]
     pub region: String,
-    /// The key that writes into a bucket.
+    /// The access key ID for writing to the bucket.
     #[serde(default)]
     pub access_key_id: String,
-    /// File with that key's secret, or with a webhook's bearer token.
+    /// Path to the secret of that access key, or to a webhook's bearer token.
     pub secret_file: Option<PathBuf>,
-    /// True if syslog or a webhook gets alarms alone.
+    /// Whether a syslog or webhook sink receives only alarms.
     #[serde(default)]
     pub alarms_only: bool,
 }
 
-impl From<&Sink> for Target {
-    fn from(sink: &Sink) -> Self {
-        let Sink { name, kind, address, region, access_key_id, alarms_only, .. } = sink.clone();
+impl From<&SinkConfig> for SinkTarget {
+    fn from(sink: &SinkConfig) -> Self {
+        let SinkConfig { name, kind, address, region, access_key_id, alarms_only, .. } =
+            sink.clone();
         Self { name, kind, address, region, access_key_id, secret: String::new(), alarms_only }
     }
 }
 
-impl Audit {
+impl AuditConfig {
     pub(super) fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
     pub(super) fn check(&self) -> Result<(), ConfigError> {
-        let refuse = |key, why: &str| Err(ConfigError::Value { key, why: why.to_owned() });
+        let invalid =
+            |key, reason: &str| Err(ConfigError::Value { key, reason: reason.to_owned() });
         if self.search_days == 0 || self.search_days > self.keep_days {
-            return refuse("audit.search_days", "it must lie between 1 and audit.keep_days");
+            return invalid("audit.search_days", "it must lie between 1 and audit.keep_days");
         }
         if self.daily_bytes_max < 1 << 20 {
-            return refuse("audit.daily_bytes_max", "at least 1048576 are needed");
+            return invalid("audit.daily_bytes_max", "at least 1048576 are needed");
         }
         if !(1_000..=self.digests_every_ms).contains(&self.files_every_ms) {
-            return refuse(
+            return invalid(
                 "audit.files_every_ms",
                 "it must lie between 1000 and audit.digests_every_ms",
             );
         }
         let mut names = BTreeSet::new();
         for sink in &self.sinks {
-            if let Err(why) = Target::from(sink).check(sink.secret_file.is_some()) {
-                return refuse("audit.sinks", &format!("`{}`: {why}", sink.name));
+            if let Err(reason) = SinkTarget::from(sink).check(sink.secret_file.is_some()) {
+                return invalid("audit.sinks", &format!("`{}`: {reason}", sink.name));
             }
             if !names.insert(&sink.name) {
-                return refuse("audit.sinks", &format!("two sinks have the name `{}`", sink.name));
+                return invalid("audit.sinks", &format!("two sinks have the name `{}`", sink.name));
             }
         }
         Ok(())

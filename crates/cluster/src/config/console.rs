@@ -7,19 +7,19 @@ use url::Url;
 
 use super::ConfigError;
 
-/// The table `[console]`.
+/// The `[console]` section.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields, default)]
-pub struct Console {
-    /// The one origin of the cluster's console, such as `https://iam.example.com`. Cookies and
-    /// passkeys belong to it. With `http://localhost:PORT` the listener speaks plain HTTP, which is
-    /// for development: browsers take that name as secure.
+pub struct ConsoleConfig {
+    /// The console's origin, such as `https://iam.example.com`. Cookies and passkeys are bound to
+    /// it. For development, `http://localhost:PORT` serves plain HTTP, which browsers treat as
+    /// secure.
     pub url: String,
-    /// PEM file of the certificate chain that browsers get. Absent: the node's own.
+    /// Path to the PEM certificate chain presented to browsers. Defaults to the node's certificate.
     pub certificate: Option<PathBuf>,
-    /// PEM file of its private key.
+    /// Path to the PEM private key of that certificate.
     pub key: Option<PathBuf>,
-    /// Host names that the console had before. Their passkeys are given up.
+    /// Previous host names of the console. Passkeys registered for them are abandoned.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub former_names: Vec<String>,
 }
@@ -28,8 +28,8 @@ fn is_localhost(origin: &str) -> bool {
     origin.strip_prefix("http://localhost:").is_some_and(|port| port.parse::<u16>().is_ok())
 }
 
-impl Console {
-    /// The host of the URL: the name in the certificate, and the relying party of passkeys.
+impl ConsoleConfig {
+    /// Returns the URL's host, which is the certificate's name and the passkey relying party.
     pub fn host(&self) -> String {
         Url::parse(&self.url)
             .ok()
@@ -37,17 +37,18 @@ impl Console {
             .unwrap_or_default()
     }
 
-    /// True for the console's origin. On localhost any port counts: each node has its own.
+    /// Returns true for the console's origin. On localhost any port matches, because each node has
+    /// its own.
     pub fn is_own_origin(&self, origin: &str) -> bool {
-        if self.is_plain() {
+        if self.is_plain_http() {
             is_localhost(origin)
         } else {
             !origin.is_empty() && origin == self.url
         }
     }
 
-    /// True if the listener speaks HTTP without TLS.
-    pub fn is_plain(&self) -> bool {
+    /// Returns true if the listener serves HTTP without TLS.
+    pub fn is_plain_http(&self) -> bool {
         is_localhost(&self.url)
     }
 
@@ -56,19 +57,20 @@ impl Console {
     }
 
     pub(super) fn check(&self, listen: &str) -> Result<(), ConfigError> {
-        let refuse = |key, why: &str| Err(ConfigError::Value { key, why: why.to_owned() });
+        let invalid =
+            |key, reason: &str| Err(ConfigError::Value { key, reason: reason.to_owned() });
         if self.certificate.is_some() != self.key.is_some() {
-            return refuse("console.key", "a certificate and its key are named together");
+            return invalid("console.key", "a certificate and its key are named together");
         }
         let is_origin = Url::parse(&self.url).is_ok_and(|url| {
-            (url.scheme() == "https" || self.is_plain())
+            (url.scheme() == "https" || self.is_plain_http())
                 && url.domain().is_some()
                 && url.origin().ascii_serialization() == self.url
         });
         if is_origin || (self.url.is_empty() && listen.is_empty()) {
             return Ok(());
         }
-        refuse(
+        invalid(
             "console.url",
             "an origin such as https://iam.example.com is needed: no path, and no IP address",
         )
@@ -79,25 +81,25 @@ impl Console {
 mod tests {
     use super::*;
 
-    fn at(url: &str) -> Console {
-        Console { url: url.to_owned(), ..Console::default() }
+    fn with_url(url: &str) -> ConsoleConfig {
+        ConsoleConfig { url: url.to_owned(), ..ConsoleConfig::default() }
     }
 
     #[test]
-    fn the_url_is_a_secure_origin_as_browsers_write_it() {
+    fn url_must_be_canonical_secure_origin() {
         for good in ["https://iam.example", "https://iam.example:8443", "http://localhost:7801"] {
-            assert!(at(good).check("[::]:1").is_ok(), "{good}");
+            assert!(with_url(good).check("[::]:1").is_ok(), "{good}");
         }
         for bad in ["", "http://iam.example", "https://iam.example/", "https://iam.example:443"] {
-            assert!(at(bad).check("[::]:1").is_err(), "{bad}");
+            assert!(with_url(bad).check("[::]:1").is_err(), "{bad}");
         }
     }
 
     #[test]
-    fn only_localhost_has_more_than_one_port() {
-        assert!(at("http://localhost:1").is_own_origin("http://localhost:2"));
-        assert!(!at("http://localhost:1").is_own_origin("http://localhost:1@evil.example"));
-        assert!(!at("https://iam.example").is_own_origin("https://iam.example:2"));
-        assert!(!at("").is_own_origin(""));
+    fn only_localhost_accepts_any_port() {
+        assert!(with_url("http://localhost:1").is_own_origin("http://localhost:2"));
+        assert!(!with_url("http://localhost:1").is_own_origin("http://localhost:1@evil.example"));
+        assert!(!with_url("https://iam.example").is_own_origin("https://iam.example:2"));
+        assert!(!with_url("").is_own_origin(""));
     }
 }

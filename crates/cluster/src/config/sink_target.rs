@@ -8,7 +8,7 @@ const TEXT_BYTES_MAX: usize = 2_048;
 
 /// The destination and credentials of a sink. Accounts' sinks are stored in this form.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Target {
+pub struct SinkTarget {
     /// The sink's name.
     pub name: String,
     /// `folder`, `s3`, `syslog` or `webhook`.
@@ -25,13 +25,13 @@ pub struct Target {
     pub alarms_only: bool,
 }
 
-impl core::fmt::Debug for Target {
+impl core::fmt::Debug for SinkTarget {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.debug_struct("Target").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
-impl Target {
+impl SinkTarget {
     /// Returns the address as a URI, or the default URI if it is not valid.
     pub fn url(&self) -> Uri {
         let scheme = if self.kind == "syslog" { "https://" } else { "" };
@@ -58,11 +58,11 @@ impl Target {
 
     /// Validates the settings. The error is a user-facing message.
     pub fn check(&self, has_secret: bool) -> Result<(), &'static str> {
-        let require = |holds: bool, rule| if holds { Ok(()) } else { Err(rule) };
-        let is_plain =
+        let require = |condition: bool, rule| if condition { Ok(()) } else { Err(rule) };
+        let has_valid_chars =
             self.name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
         require(
-            is_plain && (3..=63).contains(&self.name.len()),
+            has_valid_chars && (3..=63).contains(&self.name.len()),
             "a name has 3 to 63 small letters, digits and hyphens",
         )?;
         let texts = [&self.address, &self.region, &self.access_key_id, &self.secret];
@@ -85,18 +85,18 @@ impl Target {
             "syslog" => require(url.port().is_some(), "the address of syslog is HOST:PORT"),
             "webhook" => require(is_url, "the address of a webhook is a URL without a user"),
             "s3" => {
-                let is_word = |part: &str| {
+                let is_valid_segment = |part: &str| {
                     !part.is_empty()
                         && !part.starts_with('.')
                         && part.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
                 };
                 let path = url.path().trim_matches('/');
-                let is_place = is_url
+                let is_bucket_url = is_url
                     && url.query().is_none()
                     && path.len() <= 256
-                    && path.split('/').all(is_word);
+                    && path.split('/').all(is_valid_segment);
                 require(
-                    is_place,
+                    is_bucket_url,
                     "the address of a bucket is https://HOST/BUCKET or https://HOST/BUCKET/PREFIX",
                 )?;
                 require(

@@ -8,7 +8,7 @@ fn example() -> NodeConfig {
         node: 1,
         region: "eu-central-1".into(),
         data: "data/n1".into(),
-        listen: Listen {
+        listen: ListenConfig {
             proxies: Vec::new(),
             grpc: "127.0.0.1:7401".into(),
             peer: "127.0.0.1:7501".into(),
@@ -21,45 +21,45 @@ fn example() -> NodeConfig {
         tls: Tls { ca: "ca.pem".into(), certificate: "n1.pem".into(), key: "n1.key".into() },
         cluster_key: "cluster.key".into(),
         sealing_key: None,
-        console: console::Console::default(),
+        console: console::ConsoleConfig::default(),
         recovery_key: None,
-        peers: vec![Peer {
+        peers: vec![PeerConfig {
             node: 2,
             region: "eu-central-1".into(),
             address: "127.0.0.1:7502".into(),
             grpc: String::new(),
         }],
         founding: None,
-        store: Store::default(),
-        raft: Raft::default(),
-        gossip: Gossip::default(),
-        limits: Limits::default(),
-        telemetry: Telemetry::default(),
-        federation: Federation::default(),
+        store: StoreConfig::default(),
+        raft: RaftConfig::default(),
+        gossip: GossipConfig::default(),
+        limits: LimitsConfig::default(),
+        telemetry: TelemetryConfig::default(),
+        federation: FederationConfig::default(),
         links: Vec::new(),
-        audit: audit::Audit::default(),
+        audit: audit::AuditConfig::default(),
         relearn: false,
         distrust: None,
     }
 }
 
 #[test]
-fn what_is_written_is_read_again() {
+fn round_trips_through_toml() {
     let text = example().to_toml().unwrap();
     assert_eq!(NodeConfig::from_toml(&text).unwrap(), example());
 }
 
 #[test]
-fn an_unknown_key_is_an_error_that_names_it() {
+fn rejects_unknown_key() {
     let text = format!("colour = \"blue\"\n{}", example().to_toml().unwrap());
     let error = NodeConfig::from_toml(&text).unwrap_err().to_string();
     assert!(error.contains("colour"), "{error}");
 }
 
 #[test]
-fn contradictions_are_refused() {
-    type Damage = fn(&mut NodeConfig);
-    let bad: [(&str, Damage); 4] = [
+fn rejects_invalid_values() {
+    type Mutation = fn(&mut NodeConfig);
+    let bad: [(&str, Mutation); 4] = [
         ("node", |c| c.node = 0),
         ("peers", |c| c.peers[0].node = 1),
         ("raft.election_min_ms", |c| c.raft.election_min_ms = 300),
@@ -73,17 +73,17 @@ fn contradictions_are_refused() {
 }
 
 #[test]
-fn links_are_for_development_alone_and_are_checked() {
-    let link = Link {
+fn links_are_validated_and_require_development_mode() {
+    let link = LinkConfig {
         from_region: "eu-central-1".to_owned(),
         to_region: "us-east-1".to_owned(),
         delay_ms: 40,
         loss: 0.01,
-        ..Link::default()
+        ..LinkConfig::default()
     };
-    let development = |development, link: &Link| {
+    let development = |development, link: &LinkConfig| {
         let mut config = example();
-        config.founding = Some(Founding {
+        config.founding = Some(BootstrapConfig {
             development,
             groups: 4,
             voters: vec![config.node],
@@ -99,11 +99,11 @@ fn links_are_for_development_alone_and_are_checked() {
     development(true, &link).unwrap();
     development(false, &link).unwrap_err();
     for bad in [
-        Link { loss: 2.0, ..link.clone() },
-        Link { from_region: String::new(), ..link.clone() },
-        Link { delay_max_ms: Some(1), ..link.clone() },
-        Link { delay_max_ms: Some(50), sigma: Some(0.1), ..link.clone() },
-        Link { delay_ms: 3_600_000, ..link.clone() },
+        LinkConfig { loss: 2.0, ..link.clone() },
+        LinkConfig { from_region: String::new(), ..link.clone() },
+        LinkConfig { delay_max_ms: Some(1), ..link.clone() },
+        LinkConfig { delay_max_ms: Some(50), sigma: Some(0.1), ..link.clone() },
+        LinkConfig { delay_ms: 3_600_000, ..link.clone() },
     ] {
         development(true, &bad).unwrap_err();
     }

@@ -1,50 +1,50 @@
 //! The driver's input queues. Node-local records have their own, with priority.
 
-use tidegate_replica::{Frame, Turn, Turns, Weight};
+use tidegate_replica::{BatchScheduler, Frame, SchedulerStep, Weight};
 use tokio::sync::mpsc;
 
-use super::Input;
+use super::GossipInput;
 
 /// The receiving ends of the driver's input queues.
 #[derive(Debug)]
 pub(crate) struct Queues {
-    pub(crate) urgent: mpsc::Receiver<Input>,
-    pub(crate) rest: mpsc::Receiver<Input>,
-    /// Whose turn it is.
-    pub(crate) turns: Turns,
+    pub(crate) urgent: mpsc::Receiver<GossipInput>,
+    pub(crate) normal: mpsc::Receiver<GossipInput>,
+    /// Schedules between the two queues.
+    pub(crate) turns: BatchScheduler,
 }
 
 impl Queues {
-    /// The next input of this turn, where there is one already.
-    pub(crate) fn next(&mut self) -> Option<Input> {
-        let turn = self.turns.next(!self.urgent.is_empty(), !self.rest.is_empty());
+    /// Returns the next input of this turn without waiting.
+    pub(crate) fn next(&mut self) -> Option<GossipInput> {
+        let turn = self.turns.next(!self.urgent.is_empty(), !self.normal.is_empty());
         let (queue, urgent) = match turn {
-            Turn::Urgent => (&mut self.urgent, true),
-            Turn::Rest => (&mut self.rest, false),
-            Turn::Ends => return None,
+            SchedulerStep::Urgent => (&mut self.urgent, true),
+            SchedulerStep::Rest => (&mut self.normal, false),
+            SchedulerStep::Ends => return None,
         };
         let input = queue.try_recv().ok()?;
-        self.turns.took(urgent, input.weight());
+        self.turns.record_input(urgent, input.weight());
         Some(input)
     }
 
-    /// Waits for an input, the first of a turn; `None`: there will be no more.
-    pub(crate) async fn wait(&mut self) -> Option<Input> {
+    /// Waits for the first input of a turn. Returns `None` once the queues are closed.
+    pub(crate) async fn recv(&mut self) -> Option<GossipInput> {
         if let Some(input) = self.next() {
             return Some(input);
         }
         let (urgent, input) = tokio::select! {
             biased;
             input = self.urgent.recv() => (true, input?),
-            input = self.rest.recv() => (false, input?),
+            input = self.normal.recv() => (false, input?),
         };
-        self.turns.took(urgent, input.weight());
+        self.turns.record_input(urgent, input.weight());
         Some(input)
     }
 }
 
-impl Input {
-    /// How much it brings to a turn.
+impl GossipInput {
+    /// Returns how much of a turn's budget the input uses.
     fn weight(&self) -> Weight {
         let mut weight = Weight::default();
         match self {
@@ -62,13 +62,14 @@ impl Input {
 
 #[cfg(test)]
 impl Queues {
-    /// The stretches that this node has appended, as they were told.
-    pub(crate) fn appended(&mut self) -> Vec<(u64, u64)> {
-        let told = core::iter::from_fn(|| self.urgent.try_recv().ok());
-        told.filter_map(|input| match input {
-            Input::Appended { frame, .. } => Some((frame.after, frame.upto)),
-            _ => None,
-        })
-        .collect()
+    /// Drains the priority queue and returns the sequence ranges that this node appended.
+    pub(crate) fn drain_appended(&mut self) -> Vec<(u64, u64)> {
+        let inputs = core::iter::from_fn(|| self.urgent.try_recv().ok());
+        inputs
+            .filter_map(|input| match input {
+                GossipInput::Appended { frame, .. } => Some((frame.after, frame.upto)),
+                _ => None,
+            })
+            .collect()
     }
 }

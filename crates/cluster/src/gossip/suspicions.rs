@@ -10,19 +10,19 @@ use tokio::sync::Notify;
 
 /// The result of comparing a read replica's state with the hash that a voter signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Examined {
+pub struct SelfCheck {
     /// The voter that signed the hash.
     pub signer: NodeId,
     /// Whether the state matches.
-    pub verdict: Verdict,
+    pub verdict: SelfCheckVerdict,
 }
 
 /// Whether a read replica's state has the signed hash, and if not, since when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum SelfCheckVerdict {
     /// The state has the signed hash.
     Intact,
-    /// The hashes began to differ while this node ran. The signer may be the damaged one.
+    /// The hashes began to differ while this node ran. The signer may be the corrupt one.
     Differs,
     /// The hashes have differed since this node read its store.
     Damaged,
@@ -32,14 +32,14 @@ pub enum Verdict {
 #[derive(Clone, Debug, Default)]
 pub struct Suspicions {
     pending: Arc<Mutex<BTreeMap<GroupId, NodeId>>>,
-    examined: Arc<Mutex<BTreeMap<GroupId, Examined>>>,
+    self_check: Arc<Mutex<BTreeMap<GroupId, SelfCheck>>>,
     added: Arc<Notify>,
 }
 
 impl Suspicions {
-    /// Records that the state of `group` differs from that of the voter `with`.
-    pub fn add(&self, group: GroupId, with: NodeId) {
-        self.pending.lock().insert(group, with);
+    /// Records that the state of `group` differs from that of `voter`.
+    pub fn add(&self, group: GroupId, voter: NodeId) {
+        self.pending.lock().insert(group, voter);
         self.added.notify_one();
     }
 
@@ -54,16 +54,16 @@ impl Suspicions {
     }
 
     /// Stores the result of a group's check, or `None` if it could not be checked.
-    pub(crate) fn note(&self, group: GroupId, found: Option<Examined>) {
-        let mut examined = self.examined.lock();
-        let _before = match found {
-            Some(found) => examined.insert(group, found),
+    pub(crate) fn set_self_check(&self, group: GroupId, result: Option<SelfCheck>) {
+        let mut examined = self.self_check.lock();
+        let _previous = match result {
+            Some(result) => examined.insert(group, result),
             None => examined.remove(&group),
         };
     }
 
     /// Returns the result of a group's last check.
-    pub fn examined(&self, group: GroupId) -> Option<Examined> {
-        self.examined.lock().get(&group).copied()
+    pub fn self_check(&self, group: GroupId) -> Option<SelfCheck> {
+        self.self_check.lock().get(&group).copied()
     }
 }

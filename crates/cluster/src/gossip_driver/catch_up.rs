@@ -2,42 +2,46 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tidegate_replica::{Answer, CaughtUp, Clock, Message, NodeId, Record};
-use tidegate_store::{Batch, Change, StoreError};
+use tidegate_replica::{CaughtUp, Clock, Message, NodeId, PullResponse, Record};
+use tidegate_store::{Batch, RecordChange, StoreError};
 
-use super::Driver;
-use crate::signing::{Vouched, vouched_state};
+use super::GossipDriver;
+use crate::signing::{AttestedStore, signed_state_hash};
 
-impl Driver {
-    pub(super) fn hear(&mut self, now: Duration, from: NodeId, message: Message) {
+impl GossipDriver {
+    pub(super) fn handle_message(&mut self, now: Duration, from: NodeId, message: Message) {
         let records = matches!(message, Message::Push { .. } | Message::PullReply { .. });
-        // What can't be kept is not begun: the sender offers it again, and the view says how old it is. What nodes write is small, and
-        // there is a reserve for it.
+        // Do not start what cannot be stored. The sender retries, and the staleness bound reflects
+        // the lag. Node-local records are small and have reserved space.
         if records && !message.is_urgent() && self.store.engine().is_nearly_full() {
             tracing::debug!(%from, "records were set aside: the disk is nearly full");
             return;
         }
-        let records = Vouched { store: &self.store, attestation: &self.attestation };
+        let records = AttestedStore { store: &self.store, attestation: &self.attestation };
         self.replica.receive(now, from, message, &records);
     }
 
-    /// Keeps the rest of an answer until its turn. A peer that has asked anew looks at no earlier answer.
-    pub(super) fn answer_later(&mut self, answer: Answer) {
-        self.answers.retain(|a| (a.to, a.origin) != (answer.to, answer.origin));
-        self.answers.push_back(answer);
+    /// Queues the remaining pages of a response. It replaces any earlier response to the same peer
+    /// and origin, which the peer would ignore.
+    pub(super) fn enqueue_response(&mut self, response: PullResponse) {
+        self.pull_responses.retain(|a| (a.to, a.origin) != (response.to, response.origin));
+        self.pull_responses.push_back(response);
     }
 
-    /// Sends one page.
-    pub(super) fn answer_on(&mut self) {
-        if let Some(answer) = self.answers.pop_front() {
-            let records = Vouched { store: &self.store, attestation: &self.attestation };
-            self.replica.answer_on(answer, &records);
+    pub(super) fn send_next_page(&mut self) {
+        if let Some(response) = self.pull_responses.pop_front() {
+            let records = AttestedStore { store: &self.store, attestation: &self.attestation };
+            self.replica.send_next_page(response, &records);
         }
     }
 
-    /// Drops the tombstones that bury nothing here. The hash of a state does not show them, so they may
-    /// be made up. They count as collected: a peer that needs one gets a whole state.
-    fn drop_unproven(&self, state: &mut CaughtUp, changes: &[Change]) -> Result<(), StoreError> {
+    /// Drops tombstones that delete no local record. State hashes do not cover tombstones, so they
+    /// could be forged. They are treated as collected: a peer that needs one gets a full state.
+    fn drop_unproven(
+        &self,
+        state: &mut CaughtUp,
+        changes: &[RecordChange],
+    ) -> Result<(), StoreError> {
         let is_live =
             |old: &Record| old.value.is_some() && old.dot.origin.group() == state.origin.group();
         let unproven = changes
@@ -54,32 +58,34 @@ impl Driver {
         }
     }
 
-    /// Holds the end of a catch-up against what vouches for it. All that the machine has merged must be stored.
-    pub(super) fn check(&mut self, mut state: CaughtUp) -> Result<(), StoreError> {
+    /// Verifies the result of a catch-up against its signed hash. All merges so far must be stored.
+    pub(super) fn verify_catch_up(&mut self, mut state: CaughtUp) -> Result<(), StoreError> {
         let now = self.platform.monotonic();
-        // The machine takes nothing of a state that pushes have overtaken.
-        let mut genuine = state.upto <= self.replica.merged_clock().get(state.origin);
-        if !genuine {
+        // The state machine ignores a state that pushes have overtaken.
+        let mut is_genuine = state.upto <= self.replica.merged_clock().get(state.origin);
+        if !is_genuine {
             let clock = Clock::from_iter([(state.origin, state.upto)]);
             let (_batch, changes) =
                 self.store.merge(&state.writes, &clock, state.replaced.as_ref())?;
             let group = state.origin.group().unwrap_or_default();
-            let leads_to = self.digests.after(group, &changes);
-            genuine = vouched_state(&state.proof).is_some_and(|vouched| vouched[..] == leads_to);
-            if genuine && !self.replica.is_first_hand(state.from, state.origin) {
+            let resulting_hash = self.digests.hash_after(group, &changes);
+            is_genuine =
+                signed_state_hash(&state.proof).is_some_and(|signed| signed[..] == resulting_hash);
+            if is_genuine && !self.replica.is_authoritative(state.from, state.origin) {
                 self.drop_unproven(&mut state, &changes)?;
-            } else if !genuine && !state.spilled && self.examine(group) {
-                // No records lead from a damaged state to a signed one, so the source is not to blame. A voter
-                // could sign any state, and is believed: denials must go on to arrive. Anybody else is not.
-                if !self.views.load().directory.votes(state.from.0, group) {
-                    self.replica.unchecked(now, &state);
+            } else if !is_genuine && !state.spilled && self.self_check(group) {
+                // The local state is corrupt, so no records can produce the signed hash and the
+                // sender is not at fault. Accept a voter, which could sign any state anyway, so
+                // that denials keep arriving. Reject any other sender.
+                if !self.views.load().directory.is_trusted_voter(state.from.0, group) {
+                    self.replica.check_inconclusive(now, &state);
                     return Ok(());
                 }
-                genuine = true;
+                is_genuine = true;
             }
         }
-        let records = Vouched { store: &self.store, attestation: &self.attestation };
-        self.replica.checked(now, state, genuine, &records);
+        let records = AttestedStore { store: &self.store, attestation: &self.attestation };
+        self.replica.checked(now, state, is_genuine, &records);
         Ok(())
     }
 }

@@ -1,116 +1,118 @@
 //! Writes merges to the store, in batches small enough not to starve other tasks.
 
-use tidegate_model::region::check_writer;
+use tidegate_model::node_local::check_writer;
 use tidegate_replica::{Clock, MergeBatch};
 use tidegate_store::StoreError;
 
-use super::Driver;
-use crate::signing::put_head;
+use super::GossipDriver;
+use crate::signing::put_state_proof;
 use tidegate_net::telemetry::trace;
 
-/// Records that are stored in one step: within some milliseconds.
-const RECORDS_AT_ONCE: usize = 128;
+/// Records stored per step, which takes a few milliseconds.
+const RECORDS_PER_STEP: usize = 128;
 
-/// Merges that are stored together: none, or one that stands alone, or several that do not.
-fn steps(merges: Vec<MergeBatch>) -> Vec<Vec<MergeBatch>> {
-    // The end of a whole state is held against what is stored, and a part of a catch-up is not published.
-    let alone = |merge: &MergeBatch| !merge.publish || merge.replaced.is_some();
-    let mut steps: Vec<Vec<MergeBatch>> = Vec::new();
+/// Groups consecutive merges into steps, each stored as one batch.
+fn split_into_steps(merges: Vec<MergeBatch>) -> Vec<Vec<MergeBatch>> {
+    // The end of a full state is compared with the store, and a partial catch-up is not published.
+    let needs_own_step = |merge: &MergeBatch| !merge.publish || merge.replaced.is_some();
+    let mut split_into_steps: Vec<Vec<MergeBatch>> = Vec::new();
     let mut records = 0;
     for merge in merges {
         records += merge.writes.len();
-        match steps.last_mut() {
+        match split_into_steps.last_mut() {
             Some(step)
-                if records <= RECORDS_AT_ONCE && !alone(&merge) && !step.iter().any(alone) =>
+                if records <= RECORDS_PER_STEP
+                    && !needs_own_step(&merge)
+                    && !step.iter().any(needs_own_step) =>
             {
                 step.push(merge);
             }
             _ => {
                 records = merge.writes.len();
-                steps.push(vec![merge]);
+                split_into_steps.push(vec![merge]);
             }
         }
     }
-    steps
+    split_into_steps
 }
 
-impl Driver {
+impl GossipDriver {
     /// Stores merges. They are published once they are durable.
     pub(super) fn merge(&mut self, merges: Vec<MergeBatch>) -> Result<(), StoreError> {
-        steps(merges).into_iter().try_for_each(|step| self.store_step(step))
+        split_into_steps(merges).into_iter().try_for_each(|step| self.store_step(step))
     }
 
-    /// The same; other tasks of this thread have their turns between.
+    /// Like `merge`, but yields between steps.
     pub(super) async fn merge_in_steps(
         &mut self,
         merges: Vec<MergeBatch>,
     ) -> Result<(), StoreError> {
-        for step in steps(merges) {
+        for step in split_into_steps(merges) {
             self.store_step(step)?;
             tokio::task::yield_now().await;
         }
         Ok(())
     }
 
-    /// Stores merges in one batch: of a key that several write the last remains.
+    /// Stores merges in one batch. The last write to a key wins.
     fn store_step(&mut self, step: Vec<MergeBatch>) -> Result<(), StoreError> {
         let span = |merge: &MergeBatch| {
             let span = tracing::info_span!("merge", node = %self.me, records = merge.writes.len());
-            trace::follow(&span, merge.trace.as_deref());
+            trace::set_remote_parent(&span, merge.trace.as_deref());
             span
         };
-        // Each goes on with the trace of its change, and ends when all of them are stored.
+        // Each span continues the trace of its change, and ends when the whole step is stored.
         let _spans: Vec<_> = step.iter().map(span).collect();
         let (mut writes, mut clock, mut heads, mut ids) =
             (vec![], Clock::default(), vec![], vec![]);
         let (mut publish, mut replaced) = (true, None);
         for merge in step {
             heads.extend(merge.proof.zip(merge.clock.iter().next()));
-            // It would stand in the place of its owner's.
+            // A record from the wrong writer would overwrite the owner's.
             writes.extend(merge.writes.into_iter().filter(|r| check_writer(r).is_ok()));
             clock.join(&merge.clock);
             ids.push(merge.id);
             publish &= merge.publish;
             replaced = replaced.or(merge.replaced);
         }
-        if let Some(dot) = self.lane.fit(&mut writes)? {
+        if let Some(dot) = self.local_log.enforce_quota(&mut writes)? {
             self.metrics.alarms.inc();
             tracing::error!(%dot, "a node writes more than `limits.written_bytes_max` allows: the rest is dropped");
         }
         let (mut batch, changes) = self.store.merge(&writes, &clock, replaced.as_ref())?;
         for (proof, (origin, upto)) in &heads {
-            put_head(&mut batch, *origin, *upto, proof);
+            put_state_proof(&mut batch, *origin, *upto, proof);
         }
         match self.store.engine().apply(&batch) {
-            // It is in the store; only its way to the disk is longer.
+            // The batch is in the store. Only the flush to disk is delayed.
             Ok(()) | Err(StoreError::Full { .. }) => {}
             Err(error) => return Err(error),
         }
-        self.digests.change(&changes);
+        self.digests.apply_changes(&changes);
         self.metrics.merged_records.inc_by(changes.len() as u64);
-        let waiting = &mut self.waiting;
-        waiting.merges.extend(ids);
+        let pending = &mut self.pending;
+        pending.merges.extend(ids);
         if !publish {
-            waiting.spilled.extend(writes.iter().map(|r| r.dot.origin));
+            pending.spilled.extend(writes.iter().map(|r| r.dot.origin));
             return Ok(());
         }
         for (origin, _) in clock.iter() {
-            let filled = origin.group().filter(|group| waiting.hollow.remove(group));
-            waiting.anew.extend(filled);
-            if waiting.spilled.remove(&origin) || filled.is_some() {
-                // All of it at once, as the sender had it at its cut.
-                waiting.records.extend(self.store.page(origin, 0, usize::MAX)?.records);
+            let filled = origin.group().filter(|group| pending.incomplete.remove(group));
+            pending.replaced_groups.extend(filled);
+            if pending.spilled.remove(&origin) || filled.is_some() {
+                // Publish the whole state atomically, as of the sender's cut.
+                pending.records.extend(self.store.page(origin, 0, usize::MAX)?.records);
             }
         }
-        waiting.records.extend(changes.into_iter().map(|c| c.new));
-        waiting.positions.join(&clock);
+        pending.records.extend(changes.into_iter().map(|c| c.new));
+        pending.positions.join(&clock);
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tidegate_replica::{Dot, GroupId, Origin, Record, Replaced, Stamp};
+    use tidegate_replica::{Dot, GroupId, Origin, Record, Replacement, Stamp};
 
     use super::*;
 
@@ -126,7 +128,7 @@ mod tests {
         MergeBatch {
             id,
             writes: (0..records).map(record).collect(),
-            aside: Vec::new(),
+            rejected: Vec::new(),
             clock: Clock::from_iter([(ORIGIN, id)]),
             replaced: None,
             publish: true,
@@ -135,25 +137,25 @@ mod tests {
         }
     }
 
-    fn stepped(merges: Vec<MergeBatch>) -> Vec<Vec<u64>> {
-        steps(merges).iter().map(|step| step.iter().map(|m| m.id).collect()).collect()
+    fn step_ids(merges: Vec<MergeBatch>) -> Vec<Vec<u64>> {
+        split_into_steps(merges).iter().map(|step| step.iter().map(|m| m.id).collect()).collect()
     }
 
     #[test]
-    fn merges_share_a_step_in_their_order_while_they_are_few() {
-        assert_eq!(stepped(vec![]), Vec::<Vec<u64>>::new());
+    fn batches_small_merges_in_order() {
+        assert_eq!(step_ids(vec![]), Vec::<Vec<u64>>::new());
         let small = (0..130).map(|id| merge(id, 1)).collect();
-        assert_eq!(stepped(small), [(0..128).collect::<Vec<_>>(), vec![128, 129]]);
+        assert_eq!(step_ids(small), [(0..128).collect::<Vec<_>>(), vec![128, 129]]);
         let large = vec![merge(0, 1), merge(1, 500), merge(2, 0), merge(3, 1), merge(4, 127)];
-        assert_eq!(stepped(large), [vec![0], vec![1], vec![2, 3, 4]]);
+        assert_eq!(step_ids(large), [vec![0], vec![1], vec![2, 3, 4]]);
     }
 
     #[test]
-    fn the_end_of_a_state_and_the_parts_of_one_stand_alone() {
+    fn catch_up_merges_get_their_own_step() {
         let part = MergeBatch { publish: false, ..merge(1, 1) };
-        let replaced = Some(Replaced { origin: ORIGIN, kept: [].into() });
+        let replaced = Some(Replacement { origin: ORIGIN, kept: [].into() });
         let end = MergeBatch { replaced, ..merge(4, 1) };
         let all = vec![merge(0, 1), part, merge(2, 1), merge(3, 1), end, merge(5, 1)];
-        assert_eq!(stepped(all), [vec![0], vec![1], vec![2, 3], vec![4], vec![5]]);
+        assert_eq!(step_ids(all), [vec![0], vec![1], vec![2, 3], vec![4], vec![5]]);
     }
 }

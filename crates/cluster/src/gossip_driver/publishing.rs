@@ -5,81 +5,92 @@ use std::time::Duration;
 use tidegate_replica::Origin;
 use tidegate_store::StoreError;
 
-use super::{Driver, ROOM_EVERY, Waiting, own};
-use crate::{propagation_delay::Arrived, state_machine::joining};
+use super::{FULL_DISK_RETRY_INTERVAL, GossipDriver, PendingMerges, local_records};
+use crate::{propagation_delay::ViewUpdate, state_machine::joining};
 use tidegate_net::telemetry::metrics::GroupLabel;
 
-impl Driver {
-    /// Makes durable what was merged, then publishes it in one step, then lets the acknowledgements go. While the disk has no room it
-    /// waits for a later call: nothing is lost, nothing that is not durable is published, and everything else goes on.
-    pub(super) async fn settle(&mut self) -> Result<(), StoreError> {
+impl GossipDriver {
+    /// Syncs the pending merges, publishes them atomically, and then releases the acknowledgments.
+    /// If the disk is full, they stay pending and unpublished until a later call.
+    pub(super) async fn sync_and_publish(&mut self) -> Result<(), StoreError> {
         match self.store.committer().try_sync().await {
             Ok(()) => {}
             Err(error @ StoreError::Full { .. }) => {
                 tracing::error!(%error, "what was merged waits for room on the disk");
-                self.waiting.again = self.platform.monotonic() + ROOM_EVERY;
+                self.pending.retry_at = self.platform.monotonic() + FULL_DISK_RETRY_INTERVAL;
                 return Ok(());
             }
             Err(error) => return Err(error),
         }
-        let spilled = core::mem::take(&mut self.waiting.spilled);
-        let hollow = core::mem::take(&mut self.waiting.hollow);
-        let heirs = core::mem::take(&mut self.waiting.heirs);
-        let wrong = core::mem::take(&mut self.waiting.wrong);
-        let empty = Waiting { spilled, hollow, wrong, heirs, ..Waiting::default() };
-        let Waiting { merges, records, positions, anew, .. } =
-            core::mem::replace(&mut self.waiting, empty);
+        let spilled = core::mem::take(&mut self.pending.spilled);
+        let incomplete = core::mem::take(&mut self.pending.incomplete);
+        let ownership_waiters = core::mem::take(&mut self.pending.ownership_waiters);
+        let needs_resync = core::mem::take(&mut self.pending.needs_resync);
+        let empty = PendingMerges {
+            spilled,
+            incomplete,
+            needs_resync,
+            ownership_waiters,
+            ..PendingMerges::default()
+        };
+        let PendingMerges { merges, records, positions, replaced_groups, .. } =
+            core::mem::replace(&mut self.pending, empty);
         let now = self.platform.monotonic();
         for id in merges {
             self.replica.persisted(now, id);
         }
-        let digests = self.digests.of(positions.iter().filter_map(|(o, _)| o.group()));
-        self.propagation_delay.take(now, Arrived { records, positions, digests, anew });
-        self.let_through(now);
+        let digests = self.digests.current(positions.iter().filter_map(|(o, _)| o.group()));
+        self.propagation_delay
+            .enqueue(now, ViewUpdate { records, positions, digests, replaced_groups });
+        self.publish_due(now);
         Ok(())
     }
 
-    /// Answers [`Gossip::hand_over`](crate::gossip::Gossip::hand_over), unless a merge of such a group still waits for the disk.
-    pub(super) fn end_hand_over(&mut self) {
+    /// Completes [`Gossip::set_own_groups`](crate::gossip::Gossip::set_own_groups), unless a merge
+    /// for such a group is still pending.
+    pub(super) fn notify_ownership_waiters(&mut self) {
         let is_own =
             |(origin, _): &(Origin, u64)| origin.group().is_some_and(|g| self.replica.votes_in(g));
-        if self.waiting.heirs.is_empty() || self.waiting.positions.iter().any(|at| is_own(&at)) {
+        if self.pending.ownership_waiters.is_empty()
+            || self.pending.positions.iter().any(|position| is_own(&position))
+        {
             return;
         }
-        // A change that was held back would later overwrite newer ones from the log.
-        self.propagation_delay
-            .release(&self.propagation_delay.ends().iter().filter(is_own).collect());
-        self.let_through(self.platform.monotonic());
-        for heir in self.waiting.heirs.drain(..) {
-            let _is_gone = heir.send(());
+        // A delayed change would later overwrite newer ones from the log.
+        self.propagation_delay.release(
+            &self.propagation_delay.last_queued_positions().iter().filter(is_own).collect(),
+        );
+        self.publish_due(self.platform.monotonic());
+        for waiter in self.pending.ownership_waiters.drain(..) {
+            let _receiver_dropped = waiter.send(());
         }
     }
 
-    /// Publishes what is durable and not held back on purpose.
-    pub(super) fn let_through(&mut self, now: Duration) {
-        for arrived in self.propagation_delay.due(now) {
-            self.publish(&arrived);
-            self.digests.publish(&arrived.positions, &arrived.digests);
-            self.replica.published(&arrived.positions, &arrived.digests);
+    /// Publishes durable changes whose propagation delay has elapsed.
+    pub(super) fn publish_due(&mut self, now: Duration) {
+        for update in self.propagation_delay.take_due(now) {
+            self.publish(&update);
+            self.digests.publish(&update.positions, &update.digests);
+            self.replica.published(&update.positions, &update.digests);
         }
     }
 
-    fn publish(&self, arrived: &Arrived) {
-        let Arrived { records, positions, anew, .. } = arrived;
+    fn publish(&self, update: &ViewUpdate) {
+        let ViewUpdate { records, positions, replaced_groups, .. } = update;
         self.views.publish(|view| {
-            for group in anew {
-                own::forget(view, *group);
+            for group in replaced_groups {
+                local_records::remove_group(view, *group);
             }
             for record in records {
-                let absorbed = own::absorb(view, record);
-                if let Err(error) = absorbed {
+                let result = local_records::apply_record(view, record);
+                if let Err(error) = result {
                     tracing::error!(%error, dot = %record.dot, "a record was set aside");
                     self.metrics.alarms.inc();
                 }
             }
             view.positions.join(positions);
         });
-        for group in anew {
+        for group in replaced_groups {
             if let Err(error) = joining::delete(&self.store, *group) {
                 tracing::warn!(%error, %group, "it was not written down that the group is here");
             }

@@ -8,82 +8,90 @@ use std::time::Duration;
 
 use tidegate_replica::{GroupId, NodeId};
 
-use super::Driver;
-use crate::gossip::{Examined, Verdict};
-use crate::signing::Vouched;
+use super::GossipDriver;
+use crate::gossip::{SelfCheck, SelfCheckVerdict};
+use crate::signing::AttestedStore;
 
-/// The pause between two checks of all groups.
-const EXAMINE_EVERY: Duration = Duration::from_secs(1);
-/// The pause until a difference that stays is looked into again. Each look makes the leader read the whole group.
-const REMIND_EVERY: Duration = Duration::from_secs(60);
+const SELF_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a persistent mismatch is investigated again. Each time, the leader reads the whole
+/// group.
+const RECOMPARE_INTERVAL: Duration = Duration::from_secs(60);
 
-impl Driver {
-    /// Checks every group before anything is merged: a difference is then the fault of the store.
-    pub(super) fn examine_at_start(&self) {
+impl GossipDriver {
+    /// Checks every group before anything is merged, when a mismatch can only come from the store.
+    pub(super) fn self_check_at_startup(&self) {
         for placement in self.views.load().directory.placements() {
-            self.examine_as(GroupId(placement.group), Verdict::Damaged);
+            self.self_check_as(GroupId(placement.group), SelfCheckVerdict::Damaged);
         }
     }
 
     /// Checks every group, if that is due.
-    pub(super) fn examine_all(&mut self, now: Duration) {
-        if now < self.examined + EXAMINE_EVERY {
+    pub(super) fn self_check_all(&mut self, now: Duration) {
+        if now < self.last_self_check + SELF_CHECK_INTERVAL {
             return;
         }
-        let minute = |at: Duration| at.as_secs() / REMIND_EVERY.as_secs();
-        let reminds = minute(core::mem::replace(&mut self.examined, now)) != minute(now);
+        let minute = |at: Duration| at.as_secs() / RECOMPARE_INTERVAL.as_secs();
+        let should_recompare =
+            minute(core::mem::replace(&mut self.last_self_check, now)) != minute(now);
         for group in self.views.load().directory.placements().map(|p| GroupId(p.group)) {
-            if self.examine(group) && reminds {
-                self.have_compared(group);
+            if self.self_check(group) && should_recompare {
+                self.request_comparison(group);
             }
         }
     }
 
-    /// Checks one group. `true`: it differs.
-    pub(super) fn examine(&self, group: GroupId) -> bool {
-        self.examine_as(group, Verdict::Differs)
+    /// Checks one group and returns true if it differs.
+    pub(super) fn self_check(&self, group: GroupId) -> bool {
+        self.self_check_as(group, SelfCheckVerdict::Differs)
     }
 
-    /// The same. A difference that is new gets the verdict `new`, and raises an alarm.
-    fn examine_as(&self, group: GroupId, new: Verdict) -> bool {
+    /// Checks one group. A new mismatch gets `new_verdict` and raises an alarm.
+    fn self_check_as(&self, group: GroupId, new_verdict: SelfCheckVerdict) -> bool {
         let suspicions = &self.gossip.suspicions;
-        let known = suspicions.examined(group).map(|e| e.verdict).filter(|v| *v != Verdict::Intact);
-        let found = self.hold_against_signature(group).map(|(signer, is_intact)| {
-            let verdict = if is_intact { Verdict::Intact } else { known.unwrap_or(new) };
-            Examined { signer, verdict }
+        let known = suspicions
+            .self_check(group)
+            .map(|e| e.verdict)
+            .filter(|v| *v != SelfCheckVerdict::Intact);
+        let result = self.compare_with_signed_hash(group).map(|(signer, is_intact)| {
+            let verdict =
+                if is_intact { SelfCheckVerdict::Intact } else { known.unwrap_or(new_verdict) };
+            SelfCheck { signer, verdict }
         });
-        suspicions.note(group, found);
-        let Some(found) = found.filter(|found| found.verdict != Verdict::Intact) else {
+        suspicions.set_self_check(group, result);
+        let Some(result) = result.filter(|result| result.verdict != SelfCheckVerdict::Intact)
+        else {
             return false;
         };
         if known.is_none() {
             self.metrics.alarms.inc();
-            tracing::error!(%group, signer = %found.signer, "this node's state of the group is not the one that a voter has signed");
-            self.have_compared(group);
+            tracing::error!(%group, signer = %result.signer, "this node's state of the group is not the one that a voter has signed");
+            self.request_comparison(group);
         }
         true
     }
 
-    /// Has the group's accounts compared with those of a voter. The comparison asks the leader, where it finds one.
-    fn have_compared(&self, group: GroupId) {
+    /// Requests a per-account comparison with a voter. The controller prefers the leader if it
+    /// finds one.
+    fn request_comparison(&self, group: GroupId) {
         let view = self.views.load();
         let mut voters = view.directory.placement(group).into_iter().flat_map(|p| &p.voters);
-        if let Some(with) = voters.find(|node| view.directory.votes(**node, group)) {
-            self.gossip.suspicions.add(group, NodeId(*with));
+        if let Some(voter) = voters.find(|node| view.directory.is_trusted_voter(**node, group)) {
+            self.gossip.suspicions.add(group, NodeId(*voter));
         }
     }
 
-    /// The signer, and if the state is the one that it signed. `None` while the group's log writes the state, or a catch-up has written a part of it.
-    fn hold_against_signature(&self, group: GroupId) -> Option<(NodeId, bool)> {
-        let waiting = &self.waiting;
-        let is_partial = waiting.hollow.contains(&group)
-            || waiting.anew.contains(&group)
-            || waiting.spilled.iter().any(|origin| origin.group() == Some(group));
+    /// Returns the signer and whether the state matches its hash. Returns `None` if this node votes
+    /// in the group or has only part of a catch-up.
+    fn compare_with_signed_hash(&self, group: GroupId) -> Option<(NodeId, bool)> {
+        let pending = &self.pending;
+        let is_partial = pending.incomplete.contains(&group)
+            || pending.replaced_groups.contains(&group)
+            || pending.spilled.iter().any(|origin| origin.group() == Some(group));
         if is_partial || self.replica.votes_in(group) {
             return None;
         }
-        let source = Vouched { store: &self.store, attestation: &self.attestation };
+        let source = AttestedStore { store: &self.store, attestation: &self.attestation };
         let (signer, signed) = source.signed_state(group)?;
-        Some((signer, signed[..] == self.digests.after(group, &[])))
+        Some((signer, signed[..] == self.digests.hash_after(group, &[])))
     }
 }

@@ -4,15 +4,15 @@ mod forgeries;
 
 use tidegate_model::{
     Key,
+    node_local::{NodeLocalKey, Quarantine, Target, target_kind},
     record::User,
-    region::{Quarantine, RegionKey, Target, target_kind},
 };
 use tidegate_replica::{Dot, Record, RegionName, ReplicaConfig, Stamp};
 use tidegate_service::View;
 use tidegate_store::{Committer, Engine, MemoryEngine};
 
 use super::*;
-use crate::peers::{Me, Peers, dial::Dialer};
+use crate::peers::{LocalNode, Peers, dial::Dialer};
 use tidegate_net::{fault_injection::LinkModel, platform::TokioPlatform};
 
 const ACCOUNT: u64 = 123_456_789_012;
@@ -23,20 +23,20 @@ fn member(node: NodeId, voter_of: Vec<GroupId>) -> Member {
     Member { node, region: RegionName::new("r").unwrap(), voter_of }
 }
 
-/// A driver on a store in memory, its peers unreachable.
-async fn driver() -> (Driver, Gossip, Queues) {
+/// Creates a driver with an in-memory store and unreachable peers.
+async fn driver() -> (GossipDriver, Gossip, Queues) {
     let platform: Arc<dyn Platform> = Arc::new(TokioPlatform::new());
     let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
     let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap();
     let views = Arc::new(Views::new(View::default(), Arc::clone(&platform)));
     let (gossip, queues) = Gossip::new();
     let region = RegionName::new("r").unwrap();
-    let me = Me {
+    let me = LocalNode {
         cluster: "c".to_owned(),
         node: ME,
         region: region.clone(),
         views: Arc::clone(&views),
-        suspected: Arc::default(),
+        eviction_reported: Arc::default(),
     };
     let dialer = Dialer {
         platform: Arc::clone(&platform),
@@ -47,7 +47,7 @@ async fn driver() -> (Driver, Gossip, Queues) {
     let peers = Arc::new(Peers::new(me, dialer, Arc::new(LinkModel::new(1))));
     let mut replica = Replica::new(ReplicaConfig::new(ME, region), Clock::default(), 1);
     replica.set_members([member(HOME, vec![GroupId(1)]), member(ME, Vec::new())]);
-    let lane = LocalLog::open(
+    let local_log = LocalLog::open(
         ME,
         store.clone(),
         Arc::clone(&views),
@@ -55,14 +55,15 @@ async fn driver() -> (Driver, Gossip, Queues) {
         Arc::clone(&platform),
         1 << 28,
     );
-    let lane = Arc::new(lane.await.unwrap());
-    let attestation = Arc::new(Attestation::alone(Arc::clone(&views), Arc::clone(&platform)));
-    let driver = Driver {
+    let local_log = Arc::new(local_log.await.unwrap());
+    let attestation =
+        Arc::new(Attestation::unregistered(Arc::clone(&views), Arc::clone(&platform)));
+    let driver = GossipDriver {
         replica,
         gossip: gossip.clone(),
         store,
         views,
-        digests: Arc::new(Digests::keyed([0; 32])),
+        digests: Arc::new(StateHashes::keyed([0; 32])),
         propagation_delay: Arc::new(PropagationDelay::new(ME)),
         peers,
         platform,
@@ -70,17 +71,17 @@ async fn driver() -> (Driver, Gossip, Queues) {
         confirm: Arc::new(|_| Box::pin(async { Vec::new() })),
         me: ME,
         home_region: "r".to_owned(),
-        waiting: Waiting::default(),
-        fresh_noted: Duration::ZERO,
-        collection: Collection::new(Duration::from_secs(60)),
+        pending: PendingMerges::default(),
+        freshness_persisted_at: Duration::ZERO,
+        tombstone_gc: TombstoneGc::new(Duration::from_secs(60)),
         collecting: Clock::default(),
-        lane,
+        local_log,
         attestation,
-        forgotten: false,
-        answers: VecDeque::new(),
-        tended: Duration::ZERO,
-        examined: Duration::ZERO,
-        swept: Duration::ZERO,
+        has_lost_writes: false,
+        pull_responses: VecDeque::new(),
+        last_maintenance: Duration::ZERO,
+        last_self_check: Duration::ZERO,
+        last_sweep: Duration::ZERO,
     };
     (driver, gossip, queues)
 }
@@ -98,7 +99,7 @@ fn push(origin: Origin, sequence: u64, key: Bytes, value: &impl prost::Message) 
 }
 
 #[tokio::test]
-async fn a_quarantine_overtakes_ten_thousand_queued_changes() {
+async fn quarantine_overtakes_queued_changes() {
     let (mut driver, gossip, mut queues) = driver().await;
     let views = Arc::clone(&driver.views);
     let group = Origin::Group { group: GroupId(1), generation: 0 };
@@ -107,54 +108,54 @@ async fn a_quarantine_overtakes_ten_thousand_queued_changes() {
         let user = User { name: name.clone(), id: format!("AIDA{name}"), ..User::default() };
         let key = Key::User(ACCOUNT, name).encode();
         let message = push(group, sequence, key, &user);
-        gossip.tell(Input::Said { from: HOME, message }).await;
+        gossip.send(GossipInput::Said { from: HOME, message }).await;
     }
     let theirs = Origin::Node { node: HOME, incarnation: 1 };
-    let key = RegionKey::Quarantine(ACCOUNT, "q".to_owned()).encode(theirs).unwrap();
+    let key = NodeLocalKey::Quarantine(ACCOUNT, "q".to_owned()).encode(theirs).unwrap();
     let quarantine = Quarantine {
         id: "q".to_owned(),
         account: ACCOUNT,
         until: 1,
         reason: "test".to_owned(),
-        target: Some(Target { kind: target_kind::ROOT, ..Target::default() }),
+        target: Some(Target { kind: target_kind::ROOT_IN_LINEAGE, ..Target::default() }),
         ..Quarantine::default()
     };
     let message = push(theirs, 1, key, &quarantine);
     assert!(message.is_urgent());
-    gossip.tell_urgent(Input::Said { from: HOME, message }).await;
+    gossip.send_urgent(GossipInput::Said { from: HOME, message }).await;
     let mut ticks = tokio::time::interval(Duration::from_secs(60));
     while views.load().region.quarantines().next().is_none() {
         assert!(driver.step(&mut queues, &mut ticks).await);
     }
     let before = views.load().positions.get(group);
     assert!(before <= 129, "{before} changes went before it");
-    // And nothing of what it overtook is lost.
+    // The overtaken changes still arrive.
     while views.load().positions.get(group) < 10_000 {
         assert!(driver.step(&mut queues, &mut ticks).await);
     }
 }
 
 #[tokio::test]
-async fn a_group_goes_to_its_log_only_after_its_last_merge_is_published() {
+async fn set_own_groups_waits_for_last_merge() {
     let (mut driver, gossip, mut queues) = driver().await;
     let (views, digests) = (Arc::clone(&driver.views), Arc::clone(&driver.digests));
     driver.propagation_delay.freeze(true);
     let group = Origin::Group { group: GroupId(1), generation: 0 };
     let user = User { name: "ada".to_owned(), id: "AIDAADA".to_owned(), ..User::default() };
     let message = push(group, 1, Key::User(ACCOUNT, user.name.clone()).encode(), &user);
-    gossip.tell(Input::Said { from: HOME, message }).await;
+    gossip.send(GossipInput::Said { from: HOME, message }).await;
     let mut ticks = tokio::time::interval(Duration::from_secs(60));
     tokio::select! {
         biased;
-        () = gossip.hand_over(vec![GroupId(1)]) => {}
+        () = gossip.set_own_groups(vec![GroupId(1)]) => {}
         () = async { while driver.step(&mut queues, &mut ticks).await {} } => {}
     }
     assert_eq!(views.load().positions.get(group), 1);
-    assert_eq!(digests.published(GroupId(1)), Some((1, digests.of([GroupId(1)])[0].1)));
+    assert_eq!(digests.published(GroupId(1)), Some((1, digests.current([GroupId(1)])[0].1)));
 }
 
 #[test]
-fn only_what_is_about_the_writing_of_nodes_goes_ahead() {
+fn only_node_local_messages_are_urgent() {
     let pull = |origin| Message::Pull { origin, after: 0, base: 0, nonce: 1 };
     let node = Origin::Node { node: HOME, incarnation: 1 };
     let group = Origin::Group { group: GroupId(1), generation: 0 };
@@ -164,7 +165,7 @@ fn only_what_is_about_the_writing_of_nodes_goes_ahead() {
         Message::Ack { published, digests: Vec::new() }
     };
     assert!(ack(node).is_urgent() && !ack(group).is_urgent());
-    // A digest that overtook the pushes before it would set off pulls of what is here already.
+    // A digest that overtook earlier pushes would trigger needless pulls.
     let (merged, published) = (Clock::default(), Clock::default());
     assert!(!Message::Digest { merged, published, digests: Vec::new() }.is_urgent());
 }

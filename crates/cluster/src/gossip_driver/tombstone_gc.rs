@@ -9,67 +9,67 @@ use std::{
 use tidegate_replica::{Clock, Origin};
 use tidegate_store::{Batch, StoreError};
 
-use super::Driver;
+use super::GossipDriver;
 
-/// Looks that are remembered within the grace.
-const LOOKS: u32 = 4;
-/// Shortest pause between two looks.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Tombstones that are collected between two inputs at most.
-const COLLECT_AT_ONCE: usize = 256;
+/// Samples of the stable clock per grace period.
+const SAMPLES_PER_GRACE: u32 = 4;
+const MIN_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum tombstones collected per tick.
+const COLLECT_BATCH_SIZE: usize = 256;
 
-/// Remembers what was stable when.
+/// Tracks which positions have been stable for the grace period.
 #[derive(Debug)]
-pub(crate) struct Collection {
+pub(crate) struct TombstoneGc {
     grace: Duration,
-    /// (monotonic time, what every member decided on), ascending.
-    looks: VecDeque<(Duration, Clock)>,
+    /// The monotonic time and the positions that every member had published, oldest first.
+    samples: VecDeque<(Duration, Clock)>,
 }
 
-impl Collection {
-    /// Nothing was seen yet. `grace`: how long a position is stable before tombstones up to it go.
+impl TombstoneGc {
+    /// `grace` is how long a position must be stable before tombstones up to it are collected.
     pub(crate) fn new(grace: Duration) -> Self {
-        Self { grace, looks: VecDeque::new() }
+        Self { grace, samples: VecDeque::new() }
     }
 
-    /// Whether it is time to look again.
+    /// Returns true if the next sample is due.
     pub(crate) fn is_due(&self, now: Duration) -> bool {
-        let pause = PAUSE_MIN.max(self.grace / LOOKS);
-        self.looks.back().is_none_or(|(at, _)| now >= *at + pause)
+        let interval = MIN_SAMPLE_INTERVAL.max(self.grace / SAMPLES_PER_GRACE);
+        self.samples.back().is_none_or(|(at, _)| now >= *at + interval)
     }
 
-    /// Takes what is stable now, and gives what has been for the grace.
-    pub(crate) fn look(&mut self, now: Duration, stable: Clock) -> Option<Clock> {
-        self.looks.push_back((now, stable));
-        let mut ripe = None;
-        while self.looks.front().is_some_and(|(at, _)| *at + self.grace <= now) {
-            ripe = self.looks.pop_front();
+    /// Records the current stable clock, and returns the latest one that is older than the grace
+    /// period.
+    pub(crate) fn sample(&mut self, now: Duration, stable: Clock) -> Option<Clock> {
+        self.samples.push_back((now, stable));
+        let mut collectable = None;
+        while self.samples.front().is_some_and(|(at, _)| *at + self.grace <= now) {
+            collectable = self.samples.pop_front();
         }
-        ripe.map(|(_, clock)| clock)
+        collectable.map(|(_, clock)| clock)
     }
 }
 
-impl Driver {
-    /// Collects some tombstones that no member needs any more. Those of a group that this node votes in go with the next write of it, so
-    /// that nothing but its log changes its rows.
-    pub(crate) fn collect(&mut self, now: Duration) -> Result<(), StoreError> {
-        if self.collection.is_due(now) {
-            if let Some(ripe) = self.collection.look(now, self.replica.stable_clock()) {
-                self.collecting = ripe.clone();
-                self.gossip.collectable.store(Arc::new(ripe));
+impl GossipDriver {
+    /// Collects a batch of tombstones that no member needs. Groups in which this node votes are
+    /// skipped: their next write collects them, so that only the log changes their rows.
+    pub(crate) fn collect_tombstones(&mut self, now: Duration) -> Result<(), StoreError> {
+        if self.tombstone_gc.is_due(now) {
+            if let Some(collectable) = self.tombstone_gc.sample(now, self.replica.stable_clock()) {
+                self.collecting = collectable.clone();
+                self.gossip.collectable.store(Arc::new(collectable));
             }
-            let kept = i64::try_from(self.store.tombstones()?).unwrap_or(i64::MAX);
-            self.metrics.tombstones.set(kept);
+            let remaining = i64::try_from(self.store.tombstones()?).unwrap_or(i64::MAX);
+            self.metrics.tombstones.set(remaining);
         }
         let replica = &self.replica;
-        let own = |o: &Origin| o.group().is_some_and(|g| replica.votes_in(g));
-        let next = self.collecting.iter().find(|(origin, _)| !own(origin));
+        let is_voter = |o: &Origin| o.group().is_some_and(|g| replica.votes_in(g));
+        let next = self.collecting.iter().find(|(origin, _)| !is_voter(origin));
         let Some((origin, upto)) = next else { return Ok(()) };
         let mut batch = Batch::default();
-        let found =
-            self.store.collect(origin, upto, COLLECT_AT_ONCE, &BTreeSet::new(), &mut batch)?;
+        let collected =
+            self.store.collect(origin, upto, COLLECT_BATCH_SIZE, &BTreeSet::new(), &mut batch)?;
         self.store.engine().apply(&batch)?;
-        if found < COLLECT_AT_ONCE {
+        if collected < COLLECT_BATCH_SIZE {
             self.collecting = self.collecting.iter().filter(|(o, _)| *o != origin).collect();
         }
         Ok(())
@@ -83,19 +83,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_was_stable_for_the_grace_may_go() {
-        let mut collection = Collection::new(Duration::from_secs(8));
+    fn collects_only_after_grace_period() {
+        let mut collection = TombstoneGc::new(Duration::from_secs(8));
         let origin = Origin::Group { group: GroupId(1), generation: 0 };
         let at = |n| Clock::from_iter([(origin, n)]);
-        let mut ripe = Vec::new();
+        let mut collectable = Vec::new();
         for second in 0..20u64 {
             let now = Duration::from_secs(second);
             if collection.is_due(now) {
                 assert_eq!(second % 2, 0, "four looks in eight seconds");
-                ripe.extend(collection.look(now, at(second)).map(|clock| (second, clock)));
+                collectable.extend(collection.sample(now, at(second)).map(|clock| (second, clock)));
             }
         }
         let expected: Vec<_> = (8..20).step_by(2).map(|second| (second, at(second - 8))).collect();
-        assert_eq!(ripe, expected);
+        assert_eq!(collectable, expected);
     }
 }

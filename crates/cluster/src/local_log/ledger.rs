@@ -2,30 +2,30 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_model::region::{NODE_MAX, RegionKey};
+use tidegate_model::node_local::{NODE_MAX, NodeLocalKey};
 use tidegate_replica::{INCARNATIONS_MAX, NodeId, Origin, Record};
 
-/// A record takes at least this many bytes with its index and its place in the view.
+/// The minimum cost of a record, which accounts for its index and view entries.
 const RECORD_BYTES_MIN: usize = 512;
-/// No node of ours writes a larger record.
+/// The maximum size of a valid record.
 const RECORD_BYTES_MAX: usize = 8 << 10;
-/// Each incarnation writes the quarantines of the last one again, and sweeps lag.
+/// Each incarnation rewrites the previous one's quarantines, and sweeps lag behind.
 const QUARANTINES_KEPT: usize = (INCARNATIONS_MAX + 2) * NODE_MAX;
 
-/// Each has room of its own: last uses never keep a denial out.
+/// Each category has its own quota, so last-used records never crowd out a denial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Shelf {
+enum Category {
     Quarantines,
     Voids,
     Rest,
 }
 
-/// The bytes in the store, by origin and shelf.
+/// Stored bytes by origin and category.
 #[derive(Debug)]
 pub(crate) struct Ledger {
-    /// Bytes of one shelf of one node.
-    most: usize,
-    taken: BTreeMap<(Origin, Shelf), usize>,
+    /// The quota per node and category.
+    max_bytes: usize,
+    used: BTreeMap<(Origin, Category), usize>,
 }
 
 fn size(record: &Record) -> usize {
@@ -33,58 +33,64 @@ fn size(record: &Record) -> usize {
 }
 
 impl Ledger {
-    pub(super) fn new(most: usize) -> Self {
-        Self { most, taken: BTreeMap::new() }
+    pub(super) fn new(max_bytes: usize) -> Self {
+        Self { max_bytes, used: BTreeMap::new() }
     }
 
-    fn cost(&self, record: &Record) -> (Shelf, usize) {
+    fn cost(&self, record: &Record) -> (Category, usize) {
         let bytes = size(record).max(RECORD_BYTES_MIN);
-        match RegionKey::decode(&record.key) {
-            // Calls look through them, so their number is bounded, too.
-            Some((RegionKey::Quarantine(..), _)) => {
-                (Shelf::Quarantines, bytes.max(self.most / QUARANTINES_KEPT))
+        match NodeLocalKey::decode(&record.key) {
+            // Requests scan all quarantines, so their count is bounded too.
+            Some((NodeLocalKey::Quarantine(..), _)) => {
+                (Category::Quarantines, bytes.max(self.max_bytes / QUARANTINES_KEPT))
             }
-            Some((RegionKey::Void(..), _)) => (Shelf::Voids, bytes),
-            _ => (Shelf::Rest, bytes),
+            Some((NodeLocalKey::Void(..), _)) => (Category::Voids, bytes),
+            _ => (Category::Rest, bytes),
         }
     }
 
-    fn taken_by(&self, node: NodeId, shelf: Shelf) -> usize {
-        let of = |incarnation| (Origin::Node { node, incarnation }, shelf);
-        let all = self.taken.range(of(0)..=of(u32::MAX));
-        all.filter(|((_, other), _)| *other == shelf).map(|(_, bytes)| bytes).sum()
+    fn used_by(&self, node: NodeId, category: Category) -> usize {
+        let key_for = |incarnation| (Origin::Node { node, incarnation }, category);
+        let all = self.used.range(key_for(0)..=key_for(u32::MAX));
+        all.filter(|((_, other), _)| *other == category).map(|(_, bytes)| bytes).sum()
     }
 
-    /// Counts a record that the store has.
+    /// Counts a record that is already stored.
     pub(super) fn count(&mut self, record: &Record) {
-        let (shelf, bytes) = self.cost(record);
-        *self.taken.entry((record.dot.origin, shelf)).or_default() += bytes;
+        let (category, bytes) = self.cost(record);
+        *self.used.entry((record.dot.origin, category)).or_default() += bytes;
     }
 
-    /// Takes room for a record in the place of `old`. False: its writer has none left.
+    /// Reserves space for a record that replaces `old`. Returns false if its writer's quota is
+    /// exhausted.
     ///
-    /// The node `me` stops earlier than its peers do, so that they take all that it has written.
-    pub(super) fn take(&mut self, me: NodeId, record: &Record, old: Option<&Record>) -> bool {
+    /// The local node has a lower limit than its peers enforce, so they accept everything it
+    /// writes.
+    pub(super) fn try_reserve(
+        &mut self,
+        me: NodeId,
+        record: &Record,
+        old: Option<&Record>,
+    ) -> bool {
         let Some(writer) = record.dot.origin.node() else { return true };
-        let (shelf, bytes) = self.cost(record);
-        let more = bytes.saturating_sub(old.map_or(0, |old| self.cost(old).1));
-        let most = if writer == me { self.most - self.most / 8 } else { self.most };
+        let (category, bytes) = self.cost(record);
+        let growth = bytes.saturating_sub(old.map_or(0, |old| self.cost(old).1));
+        let limit = if writer == me { self.max_bytes - self.max_bytes / 8 } else { self.max_bytes };
         let fits = size(record) <= RECORD_BYTES_MAX
-            && (more == 0 || self.taken_by(writer, shelf) + more <= most);
+            && (growth == 0 || self.used_by(writer, category) + growth <= limit);
         if fits {
-            *self.taken.entry((record.dot.origin, shelf)).or_default() += more;
+            *self.used.entry((record.dot.origin, category)).or_default() += growth;
         }
         fits
     }
 
-    /// The origins that have records.
+    /// Returns the origins that have records.
     pub(super) fn origins(&self) -> impl Iterator<Item = Origin> {
-        self.taken.keys().map(|(origin, _)| *origin)
+        self.used.keys().map(|(origin, _)| *origin)
     }
 
-    /// Begins to count anew.
     pub(super) fn clear(&mut self) {
-        self.taken.clear();
+        self.used.clear();
     }
 }
 
@@ -94,7 +100,7 @@ mod tests {
 
     use super::*;
 
-    fn record(node: u64, incarnation: u32, key: &RegionKey) -> Record {
+    fn record(node: u64, incarnation: u32, key: &NodeLocalKey) -> Record {
         let dot = Dot { origin: Origin::Node { node: NodeId(node), incarnation }, sequence: 1 };
         Record {
             key: key.encode(dot.origin).unwrap(),
@@ -105,12 +111,20 @@ mod tests {
     }
 
     #[test]
-    fn a_writer_fills_only_its_own_shelf() {
+    fn quota_is_per_writer_and_category() {
         let (me, mut ledger) = (NodeId(1), Ledger::new(16 * RECORD_BYTES_MIN));
-        let used = |node, n: u32| record(node, n % 3, &RegionKey::LastUsed(7, n.to_string()));
-        assert_eq!((0..99).filter(|n| ledger.take(me, &used(5, *n), None)).count(), 16);
-        assert_eq!((0..99).filter(|n| ledger.take(me, &used(1, *n), None)).count(), 14);
-        assert!(ledger.take(me, &used(5, 0), Some(&used(5, 0))), "a known cell moves on");
-        assert!(ledger.take(me, &record(5, 0, &RegionKey::Quarantine(7, "q".into())), None));
+        let last_used =
+            |node, n: u32| record(node, n % 3, &NodeLocalKey::LastUsed(7, n.to_string()));
+        assert_eq!((0..99).filter(|n| ledger.try_reserve(me, &last_used(5, *n), None)).count(), 16);
+        assert_eq!((0..99).filter(|n| ledger.try_reserve(me, &last_used(1, *n), None)).count(), 14);
+        assert!(
+            ledger.try_reserve(me, &last_used(5, 0), Some(&last_used(5, 0))),
+            "a known cell moves on"
+        );
+        assert!(ledger.try_reserve(
+            me,
+            &record(5, 0, &NodeLocalKey::Quarantine(7, "q".into())),
+            None
+        ));
     }
 }

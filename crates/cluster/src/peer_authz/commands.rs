@@ -4,92 +4,103 @@ use bytes::Bytes;
 use tidegate_model::{
     Command, Envelope,
     command::caller_kind,
-    membership::{Change, Relocation},
+    membership::{MembershipChange, MigrationStep},
     recovery::RecoverGroups,
 };
 use tidegate_policy::AccountId;
 use tidegate_replica::{GroupId, NodeId};
 use tonic::Status;
 
-use super::{check_itself, hears, pace, require, votes};
+use super::{check_is_self, is_reachable, is_voter, rate_limit, require};
 use crate::cluster::Cluster;
 
-/// No command of a node about itself is longer, in bytes.
-const OWN_BYTES: usize = 1_024;
+/// The size limit of a command that a node issues about itself.
+const SELF_COMMAND_BYTES_MAX: usize = 1_024;
 
-/// Voters of a group speak for its clients, voters of the directory for the cluster, and each node
-/// for itself.
-pub(super) fn check_speaker(
+/// Checks a forwarded command. A group's voters may act for its clients, directory voters for the
+/// cluster, and any node for itself.
+pub(super) fn check_forwarded_command(
     cluster: &Cluster,
     peer: NodeId,
     group: GroupId,
     envelope: &Bytes,
 ) -> Result<(), Status> {
-    let read = Envelope::from_bytes(envelope)
+    let decoded = Envelope::from_bytes(envelope)
         .map_err(|e| Status::invalid_argument(format!("the command can't be read: {e}")))?;
-    // Any member may write these into the log, so they are short and rare, and take no client's id.
+    // Any member may append these to the log, so they must be small, rate limited and without a
+    // client's request ID.
     let check_small = || {
-        let is_plain =
-            group == GroupId::DIRECTORY && read.request_id.is_empty() && read.audit.is_empty();
-        require(is_plain && envelope.len() <= OWN_BYTES, "no node says this of itself")?;
+        let is_plain = group == GroupId::DIRECTORY
+            && decoded.request_id.is_empty()
+            && decoded.audit.is_empty();
+        require(
+            is_plain && envelope.len() <= SELF_COMMAND_BYTES_MAX,
+            "no node says this of itself",
+        )?;
         if cluster.group(group).is_some_and(|group| group.is_leading()) {
-            pace(cluster, peer)
+            rate_limit(cluster, peer)
         } else {
             Ok(())
         }
     };
-    let is_system = read.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
-    match &read.command {
-        Some(Command::AnnounceNode(said)) => {
-            check_itself(peer, said.node).and_then(|()| check_small())
+    let is_system = decoded.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
+    match &decoded.command {
+        Some(Command::AnnounceNode(command)) => {
+            check_is_self(peer, command.node).and_then(|()| check_small())
         }
         Some(Command::AddSigningKey(key)) => {
-            check_itself(peer, key.node).and_then(|()| check_small())
+            check_is_self(peer, key.node).and_then(|()| check_small())
         }
-        // An evicted node may know no voter any more: the member that it reaches hands this on.
-        Some(Command::ChangeMembership(c)) if matches!(c.change, Some(Change::Readmit(_))) => {
+        // An evicted node may no longer know any voter, so any member may forward its readmission.
+        Some(Command::ChangeMembership(c))
+            if matches!(c.change, Some(MembershipChange::Readmit(_))) =>
+        {
             check_small()
         }
-        Some(Command::RecoverGroups(said)) if is_ordered(cluster, peer, said) => Ok(()),
+        Some(Command::RecoverGroups(command)) if is_agreed_recovery(cluster, peer, command) => {
+            Ok(())
+        }
         _ if !is_system => require(
-            votes(cluster, peer, group),
+            is_voter(cluster, peer, group),
             "only voters of a group act for its clients: carry the whole call",
         ),
-        _ if votes(cluster, peer, GroupId::DIRECTORY) => Ok(()),
+        _ if is_voter(cluster, peer, GroupId::DIRECTORY) => Ok(()),
         _ => {
-            let may = concerned(cluster, group, &read).is_some_and(|of| votes(cluster, peer, of));
-            require(may, "only voters of the directory act for the cluster")?;
+            let is_allowed = authoritative_group(cluster, group, &decoded)
+                .is_some_and(|authority| is_voter(cluster, peer, authority));
+            require(is_allowed, "only voters of the directory act for the cluster")?;
             if group == GroupId::DIRECTORY { check_small() } else { Ok(()) }
         }
     }
 }
 
-/// True if this node has promised all that a command says. The order names no lost nodes, so only its
-/// voters may call a node lost that this one hears.
-fn is_ordered(cluster: &Cluster, peer: NodeId, said: &RecoverGroups) -> bool {
-    cluster.recoveries.has_closed(&cluster.views.load(), said)
-        && (said.voters.contains(&peer.0)
-            || !said.lost.iter().any(|node| hears(cluster, NodeId(*node))))
+/// Returns true if this node has closed every generation in the command. The signed plan lists no
+/// lost nodes, so only its voters may declare a reachable node lost.
+fn is_agreed_recovery(cluster: &Cluster, peer: NodeId, command: &RecoverGroups) -> bool {
+    cluster.recoveries.has_closed(&cluster.views.load(), command)
+        && (command.voters.contains(&peer.0)
+            || !command.lost.iter().any(|node| is_reachable(cluster, NodeId(*node))))
 }
 
-/// The group whose voters may say this to the group `to`: that its voters are changed, and what becomes of an account that it hands over.
-fn concerned(cluster: &Cluster, to: GroupId, envelope: &Envelope) -> Option<GroupId> {
+/// Returns the group whose voters may send this command to the group `to`: the completion of its
+/// voter change, or a migration step for an account that is leaving it.
+fn authoritative_group(cluster: &Cluster, to: GroupId, envelope: &Envelope) -> Option<GroupId> {
     let view = cluster.views.load();
-    let leaves = |account: u64, epoch: u64| {
+    let source_group = |account: u64, epoch: u64| {
         let placement = view.directory.account(AccountId::from_u64(account).ok()?)?;
         (placement.epoch == epoch && placement.previous != 0).then_some(GroupId(placement.previous))
     };
     match envelope.command.as_ref()? {
         Command::Relocate(c) => {
-            let Relocation::Adopt(c) = c.step.as_ref()? else { return None };
-            let place = view.directory.account(AccountId::from_u64(envelope.account).ok()?)?;
-            leaves(envelope.account, c.epoch).filter(|_| place.group == to.0)
+            let MigrationStep::Adopt(c) = c.step.as_ref()? else { return None };
+            let target = view.directory.account(AccountId::from_u64(envelope.account).ok()?)?;
+            source_group(envelope.account, c.epoch).filter(|_| target.group == to.0)
         }
         _ if to != GroupId::DIRECTORY => None,
         Command::VotersChanged(c) => Some(GroupId(c.group)),
         Command::ChangeMembership(c) => match c.change.as_ref()? {
-            Change::Moved(c) => leaves(c.account, c.epoch),
-            Change::Released(c) => leaves(c.account, c.epoch),
+            MembershipChange::Moved(c) => source_group(c.account, c.epoch),
+            MembershipChange::Released(c) => source_group(c.account, c.epoch),
             _ => None,
         },
         _ => None,

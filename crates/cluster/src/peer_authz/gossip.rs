@@ -13,30 +13,31 @@ use tonic::{Status, metadata::MetadataValue};
 
 use super::{check_trusted, membership};
 use crate::{
-    cluster::Cluster, forks, gossip::Input, local_log::is_gone, peers::EVICTED, signing::Refused,
+    cluster::Cluster, forks, gossip::GossipInput, local_log::are_records_obsolete,
+    peers::EVICTED_HEADER, signing::RejectedFrame,
 };
 
-/// A peer may know so many groups, or generations of the directory, that have not arrived here.
-pub(super) const UNHEARD_OF: usize = 64;
+/// How many Raft groups, or directory generations, a peer may know that this node does not.
+pub(super) const MAX_UNKNOWN: usize = 64;
 
-/// Refuses gossip of a node that was evicted, and lets it know.
+/// Rejects gossip from an evicted node, with metadata that notifies it of the eviction.
 pub(super) fn check_not_evicted(view: &View, peer: NodeId) -> Result<(), Status> {
-    if !view.directory.departed(peer.0).is_some_and(|gone| gone.may_return) {
+    if !view.directory.departed(peer.0).is_some_and(|departed| departed.can_rejoin) {
         return Ok(());
     }
-    let mut refusal = Status::permission_denied(format!("{peer} was evicted"));
-    refusal.metadata_mut().insert(EVICTED, MetadataValue::from_static("1"));
-    Err(refusal)
+    let mut status = Status::permission_denied(format!("{peer} was evicted"));
+    status.metadata_mut().insert(EVICTED_HEADER, MetadataValue::from_static("1"));
+    Err(status)
 }
 
-/// True if the directory gives an origin a place in clocks.
-pub fn exists(cluster: &Cluster, view: &View, origin: Origin) -> bool {
+/// Returns true if the directory allows an origin to appear in clocks.
+pub fn is_known_origin(cluster: &Cluster, view: &View, origin: Origin) -> bool {
     let directory = &view.directory;
     match origin {
-        // The directory's next generation is what tells of a recovery.
+        // A later generation of the directory is how a node learns of a recovery.
         Origin::Group { group: GroupId::DIRECTORY, generation: theirs } => {
             theirs.saturating_sub(cluster.generation(view, GroupId::DIRECTORY)) as usize
-                <= UNHEARD_OF
+                <= MAX_UNKNOWN
         }
         Origin::Group { group, generation: theirs } => {
             directory.placement(group).is_some()
@@ -44,62 +45,72 @@ pub fn exists(cluster: &Cluster, view: &View, origin: Origin) -> bool {
         }
         Origin::Node { node, .. } => {
             (directory.node(node.0).is_some() || directory.departed(node.0).is_some())
-                && !is_gone(directory, node, cluster.platform.wall().0)
+                && !are_records_obsolete(directory, node, cluster.platform.wall().0)
         }
     }
 }
 
-/// Says if a key is a group's to write. `None`: the directory can't tell yet.
+/// Returns whether `group` may write `key`, or `None` if the directory does not know yet.
 ///
-/// All groups share one key space in the store, so another group's record would take the owner's place.
-fn owns(directory: &DirectoryState, group: GroupId, key: &[u8]) -> Option<bool> {
-    // A later build's key is in nobody's way here.
-    let Some((epoch, read)) = Key::decode_at(key) else { return Some(true) };
-    // Two of the directory's keys have the kinds of an account's.
+/// All groups share one key space in the store, so another group's record would overwrite the
+/// owner's.
+fn owns_key(directory: &DirectoryState, group: GroupId, key: &[u8]) -> Option<bool> {
+    // A key from a newer build cannot collide with anything on this node.
+    let Some((epoch, decoded)) = Key::decode_at(key) else { return Some(true) };
+    // Two directory keys have kinds in the account range.
     let Some(account) =
-        Key::account(key).filter(|_| !matches!(read, Key::Alias(_) | Key::Features))
+        Key::account(key).filter(|_| !matches!(decoded, Key::Alias(_) | Key::Features))
     else {
         return Some(
             group
-                == if let Key::ApplyVersion(of) = read { GroupId(of) } else { GroupId::DIRECTORY },
+                == if let Key::ApplyVersion(number) = decoded {
+                    GroupId(number)
+                } else {
+                    GroupId::DIRECTORY
+                },
         );
     };
-    let place = directory.account(AccountId::from_u64(account).ok()?);
-    let Some(place) = place else { return directory.was_closed(account).then_some(true) };
-    Some(match place.epoch.checked_sub(epoch)? {
-        0 => place.group == group.0,
-        1 if place.previous != 0 => place.previous == group.0,
+    let placement = directory.account(AccountId::from_u64(account).ok()?);
+    let Some(placement) = placement else { return directory.was_closed(account).then_some(true) };
+    Some(match placement.epoch.checked_sub(epoch)? {
+        0 => placement.group == group.0,
+        1 if placement.previous != 0 => placement.previous == group.0,
         _ => true,
     })
 }
 
-/// True for an apply version with which this node would refuse to start again.
-fn is_beyond(cluster: &Cluster, record: &Record) -> bool {
+/// Returns true for an apply version that would prevent this node from restarting.
+fn is_unsupported_version(cluster: &Cluster, record: &Record) -> bool {
     let version = || ApplyVersion::decode(record.value.clone()?).ok();
     Key::account(&record.key).is_none()
         && matches!(Key::decode(&record.key), Some(Key::ApplyVersion(_)))
-        && version().is_some_and(|read| read.version > cluster.config.raft.apply_version_max)
+        && version().is_some_and(|decoded| decoded.version > cluster.config.raft.apply_version_max)
 }
 
-/// Refuses a frame of an origin that there is not, or with keys of another group.
-pub fn check_frame(cluster: &Cluster, view: &View, frame: &Frame) -> Result<(), Refused> {
-    let refuse =
-        |why| Err(Refused { dot: Dot { origin: frame.origin, sequence: frame.upto }, why });
-    if !exists(cluster, view, frame.origin) {
-        return refuse(None);
+/// Rejects a frame from an unknown origin, or one that contains another group's keys.
+pub fn check_frame(cluster: &Cluster, view: &View, frame: &Frame) -> Result<(), RejectedFrame> {
+    let reject = |reason| {
+        Err(RejectedFrame { dot: Dot { origin: frame.origin, sequence: frame.upto }, reason })
+    };
+    if !is_known_origin(cluster, view, frame.origin) {
+        return reject(None);
     }
     let (Some(group), directory) = (frame.origin.group(), &view.directory) else { return Ok(()) };
-    // Voters of the directory place accounts, so their groups need not wait until that has arrived.
-    let places = || {
-        let mut voters = directory.placement(group).into_iter().flat_map(Placement::speakers);
-        voters
-            .all(|node| directory.votes(node, GroupId::DIRECTORY) || directory.is_distrusted(node))
+    // Directory voters assign accounts to groups, so their groups need not wait for the assignment
+    // to arrive.
+    let has_directory_voters = || {
+        let mut voters = directory.placement(group).into_iter().flat_map(Placement::members);
+        voters.all(|node| {
+            directory.is_trusted_voter(node, GroupId::DIRECTORY) || directory.is_revoked(node)
+        })
     };
     for record in &frame.records {
-        match owns(directory, group, &record.key) {
-            Some(false) => return refuse(Some(format!("{} has another group's key", record.dot))),
-            None if !places() => return refuse(None),
-            _ if is_beyond(cluster, record) && !places() => return refuse(None),
+        match owns_key(directory, group, &record.key) {
+            Some(false) => return reject(Some(format!("{} has another group's key", record.dot))),
+            None if !has_directory_voters() => return reject(None),
+            _ if is_unsupported_version(cluster, record) && !has_directory_voters() => {
+                return reject(None);
+            }
             _ => {}
         }
     }
@@ -111,9 +122,9 @@ fn check(
     view: &View,
     from: NodeId,
     message: &mut Message,
-) -> Result<(), Refused> {
+) -> Result<(), RejectedFrame> {
     let bound = |clock: &mut Clock| {
-        clock.retain(|origin| exists(cluster, view, origin));
+        clock.retain(|origin| is_known_origin(cluster, view, origin));
         clock.trim();
     };
     let is_known = |group: &GroupId| {
@@ -122,12 +133,12 @@ fn check(
     match message {
         Message::Push { frame, .. } => check_frame(cluster, view, frame)?,
         Message::PullReply { frame, cut, next, replaces, .. } => {
-            let declines = *next == Continuation::Done && *cut == u64::MAX;
-            // Nodes delete nothing, so none of them has a whole state to put in the place of its records.
-            if declines || (*replaces && frame.origin.node().is_some()) {
-                return Err(Refused {
+            let is_declined = *next == Continuation::Done && *cut == u64::MAX;
+            // Node-local logs have no deletions, so they never need a full state replacement.
+            if is_declined || (*replaces && frame.origin.node().is_some()) {
+                return Err(RejectedFrame {
                     dot: Dot { origin: frame.origin, sequence: frame.upto },
-                    why: None,
+                    reason: None,
                 });
             }
             check_frame(cluster, view, frame)?;
@@ -146,7 +157,8 @@ fn check(
             groups.dedup();
             groups.retain(is_known);
         }
-        // The machine keeps nothing of these, or only answers to its own questions and rumours of members.
+        // These leave no state behind, except responses to this node's own requests and liveness
+        // updates about members.
         Message::Pull { .. }
         | Message::Ping { .. }
         | Message::Pong { .. }
@@ -156,44 +168,46 @@ fn check(
     cluster.attestation.check(from, message)
 }
 
-/// False if this node's store was emptied, and the message could fill it from a history that has ended.
-fn may_fill(cluster: &Cluster, from: NodeId, message: &Message) -> bool {
-    let mut refill = cluster.peer_authz.refill.lock();
-    let Some(refill) = refill.as_mut() else { return true };
-    if let (Message::Digest { merged, .. }, Some(generation)) = (message, refill.generation) {
-        let present = Origin::Group { group: GroupId::DIRECTORY, generation };
-        if merged.of_group(GroupId::DIRECTORY).is_some_and(|(theirs, _)| theirs >= present) {
-            refill.sources.insert(from);
+/// Returns false if this node's store was wiped and the message could refill it from an ended
+/// generation.
+fn may_resync_from(cluster: &Cluster, from: NodeId, message: &Message) -> bool {
+    let mut resync = cluster.peer_authz.resync.lock();
+    let Some(resync) = resync.as_mut() else { return true };
+    if let (Message::Digest { merged, .. }, Some(generation)) = (message, resync.generation) {
+        let current = Origin::Group { group: GroupId::DIRECTORY, generation };
+        if merged.latest_of_group(GroupId::DIRECTORY).is_some_and(|(theirs, _)| theirs >= current) {
+            resync.sources.insert(from);
         }
     }
-    refill.sources.contains(&from)
+    resync.sources.contains(&from)
 }
 
-/// The input that a peer's message becomes; `None`: it is dropped.
+/// Converts a peer's message into a driver input, or returns `None` to drop it.
 ///
 /// # Errors
-/// The peer was evicted or distrusted. Its stream ends.
-pub fn admit(cluster: &Cluster, from: NodeId, bytes: Bytes) -> Result<Option<Input>, Status> {
+///
+/// Fails if the peer was evicted or revoked, which ends its stream.
+pub fn admit(cluster: &Cluster, from: NodeId, bytes: Bytes) -> Result<Option<GossipInput>, Status> {
     let view = cluster.views.load();
     check_trusted(&view, from)?;
     check_not_evicted(&view, from)?;
-    if !membership(cluster, &view, from).member {
-        // Its registration may be on its way, so its stream stays.
+    if !membership(cluster, &view, from).is_member {
+        // The peer's registration may still be propagating, so keep its stream open.
         return Ok(None);
     }
-    cluster.peer_authz.heard.lock().insert(from, cluster.platform.monotonic());
+    cluster.peer_authz.last_seen.lock().insert(from, cluster.platform.monotonic());
     let Ok(mut message) = Message::decode(bytes.clone()) else {
-        return Ok(Some(Input::Received { from, message: bytes }));
+        return Ok(Some(GossipInput::Received { from, message: bytes }));
     };
     let is_dropped = match &message {
         Message::Push { frame, .. } | Message::PullReply { frame, .. } => {
-            forks::is_frozen(cluster, frame.origin) || !may_fill(cluster, from, &message)
+            forks::is_frozen(cluster, frame.origin) || !may_resync_from(cluster, from, &message)
         }
-        Message::Digest { .. } | Message::Ack { .. } => !may_fill(cluster, from, &message),
+        Message::Digest { .. } | Message::Ack { .. } => !may_resync_from(cluster, from, &message),
         _ => false,
     };
     Ok((!is_dropped).then(|| match check(cluster, &view, from, &mut message) {
-        Ok(()) => Input::Said { from, message },
-        Err(refused) => Input::Refused { from, refused },
+        Ok(()) => GossipInput::Said { from, message },
+        Err(rejection) => GossipInput::Refused { from, rejection },
     }))
 }

@@ -29,7 +29,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// 2 and 4 s; fresh attempts detect a healed partition sooner.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for establishing a connection, across all attempts.
-const CONNECT_MAX: Duration = Duration::from_secs(6);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(6);
 /// Interval and timeout of keep-alive pings.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 
@@ -44,24 +44,25 @@ pub(crate) struct Dialer {
 }
 
 /// Precedes the caller's cluster id in the user agent of peer requests.
-const AGENT: &str = "tidegate-cluster/";
+const AGENT_PREFIX: &str = "tidegate-cluster/";
 
 /// Precedes [`PROTOCOL`] and the check value of the caller's cluster key.
-const KEY: &str = "key/";
+const KEY_PREFIX: &str = "key/";
 /// The version of the peer protocol. It is part of the key check because all builds compare that,
 /// so builds with different protocols reject each other in both directions.
 const PROTOCOL: &str = "v2-";
 /// The error message with which a member rejects a caller that has another cluster key.
-pub const OTHER_KEY: &str = "the cluster has another cluster key";
+pub const WRONG_CLUSTER_KEY: &str = "the cluster has another cluster key";
 
 /// Returns the key check in a request, or an error if the caller speaks another protocol version.
 fn key_check_of(metadata: &MetadataMap) -> Result<Option<&str>, Status> {
     let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
-    let word = agent.and_then(|agent| agent.split(' ').find_map(|word| word.strip_prefix(KEY)));
+    let token =
+        agent.and_then(|agent| agent.split(' ').find_map(|token| token.strip_prefix(KEY_PREFIX)));
     let incompatible = || {
         Status::failed_precondition("incompatible peer protocol: run the same build on both nodes")
     };
-    word.map(|word| word.strip_prefix(PROTOCOL).ok_or_else(incompatible)).transpose()
+    token.map(|token| token.strip_prefix(PROTOCOL).ok_or_else(incompatible)).transpose()
 }
 
 /// Rejects a caller that names another protocol version or cluster key. This detects
@@ -72,9 +73,9 @@ pub fn check_key(peers: &Peers, metadata: &MetadataMap) -> Result<(), Status> {
         return Ok(());
     }
     // Before there is a cluster, neither key is the right one.
-    let knows = peers.dialer.views.load().directory.cluster().is_some();
-    Err(Status::failed_precondition(if knows {
-        OTHER_KEY
+    let has_cluster = peers.dialer.views.load().directory.cluster().is_some();
+    Err(Status::failed_precondition(if has_cluster {
+        WRONG_CLUSTER_KEY
     } else {
         "the two nodes have different cluster keys"
     }))
@@ -82,16 +83,16 @@ pub fn check_key(peers: &Peers, metadata: &MetadataMap) -> Result<(), Status> {
 
 /// The cluster id that a caller claims. A new node has none yet.
 #[derive(Clone, Debug)]
-pub struct CallersCluster(Option<String>);
+pub struct ClaimedCluster(Option<String>);
 
 /// Returns the cluster id that a peer request claims.
-pub fn cluster_of(metadata: &MetadataMap) -> CallersCluster {
+pub fn claimed_cluster(metadata: &MetadataMap) -> ClaimedCluster {
     let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
-    let id = agent.and_then(|agent| agent.strip_prefix(AGENT)?.split(' ').next());
-    CallersCluster(id.filter(|id| !id.is_empty()).map(ToOwned::to_owned))
+    let id = agent.and_then(|agent| agent.strip_prefix(AGENT_PREFIX)?.split(' ').next());
+    ClaimedCluster(id.filter(|id| !id.is_empty()).map(ToOwned::to_owned))
 }
 
-impl CallersCluster {
+impl ClaimedCluster {
     /// Rejects a caller from another cluster. Streams repeat this for each message, because this
     /// node may learn its own cluster id later.
     pub fn check(&self, peers: &Peers) -> Result<(), Status> {
@@ -110,17 +111,17 @@ impl Dialer {
         let mut attempts = FuturesUnordered::new();
         loop {
             attempts.push(tokio::time::timeout(ATTEMPT_TIMEOUT, self.attempt(node, address)));
-            let again = tokio::time::sleep(ATTEMPT_INTERVAL);
-            tokio::pin!(again);
+            let next_attempt = tokio::time::sleep(ATTEMPT_INTERVAL);
+            tokio::pin!(next_attempt);
             loop {
                 tokio::select! {
                     biased;
                     Some(result) = attempts.next() => {
-                        if let Ok(done) = result {
-                            return done;
+                        if let Ok(connection) = result {
+                            return connection;
                         }
                     }
-                    () = &mut again => break,
+                    () = &mut next_attempt => break,
                 }
             }
         }
@@ -148,16 +149,18 @@ impl Dialer {
                 as BoxFuture<io::Result<TokioIo<BoxedIo>>>
         });
         let id = self.views.load().directory.cluster().map(|c| c.id.clone()).unwrap_or_default();
-        let endpoint = Endpoint::from_static("http://peer")
-            .user_agent(format!("{AGENT}{id} {KEY}{PROTOCOL}{}", hex::encode(self.key_check)))?;
+        let endpoint = Endpoint::from_static("http://peer").user_agent(format!(
+            "{AGENT_PREFIX}{id} {KEY_PREFIX}{PROTOCOL}{}",
+            hex::encode(self.key_check)
+        ))?;
         let endpoint = endpoint
-            .connect_timeout(CONNECT_MAX)
+            .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(4 << 20);
-        // On the heap: every call to a peer has this in it.
+        // Boxed because this future is embedded in every peer request.
         Box::pin(async move { endpoint.connect_with_connector(connector).await }).await
     }
 }
@@ -167,14 +170,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_with_another_protocol_version_is_rejected() {
+    fn rejects_other_protocol_version() {
         let check = |key: &str| {
             let mut metadata = MetadataMap::new();
-            metadata.insert("user-agent", format!("{AGENT}id {key} tonic/0").parse().unwrap());
+            metadata
+                .insert("user-agent", format!("{AGENT_PREFIX}id {key} tonic/0").parse().unwrap());
             let found = key_check_of(&metadata).map_err(|status| status.code());
             found.map(|found| found.map(str::to_owned))
         };
-        assert_eq!(check(&format!("{KEY}{PROTOCOL}00ff")), Ok(Some("00ff".to_owned())));
+        assert_eq!(check(&format!("{KEY_PREFIX}{PROTOCOL}00ff")), Ok(Some("00ff".to_owned())));
         assert_eq!(check("key/00ff"), Err(tonic::Code::FailedPrecondition));
         assert_eq!(check("key/v99-00ff"), Err(tonic::Code::FailedPrecondition));
     }

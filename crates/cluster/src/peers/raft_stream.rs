@@ -15,97 +15,96 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::dial::Dialer;
-use crate::peers::{CallError, PEER_MESSAGE_MAX};
+use crate::peers::{PEER_MESSAGE_MAX, PeerCallError};
 
-/// Messages that may wait for the stream to one peer. Past it the sender is told at once.
-const WAITING_MAX: usize = 1_024;
-/// Unanswered messages past which those are looked for whose senders have gone.
-const UNANSWERED_MAX: usize = 1_024;
-/// Pause before a peer is dialled again.
-const REDIAL: Duration = Duration::from_millis(250);
+/// Queue capacity per peer. When it is full, requests fail immediately.
+const QUEUE_CAPACITY: usize = 1_024;
+/// The number of in-flight requests above which abandoned ones are pruned.
+const IN_FLIGHT_PRUNE_THRESHOLD: usize = 1_024;
+const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 
-type Reply = oneshot::Sender<Result<Bytes, CallError>>;
+type Reply = oneshot::Sender<Result<Bytes, PeerCallError>>;
 
-/// A message on its way, and who waits for the answer.
+/// A queued message and the channel for its response.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct QueuedRequest {
     message: RaftMessage,
     reply: Reply,
 }
 
-/// The sending end.
+/// The handle for sending Raft messages to one peer.
 #[derive(Clone, Debug)]
-pub(crate) struct RaftLane(mpsc::Sender<Asked>);
+pub(crate) struct RaftChannel(mpsc::Sender<QueuedRequest>);
 
-impl RaftLane {
-    /// The lane, and what its [`Carrier`] empties.
-    pub(crate) fn new() -> (Self, mpsc::Receiver<Asked>) {
-        let (tx, rx) = mpsc::channel(WAITING_MAX);
+impl RaftChannel {
+    /// Creates the handle and the queue that its [`RaftSender`] drains.
+    pub(crate) fn new() -> (Self, mpsc::Receiver<QueuedRequest>) {
+        let (tx, rx) = mpsc::channel(QUEUE_CAPACITY);
         (Self(tx), rx)
     }
 
-    /// Sends a message and waits for its answer, without an end: the caller has a deadline.
-    pub(crate) async fn ask(&self, message: RaftMessage) -> Result<Bytes, CallError> {
-        let (reply, answer) = oneshot::channel();
-        self.0.try_send(Asked { message, reply }).map_err(|_| CallError::Broken)?;
-        answer.await.unwrap_or(Err(CallError::Broken))
+    /// Sends a message and waits for its response. The caller must apply a timeout.
+    pub(crate) async fn request(&self, message: RaftMessage) -> Result<Bytes, PeerCallError> {
+        let (reply, response) = oneshot::channel();
+        self.0.try_send(QueuedRequest { message, reply }).map_err(|_| PeerCallError::Broken)?;
+        response.await.unwrap_or(Err(PeerCallError::Broken))
     }
 }
 
-/// Keeps the stream to one peer open, and hands answers to those who wait.
-pub(crate) struct Carrier {
+/// Maintains the stream to one peer and dispatches its responses.
+pub(crate) struct RaftSender {
     pub(crate) dialer: Dialer,
     pub(crate) node: NodeId,
     pub(crate) address: String,
 }
 
-impl Carrier {
-    pub(crate) async fn run(self, mut asked: mpsc::Receiver<Asked>) {
-        // Dialled when there is something to say: most nodes share no group.
-        while let Some(first) = asked.recv().await {
-            let mut unanswered = Unanswered::default();
-            if let Err(error) = self.carry(first, &mut asked, &mut unanswered).await {
+impl RaftSender {
+    pub(crate) async fn run(self, mut requests: mpsc::Receiver<QueuedRequest>) {
+        // Connect lazily, because most pairs of nodes share no Raft group.
+        while let Some(first) = requests.recv().await {
+            let mut in_flight = InFlight::default();
+            if let Err(error) = self.run_stream(first, &mut requests, &mut in_flight).await {
                 tracing::debug!(node = %self.node, %error, "the stream of Raft's messages broke");
             }
-            unanswered.fail();
-            // Nobody waits for his deadline where the peer can't be reached: Raft backs off by itself.
-            let pause = tokio::time::sleep(REDIAL);
-            tokio::pin!(pause);
+            in_flight.fail_all();
+            // Fail requests immediately while the peer is unreachable. Raft has its own backoff.
+            let backoff = tokio::time::sleep(RECONNECT_DELAY);
+            tokio::pin!(backoff);
             loop {
                 tokio::select! {
                     biased;
-                    late = asked.recv() => match late {
-                        Some(late) => drop(late.reply.send(Err(CallError::Broken))),
+                    request = requests.recv() => match request {
+                        Some(request) => drop(request.reply.send(Err(PeerCallError::Broken))),
                         None => return,
                     },
-                    () = &mut pause => break,
+                    () = &mut backoff => break,
                 }
             }
         }
     }
 
-    async fn carry(
+    async fn run_stream(
         &self,
-        first: Asked,
-        asked: &mut mpsc::Receiver<Asked>,
-        unanswered: &mut Unanswered,
+        first: QueuedRequest,
+        requests: &mut mpsc::Receiver<QueuedRequest>,
+        in_flight: &mut InFlight,
     ) -> Result<(), Box<dyn core::error::Error + Send + Sync>> {
-        let (tx, rx) = mpsc::channel(WAITING_MAX);
-        tx.try_send(unanswered.number(first))?;
+        let (tx, rx) = mpsc::channel(QUEUE_CAPACITY);
+        tx.try_send(in_flight.register(first))?;
         let channel = self.dialer.channel(self.node, &self.address).await?;
         let mut client = PeerServiceClient::new(channel)
             .max_decoding_message_size(PEER_MESSAGE_MAX)
             .max_encoding_message_size(PEER_MESSAGE_MAX);
-        let mut answers = client.raft(ReceiverStream::new(rx)).await?.into_inner();
+        let mut responses = client.raft(ReceiverStream::new(rx)).await?.into_inner();
         loop {
             tokio::select! {
                 biased;
-                answer = answers.message() => match answer? {
-                    Some(answer) => unanswered.answered(answer),
+                response = responses.message() => match response? {
+                    Some(response) => in_flight.complete(response),
                     None => return Ok(()),
                 },
-                next = asked.recv() => match next {
-                    Some(next) => tx.send(unanswered.number(next)).await?,
+                next = requests.recv() => match next {
+                    Some(next) => tx.send(in_flight.register(next)).await?,
                     None => return Ok(()),
                 },
             }
@@ -113,16 +112,16 @@ impl Carrier {
     }
 }
 
-/// Who waits for the answer to which number.
+/// Response channels by request number.
 #[derive(Debug, Default)]
-struct Unanswered {
+struct InFlight {
     waiting: BTreeMap<u64, Reply>,
     last: u64,
 }
 
-impl Unanswered {
-    fn number(&mut self, Asked { message, reply }: Asked) -> RaftRequest {
-        if self.waiting.len() >= UNANSWERED_MAX {
+impl InFlight {
+    fn register(&mut self, QueuedRequest { message, reply }: QueuedRequest) -> RaftRequest {
+        if self.waiting.len() >= IN_FLIGHT_PRUNE_THRESHOLD {
             self.waiting.retain(|_, reply| !reply.is_closed());
         }
         self.last += 1;
@@ -136,20 +135,20 @@ impl Unanswered {
         }
     }
 
-    fn answered(&mut self, answer: RaftResponse) {
-        let Some(reply) = self.waiting.remove(&answer.number) else { return };
-        let result = match answer.result {
+    fn complete(&mut self, response: RaftResponse) {
+        let Some(reply) = self.waiting.remove(&response.number) else { return };
+        let result = match response.result {
             Some(Answer::Body(body)) => Ok(body),
-            Some(Answer::Refusal(why)) => Err(CallError::Refused(why)),
-            None => Err(CallError::Broken),
+            Some(Answer::Refusal(reason)) => Err(PeerCallError::Refused(reason)),
+            None => Err(PeerCallError::Broken),
         };
-        // Whoever has stopped waiting needs no answer.
+        // The caller may have timed out.
         drop(reply.send(result));
     }
 
-    fn fail(self) {
+    fn fail_all(self) {
         for reply in self.waiting.into_values() {
-            drop(reply.send(Err(CallError::Broken)));
+            drop(reply.send(Err(PeerCallError::Broken)));
         }
     }
 }
@@ -160,41 +159,43 @@ mod tests {
 
     use super::*;
 
-    fn asked() -> (Asked, oneshot::Receiver<Result<Bytes, CallError>>) {
-        let (reply, answer) = oneshot::channel();
+    fn queued_request() -> (QueuedRequest, oneshot::Receiver<Result<Bytes, PeerCallError>>) {
+        let (reply, response) = oneshot::channel();
         let message = RaftMessage { group: GroupId(1), generation: 0, kind: 1, body: Bytes::new() };
-        (Asked { message, reply }, answer)
+        (QueuedRequest { message, reply }, response)
     }
 
     #[test]
-    fn answers_find_their_way_in_any_order() {
-        let mut unanswered = Unanswered::default();
-        let ((one, mut first), (two, mut second)) = (asked(), asked());
-        let (one, two) = (unanswered.number(one), unanswered.number(two));
+    fn matches_out_of_order_responses() {
+        let mut in_flight = InFlight::default();
+        let ((one, mut first), (two, mut second)) = (queued_request(), queued_request());
+        let (one, two) = (in_flight.register(one), in_flight.register(two));
         let body = |n: &'static [u8]| Some(Answer::Body(Bytes::from_static(n)));
-        unanswered.answered(RaftResponse { number: two.number, result: body(b"2") });
-        unanswered.answered(RaftResponse { number: 99, result: body(b"nobody asked") });
-        let refusal = Some(Answer::Refusal("no".to_owned()));
-        unanswered.answered(RaftResponse { number: one.number, result: refusal });
+        in_flight.complete(RaftResponse { number: two.number, result: body(b"2") });
+        in_flight.complete(RaftResponse { number: 99, result: body(b"nobody asked") });
+        let rejection = Some(Answer::Refusal("no".to_owned()));
+        in_flight.complete(RaftResponse { number: one.number, result: rejection });
         assert_eq!(second.try_recv().unwrap().unwrap(), Bytes::from_static(b"2"));
-        assert!(matches!(first.try_recv().unwrap(), Err(CallError::Refused(why)) if why == "no"));
+        assert!(
+            matches!(first.try_recv().unwrap(), Err(PeerCallError::Refused(reason)) if reason == "no")
+        );
     }
 
     #[test]
-    fn whoever_waits_when_the_stream_breaks_is_told() {
-        let mut unanswered = Unanswered::default();
-        let (one, mut answer) = asked();
-        unanswered.number(one);
-        unanswered.fail();
-        assert!(matches!(answer.try_recv().unwrap(), Err(CallError::Broken)));
+    fn stream_failure_fails_pending_requests() {
+        let mut in_flight = InFlight::default();
+        let (one, mut response) = queued_request();
+        in_flight.register(one);
+        in_flight.fail_all();
+        assert!(matches!(response.try_recv().unwrap(), Err(PeerCallError::Broken)));
     }
 
     #[test]
-    fn those_who_have_gone_are_forgotten() {
-        let mut unanswered = Unanswered::default();
-        for _ in 0..2 * UNANSWERED_MAX {
-            unanswered.number(asked().0);
+    fn prunes_abandoned_requests() {
+        let mut in_flight = InFlight::default();
+        for _ in 0..2 * IN_FLIGHT_PRUNE_THRESHOLD {
+            in_flight.register(queued_request().0);
         }
-        assert!(unanswered.waiting.len() <= UNANSWERED_MAX);
+        assert!(in_flight.waiting.len() <= IN_FLIGHT_PRUNE_THRESHOLD);
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tidegate_model::{Command, Envelope, SetQuota, command::caller_kind};
 use tidegate_policy::AccountId;
 use tidegate_service::{
-    Caller, Reason, ServiceError, View, account_arn, check_foreign_lift, check_standing,
+    Caller, Reason, ServiceError, View, account_arn, check_caller_status, check_foreign_lift,
     is_operator,
 };
 
@@ -16,7 +16,7 @@ use crate::cluster::Cluster;
 /// changes. An unknown caller is left to the state machine, except for lifts and quotas: those can
 /// cross accounts, and nothing else checks them.
 pub(super) fn check(cluster: &Cluster, bytes: &Bytes) -> Result<(), ServiceError> {
-    // What can't be read is refused when it is applied.
+    // A malformed entry is rejected when it is applied.
     let Ok(envelope) = Envelope::from_bytes(bytes) else { return Ok(()) };
     let Some(reference) = envelope.caller.clone().filter(|c| c.kind != caller_kind::SYSTEM) else {
         return Ok(());
@@ -40,12 +40,12 @@ pub(super) fn check(cluster: &Cluster, bytes: &Bytes) -> Result<(), ServiceError
         return unknown();
     };
     let Ok(resolved) = state.resolve(&reference, now.0) else { return unknown() };
-    check_standing(&view, state, &reference, &resolved, now)?;
+    check_caller_status(&view, state, &reference, &resolved, now)?;
     if !crosses_accounts {
         return Ok(());
     }
-    let unreadable = |_| ServiceError::new(Reason::ValidationError, "the call can't be read");
-    let context = envelope.context().map_err(unreadable)?;
+    let malformed = |_| ServiceError::new(Reason::ValidationError, "the call can't be read");
+    let context = envelope.context().map_err(malformed)?;
     let organization = view.organization();
     let state = Arc::clone(state);
     let caller =
@@ -56,7 +56,7 @@ pub(super) fn check(cluster: &Cluster, bytes: &Bytes) -> Result<(), ServiceError
     }
 }
 
-/// Refuses every caller but an operator who may set the quotas of this account.
+/// Rejects any caller except an operator who is allowed to set this account's quotas.
 fn check_set_quota(view: &View, caller: &Caller, account: u64) -> Result<(), ServiceError> {
     let account = AccountId::from_u64(account)
         .map_err(|e| ServiceError::new(Reason::ValidationError, e.to_string()))?;

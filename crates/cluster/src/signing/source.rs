@@ -8,8 +8,8 @@ use tidegate_store::{Batch, NodeStore, Tree};
 
 use super::{Attestation, BatchProof};
 
-/// A store, and what is known of who vouches for what is in it.
-pub(crate) struct Vouched<'a> {
+/// A store together with the signatures over its contents.
+pub(crate) struct AttestedStore<'a> {
     pub(crate) store: &'a NodeStore,
     pub(crate) attestation: &'a Attestation,
 }
@@ -18,8 +18,8 @@ fn key(group: GroupId) -> Bytes {
     NodeStore::group_key(group, b"head")
 }
 
-/// Notes in the batch that brings a group to a position what vouches for its state there.
-pub(crate) fn put_head(batch: &mut Batch, origin: Origin, position: u64, proof: &Bytes) {
+/// Adds the proof of a group's state at `position` to the batch that advances it there.
+pub(crate) fn put_state_proof(batch: &mut Batch, origin: Origin, position: u64, proof: &Bytes) {
     let Some(group) = origin.group() else { return };
     let mut row = BytesMut::with_capacity(21 + proof.len());
     row.put_slice(&origin.to_bytes());
@@ -28,8 +28,13 @@ pub(crate) fn put_head(batch: &mut Batch, origin: Origin, position: u64, proof: 
     batch.put(Tree::Meta, key(group), row.to_vec());
 }
 
-/// What vouches for the stored state of an origin, if it stands at this position.
-fn head(store: &NodeStore, origin: Origin, group: GroupId, position: u64) -> Option<Bytes> {
+/// Returns the stored proof of an origin's state, if it is for `position`.
+fn read_state_proof(
+    store: &NodeStore,
+    origin: Origin,
+    group: GroupId,
+    position: u64,
+) -> Option<Bytes> {
     let mut row = match store.engine().get(Tree::Meta, &key(group)) {
         Ok(row) => row?,
         Err(error) => {
@@ -43,22 +48,23 @@ fn head(store: &NodeStore, origin: Origin, group: GroupId, position: u64) -> Opt
     (row.get_u64() == position).then_some(row)
 }
 
-impl Vouched<'_> {
-    /// Gives the signer and the signed hash of a group's stored position. `None`: the store has no proof for it, or a recovery runs.
+impl AttestedStore<'_> {
+    /// Returns the signer and signed hash of a group's stored state, or `None` if there is no proof
+    /// or a recovery is in progress.
     pub(crate) fn signed_state(&self, group: GroupId) -> Option<(NodeId, Bytes)> {
         let view = self.attestation.views.load();
-        let beside = self.attestation.beside.get();
-        if beside.is_some_and(|beside| beside.recoveries.under_way(&view, group).is_some()) {
+        let context = self.attestation.context.get();
+        if context.is_some_and(|context| context.recoveries.in_progress(&view, group).is_some()) {
             return None;
         }
         let generation = view.directory.placement(group)?.generation();
         let origin = Origin::Group { group, generation };
-        let proof = head(self.store, origin, group, self.store.position(origin).ok()?)?;
+        let proof = read_state_proof(self.store, origin, group, self.store.position(origin).ok()?)?;
         BatchProof::decode(proof).ok().map(|proof| (NodeId(proof.node), proof.state))
     }
 }
 
-impl Records for Vouched<'_> {
+impl Records for AttestedStore<'_> {
     fn header(&self, key: &[u8]) -> Option<Header> {
         self.store.header(key)
     }
@@ -72,27 +78,27 @@ impl Records for Vouched<'_> {
     }
 
     fn proof(&self, origin: Origin, position: u64) -> Proof {
-        // What a node writes has its proof in each record.
+        // Node-local records contain their own proofs.
         let Some(group) = origin.group() else { return Proof::Unneeded };
         let view = self.attestation.views.load();
-        let past = |p: &Placement| matches!(origin, Origin::Group { generation, .. } if generation < p.generation());
-        if self.attestation.keeps(group) {
-            if view.directory.placement(group).is_some_and(past) {
-                return self.attestation.sign_past(self.store, origin, position);
+        let is_ended = |p: &Placement| matches!(origin, Origin::Group { generation, .. } if generation < p.generation());
+        if self.attestation.has_state_hashes(group) {
+            if view.directory.placement(group).is_some_and(is_ended) {
+                return self.attestation.sign_ended_generation(self.store, origin, position);
             }
             return self.attestation.sign_state(group, origin, position);
         }
-        let votes = |proof: &Bytes| {
+        let is_signer_valid = |proof: &Bytes| {
             let signer = BatchProof::decode(proof.clone()).map(|p| p.node);
             signer.is_ok_and(|node| {
-                self.attestation.speaks(&view, group, node)
-                    || self.attestation.spoke_last(&view, group, node)
+                self.attestation.may_sign(&view, group, node)
+                    || self.attestation.may_sign_during_recovery(&view, group, node)
             })
         };
-        // The word of who votes no more is believed by nobody.
-        match head(self.store, origin, group, position).filter(votes) {
+        // No peer would accept the signature of a former voter.
+        match read_state_proof(self.store, origin, group, position).filter(is_signer_valid) {
             Some(proof) => Proof::There(proof),
-            None if Attestation::is_signed(&view, group) => Proof::Missing,
+            None if Attestation::requires_signatures(&view, group) => Proof::Missing,
             None => Proof::Unneeded,
         }
     }

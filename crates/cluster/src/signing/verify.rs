@@ -12,48 +12,53 @@ use tidegate_replica::{Continuation, Dot, Frame, GroupId, Message, NodeId, Origi
 use tidegate_service::View;
 
 use super::{
-    Attestation, BatchProof, cluster,
-    proof::{self, BATCH, OWN, frame_leaf, own_leaf, records_hash, root_of},
+    Attestation, BatchProof, cluster_id,
+    proof::{
+        self, BATCH_PURPOSE, RECORD_PURPOSE, frame_leaf, merkle_root, record_leaf, records_hash,
+    },
 };
 
-/// A message that is not handed on.
+/// A frame that failed verification.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
-    /// What it claims to bring.
+pub struct RejectedFrame {
+    /// The position that the frame claims to reach.
     pub dot: Dot,
-    /// Why it is a forgery; `None`: who vouches for it is not known here yet.
-    pub why: Option<String>,
+    /// Why the frame is a forgery, or `None` if its signer is not known to this node yet.
+    pub reason: Option<String>,
 }
 
-/// Why something is not believed.
-type Doubt = Option<String>;
+/// The reason for a forgery, or `None` if verification is not possible yet.
+type VerifyError = Option<String>;
 
-fn forged<T>(why: impl Into<String>) -> Result<T, Doubt> {
-    Err(Some(why.into()))
+fn forged<T>(reason: impl Into<String>) -> Result<T, VerifyError> {
+    Err(Some(reason.into()))
 }
 
-/// A signature, and whose it says it is.
-struct Signed<'a> {
+/// A signature and its claimed signer.
+struct ClaimedSignature<'a> {
     node: u64,
     key: &'a Bytes,
     signature: &'a Bytes,
 }
 
-/// What is not live does not stand in the state that is vouched for: a tombstone must not outlive what it buries, so its stamp must be its
-/// write's own. Of an account that was moved the revisions go on from where they were, so that they are no lower than what wrote them; what
-/// a made-up one of those buries shows in the next comparison of digests.
-fn check_stamp(view: &View, record: &Record) -> Result<(), Doubt> {
+/// Validates a tombstone's stamp.
+///
+/// State hashes do not cover tombstones, so the stamp must match the tombstone's own write or it
+/// could suppress later ones. A migrated account's revisions continue from their old value and can
+/// only be bounded; a forgery within those bounds shows up in the next digest comparison.
+fn check_stamp(view: &View, record: &Record) -> Result<(), VerifyError> {
     let Record { stamp, dot, value: None, key } = record else { return Ok(()) };
     let account = Key::account(key).and_then(|account| AccountId::from_u64(account).ok());
-    let epoch = account.and_then(|a| view.directory.account(a)).map_or(0, |place| place.epoch);
-    // A tombstone under a later epoch's key would end the account's present stay.
-    if Key::decode_at(key).is_some_and(|(of_key, _)| of_key != stamp.epoch) {
+    let epoch =
+        account.and_then(|a| view.directory.account(a)).map_or(0, |placement| placement.epoch);
+    // A tombstone under a later epoch's key would evict the account from its current group.
+    if Key::decode_at(key).is_some_and(|(key_epoch, _)| key_epoch != stamp.epoch) {
         return forged(format!("{dot} has another epoch's key"));
     }
-    let place = account.and_then(|a| view.account(a).ok()).map(|state| state.place());
-    let base = place
-        .filter(|place| place.epoch == epoch && epoch == stamp.epoch)
-        .and_then(|place| place.home.as_ref());
+    let placement = account.and_then(|a| view.account(a).ok()).map(|state| state.placement());
+    let base = placement
+        .filter(|placement| placement.epoch == epoch && epoch == stamp.epoch)
+        .and_then(|placement| placement.source.as_ref());
     if base.is_some_and(|home| stamp.revision > home.base.saturating_add(dot.sequence)) {
         return Err(None);
     }
@@ -66,32 +71,36 @@ fn check_stamp(view: &View, record: &Record) -> Result<(), Doubt> {
 }
 
 impl Attestation {
-    /// Verifies a message of `from`. Of a frame that holds good the proof is completed, so that it vouches for the state without the frame.
-    pub fn check(&self, from: NodeId, message: &mut Message) -> Result<(), Refused> {
+    /// Verifies a message from a peer. Completes the proof of a valid frame, so that it attests the
+    /// state without the frame.
+    pub fn check(&self, from: NodeId, message: &mut Message) -> Result<(), RejectedFrame> {
         let (frame, page) = match message {
             Message::Push { frame, .. } => (frame, None),
             Message::PullReply { frame, next, .. } => (frame, Some(*next)),
             _ => return Ok(()),
         };
         let view = self.views.load();
-        // While nobody has a key, nobody signs.
+        // Nothing is signed until the first key is registered.
         if !view.directory.has_signing_keys() {
             return Ok(());
         }
         let checked = match frame.origin {
             Origin::Group { group, .. } => self.check_group(&view, from, group, frame, page),
-            Origin::Node { node, .. } => self.check_own(&view, from, node, frame, page.is_none()),
+            Origin::Node { node, .. } => {
+                self.check_local_records(&view, from, node, frame, page.is_none())
+            }
         };
         let dot = Dot { origin: frame.origin, sequence: frame.upto };
-        checked.map_err(|why| Refused { dot, why })
+        checked.map_err(|reason| RejectedFrame { dot, reason })
     }
 
-    /// Whether a node that comes back may hand over a frame: its own, or what others have signed and no further than that goes.
-    pub fn check_handed_over(&self, from: NodeId, frame: &mut Frame) -> bool {
+    /// Returns true if a rejoining node may upload this frame. Its own frames are accepted whole;
+    /// those of other writers are truncated to their signed records.
+    pub fn check_transferred(&self, from: NodeId, frame: &mut Frame) -> bool {
         let Origin::Node { node: writer, .. } = frame.origin else { return false };
         let view = self.views.load();
         if from != writer {
-            // A gap may be a denial that it leaves out. A writer that is still there fills that itself.
+            // A gap could hide a denial. A writer that is still a member fills it in itself.
             let mut sequences: Vec<u64> = frame.records.iter().map(|r| r.dot.sequence).collect();
             sequences.sort_unstable();
             let has_left = view.directory.node(writer.0).is_none();
@@ -100,7 +109,8 @@ impl Attestation {
             frame.upto = sequences.into_iter().fold(frame.after, follow);
             frame.records.retain(|record| record.dot.sequence <= frame.upto);
         }
-        frame.upto > frame.after && self.check_own(&view, from, writer, frame, false).is_ok()
+        frame.upto > frame.after
+            && self.check_local_records(&view, from, writer, frame, false).is_ok()
     }
 
     fn check_group(
@@ -110,12 +120,13 @@ impl Attestation {
         group: GroupId,
         frame: &mut Frame,
         page: Option<Continuation>,
-    ) -> Result<(), Doubt> {
-        let taught = group == GroupId::DIRECTORY && page.is_some() && self.is_taught_by(from);
+    ) -> Result<(), VerifyError> {
+        let is_bootstrap =
+            group == GroupId::DIRECTORY && page.is_some() && self.is_bootstrap_peer(from);
         match view.directory.placement(group) {
-            Some(_) if !Self::is_signed(view, group) => return Ok(()),
-            // A group of which the directory says nothing here yet.
-            None if !taught => return Err(None),
+            Some(_) if !Self::requires_signatures(view, group) => return Ok(()),
+            // The local directory does not list this group yet.
+            None if !is_bootstrap => return Err(None),
             _ => {}
         }
         if page.is_some() {
@@ -124,13 +135,13 @@ impl Attestation {
             }
         }
         if page.is_some_and(|next| next != Continuation::Done) {
-            // Held back until the last page says what they lead to.
+            // The records stay unpublished until the last page proves the resulting state.
             frame.proof = None;
             return Ok(());
         }
         let Some(bytes) = &frame.proof else {
-            // A voter signs only once it has heard that its key is known.
-            return if self.speaks(view, group, from.0) {
+            // A voter signs only once it has seen its key registered.
+            return if self.may_sign(view, group, from.0) {
                 Err(None)
             } else {
                 forged("nobody has signed it")
@@ -139,16 +150,16 @@ impl Attestation {
         let Ok(mut proof) = BatchProof::decode(bytes.clone()) else {
             return forged("its signature can't be read");
         };
-        if !taught
-            && !self.speaks(view, group, proof.node)
-            && !self.spoke_last(view, group, proof.node)
+        if !is_bootstrap
+            && !self.may_sign(view, group, proof.node)
+            && !self.may_sign_during_recovery(view, group, proof.node)
         {
             if group == GroupId::DIRECTORY && page.is_some() {
-                self.met_stranger(from, proof.node);
+                self.report_unknown_signer(from, proof.node);
             }
-            // It may vote since a moment that has not come here.
-            let why = format!("n{} signed it, which does not vote in {group}", proof.node);
-            return Err(self.knows_directory().then_some(why));
+            // The signer may have become a voter in a change that has not arrived yet.
+            let reason = format!("n{} signed it, which does not vote in {group}", proof.node);
+            return Err(self.is_directory_fresh().then_some(reason));
         }
         if page.is_none() {
             proof.after = frame.after;
@@ -156,75 +167,87 @@ impl Attestation {
         }
         let (upto, state) = (frame.upto, &proof.state);
         let leaf = frame_leaf(frame.origin, proof.after, upto, &proof.records, state);
-        let root = root_of(leaf, proof.index, proof.size, &proof.path);
+        let root = merkle_root(leaf, proof.index, proof.size, &proof.path);
         let Some(root) = root else { return forged("its place among what was signed is none") };
-        let signed = Signed { node: proof.node, key: &proof.key, signature: &proof.signature };
-        if !taught {
-            self.check_signature(view, BATCH, &root, &signed)?;
+        let signed =
+            ClaimedSignature { node: proof.node, key: &proof.key, signature: &proof.signature };
+        if !is_bootstrap {
+            self.check_signature(view, BATCH_PURPOSE, &root, &signed)?;
         }
         frame.proof = Some(proof.encode_to_vec().into());
         Ok(())
     }
 
-    /// Verifies each record of a node. Only the writer and voters of the directory may send unsigned ones.
-    fn check_own(
+    /// Verifies each node-local record. Only the writer and directory voters may send unsigned
+    /// ones.
+    fn check_local_records(
         &self,
         view: &View,
         from: NodeId,
         writer: NodeId,
         frame: &Frame,
-        pushed: bool,
-    ) -> Result<(), Doubt> {
-        let believed = from == writer || view.directory.votes(from.0, GroupId::DIRECTORY);
-        if pushed && from != writer {
+        is_push: bool,
+    ) -> Result<(), VerifyError> {
+        let is_trusted =
+            from == writer || view.directory.is_trusted_voter(from.0, GroupId::DIRECTORY);
+        if is_push && from != writer {
             return forged(format!("{from} sends it unasked in the name of {writer}"));
         }
         for record in &frame.records {
             let Some(value) = &record.value else {
                 return forged(format!("{} is a deletion, which no node writes", record.dot));
             };
-            let (payload, proof) = proof::part(value);
+            let (payload, proof) = proof::split_proof(value);
             let Some(proof) = proof else {
-                if believed {
+                if is_trusted {
                     continue;
                 }
                 return forged(format!("{} is not signed", record.dot));
             };
-            let root = root_of(own_leaf(record, &payload), proof.index, proof.size, &proof.path);
+            let root =
+                merkle_root(record_leaf(record, &payload), proof.index, proof.size, &proof.path);
             let Some(root) = root else {
                 return forged(format!("{} has no place among what was signed", record.dot));
             };
-            let signed = Signed { node: writer.0, key: &proof.key, signature: &proof.signature };
-            match self.check_signature(view, OWN, &root, &signed) {
-                // Its key is on its way.
-                Err(None) if believed => {}
+            let signed =
+                ClaimedSignature { node: writer.0, key: &proof.key, signature: &proof.signature };
+            match self.check_signature(view, RECORD_PURPOSE, &root, &signed) {
+                // The writer's key has not arrived yet.
+                Err(None) if is_trusted => {}
                 checked => checked?,
             }
         }
         Ok(())
     }
 
-    /// Verifies a signature, once for all that it covers.
+    /// Verifies a signature and caches the result, because one signature covers many items.
     fn check_signature(
         &self,
         view: &View,
         purpose: &str,
         root: &Hash,
-        signed: &Signed<'_>,
-    ) -> Result<(), Doubt> {
-        let Signed { node, key, signature } = signed;
+        signed: &ClaimedSignature<'_>,
+    ) -> Result<(), VerifyError> {
+        let ClaimedSignature { node, key, signature } = signed;
         let mut keys = view.directory.signing_keys_of(*node);
-        let named = keys.find(|k| k.public.starts_with(key) && key.len() == proof::KEY_ID_BYTES);
-        let Some(named) = named else { return Err(None) };
-        let cluster = cluster(view);
-        let name = merkle::leaf([purpose.as_bytes(), &cluster, &named.public, root, signature]);
-        if self.verified.lock().has(&name) {
+        let signing_key =
+            keys.find(|k| k.public.starts_with(key) && key.len() == proof::KEY_ID_BYTES);
+        let Some(signing_key) = signing_key else { return Err(None) };
+        let cluster_bytes = cluster_id(view);
+        let cache_key = merkle::leaf([
+            purpose.as_bytes(),
+            &cluster_bytes,
+            &signing_key.public,
+            root,
+            signature,
+        ]);
+        if self.verified.lock().contains(&cache_key) {
             return Ok(());
         }
-        if !verify_signature(&named.public, purpose, &[&cluster, root], signature) {
+        if !verify_signature(&signing_key.public, purpose, &[&cluster_bytes, root], signature) {
             return forged(format!("n{node} has not signed it"));
         }
-        self.verified.lock().note(name);
+        self.verified.lock().insert(cache_key);
         Ok(())
     }
 }

@@ -6,14 +6,14 @@ use tidegate_replica::{GroupId, Record};
 
 /// The state of a group of either kind.
 #[derive(Clone, Debug)]
-pub enum AnyState {
+pub enum AnyGroupState {
     /// The directory group.
     Directory(DirectoryState),
     /// An account group.
     Accounts(GroupState),
 }
 
-impl AnyState {
+impl AnyGroupState {
     /// Returns the empty state of `group`.
     pub fn new(group: GroupId) -> Self {
         if group == GroupId::DIRECTORY {
@@ -27,7 +27,7 @@ impl AnyState {
         &mut self,
         at: EntryPosition,
         envelope: &Envelope,
-    ) -> tidegate_model::Applied {
+    ) -> tidegate_model::ApplyOutput {
         match self {
             Self::Directory(state) => state.apply(at.index, at.time, envelope),
             Self::Accounts(state) => state.apply(at.index, at.time, envelope),
@@ -51,8 +51,8 @@ impl AnyState {
     /// Merges a stored or replicated record into the state.
     pub fn absorb(&mut self, record: &Record) -> Result<(), tidegate_model::BadRecord> {
         match self {
-            Self::Directory(state) => state.absorb(record),
-            Self::Accounts(state) => state.absorb(record),
+            Self::Directory(state) => state.apply_record(record),
+            Self::Accounts(state) => state.apply_record(record),
         }
     }
 
@@ -62,8 +62,8 @@ impl AnyState {
         value: Option<&[u8]>,
     ) -> Result<(), tidegate_model::BadRecord> {
         match self {
-            Self::Directory(state) => state.absorb_local(key, value),
-            Self::Accounts(state) => state.absorb_local(key, value),
+            Self::Directory(state) => state.apply_local_row(key, value),
+            Self::Accounts(state) => state.apply_local_row(key, value),
         }
     }
 

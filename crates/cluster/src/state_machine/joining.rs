@@ -11,68 +11,70 @@ use tidegate_model::{DirectoryState, record::Placement};
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
-const NAME: &[u8] = b"joining";
-/// The row with the group's voters as they were known before.
-const VOTERS: &[u8] = b"joining-voters";
-/// The row with the generation in which they voted.
-const GENERATION: &[u8] = b"joining-generation";
+const POSITION_KEY: &[u8] = b"joining";
+/// The key suffix of the group's voters at the start of the rebuild.
+const VOTERS_KEY: &[u8] = b"joining-voters";
+/// The key suffix of their generation.
+const GENERATION_KEY: &[u8] = b"joining-generation";
 
 fn key(group: GroupId) -> Bytes {
-    NodeStore::group_key(group, NAME)
+    NodeStore::group_key(group, POSITION_KEY)
 }
 
-/// How far the group was known; 0 where the node does not begin to vote in it.
+/// Returns the recorded position, or 0 if the group is not being rebuilt.
 pub fn read(store: &NodeStore, group: GroupId) -> Result<u64, StoreError> {
     let row = store.engine().get(Tree::Meta, &key(group))?;
     let bytes = row.and_then(|row| <[u8; 8]>::try_from(&*row).ok());
     Ok(bytes.map_or(0, u64::from_be_bytes))
 }
 
-/// Writes down how far the group is known.
-pub fn write(batch: &mut Batch, group: GroupId, known: u64) {
-    batch.put(Tree::Meta, key(group), known.to_be_bytes().to_vec());
+/// Records the position that the rebuild must reach.
+pub fn write(batch: &mut Batch, group: GroupId, position: u64) {
+    batch.put(Tree::Meta, key(group), position.to_be_bytes().to_vec());
 }
 
-/// Writes down the group's voters. After a restart the directory may be from before their time.
+/// Records the group's voters, because after a restart the directory may predate them.
 pub(crate) fn write_voters(batch: &mut Batch, group: GroupId, directory: &DirectoryState) {
-    let speakers = directory.placement(group).into_iter().flat_map(Placement::speakers);
-    let voters = speakers.filter(|node| directory.votes(*node, group));
+    let members = directory.placement(group).into_iter().flat_map(Placement::members);
+    let voters = members.filter(|node| directory.is_trusted_voter(*node, group));
     let row: Vec<u8> = voters.flat_map(u64::to_be_bytes).collect();
-    batch.put(Tree::Meta, NodeStore::group_key(group, VOTERS), row);
+    batch.put(Tree::Meta, NodeStore::group_key(group, VOTERS_KEY), row);
     let generation = directory.placement(group).map_or(0, Placement::generation);
     batch.put(
         Tree::Meta,
-        NodeStore::group_key(group, GENERATION),
+        NodeStore::group_key(group, GENERATION_KEY),
         generation.to_be_bytes().to_vec(),
     );
 }
 
-/// True if a node was such a voter, and the view is older than that. It has this generation of the group
-/// up to `shown`. A later generation comes from a recovery, which may have dropped both the voter and entries.
-pub(crate) fn is_later_voter(
+/// Returns true if `node` is a recorded voter and the view, at `generation` and `published`, is
+/// still behind the recorded position. A later generation comes from a recovery, which may have
+/// dropped both the voter and entries.
+pub(crate) fn is_recorded_voter(
     store: &NodeStore,
     group: GroupId,
-    (generation, shown): (u32, u64),
+    (generation, published): (u32, u64),
     node: NodeId,
 ) -> Result<bool, StoreError> {
-    let row = store.engine().get(Tree::Meta, &NodeStore::group_key(group, VOTERS))?;
-    let is_named = row.is_some_and(|row| row.as_chunks().0.contains(&node.0.to_be_bytes()));
-    let row = store.engine().get(Tree::Meta, &NodeStore::group_key(group, GENERATION))?;
-    let known = row.and_then(|row| row.first_chunk().copied()).map_or(0, u32::from_be_bytes);
-    Ok(is_named && generation <= known && shown < read(store, group)?)
+    let row = store.engine().get(Tree::Meta, &NodeStore::group_key(group, VOTERS_KEY))?;
+    let is_listed = row.is_some_and(|row| row.as_chunks().0.contains(&node.0.to_be_bytes()));
+    let row = store.engine().get(Tree::Meta, &NodeStore::group_key(group, GENERATION_KEY))?;
+    let recorded_generation =
+        row.and_then(|row| row.first_chunk().copied()).map_or(0, u32::from_be_bytes);
+    Ok(is_listed && generation <= recorded_generation && published < read(store, group)?)
 }
 
-/// The log has come so far.
+/// Clears the record once the log has caught up.
 pub fn delete(store: &NodeStore, group: GroupId) -> Result<(), StoreError> {
     let mut batch = Batch::default();
-    for name in [NAME, VOTERS, GENERATION] {
+    for name in [POSITION_KEY, VOTERS_KEY, GENERATION_KEY] {
         batch.delete(Tree::Meta, NodeStore::group_key(group, name));
     }
     store.engine().apply(&batch)
 }
 
-/// Whether this node begins to vote in any group, or had begun when it was stopped.
+/// Returns true if any group is being rebuilt, or was when the node stopped.
 pub fn any(store: &NodeStore) -> Result<bool, StoreError> {
     let rows = store.engine().scan(Tree::Meta, Bound::Unbounded, Bound::Unbounded, usize::MAX)?;
-    Ok(rows.iter().any(|(key, _)| key.get(4..) == Some(NAME)))
+    Ok(rows.iter().any(|(key, _)| key.get(4..) == Some(POSITION_KEY)))
 }

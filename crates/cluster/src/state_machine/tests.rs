@@ -10,7 +10,7 @@ use tidegate_model::{
 use tidegate_policy::AccountId;
 use tidegate_replica::NodeId;
 use tidegate_service::View;
-use tidegate_store::{Change, Committer, Engine, MemoryEngine};
+use tidegate_store::{Committer, Engine, MemoryEngine, RecordChange};
 
 use tidegate_model::{DirectoryState, GroupState};
 
@@ -20,13 +20,13 @@ use tidegate_net::platform::TokioPlatform;
 const GROUP: GroupId = GroupId(1);
 const ACCOUNT: u64 = 123_456_789_012;
 
-/// The group's first generation.
+/// Returns the origin of the group's first generation.
 fn origin(group: GroupId) -> Origin {
     Origin::Group { group, generation: 0 }
 }
 
 /// A machine with its store and views.
-struct Rig {
+struct Fixture {
     store: NodeStore,
     views: Arc<Views>,
     machine: GroupMachine,
@@ -37,32 +37,33 @@ fn store() -> NodeStore {
     NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap()
 }
 
-/// A machine on `store`, whose view was loaded from it.
-fn rig(store: NodeStore, applied: u64) -> Rig {
+/// Opens a state machine on `store`, with a view loaded from it.
+fn fixture(store: NodeStore, applied: u64) -> Fixture {
     recovered(store, applied, &[])
 }
 
-/// The same of a group whose past generations ended there.
-fn recovered(store: NodeStore, applied: u64, ended: &[u64]) -> Rig {
-    opened(store, applied, ended).unwrap()
+/// Like `fixture`, for a group with ended generations.
+fn recovered(store: NodeStore, applied: u64, ended: &[u64]) -> Fixture {
+    try_open(store, applied, ended).unwrap()
 }
 
-fn opened(store: NodeStore, applied: u64, ended: &[u64]) -> io::Result<Rig> {
+fn try_open(store: NodeStore, applied: u64, ended: &[u64]) -> io::Result<Fixture> {
     let platform: Arc<dyn Platform> = Arc::new(TokioPlatform::new());
     let mut view = View { positions: store.clock().unwrap(), ..View::default() };
-    let (mut state, digests) = (GroupState::new(GROUP), Arc::new(Digests::keyed([7; 32])));
+    let (mut state, digests) = (GroupState::new(GROUP), Arc::new(StateHashes::keyed([7; 32])));
     store
         .for_each_record(|record| {
-            state.absorb(&record).unwrap();
-            digests.change(&[Change { old: None, new: record }]);
+            state.apply_record(&record).unwrap();
+            digests.apply_changes(&[RecordChange { old: None, new: record }]);
         })
         .unwrap();
     view.groups.insert(GROUP.0, state);
     let views = Arc::new(Views::new(view, Arc::clone(&platform)));
     let (gossip, _queues) = Gossip::new();
     let metrics = Arc::new(Metrics::new());
-    let attestation = Arc::new(Attestation::alone(Arc::clone(&views), Arc::clone(&platform)));
-    let around = Around {
+    let attestation =
+        Arc::new(Attestation::unregistered(Arc::clone(&views), Arc::clone(&platform)));
+    let context = MachineContext {
         store: store.clone(),
         views: Arc::clone(&views),
         digests,
@@ -73,22 +74,22 @@ fn opened(store: NodeStore, applied: u64, ended: &[u64]) -> io::Result<Rig> {
         apply_version_max: tidegate_model::version::APPLY_VERSION,
         attestation,
     };
-    let machine = GroupMachine::open(GROUP, applied, around)?;
-    Ok(Rig { store, views, machine })
+    let machine = GroupMachine::open(GROUP, applied, context)?;
+    Ok(Fixture { store, views, machine })
 }
 
-impl Rig {
+impl Fixture {
     fn apply(&self, index: u64, envelope: &Envelope) -> tidegate_model::Outcome {
         let at = EntryPosition { index, term: 1, time: 1_000 + index };
-        let entry = Committed { at, payload: Some(envelope.to_bytes()) };
+        let entry = CommittedEntry { position: at, payload: Some(envelope.to_bytes()) };
         let applied = self.machine.apply(&[entry]).unwrap();
         self.store.engine().apply(&applied.batch).unwrap();
-        self.machine.stored(at, true);
+        self.machine.on_persisted(at, true);
         tidegate_model::Outcome::decode(applied.responses[0].clone()).unwrap()
     }
 
     fn digest(&self) -> [u8; 32] {
-        self.machine.digests.of([GROUP])[0].1
+        self.machine.digests.current([GROUP])[0].1
     }
 
     fn users(&self) -> Vec<String> {
@@ -101,7 +102,7 @@ impl Rig {
     }
 }
 
-/// The account, two users, and the second once more under its request id.
+/// Creates an account and two users, then repeats the last request.
 fn history() -> Vec<Envelope> {
     let envelope = |request_id: &str, caller, command| Envelope {
         request_id: request_id.to_owned(),
@@ -140,42 +141,43 @@ fn history() -> Vec<Envelope> {
 }
 
 #[test]
-fn who_is_stopped_while_it_begins_to_vote_goes_on_with_what_its_log_has_made() {
+fn rebuild_resumes_after_restart() {
     let (store, history) = (store(), history());
-    let before = rig(store.clone(), 0);
+    let before = fixture(store.clone(), 0);
     let outcomes: Vec<_> = (1..).zip(&history).take(3).map(|(n, e)| before.apply(n, e)).collect();
-    // Gossip had shown more before, and the log has not come so far.
-    let mut shown = Batch::default();
-    joining::write(&mut shown, GROUP, 9);
-    store.engine().apply(&shown).unwrap();
-    let after = rig(store.clone(), 3);
+    // Gossip had reached a position that the log has not.
+    let mut published = Batch::default();
+    joining::write(&mut published, GROUP, 9);
+    store.engine().apply(&published).unwrap();
+    let after = fixture(store.clone(), 3);
     assert_eq!(after.digest(), before.digest());
     assert_eq!(after.apply(4, &history[3]), replayed(&outcomes[2]), "what it remembers is there");
     assert!(joining::any(&store).unwrap(), "nor does anybody count on its freshness yet");
 
-    // More than the log has applied is in no store, and nothing is made of it.
-    let refused = opened(store, 2, &[]).err().unwrap();
-    assert_eq!(refused.kind(), io::ErrorKind::InvalidData);
+    // A store that is ahead of its applied log is corrupt.
+    let error = try_open(store, 2, &[]).err().unwrap();
+    assert_eq!(error.kind(), io::ErrorKind::InvalidData);
 }
 
 #[test]
-fn voters_that_were_known_before_count_only_while_the_view_is_older() {
+fn recorded_voters_count_only_while_view_is_behind() {
     let (store, mut directory, mut batch) = (store(), DirectoryState::default(), Batch::default());
     let mut placement =
         Placement { group: GROUP.0, voters: vec![6, 9], leaving: vec![2], ..Placement::default() };
-    placement.ended.push(7);
+    placement.generation_ends.push(7);
     let record = Record {
         key: Key::Placement(GROUP.0).encode(),
         value: Some(placement.encode_to_vec().into()),
         stamp: Stamp::default(),
         dot: Dot { origin: origin(GroupId::DIRECTORY), sequence: 59 },
     };
-    directory.absorb(&record).unwrap();
+    directory.apply_record(&record).unwrap();
     joining::write(&mut batch, GROUP, 59);
     joining::write_voters(&mut batch, GROUP, &directory);
     store.engine().apply(&batch).unwrap();
-    let later = |shown| -> Vec<u64> {
-        let is_later = |n: &u64| joining::is_later_voter(&store, GROUP, shown, NodeId(*n)).unwrap();
+    let later = |published| -> Vec<u64> {
+        let is_later =
+            |n: &u64| joining::is_recorded_voter(&store, GROUP, published, NodeId(*n)).unwrap();
         (0..10).filter(is_later).collect()
     };
     assert_eq!([(0, 0), (1, 58), (1, 59)].map(later), [vec![2, 6, 9], vec![2, 6, 9], vec![]]);
@@ -189,17 +191,17 @@ fn replayed(first: &tidegate_model::Outcome) -> tidegate_model::Outcome {
 }
 
 #[test]
-fn a_snapshot_brings_the_records_and_the_remembered_requests() {
+fn snapshot_includes_idempotency_records() {
     let history = history();
-    let leader = rig(store(), 0);
+    let leader = fixture(store(), 0);
     let outcomes: Vec<_> = (1..).zip(&history).map(|(n, e)| leader.apply(n, e)).collect();
     assert!(!outcomes[2].is_replay);
     assert_eq!(replayed(&outcomes[2]), outcomes[3], "a repetition gets the first outcome");
-    let follower = rig(store(), 0);
+    let follower = fixture(store(), 0);
     let chunks = leader.machine.freeze().unwrap().chunks();
     let batch = follower.machine.restore(chunks, 4).unwrap();
     follower.store.engine().apply(&batch).unwrap();
-    follower.machine.stored(EntryPosition { index: 4, term: 1, time: 0 }, false);
+    follower.machine.on_persisted(EntryPosition { index: 4, term: 1, time: 0 }, false);
     assert_eq!(follower.users(), ["ada", "bob"]);
     assert_eq!(follower.digest(), leader.digest());
     assert_eq!(
@@ -208,17 +210,17 @@ fn a_snapshot_brings_the_records_and_the_remembered_requests() {
         "remembered over the snapshot"
     );
     assert_eq!(
-        rig(follower.store.clone(), 5).apply(6, &history[2]),
+        fixture(follower.store.clone(), 5).apply(6, &history[2]),
         replayed(&outcomes[2]),
         "and a restart"
     );
 }
 
-/// A node that begins to vote in a group has its records from gossip. Its log must not be applied on top of them.
+/// A new voter already has the records from gossip. Its log must not be applied on top of them.
 #[test]
-fn a_group_that_gossip_brought_is_made_anew_and_the_view_never_goes_back() {
+fn rebuild_never_moves_view_backward() {
     let history = history();
-    let leader = rig(store(), 0);
+    let leader = fixture(store(), 0);
     for (n, envelope) in (1..).zip(&history) {
         leader.apply(n, envelope);
     }
@@ -228,7 +230,7 @@ fn a_group_that_gossip_brought_is_made_anew_and_the_view_never_goes_back() {
     let (batch, _) = gossiped.merge(&page.records, &clock, None).unwrap();
     gossiped.engine().apply(&batch).unwrap();
 
-    let late = rig(gossiped, 0);
+    let late = fixture(gossiped, 0);
     for (n, envelope) in (1..).zip(&history) {
         assert_eq!(late.users(), ["ada", "bob"], "the view keeps what gossip brought");
         assert_eq!(late.views.load().positions.get(origin(GROUP)), 4);
@@ -241,22 +243,22 @@ fn a_group_that_gossip_brought_is_made_anew_and_the_view_never_goes_back() {
 }
 
 #[test]
-fn a_commit_is_measured_from_the_first_word_of_it() {
+fn commit_is_timed_from_first_announcement() {
     let at = Duration::from_millis;
-    let mut told = Told::default();
-    told.telling(3, at(30));
-    told.telling(7, at(70));
-    assert_eq!(told.first_of(2), Some(at(30)), "3 covers 2");
-    assert_eq!(told.first_of(4), Some(at(70)));
-    assert_eq!(told.first_of(8), None, "nobody was told");
-    for n in 0..2 * TOLD_MAX as u64 {
-        told.telling(n, at(n));
+    let mut announcements = CommitAnnouncements::default();
+    announcements.record(3, at(30));
+    announcements.record(7, at(70));
+    assert_eq!(announcements.first_announcement(2), Some(at(30)), "3 covers 2");
+    assert_eq!(announcements.first_announcement(4), Some(at(70)));
+    assert_eq!(announcements.first_announcement(8), None, "nobody was told");
+    for n in 0..2 * ANNOUNCEMENTS_MAX as u64 {
+        announcements.record(n, at(n));
     }
-    assert!(told.0.len() <= TOLD_MAX);
+    assert!(announcements.0.len() <= ANNOUNCEMENTS_MAX);
 }
 
 #[test]
-fn entries_share_a_frame_until_it_is_full_or_another_trace_begins() {
+fn splits_frames_by_size_and_trace() {
     let origin = origin(GroupId(1));
     let record = |sequence| Record {
         key: Bytes::from_static(b"k"),
@@ -269,7 +271,7 @@ fn entries_share_a_frame_until_it_is_full_or_another_trace_begins() {
     for (index, trace) in
         [(5, None), (6, None), (7, None), (8, traced()), (9, traced()), (10, None)]
     {
-        add_to(&mut frames, origin, index, &[record(index)], trace);
+        append_to_frames(&mut frames, origin, index, &[record(index)], trace);
     }
     let ranges: Vec<_> =
         frames.iter().map(|f| (f.after, f.upto, f.records.len(), f.trace.is_some())).collect();
@@ -278,47 +280,50 @@ fn entries_share_a_frame_until_it_is_full_or_another_trace_begins() {
 }
 
 #[test]
-fn a_recovered_group_goes_on_in_another_generation_and_a_snapshot_brings_both() {
+fn snapshot_of_recovered_group_has_both_generations() {
     let history = history();
-    let old = rig(store(), 0);
+    let old = fixture(store(), 0);
     for (n, envelope) in (1..).zip(&history[..2]) {
         old.apply(n, envelope);
     }
-    // What an entry would make of the state is known without applying it.
+    // The resulting hash can be computed without applying the entry.
     let at = EntryPosition { index: 3, term: 1, time: 1_003 };
-    let third = Committed { at, payload: Some(history[2].to_bytes()) };
+    let third = CommittedEntry { position: at, payload: Some(history[2].to_bytes()) };
     let before = old.digest();
     let after = old.machine.digest_after(&[third]).unwrap();
     assert_eq!((old.digest(), old.users()), (before, vec!["ada".to_owned()]));
 
     let next = Origin::Group { group: GROUP, generation: 1 };
-    let anew = recovered(old.store.clone(), 2, &[2]);
-    assert!(anew.apply(3, &history[2]).into_result().is_ok());
-    assert_eq!(anew.users(), ["ada", "bob"]);
+    let restarted = recovered(old.store.clone(), 2, &[2]);
+    assert!(restarted.apply(3, &history[2]).into_result().is_ok());
+    assert_eq!(restarted.users(), ["ada", "bob"]);
     let positions = Clock::from_iter([(origin(GROUP), 2), (next, 3)]);
     assert_eq!(
-        (anew.store.clock().unwrap(), &anew.views.load().positions),
+        (restarted.store.clock().unwrap(), &restarted.views.load().positions),
         (positions.clone(), &positions)
     );
-    let bob = anew.store.page(next, 0, usize::MAX).unwrap().records;
+    let bob = restarted.store.page(next, 0, usize::MAX).unwrap().records;
     assert!(!bob.is_empty() && bob.iter().all(|r| r.dot.sequence == 3 && r.stamp.revision == 3));
 
     let follower = recovered(store(), 0, &[2]);
-    let batch = follower.machine.restore(anew.machine.freeze().unwrap().chunks(), 3).unwrap();
+    let batch = follower.machine.restore(restarted.machine.freeze().unwrap().chunks(), 3).unwrap();
     follower.store.engine().apply(&batch).unwrap();
-    follower.machine.stored(EntryPosition { index: 3, term: 2, time: 0 }, false);
+    follower.machine.on_persisted(EntryPosition { index: 3, term: 2, time: 0 }, false);
     assert_eq!(follower.users(), ["ada", "bob"]);
-    assert_eq!((follower.digest(), follower.store.clock().unwrap()), (anew.digest(), positions));
-    assert_eq!(follower.digest(), rig_digest(&follower), "as its rows say");
+    assert_eq!(
+        (follower.digest(), follower.store.clock().unwrap()),
+        (restarted.digest(), positions)
+    );
+    assert_eq!(follower.digest(), digest_after_restart(&follower), "as its rows say");
 
-    let same = rig(store(), 0);
+    let same = fixture(store(), 0);
     for (n, envelope) in (1..).zip(&history[..3]) {
         same.apply(n, envelope);
     }
     assert_eq!(same.digest(), after);
 }
 
-/// The digest that a restart makes of the rows.
-fn rig_digest(of: &Rig) -> [u8; 32] {
-    recovered(of.store.clone(), 3, &[2]).digest()
+/// Returns the hash that a restart computes from the stored rows.
+fn digest_after_restart(source: &Fixture) -> [u8; 32] {
+    recovered(source.store.clone(), 3, &[2]).digest()
 }

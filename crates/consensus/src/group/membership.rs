@@ -1,4 +1,4 @@
-//! Who votes in a group, and how that changes.
+//! Raft membership changes, and deletion of a Raft group's local state.
 
 use core::{ops::Bound, time::Duration};
 use std::{collections::BTreeSet, io};
@@ -11,61 +11,65 @@ use tidegate_store::{Batch, NodeStore, Tree};
 use super::Group;
 use crate::{log::io_error, machine::applied_index};
 
-/// Log rows that one step of forgetting takes.
-const FORGET_STEP: usize = 4_096;
+/// Rows deleted per batch.
+const DELETE_BATCH_ROWS: usize = 4_096;
 
-/// Why the voters are not changed yet. Trying again is safe.
+/// An incomplete membership change. It is safe to retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
-    /// The step takes longer than it may: a new voter still learns, or no quorum answers.
+    /// A step timed out because a new voter is still catching up or no quorum responded.
     #[error("the change of voters is not done in time")]
     Late,
-    /// This node does not lead, or another change is under way.
+    /// This node is not the leader, or another change is in progress.
     #[error("the voters can't be changed now: {0}")]
     Refused(String),
 }
 
 fn membership<T, E: core::fmt::Display>(
-    done: Result<Result<T, E>, tokio::time::error::Elapsed>,
+    result: Result<Result<T, E>, tokio::time::error::Elapsed>,
 ) -> Result<(), MembershipError> {
-    match done {
+    match result {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(error)) => Err(MembershipError::Refused(error.to_string())),
-        Err(_late) => Err(MembershipError::Late),
+        Err(_elapsed) => Err(MembershipError::Late),
     }
 }
 
 impl Group {
-    /// Leading the group, brings its members nearer to these voters: who is new learns first, and only then the voters change, by joint
-    /// consensus. Who votes no more goes on learning until [`Group::forget_learners`]. `true`: there is nothing to do. Safe to repeat.
+    /// Moves the membership toward `voters`. Returns `true` if it already matches. Safe to repeat.
+    ///
+    /// New nodes first catch up as learners, and the voters then change by joint consensus. Former
+    /// voters remain learners until [`Group::remove_learners`].
     ///
     /// # Errors
-    /// A step was not done within `step`, or this node does not lead.
+    ///
+    /// Fails if a step takes longer than `step` or this node is not the leader.
     pub async fn change_voters(
         &self,
         voters: &BTreeSet<NodeId>,
         step: Duration,
     ) -> Result<bool, MembershipError> {
-        let wanted: BTreeSet<u64> = voters.iter().map(|v| v.0).collect();
+        let target: BTreeSet<u64> = voters.iter().map(|v| v.0).collect();
         let (configs, known) = self.membership();
-        if configs == [wanted.clone()] {
+        if configs == [target.clone()] {
             return Ok(true);
         }
         let raft = &self.0.raft;
-        for new in wanted.difference(&known) {
-            let learns = raft.add_learner(*new, EmptyNode {}, true);
-            membership(tokio::time::timeout(step, learns).await)?;
+        for new in target.difference(&known) {
+            let catch_up = raft.add_learner(*new, EmptyNode {}, true);
+            membership(tokio::time::timeout(step, catch_up).await)?;
         }
-        let change = raft.change_membership(wanted, true);
+        let change = raft.change_membership(target, true);
         membership(tokio::time::timeout(step, change).await)?;
         Ok(false)
     }
 
-    /// Leading the group, stops telling these nodes, which vote no more, what it commits.
+    /// Stops replicating to these learners.
     ///
     /// # Errors
-    /// As [`Group::change_voters`].
-    pub async fn forget_learners(
+    ///
+    /// See [`Group::change_voters`].
+    pub async fn remove_learners(
         &self,
         nodes: &BTreeSet<NodeId>,
         step: Duration,
@@ -75,53 +79,55 @@ impl Group {
         membership(tokio::time::timeout(step, change).await)
     }
 
-    /// Leading the group, takes a node out that has lost what it had of it. Once this has returned, no
-    /// vote and no confirmation that the node gave before counts any more: it may begin with nothing.
-    /// Safe to repeat.
+    /// Removes a node that has lost its state. Once this returns, its earlier votes and
+    /// acknowledgments no longer count, so it can rejoin empty. Safe to repeat.
     ///
     /// # Errors
-    /// A step was not done within `step`, or this node does not lead.
-    pub async fn take_out(&self, node: NodeId, step: Duration) -> Result<(), MembershipError> {
+    ///
+    /// Fails if a step takes longer than `step` or this node is not the leader.
+    pub async fn remove_member(&self, node: NodeId, step: Duration) -> Result<(), MembershipError> {
         let (configs, known) = self.membership();
         if known.contains(&node.0) {
-            let stay = |config: &BTreeSet<u64>| config.contains(&node.0) && config.len() > 1;
-            if configs.last().is_some_and(stay) {
+            let is_removable =
+                |config: &BTreeSet<u64>| config.contains(&node.0) && config.len() > 1;
+            if configs.last().is_some_and(is_removable) {
                 let rest = configs.into_iter().next_back().unwrap_or_default();
                 let rest: BTreeSet<u64> = rest.into_iter().filter(|n| *n != node.0).collect();
                 let change = self.0.raft.change_membership(rest, false);
                 membership(tokio::time::timeout(step, change).await)?;
             }
             if self.membership().1.contains(&node.0) {
-                self.forget_learners(&BTreeSet::from([node]), step).await?;
+                self.remove_learners(&BTreeSet::from([node]), step).await?;
             }
         }
         self.confirm_membership(node, step).await
     }
 
-    /// Makes sure that the node is out by the word of a quorum, not only by this node's.
+    /// Checks that a quorum has committed the node's removal.
     async fn confirm_membership(
         &self,
         node: NodeId,
         step: Duration,
     ) -> Result<(), MembershipError> {
-        let late = || MembershipError::Late;
-        let confirmed = tokio::time::timeout(step, self.read_index()).await.map_err(|_| late())?;
+        let timeout = || MembershipError::Late;
+        let confirmed =
+            tokio::time::timeout(step, self.read_index()).await.map_err(|_| timeout())?;
         let confirmed = confirmed.map_err(|e| MembershipError::Refused(e.to_string()))?;
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let said = metrics.membership_config.log_id().as_ref().map_or(0, |id| id.index);
-        let is_out =
+        let config_index = metrics.membership_config.log_id().as_ref().map_or(0, |id| id.index);
+        let is_removed =
             !metrics.membership_config.membership().nodes().any(|(known, _)| *known == node.0);
-        if is_out && said <= confirmed { Ok(()) } else { Err(late()) }
+        if is_removed && config_index <= confirmed { Ok(()) } else { Err(timeout()) }
     }
 
-    /// Says if anything of the group's log was ever written here.
-    pub fn has_begun(&self) -> bool {
+    /// Returns `true` if this node's log has ever had an entry.
+    pub fn has_log(&self) -> bool {
         self.0.raft.metrics().borrow_watched().last_log_index.is_some()
     }
 
-    /// True once the group can lose another voter and go on with this node. That is not so during a
-    /// joint change, nor while this node replays old entries that name it as a voter.
+    /// Returns `true` once the Raft group can rely on this node if it loses another voter. This is
+    /// false during a joint change, and while the node replays old entries that name it as a voter.
     pub fn is_full_voter(&self) -> bool {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -129,22 +135,22 @@ impl Group {
         let applied = metrics.last_applied.map(|id| id.index);
         matches!(&config.membership().get_joint_config()[..], [voters] if voters.contains(&self.0.me.0))
             && applied >= config.log_id().map(|id| id.index)
-            && applied >= self.0.server.committed_at_first.get().copied()
+            && applied >= self.0.server.initial_leader_commit.get().copied()
     }
 
-    /// The index of the last entry of this node's log, committed or not.
+    /// Returns the index of the last log entry, committed or not.
     pub fn last_index(&self) -> u64 {
         self.0.raft.metrics().borrow_watched().last_log_index.unwrap_or(0)
     }
 
-    /// Who is told what the group commits and does not vote, as far as this node knows.
+    /// Returns the non-voting members known to this node.
     pub fn learners(&self) -> BTreeSet<NodeId> {
         let (configs, known) = self.membership();
         let votes = |node: &u64| configs.iter().any(|c| c.contains(node));
         known.into_iter().filter(|n| !votes(n)).map(NodeId).collect()
     }
 
-    /// The voters, twice during a change, and all who are told what is committed.
+    /// Returns the voter sets (two during a joint change) and all members.
     fn membership(&self) -> (Vec<BTreeSet<u64>>, BTreeSet<u64>) {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -154,57 +160,65 @@ impl Group {
     }
 }
 
-/// Facts of a group that go when its log goes. The vote stays: it must not be given twice.
-const FACTS: [&[u8]; 3] = [b"purged", b"committed", b"applied"];
+/// Metadata that is deleted with the log. The vote is kept so that the node never votes twice in a
+/// term.
+const METADATA_KEYS: [&[u8]; 3] = [b"purged", b"committed", b"applied"];
 
-fn forgetting(group: GroupId) -> Bytes {
+fn deletion_marker(group: GroupId) -> Bytes {
     NodeStore::group_key(group, b"forgetting")
 }
 
-/// Whether the store holds anything of a group's log: it was voted in here, and was not forgotten to the end.
+/// Returns `true` if the store has state of this Raft group, even if it is partially deleted.
 ///
 /// # Errors
-/// The store can't be read.
-pub fn is_remembered(group: GroupId, store: &NodeStore) -> io::Result<bool> {
-    Ok(is_half_forgotten(group, store)? || applied_index(group, store)? > 0)
+///
+/// Fails if the store cannot be read.
+pub fn has_stored_state(group: GroupId, store: &NodeStore) -> io::Result<bool> {
+    Ok(is_partially_deleted(group, store)? || applied_index(group, store)? > 0)
 }
 
-/// The groups whose log this node has applied something of: it votes in them, or did when it was stopped.
+/// Returns the Raft groups in which this node has applied entries, excluding partially deleted
+/// ones.
 ///
 /// # Errors
-/// The store can't be read.
-pub fn remembered(store: &NodeStore) -> io::Result<BTreeSet<GroupId>> {
+///
+/// Fails if the store cannot be read.
+pub fn stored_groups(store: &NodeStore) -> io::Result<BTreeSet<GroupId>> {
     let (from, to) = (Bound::Unbounded, Bound::Unbounded);
     let rows = store.engine().scan(Tree::Meta, from, to, usize::MAX).map_err(io_error)?;
     let number = |key: &[u8]| key.first_chunk().map(|group| GroupId(u32::from_be_bytes(*group)));
     let known: BTreeSet<GroupId> = rows.iter().filter_map(|(key, _)| number(key)).collect();
     let mut groups = BTreeSet::new();
     for group in known {
-        if applied_index(group, store)? > 0 && !is_half_forgotten(group, store)? {
+        if applied_index(group, store)? > 0 && !is_partially_deleted(group, store)? {
             groups.insert(group);
         }
     }
     Ok(groups)
 }
 
-/// Whether forgetting a group has begun and not come to its end.
+/// Returns `true` if [`delete_group_state`] was started but did not finish.
 ///
 /// # Errors
-/// The store can't be read.
-pub fn is_half_forgotten(group: GroupId, store: &NodeStore) -> io::Result<bool> {
-    Ok(store.engine().get(Tree::Meta, &forgetting(group)).map_err(io_error)?.is_some())
+///
+/// Fails if the store cannot be read.
+pub fn is_partially_deleted(group: GroupId, store: &NodeStore) -> io::Result<bool> {
+    Ok(store.engine().get(Tree::Meta, &deletion_marker(group)).map_err(io_error)?.is_some())
 }
 
-/// Forgets the log and the position of a group that this node votes in no more, and what its machine kept for itself. The group must
-/// have been shut down. Where it is cut short it is to be called again: [`is_half_forgotten`] tells.
+/// Deletes the log, position and local rows of a Raft group that this node has left. The group must
+/// be shut down.
+///
+/// If this is interrupted, [`is_partially_deleted`] returns `true` and it must be called again.
 ///
 /// # Errors
-/// The store can't be written.
-pub async fn forget_group(group: GroupId, store: &NodeStore) -> io::Result<()> {
+///
+/// Fails if the store cannot be written.
+pub async fn delete_group_state(group: GroupId, store: &NodeStore) -> io::Result<()> {
     let mut batch = Batch::default();
-    batch.put(Tree::Meta, forgetting(group), Bytes::new());
-    for fact in FACTS {
-        batch.delete(Tree::Meta, NodeStore::group_key(group, fact));
+    batch.put(Tree::Meta, deletion_marker(group), Bytes::new());
+    for name in METADATA_KEYS {
+        batch.delete(Tree::Meta, NodeStore::group_key(group, name));
     }
     store.committer().commit(&batch).await.map_err(io_error)?;
     let (first, end) =
@@ -212,7 +226,7 @@ pub async fn forget_group(group: GroupId, store: &NodeStore) -> io::Result<()> {
     let (from, to) = (Bound::Included(&*first), Bound::Excluded(&*end));
     for tree in [Tree::Log, Tree::Local] {
         loop {
-            let rows = store.engine().scan(tree, from, to, FORGET_STEP).map_err(io_error)?;
+            let rows = store.engine().scan(tree, from, to, DELETE_BATCH_ROWS).map_err(io_error)?;
             if rows.is_empty() {
                 break;
             }
@@ -224,6 +238,6 @@ pub async fn forget_group(group: GroupId, store: &NodeStore) -> io::Result<()> {
         }
     }
     let mut batch = Batch::default();
-    batch.delete(Tree::Meta, forgetting(group));
+    batch.delete(Tree::Meta, deletion_marker(group));
     store.committer().commit(&batch).await.map_err(io_error)
 }

@@ -1,4 +1,4 @@
-//! Three voters in one process, and openraft's own suite on our log.
+//! Tests with three voters in one process, and openraft's storage suite run against our log.
 //!
 //! The cluster tests run on tokio's paused clock, so sleeps and Raft timeouts take no real time and
 //! do not depend on the machine's load.
@@ -15,21 +15,21 @@ use tidegate_store::{Batch, Committer, Engine, MemoryEngine, SledEngine, SledOpt
 use parking_lot::Mutex;
 
 use super::*;
-use crate::{Applied, Committed, EntryPosition, Frozen, RaftMessage, TransportError};
+use crate::{ApplyResult, CommittedEntry, EntryPosition, FrozenState, RaftMessage, TransportError};
 
-/// What was applied: log index, time, bytes.
+/// An applied entry: log index, time and payload.
 type Row = (u64, u64, Bytes);
 
-/// A machine that remembers what it applied.
+/// A state machine that records the entries it applies.
 #[derive(Default)]
-struct Remember {
+struct RecordingMachine {
     rows: Mutex<Vec<Row>>,
     restored: AtomicBool,
 }
 
 struct FrozenRows(Vec<Row>);
 
-impl Frozen for FrozenRows {
+impl FrozenState for FrozenRows {
     fn chunks(&self) -> Vec<Bytes> {
         self.0
             .iter()
@@ -38,8 +38,8 @@ impl Frozen for FrozenRows {
     }
 }
 
-impl Remember {
-    /// The machine as it stands in a store.
+impl RecordingMachine {
+    /// Loads the machine from a store.
     fn read(engine: &dyn Engine) -> Self {
         let rows =
             engine.scan(Tree::Local, Bound::Unbounded, Bound::Unbounded, usize::MAX).unwrap();
@@ -53,25 +53,25 @@ fn engine_of(store: &NodeStore) -> Arc<dyn Engine> {
     Arc::clone(store.engine())
 }
 
-impl Machine for Remember {
-    fn apply(&self, entries: &[Committed]) -> io::Result<Applied> {
+impl StateMachine for RecordingMachine {
+    fn apply(&self, entries: &[CommittedEntry]) -> io::Result<ApplyResult> {
         let mut batch = Batch::default();
-        for Committed { at, payload } in entries {
+        for CommittedEntry { position, payload } in entries {
             let Some(bytes) = payload else { continue };
-            self.rows.lock().push((at.index, at.time, bytes.clone()));
+            self.rows.lock().push((position.index, position.time, bytes.clone()));
             batch.put(
                 Tree::Local,
-                at.index.to_be_bytes().to_vec(),
-                [&at.time.to_be_bytes()[..], bytes].concat(),
+                position.index.to_be_bytes().to_vec(),
+                [&position.time.to_be_bytes()[..], bytes].concat(),
             );
         }
         let responses = entries.iter().map(|e| e.payload.clone().unwrap_or_default()).collect();
-        Ok(Applied { responses, batch })
+        Ok(ApplyResult { responses, batch })
     }
 
-    fn stored(&self, _at: EntryPosition, _leading: bool) {}
+    fn on_persisted(&self, _at: EntryPosition, _leading: bool) {}
 
-    fn freeze(&self) -> io::Result<Arc<dyn Frozen>> {
+    fn freeze(&self) -> io::Result<Arc<dyn FrozenState>> {
         Ok(Arc::new(FrozenRows(self.rows.lock().clone())))
     }
 
@@ -99,9 +99,9 @@ impl Machine for Remember {
 }
 
 #[derive(Clone, Default)]
-struct Wires(Arc<Mutex<BTreeMap<NodeId, Group>>>);
+struct LocalTransport(Arc<Mutex<BTreeMap<NodeId, Group>>>);
 
-impl Transport for Wires {
+impl Transport for LocalTransport {
     fn call(
         &self,
         to: NodeId,
@@ -113,16 +113,16 @@ impl Transport for Wires {
             let Some(group) = target else {
                 return Err(TransportError::Unreachable("down".into()));
             };
-            let answer = tokio::time::timeout(deadline, group.handle(message.kind, message.body));
-            answer.await.map_err(|_| TransportError::Deadline)?.map_err(TransportError::Refused)
+            let response = tokio::time::timeout(deadline, group.handle(message.kind, message.body));
+            response.await.map_err(|_| TransportError::Deadline)?.map_err(TransportError::Refused)
         })
     }
 }
 
 struct Cluster {
-    wires: Wires,
+    transport: LocalTransport,
     engines: BTreeMap<NodeId, Arc<MemoryEngine>>,
-    machines: BTreeMap<NodeId, Arc<Remember>>,
+    machines: BTreeMap<NodeId, Arc<RecordingMachine>>,
     clocks: BTreeMap<NodeId, Arc<AtomicU64>>,
 }
 
@@ -131,7 +131,7 @@ const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 impl Cluster {
     async fn start() -> Self {
         let mut cluster = Self {
-            wires: Wires::default(),
+            transport: LocalTransport::default(),
             engines: BTreeMap::new(),
             machines: BTreeMap::new(),
             clocks: BTreeMap::new(),
@@ -147,7 +147,7 @@ impl Cluster {
     async fn start_node(&mut self, node: NodeId) {
         let engine: Arc<dyn Engine> = self.engines[&node].clone();
         let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap();
-        let machine = Arc::new(Remember::read(&*engine_of(&store)));
+        let machine = Arc::new(RecordingMachine::read(&*engine_of(&store)));
         self.machines.insert(node, Arc::clone(&machine));
         let timings = Timings {
             heartbeat: Duration::from_millis(50),
@@ -159,22 +159,22 @@ impl Cluster {
         let now = Arc::new(move || clock.load(Ordering::Relaxed));
         let config = GroupConfig { me: node, group: GroupId(1), timings, now };
         let group =
-            Group::start(config, store, Arc::new(self.wires.clone()), machine).await.unwrap();
-        self.wires.0.lock().insert(node, group);
+            Group::start(config, store, Arc::new(self.transport.clone()), machine).await.unwrap();
+        self.transport.0.lock().insert(node, group);
     }
 
     fn group(&self, node: NodeId) -> Group {
-        self.wires.0.lock()[&node].clone()
+        self.transport.0.lock()[&node].clone()
     }
 
     async fn stop_node(&self, node: NodeId) {
-        let group = self.wires.0.lock().remove(&node).unwrap();
+        let group = self.transport.0.lock().remove(&node).unwrap();
         group.shutdown().await;
         drop(group);
         self.engines[&node].lose_unsynced(0);
     }
 
-    /// All that node has applied, once it has applied `index`.
+    /// Waits until a node has applied `index` and returns its rows.
     async fn rows(&self, node: NodeId, index: u64) -> Vec<Row> {
         for _ in 0..200 {
             if self.group(node).status().applied >= index {
@@ -187,7 +187,7 @@ impl Cluster {
 
     async fn propose(&self, text: &str) -> Proposed {
         for _ in 0..200 {
-            let groups: Vec<Group> = self.wires.0.lock().values().cloned().collect();
+            let groups: Vec<Group> = self.transport.0.lock().values().cloned().collect();
             for group in groups {
                 if let Ok(done) = group
                     .propose(Bytes::copy_from_slice(text.as_bytes()), Duration::from_secs(1))
@@ -201,10 +201,11 @@ impl Cluster {
         panic!("no leader");
     }
 
-    /// Proposes entries until no running voter holds the one at `index` any more: who lacks it can only be given a snapshot.
+    /// Proposes entries until every running voter has purged `index`, so that a lagging node needs
+    /// a snapshot.
     async fn purge(&self, index: u64) {
         for n in 0..2_000 {
-            let groups: Vec<Group> = self.wires.0.lock().values().cloned().collect();
+            let groups: Vec<Group> = self.transport.0.lock().values().cloned().collect();
             let purged = |group: &Group| {
                 group
                     .0
@@ -224,7 +225,7 @@ impl Cluster {
     }
 
     fn leader(&self) -> NodeId {
-        self.wires.0.lock().iter().find(|(_, g)| g.is_leading()).map(|(n, _)| *n).unwrap()
+        self.transport.0.lock().iter().find(|(_, g)| g.is_leading()).map(|(n, _)| *n).unwrap()
     }
 }
 
@@ -243,7 +244,7 @@ async fn writes_survive_the_leader_and_a_lagging_node_gets_a_snapshot() {
     let last = cluster.propose("last").await;
     let leader = cluster.leader();
     assert!(cluster.group(leader).read_index().await.unwrap() >= last.index);
-    let words = |node: NodeId| -> Vec<Bytes> {
+    let payloads = |node: NodeId| -> Vec<Bytes> {
         cluster.machines[&node].rows.lock().iter().map(|(_, _, b)| b.clone()).collect()
     };
     for node in VOTERS {
@@ -255,28 +256,28 @@ async fn writes_survive_the_leader_and_a_lagging_node_gets_a_snapshot() {
         .chain(["last".into()])
         .map(Into::into)
         .collect();
-    // A retried proposal may stand twice; order and presence are what counts.
+    // A retried proposal may appear twice, so check only order and presence.
     for node in VOTERS {
-        let mut seen = words(node);
+        let mut seen = payloads(node);
         seen.dedup();
         assert_eq!(seen, expected, "{node}");
     }
     let other = VOTERS.into_iter().find(|n| *n != leader).unwrap();
     assert!(matches!(cluster.group(other).read_index().await, Err(ReadError::NotLeader { .. })));
     let large = Bytes::from(vec![0; ENTRY_MAX + 1]);
-    let refused = cluster.group(leader).propose(large, Duration::from_secs(1)).await;
-    assert_eq!(refused, Err(ProposeError::TooLarge(ENTRY_MAX + 1)));
+    let rejected = cluster.group(leader).propose(large, Duration::from_secs(1)).await;
+    assert_eq!(rejected, Err(ProposeError::TooLarge(ENTRY_MAX + 1)));
 }
 
-/// A clock that goes back, at another leader or at the same one, does not take the entries' times with it: also not at a node that
-/// got the earlier entries as a snapshot.
+/// Entry times stay monotonic when a leader's clock goes backward, including on a node restored
+/// from a snapshot.
 #[tokio::test(start_paused = true)]
 async fn entry_times_never_go_back_and_are_the_same_at_every_node() {
     let mut cluster = Cluster::start().await;
     cluster.propose("early").await;
     let lagging = VOTERS.into_iter().find(|n| *n != cluster.leader()).unwrap();
     cluster.stop_node(lagging).await;
-    // Nothing but the snapshot tells the lagging node of this time.
+    // The lagging node can learn this time only from the snapshot.
     for clock in cluster.clocks.values() {
         clock.store(1_000_000, Ordering::Relaxed);
     }
@@ -307,15 +308,15 @@ async fn entry_times_never_go_back_and_are_the_same_at_every_node() {
     assert!(after.len() > 200 && after.iter().all(|t| *t == 1_000_000), "{after:?}");
 }
 
-/// All three lose power at once, again and again: whatever was answered is there, in the order in which it was answered.
+/// After repeated power losses on all voters, every acknowledged write is at its original index.
 #[tokio::test(start_paused = true)]
-async fn a_cluster_that_loses_power_keeps_what_it_answered() {
+async fn acknowledged_writes_survive_power_loss() {
     let mut cluster = Cluster::start().await;
-    let mut answered = Vec::new();
+    let mut acknowledged = Vec::new();
     for round in 0..3 {
         for n in 0..30 {
             let text = format!("{round}.{n}");
-            answered.push((cluster.propose(&text).await.index, text));
+            acknowledged.push((cluster.propose(&text).await.index, text));
         }
         for node in VOTERS {
             cluster.stop_node(node).await;
@@ -327,9 +328,11 @@ async fn a_cluster_that_loses_power_keeps_what_it_answered() {
         for node in VOTERS {
             let rows = cluster.rows(node, last.index).await;
             let found = |index: u64| {
-                rows.iter().find(|(at, _, _)| *at == index).map(|(_, _, bytes)| bytes.clone())
+                rows.iter()
+                    .find(|(position, _, _)| *position == index)
+                    .map(|(_, _, bytes)| bytes.clone())
             };
-            for (index, text) in &answered {
+            for (index, text) in &acknowledged {
                 assert_eq!(
                     found(*index).as_deref(),
                     Some(text.as_bytes()),
@@ -341,13 +344,13 @@ async fn a_cluster_that_loses_power_keeps_what_it_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn leadership_moves_when_asked() {
+async fn transfers_leadership() {
     let cluster = Cluster::start().await;
     cluster.propose("one").await;
     let old = cluster.leader();
     let new = VOTERS.into_iter().find(|n| *n != old).unwrap();
-    let refused = cluster.group(new).transfer_leader(old).await;
-    assert!(matches!(refused, Err(ReadError::NotLeader { .. })), "{refused:?}");
+    let rejected = cluster.group(new).transfer_leader(old).await;
+    assert!(matches!(rejected, Err(ReadError::NotLeader { .. })), "{rejected:?}");
     cluster.group(old).transfer_leader(new).await.unwrap();
     for _ in 0..100 {
         if cluster.group(new).is_leading() {
@@ -363,7 +366,7 @@ async fn leadership_moves_when_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_quorum_nothing_is_promised_and_afterwards_nothing_is_lost() {
+async fn quorum_loss_rejects_writes_and_loses_nothing() {
     let mut cluster = Cluster::start().await;
     let kept = cluster.propose("kept").await;
     let leader = cluster.leader();
@@ -376,13 +379,13 @@ async fn without_a_quorum_nothing_is_promised_and_afterwards_nothing_is_lost() {
     assert!(matches!(lost, Err(ProposeError::Unknown | ProposeError::NoQuorum)), "{lost:?}");
     assert!(group.read_index().await.is_err());
     tokio::time::sleep(Duration::from_secs(2)).await;
-    let refused = group.propose("refused".into(), Duration::from_secs(1)).await;
+    let rejected = group.propose("refused".into(), Duration::from_secs(1)).await;
     assert!(
         matches!(
-            refused,
+            rejected,
             Err(ProposeError::NoQuorum | ProposeError::NotLeader { .. } | ProposeError::Unknown)
         ),
-        "{refused:?}"
+        "{rejected:?}"
     );
     for node in others {
         cluster.start_node(node).await;
@@ -397,35 +400,36 @@ async fn without_a_quorum_nothing_is_promised_and_afterwards_nothing_is_lost() {
     assert_eq!(seen[1], seen[2]);
 }
 
-/// Many proposals at once, each with its number as its text.
-async fn crowd(group: &Group, deadline: Duration) -> Vec<Result<Proposed, ProposeError>> {
+/// Makes many concurrent proposals, each with its number as the payload.
+async fn propose_many(group: &Group, deadline: Duration) -> Vec<Result<Proposed, ProposeError>> {
     futures::future::join_all((0..200).map(|n| group.propose(format!("{n}").into(), deadline)))
         .await
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_caller_of_a_round_gets_its_own_outcome() {
+async fn each_batched_caller_gets_its_own_outcome() {
     let cluster = Cluster::start().await;
     cluster.propose("first").await;
     let leader = cluster.leader();
     let group = cluster.group(leader);
-    let done: Vec<_> = crowd(&group, Duration::from_secs(9)).await.into_iter().flatten().collect();
+    let done: Vec<_> =
+        propose_many(&group, Duration::from_secs(9)).await.into_iter().flatten().collect();
     let rows = cluster.rows(leader, done.iter().map(|done| done.index).max().unwrap()).await;
     assert_eq!((done.len(), rows.len()), (200, 201));
     for (n, Proposed { index, response }) in done.into_iter().enumerate() {
         assert_eq!(response, format!("{n}"));
-        assert!(rows.iter().any(|(at, _, bytes)| (*at, bytes) == (index, &response)));
+        assert!(rows.iter().any(|(position, _, bytes)| (*position, bytes) == (index, &response)));
     }
     let others = VOTERS.into_iter().filter(|node| *node != leader);
     for node in others.clone() {
-        for refused in crowd(&cluster.group(node), Duration::from_secs(9)).await {
-            assert!(matches!(refused, Err(ProposeError::NotLeader { .. })), "{refused:?}");
+        for rejected in propose_many(&cluster.group(node), Duration::from_secs(9)).await {
+            assert!(matches!(rejected, Err(ProposeError::NotLeader { .. })), "{rejected:?}");
         }
     }
     for node in others {
         cluster.stop_node(node).await;
     }
-    for lost in crowd(&group, Duration::from_millis(100)).await {
+    for lost in propose_many(&group, Duration::from_millis(100)).await {
         assert!(matches!(lost, Err(ProposeError::Unknown | ProposeError::NoQuorum)), "{lost:?}");
     }
 }
@@ -434,10 +438,13 @@ struct Build {
     sled: bool,
 }
 
-impl StoreBuilder<Types, GroupLog, Driver, Option<tempfile::TempDir>> for Build {
+impl StoreBuilder<Types, GroupLog, StateMachineDriver, Option<tempfile::TempDir>> for Build {
     async fn build(
         &self,
-    ) -> Result<(Option<tempfile::TempDir>, GroupLog, Driver), openraft::StorageError<Types>> {
+    ) -> Result<
+        (Option<tempfile::TempDir>, GroupLog, StateMachineDriver),
+        openraft::StorageError<Types>,
+    > {
         let folder = self.sled.then(|| tempfile::tempdir().unwrap());
         let engine: Arc<dyn Engine> = match &folder {
             Some(folder) => {
@@ -447,10 +454,10 @@ impl StoreBuilder<Types, GroupLog, Driver, Option<tempfile::TempDir>> for Build 
         };
         let committer = Committer::threaded(Arc::clone(&engine)).unwrap();
         let store = NodeStore::open(engine, committer).unwrap();
-        let driver = Driver::open(
+        let driver = StateMachineDriver::open(
             GroupId(1),
             store.clone(),
-            Arc::new(Remember::default()),
+            Arc::new(RecordingMachine::default()),
             Arc::new(|| false),
         )
         .unwrap();
@@ -470,16 +477,17 @@ fn openrafts_suite_passes_on_sled() {
     runtime.block_on(Runtime::scope(1, Suite::test_all(Build { sled: true }))).unwrap();
 }
 
-/// Two of three are lost; the third brings what its log holds, begins anew behind it by itself, and takes others in by a snapshot.
+/// Two of three voters are lost. The survivor commits its log, restarts alone after it, and adds
+/// new voters by snapshot.
 #[tokio::test(start_paused = true)]
-async fn a_survivor_begins_anew_behind_all_that_its_log_held() {
+async fn survivor_restarts_after_its_last_entry() {
     let mut cluster = Cluster::start().await;
     let mut written = 0;
     for n in 0..20 {
         written = cluster.propose(&format!("a{n}")).await.index;
     }
     let survivor = VOTERS.into_iter().find(|n| *n != cluster.leader()).unwrap();
-    // The other two are enough for an answer: without this the survivor could lag by any number of entries.
+    // The other two form a quorum, so the survivor could otherwise lag arbitrarily.
     cluster.rows(survivor, written).await;
     let last = cluster.propose("acknowledged").await;
     for node in VOTERS {
@@ -487,16 +495,16 @@ async fn a_survivor_begins_anew_behind_all_that_its_log_held() {
     }
     let engine: Arc<dyn Engine> = cluster.engines[&survivor].clone();
     let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap();
-    let machine = || Arc::new(Remember::read(&*engine_of(&store)));
+    let machine = || Arc::new(RecordingMachine::read(&*engine_of(&store)));
     let end = crate::log_end(GroupId(1), &store).unwrap();
-    let behind = crate::tail(GroupId(1), &store, machine()).unwrap();
-    assert_eq!(end.last - end.applied, behind.len() as u64);
+    let tail = crate::unapplied_entries(GroupId(1), &store, machine()).unwrap();
+    assert_eq!(end.last - end.applied, tail.len() as u64);
     let base = crate::commit_tail(GroupId(1), &store, machine()).await.unwrap();
     assert_eq!((base, crate::log_end(GroupId(1), &store).unwrap().applied), (end.last, end.last));
-    // Chance decides if it was among the two that acknowledged the last. It had applied all before.
+    // The survivor may or may not have the last entry, but it has all earlier ones.
     assert!(base + 1 >= last.index);
 
-    crate::begin_at(GroupId(1), &store, survivor, base, 7).await.unwrap();
+    crate::reinitialize_at(GroupId(1), &store, survivor, base, 7).await.unwrap();
     let began = crate::log_end(GroupId(1), &store).unwrap();
     assert!(began.term > end.term && (began.last, began.applied) == (base, base));
     let others: BTreeSet<NodeId> = VOTERS.into_iter().filter(|n| *n != survivor).collect();

@@ -1,4 +1,4 @@
-//! Messages as another voter, or somebody who is none, may send them.
+//! Tests with valid and malicious Raft messages.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -8,27 +8,27 @@ use tidegate_store::{Batch, Committer, Engine, MemoryEngine};
 
 use super::*;
 use crate::{
-    Applied, Committed, EntryPosition, Frozen, Group, GroupConfig, Machine, RaftMessage, Timings,
-    Transport, TransportError,
-    wire::{EntryW, LogIdW, VoteW},
+    ApplyResult, CommittedEntry, EntryPosition, FrozenState, Group, GroupConfig, RaftMessage,
+    StateMachine, Timings, Transport, TransportError,
+    wire::{EntryProto, LogIdProto, VoteProto},
 };
 
 struct Idle;
 
-impl Frozen for Idle {
+impl FrozenState for Idle {
     fn chunks(&self) -> Vec<Bytes> {
         Vec::new()
     }
 }
 
-impl Machine for Idle {
-    fn apply(&self, _entries: &[Committed]) -> io::Result<Applied> {
-        Ok(Applied::default())
+impl StateMachine for Idle {
+    fn apply(&self, _entries: &[CommittedEntry]) -> io::Result<ApplyResult> {
+        Ok(ApplyResult::default())
     }
 
-    fn stored(&self, _at: EntryPosition, _leading: bool) {}
+    fn on_persisted(&self, _at: EntryPosition, _leading: bool) {}
 
-    fn freeze(&self) -> io::Result<Arc<dyn Frozen>> {
+    fn freeze(&self) -> io::Result<Arc<dyn FrozenState>> {
         Ok(Arc::new(Self))
     }
 
@@ -62,24 +62,24 @@ async fn follower() -> Group {
 }
 
 fn append(prev: Option<u64>, indexes: &[u64]) -> Bytes {
-    let id = |index| LogIdW { term: 1, node: 2, index };
-    let entry = |index: &u64| EntryW {
+    let id = |index| LogIdProto { term: 1, node: 2, index };
+    let entry = |index: &u64| EntryProto {
         log_id: Some(id(*index)),
         payload: Some("x".into()),
-        ..EntryW::default()
+        ..EntryProto::default()
     };
-    let vote = VoteW { term: 1, node: 2, committed: true };
-    let w = AppendW {
+    let vote = VoteProto { term: 1, node: 2, committed: true };
+    let w = AppendProto {
         vote: Some(vote),
         prev: prev.map(id),
         entries: indexes.iter().map(entry).collect(),
-        ..AppendW::default()
+        ..AppendProto::default()
     };
     w.encode_to_vec().into()
 }
 
 #[tokio::test]
-async fn entries_with_a_gap_are_refused_and_others_are_taken() {
+async fn rejects_entries_with_gap() {
     let group = follower().await;
     for (prev, indexes) in [
         (None, &[1][..]),
@@ -88,31 +88,31 @@ async fn entries_with_a_gap_are_refused_and_others_are_taken() {
         (Some(4), &[5, 5]),
         (Some(u64::MAX), &[0]),
     ] {
-        let refused = group.handle(wire::APPEND, append(prev, indexes)).await.unwrap_err();
-        assert!(refused.contains("does not follow"), "{prev:?} {indexes:?}: {refused}");
+        let error = group.handle(wire::APPEND, append(prev, indexes)).await.unwrap_err();
+        assert!(error.contains("does not follow"), "{prev:?} {indexes:?}: {error}");
     }
-    let taken = group.handle(wire::APPEND, append(None, &[0, 1, 2])).await.unwrap();
-    assert_eq!(AppendReplyW::decode(taken).unwrap(), AppendReplyW::default());
+    let accepted = group.handle(wire::APPEND, append(None, &[0, 1, 2])).await.unwrap();
+    assert_eq!(AppendReplyProto::decode(accepted).unwrap(), AppendReplyProto::default());
     let conflict = group.handle(wire::APPEND, append(Some(9), &[10])).await.unwrap();
-    assert_eq!(AppendReplyW::decode(conflict).unwrap().kind, 2);
+    assert_eq!(AppendReplyProto::decode(conflict).unwrap().kind, 2);
     let unknown = group.handle(99, Bytes::new()).await.unwrap_err();
     assert!(unknown.contains("kind 99"), "{unknown}");
     group.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_later_leader_can_t_pass_other_entries_for_the_committed_ones() {
+async fn rejects_overwrite_of_committed_entries() {
     let group = follower().await;
-    let mut w = AppendW::decode(append(None, &[0, 1, 2])).unwrap();
+    let mut w = AppendProto::decode(append(None, &[0, 1, 2])).unwrap();
     w.commit = w.entries[2].log_id;
     group.handle(wire::APPEND, w.encode_to_vec().into()).await.unwrap();
     while group.status().applied < 2 {
         tokio::task::yield_now().await;
     }
-    w.vote = Some(VoteW { term: 2, node: 3, committed: true });
-    w.entries[2].log_id = Some(LogIdW { term: 2, node: 3, index: 2 });
-    let refused = group.handle(wire::APPEND, w.encode_to_vec().into()).await.unwrap_err();
-    assert!(refused.contains("another entry at 2"), "{refused}");
+    w.vote = Some(VoteProto { term: 2, node: 3, committed: true });
+    w.entries[2].log_id = Some(LogIdProto { term: 2, node: 3, index: 2 });
+    let error = group.handle(wire::APPEND, w.encode_to_vec().into()).await.unwrap_err();
+    assert!(error.contains("another entry at 2"), "{error}");
     group.shutdown().await;
 }
 
@@ -120,17 +120,18 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_bytes_stop_a_group(messages in prop::collection::vec((1..7u32, prop::collection::vec(any::<u8>(), 0..48)), 1..20)) {
+    fn survives_arbitrary_messages(messages in prop::collection::vec((1..7u32, prop::collection::vec(any::<u8>(), 0..48)), 1..20)) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let group = follower().await;
             for (kind, body) in messages {
-                // Only that it answers: most of this is refused, and an empty message may be a valid one.
-                let _answer = group.handle(kind, body.into()).await;
+                // Only check that it returns. Most inputs are rejected, but an empty message may be
+                // valid.
+                let _response = group.handle(kind, body.into()).await;
             }
-            // It still serves, at a term above any that the messages may have brought.
-            let vote = VoteW { term: u64::MAX - 1, node: 2, committed: false };
-            let request = VoteRequestW { vote: Some(vote), ..VoteRequestW::default() };
+            // It still responds at a term above any that the messages may have set.
+            let vote = VoteProto { term: u64::MAX - 1, node: 2, committed: false };
+            let request = VoteRequestProto { vote: Some(vote), ..VoteRequestProto::default() };
             assert!(group.handle(wire::VOTE, request.encode_to_vec().into()).await.is_ok());
             group.shutdown().await;
         });

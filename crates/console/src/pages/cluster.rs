@@ -1,27 +1,27 @@
-//! The operator's page: the findings of `tidegate doctor`, with nodes, groups and alarms.
+//! The operator's cluster page: `tidegate doctor` findings, nodes, Raft groups and alarms.
 
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidegate_doctor::{Finding, Level, Own, Sample, diagnose};
+use tidegate_doctor::{Finding, Level, NodeInfo, Sample, diagnose};
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, DescribeNodeResponse};
 
 use super::map::STATUS;
 use crate::{
+    audit_log,
     command::Command,
-    frame::{Page, Sheet},
+    frame::{DetailPage, Page},
     html::Html,
-    node::{At, Member, Refusal},
+    node::{ConsoleError, Member, TargetNode},
     section::{Row, Section},
-    trail,
-    visit::Visit,
-    words::{self, count, read_timestamp},
+    visit::PageContext,
+    words::{self, count, from_proto_timestamp},
 };
 
-/// The pause between two looks at a node that is behind: it tells a slow node from a stuck one.
-const SECOND_LOOK: Duration = Duration::from_secs(1);
+/// Delay before a lagging node is sampled again, to distinguish slow from stuck.
+const RESAMPLE_DELAY: Duration = Duration::from_secs(1);
 
-/// The first step after each alarm of the audit trail.
+/// The recommended first response to each audit alarm.
 const ADVICE: [(&str, &str); 10] = [
     ("TokenReused", "Somebody has copied a file of tokens. Examine the device of its owner."),
     ("RootRecovery", "If the owner has not asked for it, cancel it and replace the recovery key."),
@@ -39,69 +39,70 @@ pub(super) fn method(name: &str) -> String {
     format!("/tidegate.cluster.v1.ClusterService/{name}")
 }
 
-async fn sample(visit: &Visit<'_>, member: &Member) -> Result<Sample, Refusal> {
-    if member.silent.is_some() && !visit.viewer.is_development {
-        return Err(Refusal::new("ServiceUnavailable", visit.pulse.age_of(member)));
+async fn sample(ctx: &PageContext<'_>, member: &Member) -> Result<Sample, ConsoleError> {
+    if member.silent.is_some() && !ctx.viewer.is_development {
+        return Err(ConsoleError::new("ServiceUnavailable", ctx.pulse.age_of(member)));
     }
-    let at = At::Node(member.node);
-    let status = visit.grpc_at(at, STATUS, &()).await?;
-    let sent = visit.node.machine_time().0;
-    let node: DescribeNodeResponse = visit.grpc_at(at, &method("DescribeNode"), &()).await?;
-    let half_trip = visit.node.machine_time().0.saturating_sub(sent) / 2;
-    let millis = |time| read_timestamp(time).0.cast_signed();
-    let own = Own {
+    let target = TargetNode::Node(member.node);
+    let status = ctx.grpc_at(target, STATUS, &()).await?;
+    let sent = ctx.node.system_time().0;
+    let node: DescribeNodeResponse = ctx.grpc_at(target, &method("DescribeNode"), &()).await?;
+    let half_trip = ctx.node.system_time().0.saturating_sub(sent) / 2;
+    let millis = |time| from_proto_timestamp(time).0.cast_signed();
+    let info = NodeInfo {
         offset_ms: node.now.map(|now| millis(now).saturating_sub((sent + half_trip).cast_signed())),
         offset_error: Duration::from_millis(half_trip),
-        certificate_ms: node.certificate_expires.map(millis),
-        authority_ms: node.authority_expires.map(millis),
+        certificate_expires_ms: node.certificate_expires.map(millis),
+        ca_expires_ms: node.authority_expires.map(millis),
         links: Vec::new(),
         node,
     };
-    Ok(Sample { name: format!("n{}", member.node), own, status })
+    Ok(Sample { name: format!("n{}", member.node), info, status })
 }
 
-/// True for the nodes that the console shows the person's session to.
-fn is_asked(visit: &Visit<'_>, member: &Member) -> bool {
-    member.is_voter || member.node == visit.pulse.node || visit.viewer.is_development
+/// Returns whether the console may send the user's session credentials to this node.
+fn can_query(ctx: &PageContext<'_>, member: &Member) -> bool {
+    member.is_voter || member.node == ctx.pulse.node || ctx.viewer.is_development
 }
 
-async fn examine(
-    visit: &Visit<'_>,
+async fn run_checks(
+    ctx: &PageContext<'_>,
     cluster: &DescribeClusterResponse,
 ) -> (Vec<Sample>, Vec<Finding>) {
-    let asked: Vec<&Member> = visit.pulse.members.iter().filter(|m| is_asked(visit, m)).collect();
-    let (mut samples, mut silent, mut later) = (Vec::new(), Vec::new(), Vec::new());
-    for (member, answer) in asked.iter().zip(join_all(asked.iter().map(|m| sample(visit, m))).await)
+    let queried: Vec<&Member> = ctx.pulse.members.iter().filter(|m| can_query(ctx, m)).collect();
+    let (mut samples, mut unreachable, mut later) = (Vec::new(), Vec::new(), Vec::new());
+    for (member, response) in
+        queried.iter().zip(join_all(queried.iter().map(|m| sample(ctx, m))).await)
     {
-        match answer {
+        match response {
             Ok(sample) => samples.push(sample),
-            Err(refusal) => silent.push((format!("n{}", member.node), refusal.message)),
+            Err(error) => unreachable.push((format!("n{}", member.node), error.message)),
         }
     }
-    if asked.iter().any(|member| member.silent.is_none() && member.behind >= Some(SECOND_LOOK)) {
-        visit.node.sleep(SECOND_LOOK).await;
-        let again = join_all(asked.iter().map(|m| sample(visit, m))).await;
-        later.extend(again.into_iter().flatten().map(|sample| (sample.name, sample.status)));
+    if queried.iter().any(|member| member.silent.is_none() && member.lag >= Some(RESAMPLE_DELAY)) {
+        ctx.node.sleep(RESAMPLE_DELAY).await;
+        let resampled = join_all(queried.iter().map(|m| sample(ctx, m))).await;
+        later.extend(resampled.into_iter().flatten().map(|sample| (sample.name, sample.status)));
     }
-    // A node that was not asked must not count as one that does not answer.
-    let was_asked = |id: &u64| asked.iter().any(|member| member.node == *id);
-    let unseen: Vec<String> = cluster
+    // Do not report a node as unreachable if it was never queried.
+    let was_queried = |id: &u64| queried.iter().any(|member| member.node == *id);
+    let partial_groups: Vec<String> = cluster
         .groups
         .iter()
-        .filter(|g| !g.voters.iter().all(was_asked))
+        .filter(|g| !g.voters.iter().all(was_queried))
         .map(|g| format!("g{}", g.id))
         .collect();
     let mut findings = diagnose(
         Some(cluster),
         &samples,
         &later,
-        &silent,
-        visit.node.machine_time().0.cast_signed(),
+        &unreachable,
+        ctx.node.system_time().0.cast_signed(),
     );
     findings.retain(|f| match f.check {
-        "quorum" | "leader" => !unseen.contains(&f.about),
+        "quorum" | "leader" => !partial_groups.contains(&f.subject),
         "directory" => {
-            !cluster.nodes.iter().any(|n| !was_asked(&n.id) && format!("n{}", n.id) == f.about)
+            !cluster.nodes.iter().any(|n| !was_queried(&n.id) && format!("n{}", n.id) == f.subject)
         }
         _ => true,
     });
@@ -109,21 +110,21 @@ async fn examine(
     (samples, findings)
 }
 
-pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
-    if !visit.viewer.is_operator {
-        return Err(Refusal::new("AccessDenied", "This page is for the operator’s account."));
+pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    if !ctx.viewer.is_operator {
+        return Err(ConsoleError::new("AccessDenied", "This page is for the operator’s account."));
     }
-    let cluster: DescribeClusterResponse = visit.grpc(&method("DescribeCluster"), &()).await?;
-    visit.require("tidegate:GetReplicationStatus", "*")?;
-    visit.require("tidegate:DescribeNode", "*")?;
-    let (samples, findings) = examine(visit, &cluster).await;
-    let mut troubles = Section::new("Findings");
-    let unwell: Vec<&Finding> = findings.iter().filter(|f| f.level != Level::Ok).collect();
-    troubles.rows = unwell
-        .chunk_by(|a, b| (a.check, &a.means) == (b.check, &b.means))
-        .filter_map(trouble)
+    let cluster: DescribeClusterResponse = ctx.grpc(&method("DescribeCluster"), &()).await?;
+    ctx.require("tidegate:GetReplicationStatus", "*")?;
+    ctx.require("tidegate:DescribeNode", "*")?;
+    let (samples, findings) = run_checks(ctx, &cluster).await;
+    let mut problems = Section::new("Findings");
+    let failing: Vec<&Finding> = findings.iter().filter(|f| f.level != Level::Ok).collect();
+    problems.rows = failing
+        .chunk_by(|a, b| (a.check, &a.message) == (b.check, &b.message))
+        .filter_map(finding_row)
         .collect();
-    troubles.body = Html::of(&Command::new("tidegate doctor --all"));
+    problems.body = Html::render(&Command::new("tidegate doctor --all"));
     let heading = match findings.first().map(|finding| finding.level) {
         Some(Level::Ok) if samples.len() < cluster.nodes.len() => {
             "The nodes that were asked are well"
@@ -134,77 +135,77 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
     };
     let lead = format!(
         "{} of {} passed, on {} of {}.",
-        findings.len() - unwell.len(),
+        findings.len() - failing.len(),
         count(findings.len(), "check"),
         samples.len(),
         count(cluster.nodes.len(), "node")
     );
     let sections = vec![
-        troubles.draw_or("Nothing to do."),
-        alarms(visit).await,
-        nodes(visit, &samples),
+        problems.into_html_or("Nothing to do."),
+        alarms(ctx).await,
+        nodes(ctx, &samples),
         groups(&cluster, &samples),
         certificates(&findings),
-        backups(visit, &samples),
+        backups(ctx, &samples),
     ];
-    Ok(Sheet { heading: heading.to_owned(), lead, sections, ..Sheet::default() }.into())
+    Ok(DetailPage { heading: heading.to_owned(), lead, sections, ..DetailPage::default() }.into())
 }
 
-/// One row for findings that say the same of several nodes or groups.
-fn trouble(alike: &[&Finding]) -> Option<Row> {
-    let Finding { level, check, means, advice, .. } = alike.first()?;
-    let about = alike.iter().map(|finding| finding.about.as_str()).collect::<Vec<_>>().join(", ");
-    let text = format!("{about}: {means}. What to do: {advice}.").replace('`', "");
+/// Merges identical findings about several nodes or Raft groups into one row.
+fn finding_row(similar: &[&Finding]) -> Option<Row> {
+    let Finding { level, check, message: means, advice, .. } = similar.first()?;
+    let subjects =
+        similar.iter().map(|finding| finding.subject.as_str()).collect::<Vec<_>>().join(", ");
+    let text = format!("{subjects}: {means}. What to do: {advice}.").replace('`', "");
     Some(Row::new(*check, text).warning_if(*level == Level::Bad, "Bad."))
 }
 
-async fn alarms(visit: &Visit<'_>) -> Html {
+async fn alarms(ctx: &PageContext<'_>) -> Html {
     let mut section = Section::new("Latest alarms");
-    let found =
-        section.noting(trail::search(visit, trail::having(&[("EventName", "Alarm")], 50)).await);
-    let mut shown = std::collections::BTreeSet::new();
+    let found = section.or_note(
+        audit_log::search(ctx, audit_log::lookup_request(&[("EventName", "Alarm")], 50)).await,
+    );
+    let mut seen_rules = std::collections::BTreeSet::new();
     for event in &found.events {
         let (rule, message) =
             (event.get("/additionalEventData/rule"), event.get("/additionalEventData/message"));
-        if shown.insert(rule) {
+        if seen_rules.insert(rule) {
             let advice =
                 ADVICE.iter().find(|(name, _)| *name == rule).map_or("", |(_, advice)| advice);
             section.rows.push(
                 Row::new(
                     rule,
-                    format!("{}, {}. {advice}", message.trim_end_matches('.'), event.ago(visit)),
+                    format!("{}, {}. {advice}", message.trim_end_matches('.'), event.ago(ctx)),
                 )
                 .linked(event.page()),
             );
         }
     }
-    section.draw_or("None in this account’s trail.")
+    section.into_html_or("None in this account’s trail.")
 }
 
-fn nodes(visit: &Visit<'_>, samples: &[Sample]) -> Html {
+fn nodes(ctx: &PageContext<'_>, samples: &[Sample]) -> Html {
     let mut section = Section::new("Nodes");
-    for member in &visit.pulse.members {
+    for member in &ctx.pulse.members {
         let name = format!("n{}", member.node);
-        let facts = match samples
-            .iter()
-            .find(|sample| sample.name == name)
-            .map(|sample| &sample.own.node)
-        {
-            Some(node) => format!(
-                "Version {}, up for {}",
-                node.version,
-                words::span(words::read_duration(node.uptime).unwrap_or_default())
-            ),
-            None if is_asked(visit, member) => "No answer".to_owned(),
-            None => "Only tidegate doctor asks it".to_owned(),
-        };
+        let summary =
+            match samples.iter().find(|sample| sample.name == name).map(|sample| &sample.info.node)
+            {
+                Some(node) => format!(
+                    "Version {}, up for {}",
+                    node.version,
+                    words::duration(words::from_proto_duration(node.uptime).unwrap_or_default())
+                ),
+                None if can_query(ctx, member) => "No answer".to_owned(),
+                None => "Only tidegate doctor asks it".to_owned(),
+            };
         let row = Row::new(
             format!("{name} {}", member.region),
-            format!("{facts}; {}.", visit.pulse.age_of(member)),
+            format!("{summary}; {}.", ctx.pulse.age_of(member)),
         );
         section.rows.push(row.warning_if(member.silent.is_some(), "Cut off."));
     }
-    section.draw()
+    section.into_html()
 }
 
 fn groups(cluster: &DescribeClusterResponse, samples: &[Sample]) -> Html {
@@ -221,7 +222,7 @@ fn groups(cluster: &DescribeClusterResponse, samples: &[Sample]) -> Html {
                 .warning_if(group.changing, "Voters change."),
         );
     }
-    section.draw()
+    section.into_html()
 }
 
 fn certificates(findings: &[Finding]) -> Html {
@@ -230,21 +231,21 @@ fn certificates(findings: &[Finding]) -> Html {
         findings.iter().filter(|finding| matches!(finding.check, "certificate" | "authority"));
     section.rows = found
         .map(|f| {
-            Row::new(format!("{}: {}", f.about, f.check), &f.means)
+            Row::new(format!("{}: {}", f.subject, f.check), &f.message)
                 .warning_if(f.level != Level::Ok, "Renew:")
         })
         .collect();
-    section.draw_or("No node has told of one.")
+    section.into_html_or("No node has told of one.")
 }
 
-fn backups(visit: &Visit<'_>, samples: &[Sample]) -> Html {
+fn backups(ctx: &PageContext<'_>, samples: &[Sample]) -> Html {
     let mut section = Section::new("Backups");
     for sample in samples {
-        if let Some(time) = sample.own.node.last_backup.map(read_timestamp) {
-            let ago = words::ago(time, visit.node.machine_time());
+        if let Some(time) = sample.info.node.last_backup.map(from_proto_timestamp) {
+            let ago = words::ago(time, ctx.node.system_time());
             section.rows.push(Row::new(&sample.name, format!("Gave a backup {ago}.")));
         }
     }
-    section.body = Html::of(&Command::new("tidegate backup create --to backups"));
-    section.draw_or("None of the nodes that answered has ever given one.")
+    section.body = Html::render(&Command::new("tidegate backup create --to backups"));
+    section.into_html_or("None of the nodes that answered has ever given one.")
 }

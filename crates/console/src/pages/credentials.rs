@@ -1,145 +1,153 @@
-//! The access keys and the password of a user.
+//! The access key and password sections of a user's page.
 
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
 use crate::{
+    audit_log::{self, Event},
     form::{Field, Form, Input},
-    frame::{Page, Sheet},
+    frame::{DetailPage, Page},
     html::Html,
     section::{Row, Section},
-    trail::{self, Event},
-    visit::Visit,
+    visit::PageContext,
     words,
     xml::Xml,
 };
 
-/// Lists the keys of a user. An empty name means the root user.
-pub(crate) async fn keys(visit: &Visit<'_>, user: &str, arn: &str) -> Html {
+/// Lists a user's access keys. An empty `user` means the root user.
+pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     let mut section = Section::new("Access keys");
-    let listed = section.noting(visit.read("ListAccessKeys", arn, &[("UserName", user)]).await);
+    let listed =
+        section.or_note(ctx.iam_if_permitted("ListAccessKeys", arn, &[("UserName", user)]).await);
     let keys = listed.list("AccessKeyMetadata");
     let form = |operation, label| Form::iam(operation, label).on(arn).with("UserName", user);
-    let mut makings = Vec::new();
+    let mut creations = Vec::new();
     if !keys.is_empty() {
-        let search = trail::having(&[("EventName", "CreateAccessKey"), ("ResourceName", arn)], 50);
-        makings = trail::search(visit, search).await.unwrap_or_default().events;
+        let search = audit_log::lookup_request(
+            &[("EventName", "CreateAccessKey"), ("ResourceName", arn)],
+            50,
+        );
+        creations = audit_log::search(ctx, search).await.unwrap_or_default().events;
     }
     for key in keys {
         let id = key.get("AccessKeyId");
-        let switch = if key.get("Status") == "Active" {
-            form("UpdateAccessKey", "Turn off").with("Status", "Inactive").asking(
+        let toggle = if key.get("Status") == "Active" {
+            form("UpdateAccessKey", "Turn off").with("Status", "Inactive").dialog(
                 "Turn this key off?",
                 "Programs that use it stop working. You can turn it on again.",
             )
         } else {
             form("UpdateAccessKey", "Turn on")
                 .with("Status", "Active")
-                .asking("Turn this key on?", "Everybody who has its secret can use it again.")
+                .dialog("Turn this key on?", "Everybody who has its secret can use it again.")
         };
         let delete = form("DeleteAccessKey", "Delete")
-            .asking("Delete this key?", "Programs that use it stop working. This can’t be undone.");
-        let [switch, delete] =
-            [switch, delete].map(|form| form.with("AccessKeyId", id).draw(visit));
-        let made =
+            .dialog("Delete this key?", "Programs that use it stop working. This can’t be undone.");
+        let [toggle, delete] =
+            [toggle, delete].map(|form| form.with("AccessKeyId", id).into_html(ctx));
+        let is_creation =
             |e: &&Event| !e.is_distrusted && e.get("/responseElements/accessKey/accessKeyId") == id;
-        if !makings.iter().any(|event| made(&event)) {
-            makings.extend(makings_around(visit, key).await);
+        if !creations.iter().any(|event| is_creation(&event)) {
+            creations.extend(creation_events_near(ctx, key).await);
         }
-        let making = makings.iter().find(made);
-        section.rows.push(key_row(visit, arn, key, making).await.action(switch).action(delete));
+        let creation = creations.iter().find(is_creation);
+        section.rows.push(key_row(ctx, arn, key, creation).await.action(toggle).action(delete));
     }
-    let make = form("CreateAccessKey", "Make a key").asking(
+    let create = form("CreateAccessKey", "Make a key").dialog(
         "Make an access key?",
         "It works until somebody turns it off. Its secret is shown once.",
     );
-    section.actions.push(make.draw(visit));
-    section.draw_or("No access key.")
+    section.actions.push(create.into_html(ctx));
+    section.into_html_or("No access key.")
 }
 
-/// Searches by the time of a key's making. A rename or many refused tries hide it from a search by name.
-async fn makings_around(visit: &Visit<'_>, key: &Xml) -> Vec<Event> {
+/// Searches for a key's creation event by time. A search by name misses it after a rename or many
+/// denied attempts.
+async fn creation_events_near(ctx: &PageContext<'_>, key: &Xml) -> Vec<Event> {
     let created = key.time("CreateDate").map_or(0, |time| (time.0 / 1_000).cast_signed());
-    let at = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
+    let timestamp = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
     let search = LookupEventsRequest {
-        start_time: at(created - 60),
-        end_time: at(created + 2),
-        ..trail::having(&[("EventName", "CreateAccessKey")], 50)
+        start_time: timestamp(created - 60),
+        end_time: timestamp(created + 2),
+        ..audit_log::lookup_request(&[("EventName", "CreateAccessKey")], 50)
     };
-    trail::search(visit, search).await.unwrap_or_default().events
+    audit_log::search(ctx, search).await.unwrap_or_default().events
 }
 
-async fn key_row(visit: &Visit<'_>, arn: &str, key: &Xml, making: Option<&Event>) -> Row {
+async fn key_row(ctx: &PageContext<'_>, arn: &str, key: &Xml, creation: Option<&Event>) -> Row {
     let (id, created) = (key.get("AccessKeyId"), key.time("CreateDate"));
-    let mut facts = Vec::new();
+    let mut details = Vec::new();
     if created.is_some() {
-        let maker = match making {
+        let creator = match creation {
             Some(event) => format!(" by {}", event.who()),
-            None if visit.may("cloudtrail:LookupEvents", "*") => {
+            None if ctx.may("cloudtrail:LookupEvents", "*") => {
                 "; the trail does not show by whom".to_owned()
             }
             None => String::new(),
         };
-        facts.push(format!("Made {}{maker}.", visit.ago(created)));
+        details.push(format!("Made {}{creator}.", ctx.ago(created)));
     }
-    if let Ok(answer) = visit.read("GetAccessKeyLastUsed", arn, &[("AccessKeyId", id)]).await {
-        let used = answer.child("AccessKeyLastUsed");
-        facts.push(match used.time("LastUsedDate") {
+    if let Ok(response) =
+        ctx.iam_if_permitted("GetAccessKeyLastUsed", arn, &[("AccessKeyId", id)]).await
+    {
+        let used = response.child("AccessKeyLastUsed");
+        details.push(match used.time("LastUsedDate") {
             None => "No use is known.".to_owned(),
-            time => format!("Used {} for {}.", visit.ago(time), used.get("ServiceName")),
+            time => format!("Used {} for {}.", ctx.ago(time), used.get("ServiceName")),
         });
     }
-    Row::new(id, facts.join(" "))
-        .linked(making.map(Event::page).unwrap_or_default())
-        .warning_if(created.is_some_and(|time| words::is_old(time, visit.viewer.now)), "Old.")
+    Row::new(id, details.join(" "))
+        .linked(creation.map(Event::page).unwrap_or_default())
+        .warning_if(created.is_some_and(|time| words::is_old(time, ctx.viewer.now)), "Old.")
         .warning_if(key.get("Status") != "Active", "Turned off.")
 }
 
-/// Shows the secret of a key that was just made.
-pub(crate) fn new_key(visit: &Visit<'_>, result: &Xml, token: &str) -> Page {
+/// Shows the secret of a newly created access key.
+pub(crate) fn new_key_page(ctx: &PageContext<'_>, result: &Xml, token: &str) -> Page {
     let key = result.child("AccessKey");
     let mut section = Section::new("The new key");
     section.rows = vec![
         Row::new("Access key ID", key.get("AccessKeyId")),
         Row::new("Secret access key", key.get("SecretAccessKey")),
     ];
-    Sheet {
+    DetailPage {
         heading: "Copy the secret now".to_owned(),
         lead: "It is shown only once. If it gets lost, delete the key and make another.".to_owned(),
-        links: vec![(visit.request.with("saved", token), "I have copied it".to_owned())],
-        sections: vec![section.draw()],
-        ..Sheet::default()
+        links: vec![(ctx.request.with("saved", token), "I have copied it".to_owned())],
+        sections: vec![section.into_html()],
+        ..DetailPage::default()
     }
     .into()
 }
 
-pub(crate) async fn password(visit: &Visit<'_>, user: &str, arn: &str) -> Html {
+pub(crate) async fn password(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     let mut section = Section::new("Password");
     let form = |operation, label| Form::iam(operation, label).on(arn).with("UserName", user);
-    let setting = |operation, label| {
+    let password_form = |operation, label| {
         form(operation, label)
-            .asking(format!("Set the password of {user}"), "It opens the console and aws login.")
+            .dialog(format!("Set the password of {user}"), "It opens the console and aws login.")
             .field(Field::new("Password", "Password", Input::Password))
-            .field(Field::ticked("PasswordResetRequired", "Must be changed at the next sign-in"))
-            .draw(visit)
+            .field(Field::checked("PasswordResetRequired", "Must be changed at the next sign-in"))
+            .into_html(ctx)
     };
-    match visit.read("GetLoginProfile", arn, &[("UserName", user)]).await {
-        Ok(answer) => {
-            let profile = answer.child("LoginProfile");
+    match ctx.iam_if_permitted("GetLoginProfile", arn, &[("UserName", user)]).await {
+        Ok(response) => {
+            let profile = response.child("LoginProfile");
             let remove = form("DeleteLoginProfile", "Remove")
-                .asking(format!("Remove the password of {user}?"), "Access keys go on working.");
+                .dialog(format!("Remove the password of {user}?"), "Access keys go on working.");
             let row = Row::new(
                 "Has a password",
-                format!("First set {}.", visit.ago(profile.time("CreateDate"))),
+                format!("First set {}.", ctx.ago(profile.time("CreateDate"))),
             )
             .warning_if(profile.get("PasswordResetRequired") == "true", "Must be changed.");
             section.rows.push(
-                row.action(setting("UpdateLoginProfile", "Reset")).action(remove.draw(visit)),
+                row.action(password_form("UpdateLoginProfile", "Reset"))
+                    .action(remove.into_html(ctx)),
             );
         }
-        Err(refusal) if refusal.status() == 404 => {
-            section.actions.push(setting("CreateLoginProfile", "Set a password"));
+        Err(error) if error.status() == 404 => {
+            section.actions.push(password_form("CreateLoginProfile", "Set a password"));
         }
-        Err(refusal) => section.notes.push(refusal.message),
+        Err(error) => section.notes.push(error.message),
     }
-    section.draw_or("No password.")
+    section.into_html_or("No password.")
 }

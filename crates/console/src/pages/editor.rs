@@ -1,5 +1,5 @@
-//! The editor of managed, inline and trust policies: findings beside the lines, and the effect of
-//! the draft before it is saved.
+//! The editor for managed, inline and trust policies. Shows lint findings next to the text and
+//! previews the draft's impact.
 
 mod comparison;
 mod impact;
@@ -15,24 +15,24 @@ use tidegate_policy_analysis::{Finding, lint_text};
 use self::{impact::Impact, target::Target};
 use crate::{
     code,
-    frame::{Page, Sheet},
-    node::{Offer, Refusal},
+    frame::{DetailPage, Page},
+    node::{ConsoleError, PermissionHint},
     section::Section,
-    visit::Visit,
+    visit::PageContext,
 };
 
-/// Findings that are shown.
+/// Maximum number of findings shown.
 const FINDINGS_MAX: usize = 30;
-/// IAM's code for a change that has crossed another.
-const CROSSED: &str = "ConcurrentModification";
+/// IAM's error code for conflicting writes.
+const CONFLICT_CODE: &str = "ConcurrentModification";
 
 #[derive(Template)]
 #[template(path = "editor.html")]
 struct Editor<'a> {
-    visit: &'a Visit<'a>,
+    visit: &'a PageContext<'a>,
     target: Target,
     draft: String,
-    /// The fingerprint of the text that the draft began with.
+    /// Fingerprint of the text that the draft is based on.
     base: String,
     findings: Vec<Finding>,
     impact: Impact,
@@ -48,7 +48,8 @@ fn level(finding: &Finding) -> &'static str {
     }
 }
 
-/// Names a finding by its kind and place. If the text has changed since, its fix does nothing.
+/// Identifies a finding by code and offset, so that a stale fix does nothing once the text has
+/// changed.
 fn name(finding: &Finding) -> String {
     format!("{}@{}", finding.code, finding.span.start)
 }
@@ -62,14 +63,15 @@ fn remedy(finding: &Finding) -> Option<String> {
     })
 }
 
-/// True if no kind of policy may be this long. Such a text is not worth the work of a check.
+/// Returns whether the draft exceeds the size limit of every policy type, which makes linting it
+/// pointless.
 fn is_too_long(draft: &str) -> bool {
     draft.len() > DOCUMENT_BYTES_MAX
         || draft.chars().filter(|c| !c.is_whitespace()).count() > ROLE_INLINE_MAX
 }
 
-/// Applies the named fix, and gives the text with its findings.
-fn checked(mut draft: String, kind: PolicyKind, fix: &str) -> (String, Vec<Finding>) {
+/// Applies the fix identified by `fix`, if any, and returns the text with its findings.
+fn fix_and_lint(mut draft: String, kind: PolicyKind, fix: &str) -> (String, Vec<Finding>) {
     let mut findings = lint_text(&draft, kind);
     if let Some(fix) = findings.iter().find(|f| name(f) == fix).and_then(|f| f.fix.as_ref()) {
         draft = fix.apply(&draft);
@@ -82,78 +84,79 @@ fn checked(mut draft: String, kind: PolicyKind, fix: &str) -> (String, Vec<Findi
 }
 
 fn fingerprint(target: &Target) -> String {
-    hex::encode(Sha256::digest(target.taken.as_ref().unwrap_or(&target.text)))
+    hex::encode(Sha256::digest(target.existing_name.as_ref().unwrap_or(&target.text)))
 }
 
-/// Refuses a draft that would undo somebody else's change unseen. IAM has no conditional write, so a
-/// change that has not reached this node yet still gets by.
-pub(crate) async fn check_base(visit: &Visit<'_>) -> Result<(), Refusal> {
-    let base = visit.posted("base");
+/// Rejects a draft that would silently overwrite a concurrent change. IAM has no conditional
+/// writes, so a change that has not reached this node goes undetected.
+pub(crate) async fn check_base(ctx: &PageContext<'_>) -> Result<(), ConsoleError> {
+    let base = ctx.posted("base");
     if base.is_empty() {
         return Ok(());
     }
-    let target = Target::read(visit).await?;
-    let message = match &target.taken {
+    let target = Target::read(ctx).await?;
+    let message = match &target.existing_name {
         _ if base == fingerprint(&target) => return Ok(()),
-        Some(name) => format!(
-            "A policy with the name {name} exists. Choose another name, or save again to replace it."
+        Some(existing) => format!(
+            "A policy with the name {existing} exists. Choose another name, or save again to replace it."
         ),
         None if target.name_field.is_some() => return Ok(()),
         None => "Somebody has changed this policy since you opened it. The gains and losses below \
                  compare your draft with the new text. Save again to replace that text."
             .to_owned(),
     };
-    Err(Refusal::new(CROSSED, message))
+    Err(ConsoleError::new(CONFLICT_CODE, message))
 }
 
-/// Gives the person her text back when its policy can't be read any more.
-fn rescued(visit: &Visit<'_>, refusal: Refusal) -> Result<Page, Refusal> {
-    let mut texts = visit.request.form.iter().filter(|(name, _)| name.ends_with("PolicyDocument"));
+/// Shows the user's draft when the policy can no longer be read, so that the text is not lost.
+fn unsaved_draft_page(ctx: &PageContext<'_>, refusal: ConsoleError) -> Result<Page, ConsoleError> {
+    let mut texts = ctx.request.form.iter().filter(|(field, _)| field.ends_with("PolicyDocument"));
     let Some((_, draft)) = texts.next().filter(|(_, draft)| !is_too_long(draft)) else {
         return Err(refusal);
     };
     let mut section = Section::new("Your draft");
     section.body = code::listing(draft, |_| false);
-    let sheet = Sheet {
+    let sheet = DetailPage {
         heading: "The draft is not saved".to_owned(),
-        lead: refusal.for_people().message,
-        sections: vec![section.draw()],
-        ..Sheet::default()
+        lead: refusal.into_user_facing().message,
+        sections: vec![section.into_html()],
+        ..DetailPage::default()
     };
     Ok(sheet.into())
 }
 
-pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
-    let target = match Target::read(visit).await {
+pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    let target = match Target::read(ctx).await {
         Ok(target) => target,
-        Err(refusal) => return rescued(visit, refusal),
+        Err(refusal) => return unsaved_draft_page(ctx, refusal),
     };
-    let saved = code::readable(&target.text);
-    let posted = visit.request.form.iter().find(|(name, _)| *name == target.text_field);
+    let saved = code::indent_if_minified(&target.text);
+    let posted = ctx.request.form.iter().find(|(field, _)| *field == target.text_field);
     let draft = posted.map_or_else(|| saved.clone(), |(_, text)| text.to_owned());
-    let may_save = visit.node.offer(&format!("iam:{}", target.operation), target.arn.as_deref())
-        != Offer::Refused;
-    let (kind, fix) = (target.kind(), visit.posted("fix").to_owned());
+    let can_save =
+        ctx.node.permission_hint(&format!("iam:{}", target.operation), target.arn.as_deref())
+            != PermissionHint::Refused;
+    let (kind, fix) = (target.kind(), ctx.posted("fix").to_owned());
     let (draft, findings, impact) = if is_too_long(&draft) {
         (draft, Vec::new(), Impact::unknown("The text is too long for a policy."))
-    } else if !may_save && draft != saved {
-        return Err(Refusal::lacking(&format!("iam:{}", target.operation)));
+    } else if !can_save && draft != saved {
+        return Err(ConsoleError::missing_permission(&format!("iam:{}", target.operation)));
     } else {
-        let (draft, findings) = visit.compute(move || checked(draft, kind, &fix)).await?;
+        let (draft, findings) = ctx.compute(move || fix_and_lint(draft, kind, &fix)).await?;
         let impact = if draft == saved && target.name_field.is_none() {
-            Impact::nobody("Nothing is changed yet.")
-        } else if visit.request.form.has("findings_only") {
+            Impact::none("Nothing is changed yet.")
+        } else if ctx.request.form.has("findings_only") {
             Impact::unknown("Not compared yet.")
         } else {
-            Impact::of(visit, &target, &draft)
+            Impact::compute(ctx, &target, &draft)
                 .await
                 .unwrap_or_else(|refusal| Impact::unknown(&refusal.message))
         };
         (draft, findings, impact)
     };
-    let was_told = visit.failure.as_ref().is_some_and(|failure| failure.code == CROSSED);
-    let base = Some(visit.posted("base")).filter(|base| !base.is_empty() && !was_told);
+    let saw_conflict = ctx.failure.as_ref().is_some_and(|failure| failure.code == CONFLICT_CODE);
+    let base = Some(ctx.posted("base")).filter(|base| !base.is_empty() && !saw_conflict);
     let base = base.map_or_else(|| fingerprint(&target), str::to_owned);
-    let editor = Editor { visit, target, draft, base, findings, impact, may_save };
+    let editor = Editor { visit: ctx, target, draft, base, findings, impact, may_save: can_save };
     Ok(Page::new(&editor.target.heading, &editor))
 }

@@ -1,132 +1,139 @@
-//! The pages of a user, a group and a role, and the sections that they share.
+//! The user, group and role pages, and the sections that they share.
 
-use tidegate_model::region::access_cell;
-use tidegate_policy::catalogue;
+use tidegate_model::node_local::last_access_key;
+use tidegate_policy::catalog;
 
-use super::{credentials, people, quarantine};
+use super::{credentials, quarantine, user_security};
 use crate::{
-    code,
+    audit_log, code,
     form::{Field, Form, Input},
-    frame::{Page, Sheet},
+    frame::{DetailPage, Page},
     html::Html,
     kind::Kind,
-    node::Refusal,
+    node::ConsoleError,
     request::link,
     section::{Link, Row, Section},
-    trail,
-    visit::Visit,
+    visit::PageContext,
     words::{self, short},
     xml::Xml,
 };
 
-/// The entity that a page is about.
+/// The entity shown on a page.
 pub(crate) struct Entity<'a> {
-    pub(crate) visit: &'a Visit<'a>,
+    pub(crate) visit: &'a PageContext<'a>,
     pub(crate) kind: Kind,
-    /// The answer of `GetUser` or its like.
+    /// The response of `GetUser`, `GetGroup`, `GetRole` or `GetPolicy`.
     answer: Xml,
 }
 
-pub(crate) async fn user(visit: &Visit<'_>) -> Result<Page, Refusal> {
-    let user = Entity::get(visit, Kind::User).await?;
+pub(crate) async fn user(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    let user = Entity::get(ctx, Kind::User).await?;
     let sections = vec![
         user.policies().await,
         user.groups().await,
-        credentials::keys(visit, user.name(), user.arn()).await,
-        credentials::password(visit, user.name(), user.arn()).await,
-        people::factors(visit, user.name(), user.arn()).await,
-        people::sessions(visit, Kind::User, user.name(), user.arn()).await,
+        credentials::keys(ctx, user.name(), user.arn()).await,
+        credentials::password(ctx, user.name(), user.arn()).await,
+        user_security::mfa_devices(ctx, user.name(), user.arn()).await,
+        user_security::sessions(ctx, Kind::User, user.name(), user.arn()).await,
         user.last_use().await,
     ];
     Ok(user.page(sections).await)
 }
 
-pub(crate) async fn group(visit: &Visit<'_>) -> Result<Page, Refusal> {
-    let group = Entity::get(visit, Kind::Group).await?;
+pub(crate) async fn group(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    let group = Entity::get(ctx, Kind::Group).await?;
     let sections = vec![group.policies().await, group.members()];
     Ok(group.page(sections).await)
 }
 
-pub(crate) async fn role(visit: &Visit<'_>) -> Result<Page, Refusal> {
-    let role = Entity::get(visit, Kind::Role).await?;
+pub(crate) async fn role(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    let role = Entity::get(ctx, Kind::Role).await?;
     let sections = vec![
         role.trust(),
         role.policies().await,
-        people::sessions(visit, Kind::Role, role.name(), role.arn()).await,
+        user_security::sessions(ctx, Kind::Role, role.name(), role.arn()).await,
         role.last_use().await,
-        role.assumptions().await,
+        role.recent_sessions().await,
     ];
     Ok(role.page(sections).await)
 }
 
 impl<'a> Entity<'a> {
-    /// Reads the entity that the query names.
-    pub(crate) async fn get(visit: &'a Visit<'a>, kind: Kind) -> Result<Self, Refusal> {
-        if visit.query("name").is_empty() {
-            return Err(Refusal::invalid(format!("The address names no {}.", kind.word())));
+    /// Loads the entity named in the query string.
+    pub(crate) async fn get(ctx: &'a PageContext<'a>, kind: Kind) -> Result<Self, ConsoleError> {
+        if ctx.query("name").is_empty() {
+            return Err(ConsoleError::invalid(format!("The address names no {}.", kind.word())));
         }
-        let marker = if kind == Kind::Group { visit.query("after") } else { "" };
-        let input = [(kind.parameter(), visit.query("name")), ("Marker", marker)];
-        Ok(Self { visit, kind, answer: visit.iam(&format!("Get{}", kind.title()), &input).await? })
+        let marker = if kind == Kind::Group { ctx.query("after") } else { "" };
+        let input = [(kind.parameter(), ctx.query("name")), ("Marker", marker)];
+        Ok(Self {
+            visit: ctx,
+            kind,
+            answer: ctx.iam(&format!("Get{}", kind.title()), &input).await?,
+        })
     }
 
-    pub(crate) fn facts(&self) -> &Xml {
+    pub(crate) fn details(&self) -> &Xml {
         self.answer.child(self.kind.title())
     }
 
     pub(crate) fn arn(&self) -> &str {
-        self.facts().get("Arn")
+        self.details().get("Arn")
     }
 
     pub(crate) fn name(&self) -> &str {
         short(self.arn())
     }
 
-    /// The text by which operations name it.
-    pub(crate) fn reference(&self) -> &str {
+    /// Returns the name or ARN that identifies the entity in requests.
+    pub(crate) fn identifier(&self) -> &str {
         if self.kind == Kind::Policy { self.arn() } else { self.name() }
     }
 
-    /// A form about it. A `*` in the operation stands for its kind.
+    /// Creates a form that acts on this entity. A `*` in `operation` is replaced by the entity
+    /// kind.
     pub(crate) fn form(&self, operation: &str, label: &str) -> Form {
         Form::iam(&operation.replace('*', self.kind.title()), label)
             .on(self.arn())
-            .with(self.kind.parameter(), self.reference())
+            .with(self.kind.parameter(), self.identifier())
     }
 
-    /// Reads a list about it that quotas keep within one page.
-    pub(crate) async fn list(&self, operation: &str) -> Result<Xml, Refusal> {
-        let input = [(self.kind.parameter(), self.reference()), ("MaxItems", "1000")];
-        self.visit.read(&operation.replace('*', self.kind.title()), self.arn(), &input).await
+    /// Calls a list operation whose results quotas limit to one page.
+    pub(crate) async fn list(&self, operation: &str) -> Result<Xml, ConsoleError> {
+        let input = [(self.kind.parameter(), self.identifier()), ("MaxItems", "1000")];
+        self.visit
+            .iam_if_permitted(&operation.replace('*', self.kind.title()), self.arn(), &input)
+            .await
     }
 
-    /// Completes a page with the sections that every entity has.
+    /// Builds the page from `sections` plus the sections common to all entities.
     pub(crate) async fn page(&self, mut sections: Vec<Html>) -> Page {
-        let (visit, name, arn, facts) = (self.visit, self.name(), self.arn(), self.facts());
+        let (ctx, name, arn, details) = (self.visit, self.name(), self.arn(), self.details());
         let mut timeline = Section::new("Timeline");
-        timeline.body = trail::timeline(visit, arn, &trail::changes(visit, arn).await);
-        sections.push(timeline.draw());
-        if !self.is_of_aws() {
+        timeline.body = audit_log::timeline(ctx, arn, &audit_log::changes(ctx, arn).await);
+        sections.push(timeline.into_html());
+        if !self.is_aws_managed() {
             sections.extend((self.kind != Kind::Group).then(|| self.tags()));
-            sections.push(self.identity());
+            sections.push(self.settings());
         }
         let lead = format!(
             "A {}{}, made {}. {}",
             self.kind.word(),
-            if self.is_of_aws() { " of AWS" } else { "" },
-            visit.ago(facts.time("CreateDate")),
-            facts.get("Description")
+            if self.is_aws_managed() { " of AWS" } else { "" },
+            ctx.ago(details.time("CreateDate")),
+            details.get("Description")
         );
-        let mut sheet = Sheet { heading: name.to_owned(), lead, sections, ..Sheet::default() };
+        let mut page =
+            DetailPage { heading: name.to_owned(), lead, sections, ..DetailPage::default() };
         if matches!(self.kind, Kind::User | Kind::Role) {
-            let panel = quarantine::Panel::of(self).await;
-            let mut jump = format!("Stop {name} now");
+            let panel = quarantine::QuarantinePanel::load(self).await;
+            let mut quarantine_label = format!("Stop {name} now");
             if panel.is_quarantined() {
-                "See or lift the quarantine".clone_into(&mut jump);
-                sheet.heading = format!("{name} is quarantined");
+                "See or lift the quarantine".clone_into(&mut quarantine_label);
+                page.heading = format!("{name} is quarantined");
             }
-            sheet.aside = Html::of(&panel);
-            sheet.links = vec![
+            page.aside = Html::render(&panel);
+            page.links = vec![
                 (
                     link("/why", &[("who", &format!("{}/{name}", self.kind.word()))]),
                     "Why is something allowed or refused?".to_owned(),
@@ -135,118 +142,118 @@ impl<'a> Entity<'a> {
                     link("/audit", &[("who", arn), ("show", "all")]),
                     format!("What has {name} done?"),
                 ),
-                ("#quarantine".to_owned(), jump),
+                ("#quarantine".to_owned(), quarantine_label),
             ];
         }
-        sheet.into()
+        page.into()
     }
 
-    pub(crate) fn is_of_aws(&self) -> bool {
+    pub(crate) fn is_aws_managed(&self) -> bool {
         self.arn().split(':').nth(4) == Some("aws")
     }
 
     async fn policies(&self) -> Html {
-        let (visit, name) = (self.visit, self.name());
+        let (ctx, name) = (self.visit, self.name());
         let mut section = Section::new("Policies");
-        let effect = "Its allows and its denies both end.";
+        let warning = "Its allows and its denies both end.";
         for policy in
-            section.noting(self.list("ListAttached*Policies").await).list("AttachedPolicies")
+            section.or_note(self.list("ListAttached*Policies").await).list("AttachedPolicies")
         {
             let (arn, policy) = (policy.get("PolicyArn"), policy.get("PolicyName"));
             let detach = self
                 .form("Detach*Policy", "Detach")
                 .with("PolicyArn", arn)
-                .asking(format!("Detach {policy} from {name}?"), effect);
+                .dialog(format!("Detach {policy} from {name}?"), warning);
             section.rows.push(
                 Row::new(policy, "Attached")
                     .linked(Kind::Policy.page(arn))
-                    .action(detach.draw(visit)),
+                    .action(detach.into_html(ctx)),
             );
         }
         let editor = |inline: &str| {
             link("/edit", &[("kind", self.kind.word()), ("name", name), ("inline", inline)])
         };
-        for policy in section.noting(self.list("List*Policies").await).list("PolicyNames") {
+        for policy in section.or_note(self.list("List*Policies").await).list("PolicyNames") {
             let policy = &policy.text;
             let delete = self
                 .form("Delete*Policy", "Delete")
                 .with("PolicyName", policy)
-                .asking(format!("Delete {policy}?"), effect);
-            section
-                .rows
-                .push(Row::new(policy, "Inline").linked(editor(policy)).action(delete.draw(visit)));
+                .dialog(format!("Delete {policy}?"), warning);
+            section.rows.push(
+                Row::new(policy, "Inline").linked(editor(policy)).action(delete.into_html(ctx)),
+            );
         }
         let attach = self
             .form("Attach*Policy", "Attach a policy")
-            .asking(format!("Attach a policy to {name}"), "Type a part of its name, and pick it.")
+            .dialog(format!("Attach a policy to {name}"), "Type a part of its name, and pick it.")
             .field(Field::new("PolicyArn", "Policy", Input::Suggested("policy")));
         let put = format!("iam:Put{}Policy", self.kind.title());
         section.actions = vec![
-            attach.draw(visit),
+            attach.into_html(ctx),
             Link::new("Write an inline policy", editor(""))
-                .needing(visit, &put, Some(self.arn()))
-                .draw(),
+                .requiring(ctx, &put, Some(self.arn()))
+                .into_html(),
         ];
         if self.kind != Kind::Group {
             self.add_boundary(&mut section);
         }
-        section.draw_or("No policy of its own.")
+        section.into_html_or("No policy of its own.")
     }
 
     fn add_boundary(&self, section: &mut Section) {
-        let arn = self.facts().child("PermissionsBoundary").get("PermissionsBoundaryArn");
+        let arn = self.details().child("PermissionsBoundary").get("PermissionsBoundaryArn");
         if !arn.is_empty() {
             let remove = self
                 .form("Delete*PermissionsBoundary", "Remove")
-                .asking("Remove the boundary?", "The other policies then count in full.");
+                .dialog("Remove the boundary?", "The other policies then count in full.");
             section.rows.push(
                 Row::new(short(arn), "Boundary: never more than this")
                     .linked(Kind::Policy.page(arn))
-                    .action(remove.draw(self.visit)),
+                    .action(remove.into_html(self.visit)),
             );
         }
         let set = self
             .form("Put*PermissionsBoundary", "Set a boundary")
-            .asking(
+            .dialog(
                 format!("Set the boundary of {}", self.name()),
                 "No other policy can allow more than this one does.",
             )
             .field(Field::new("PermissionsBoundary", "Policy", Input::Suggested("policy")));
-        section.actions.push(set.draw(self.visit));
+        section.actions.push(set.into_html(self.visit));
     }
 
-    fn leaving(&self, user: &str, group: &Xml) -> Html {
+    fn remove_from_group_form(&self, user: &str, group: &Xml) -> Html {
         let name = group.get("GroupName");
         Form::iam("RemoveUserFromGroup", "Take out")
             .on(group.get("Arn"))
             .with("GroupName", name)
             .with("UserName", user)
-            .asking(
+            .dialog(
                 format!("Take {user} out of {name}?"),
                 "The group’s policies no longer count for this user.",
             )
-            .draw(self.visit)
+            .into_html(self.visit)
     }
 
     async fn groups(&self) -> Html {
         let mut section = Section::new("Groups");
-        for group in section.noting(self.list("ListGroupsForUser").await).list("Groups") {
+        for group in section.or_note(self.list("ListGroupsForUser").await).list("Groups") {
             let name = group.get("GroupName");
             section.rows.push(
                 Row::new(name, "Its policies count, too")
                     .linked(Kind::Group.page(name))
-                    .action(self.leaving(self.name(), group)),
+                    .action(self.remove_from_group_form(self.name(), group)),
             );
         }
         let add = Form::iam("AddUserToGroup", "Add to a group")
             .with("UserName", self.name())
-            .asking(
+            .dialog(
                 format!("Add {} to a group", self.name()),
                 "The group’s policies then count for this user.",
             )
             .field(Field::new("GroupName", "Group", Input::Suggested("group")));
-        section.actions.push(add.draw(self.visit));
-        section.draw_or("In no group.")
+        section.actions.push(add.into_html(self.visit));
+        section.into_html_or("In no group.")
     }
 
     fn members(&self) -> Html {
@@ -256,77 +263,78 @@ impl<'a> Entity<'a> {
             section.rows.push(
                 Row::new(name, "")
                     .linked(Kind::User.page(name))
-                    .action(self.leaving(name, self.facts())),
+                    .action(self.remove_from_group_form(name, self.details())),
             );
         }
         let add = self
             .form("AddUserToGroup", "Add a user")
-            .asking(
+            .dialog(
                 format!("Add a user to {}", self.name()),
                 "The group’s policies then count for this user.",
             )
             .field(Field::new("UserName", "User", Input::Suggested("user")));
-        section.actions = vec![add.draw(self.visit), self.more(&self.answer)];
-        section.draw_or("No member.")
+        section.actions = vec![add.into_html(self.visit), self.next_page_link(&self.answer)];
+        section.into_html_or("No member.")
     }
 
-    /// The link to the next page of a list, if it has one.
-    pub(crate) fn more(&self, list: &Xml) -> Html {
+    /// Returns a link to the next page of a list, if there is one.
+    pub(crate) fn next_page_link(&self, list: &Xml) -> Html {
         match list.get("Marker") {
             "" => Html::default(),
-            marker => {
-                Link::new("Show the next ones", self.visit.request.with("after", marker)).draw()
-            }
+            marker => Link::new("Show the next ones", self.visit.request.with("after", marker))
+                .into_html(),
         }
     }
 
     fn trust(&self) -> Html {
         let mut section = Section::new("Who may use it");
         section.body = code::listing(
-            &code::readable(&self.facts().document("AssumeRolePolicyDocument")),
+            &code::indent_if_minified(&self.details().document("AssumeRolePolicyDocument")),
             |_| false,
         );
         let edit = Link::new(
             "Edit the trust policy",
             link("/edit", &[("kind", "trust"), ("name", self.name())]),
         );
-        section
-            .actions
-            .push(edit.needing(self.visit, "iam:UpdateAssumeRolePolicy", Some(self.arn())).draw());
-        section.draw()
+        section.actions.push(
+            edit.requiring(self.visit, "iam:UpdateAssumeRolePolicy", Some(self.arn())).into_html(),
+        );
+        section.into_html()
     }
 
     async fn last_use(&self) -> Html {
         let mut section = Section::new("Last use");
-        section.rows = section.noting(self.used_services().await);
-        section.draw_or("No use is known. Nodes report uses with a delay.")
+        section.rows = section.or_note(self.used_services().await);
+        section.into_html_or("No use is known. Nodes report uses with a delay.")
     }
 
-    /// Reads what a report on last access tells, without storing a report for each look.
-    async fn used_services(&self) -> Result<Vec<Row>, Refusal> {
-        let (visit, generate) = (self.visit, "iam:GenerateServiceLastAccessedDetails");
-        if !visit.may(generate, self.arn()) {
-            return Err(Refusal::lacking(generate));
+    /// Returns service last accessed data without generating a stored report on every page view.
+    async fn used_services(&self) -> Result<Vec<Row>, ConsoleError> {
+        let (ctx, generate) = (self.visit, "iam:GenerateServiceLastAccessedDetails");
+        if !ctx.may(generate, self.arn()) {
+            return Err(ConsoleError::missing_permission(generate));
         }
-        visit.require("iam:GetServiceLastAccessedDetails", "*")?;
-        let snapshot = visit.node.snapshot("GetServiceLastAccessedDetails", None).await?;
-        let id = self.facts().get(&format!("{}Id", self.kind.title()));
-        let used = |service: &catalogue::Service| {
-            let time = snapshot.last_used(&access_cell(id, service.prefix, None))?;
+        ctx.require("iam:GetServiceLastAccessedDetails", "*")?;
+        let snapshot = ctx.node.snapshot("GetServiceLastAccessedDetails", None).await?;
+        let id = self.details().get(&format!("{}Id", self.kind.title()));
+        let used = |service: &catalog::Service| {
+            let time = snapshot.last_used(&last_access_key(id, service.prefix, None))?;
             Some(
-                Row::new(service.prefix, visit.ago(Some(time)))
-                    .warning_if(words::is_old(time, visit.viewer.now), "Idle."),
+                Row::new(service.prefix, ctx.ago(Some(time)))
+                    .warning_if(words::is_old(time, ctx.viewer.now), "Idle."),
             )
         };
-        Ok(catalogue::services().iter().filter_map(used).collect())
+        Ok(catalog::services().iter().filter_map(used).collect())
     }
 
-    /// The latest sessions of a role. No table holds them, but the trail has their beginnings.
-    async fn assumptions(&self) -> Html {
+    /// Lists a role's recent sessions. Sessions are not stored, so they come from the audit log.
+    async fn recent_sessions(&self) -> Html {
         let mut section = Section::new("Assumed lately");
-        let search =
-            trail::having(&[("EventSource", "sts.amazonaws.com"), ("ResourceName", self.arn())], 8);
-        for event in section.noting(trail::search(self.visit, search).await).events {
+        let search = audit_log::lookup_request(
+            &[("EventSource", "sts.amazonaws.com"), ("ResourceName", self.arn())],
+            8,
+        );
+        for event in section.or_note(audit_log::search(self.visit, search).await).events {
             let text = format!("{}, from {}", event.ago(self.visit), event.get("/sourceIPAddress"));
             section.rows.push(
                 Row::new(event.who(), text)
@@ -334,37 +342,37 @@ impl<'a> Entity<'a> {
                     .warning_if(!event.error().is_empty(), "Refused."),
             );
         }
-        section.actions.push(quarantine::void_form(self));
-        section.draw_or("The trail shows nobody who has assumed it.")
+        section.actions.push(quarantine::revoke_sessions_form(self));
+        section.into_html_or("The trail shows nobody who has assumed it.")
     }
 
     fn tags(&self) -> Html {
         let mut section = Section::new("Tags");
-        let effect = "Policies with conditions on this tag may then decide otherwise.";
-        for tag in self.facts().list("Tags") {
+        let warning = "Policies with conditions on this tag may then decide otherwise.";
+        for tag in self.details().list("Tags") {
             let key = tag.get("Key");
             let remove = self
                 .form("Untag*", "Remove")
                 .with("TagKeys.member.1", key)
-                .asking(format!("Remove the tag {key}?"), effect);
-            section.rows.push(Row::new(key, tag.get("Value")).action(remove.draw(self.visit)));
+                .dialog(format!("Remove the tag {key}?"), warning);
+            section.rows.push(Row::new(key, tag.get("Value")).action(remove.into_html(self.visit)));
         }
         let set = self
             .form("Tag*", "Set a tag")
-            .asking(format!("Set a tag on {}", self.name()), effect)
+            .dialog(format!("Set a tag on {}", self.name()), warning)
             .field(Field::text("Tags.member.1.Key", "Key"))
             .field(Field::text("Tags.member.1.Value", "Value").optional());
-        section.actions.push(set.draw(self.visit));
-        section.draw_or("No tag.")
+        section.actions.push(set.into_html(self.visit));
+        section.into_html_or("No tag.")
     }
 
-    fn identity(&self) -> Html {
-        let (name, facts) = (self.name(), self.facts());
+    fn settings(&self) -> Html {
+        let (name, details) = (self.name(), self.details());
         let mut section = Section::new(&format!("This {}", self.kind.word()));
         section.notes.push(self.arn().to_owned());
         let rename = |field| {
             self.form("Update*", "Rename")
-                .asking(
+                .dialog(
                     format!("Rename {name}"),
                     "Its ARN changes. Check the policies that name the old one.",
                 )
@@ -375,25 +383,25 @@ impl<'a> Entity<'a> {
             Kind::Group => Some(rename("NewGroupName")),
             Kind::Role => Some(
                 self.form("Update*", "Change")
-                    .asking(format!("Change {name}"), "Running sessions keep their length.")
+                    .dialog(format!("Change {name}"), "Running sessions keep their length.")
                     .field(
                         Field::text("Description", "Description")
-                            .value(facts.get("Description"))
+                            .value(details.get("Description"))
                             .optional(),
                     )
                     .field(
                         Field::text("MaxSessionDuration", "Longest session, in seconds")
-                            .value(facts.get("MaxSessionDuration")),
+                            .value(details.get("MaxSessionDuration")),
                     ),
             ),
             Kind::Policy => None,
         };
-        let delete = self.form("Delete*", &format!("Delete the {}", self.kind.word())).asking(
+        let delete = self.form("Delete*", &format!("Delete the {}", self.kind.word())).dialog(
             format!("Delete {name}?"),
             "This can’t be undone. IAM refuses while anything is attached to it or belongs to it.",
         );
         section.actions =
-            change.into_iter().chain([delete]).map(|form| form.draw(self.visit)).collect();
-        section.draw()
+            change.into_iter().chain([delete]).map(|form| form.into_html(self.visit)).collect();
+        section.into_html()
     }
 }

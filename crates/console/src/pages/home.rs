@@ -1,22 +1,22 @@
-//! Home: who the person is, her keys, and the latest changes in her account.
+//! The home page: the user's identity and credentials, and recent changes in the account.
 
 use askama::Template;
 use tidegate_policy::PrincipalKind;
 
-use super::{credentials, people};
+use super::{credentials, user_security};
 use crate::{
+    audit_log,
     command::Command,
-    frame::{Page, Sheet},
+    frame::{DetailPage, Page},
     html::Html,
-    kind::page_of,
-    node::Refusal,
+    kind::page_url_for_arn,
+    node::ConsoleError,
     section::{Row, Section},
-    trail,
-    visit::Visit,
+    visit::PageContext,
 };
 
-/// The questions that bring people here, and the pages that answer them.
-const STARTS: [(&str, &str, &str); 4] = [
+/// Links to common tasks: path, label and description.
+const SHORTCUTS: [(&str, &str, &str); 4] = [
     ("/users", "Make or stop a user", "Passwords, keys and policies, and the quarantine"),
     ("/why", "Why is it refused?", "The statement that decided, and what would change it"),
     ("/map", "Has a change arrived?", "Every region, with the time of arrival"),
@@ -25,27 +25,28 @@ const STARTS: [(&str, &str, &str); 4] = [
 
 #[derive(Template)]
 #[template(path = "parts/lately.html")]
-struct Lately {
+struct RecentChanges {
     timeline: Html,
 }
 
-pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
-    let (principal, account) = (&visit.viewer.principal, visit.viewer.account.as_str());
+pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    let (principal, account) = (&ctx.viewer.principal, ctx.viewer.account.as_str());
     let mut identity = Section::new("Who I am");
     identity.rows.push(
-        Row::new(visit.name(), &*principal.arn).linked(page_of(&principal.principal_arn, account)),
+        Row::new(ctx.name(), &*principal.arn)
+            .linked(page_url_for_arn(&principal.principal_arn, account)),
     );
-    identity.body = Html::of(&Command::new("aws sts get-caller-identity"));
-    let mut starts = Section::new("Start here");
-    starts.rows =
-        STARTS.map(|(path, label, text)| Row::new(label, text).linked(path.to_owned())).into();
-    let mut sections = vec![identity.draw()];
-    sections.extend(people::own(visit).await);
+    identity.body = Html::render(&Command::new("aws sts get-caller-identity"));
+    let mut shortcuts = Section::new("Start here");
+    shortcuts.rows =
+        SHORTCUTS.map(|(path, label, text)| Row::new(label, text).linked(path.to_owned())).into();
+    let mut sections = vec![identity.into_html()];
+    sections.extend(user_security::own_sections(ctx).await);
     if principal.kind != PrincipalKind::AssumedRole {
         let user = principal.username.as_deref().unwrap_or_default();
-        sections.push(credentials::keys(visit, user, &principal.arn).await);
+        sections.push(credentials::keys(ctx, user, &principal.arn).await);
     }
-    sections.push(starts.draw());
+    sections.push(shortcuts.into_html());
     let lead = match principal.kind {
         PrincipalKind::Root => {
             "No policy limits the root user. For daily work, make a user.".to_owned()
@@ -53,13 +54,13 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
         PrincipalKind::AssumedRole => format!("You use a role of account {account}."),
         _ => format!("A user of account {account}."),
     };
-    let timeline = trail::timeline(visit, "", &trail::changes(visit, "").await);
-    Ok(Sheet {
-        heading: format!("You are {}", visit.name()),
+    let timeline = audit_log::timeline(ctx, "", &audit_log::changes(ctx, "").await);
+    Ok(DetailPage {
+        heading: format!("You are {}", ctx.name()),
         lead,
         links: Vec::new(),
         sections,
-        aside: Html::of(&Lately { timeline }),
+        aside: Html::render(&RecentChanges { timeline }),
     }
     .into())
 }

@@ -1,4 +1,4 @@
-//! A managed policy, and two of its versions side by side.
+//! The managed policy page and the side-by-side version comparison.
 
 use askama::Template;
 
@@ -9,99 +9,105 @@ use crate::{
     frame::Page,
     html::Html,
     kind::Kind,
-    node::Refusal,
+    node::ConsoleError,
     request::link,
     section::{Link, Row, Section},
-    visit::Visit,
+    visit::PageContext,
     words,
 };
 
 pub(crate) async fn document(
-    visit: &Visit<'_>,
+    ctx: &PageContext<'_>,
     arn: &str,
     version: &str,
-) -> Result<String, Refusal> {
-    let answer =
-        visit.read("GetPolicyVersion", arn, &[("PolicyArn", arn), ("VersionId", version)]).await?;
-    Ok(answer.child("PolicyVersion").document("Document"))
+) -> Result<String, ConsoleError> {
+    let response = ctx
+        .iam_if_permitted("GetPolicyVersion", arn, &[("PolicyArn", arn), ("VersionId", version)])
+        .await?;
+    Ok(response.child("PolicyVersion").document("Document"))
 }
 
-pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
-    let policy = Entity::get(visit, Kind::Policy).await?;
-    let (arn, in_force) = (policy.arn(), policy.facts().get("DefaultVersionId"));
+pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    let policy = Entity::get(ctx, Kind::Policy).await?;
+    let (arn, default_version) = (policy.arn(), policy.details().get("DefaultVersionId"));
     let mut text = Section::new("What it says");
-    let written = text.noting(document(visit, arn, in_force).await);
-    text.body = code::listing(&code::readable(&written), |_| false);
-    if !policy.is_of_aws() {
+    let policy_text = text.or_note(document(ctx, arn, default_version).await);
+    text.body = code::listing(&code::indent_if_minified(&policy_text), |_| false);
+    if !policy.is_aws_managed() {
         let edit =
             Link::new("Edit the policy", link("/edit", &[("kind", "policy"), ("name", arn)]));
-        text.actions.push(edit.needing(visit, "iam:CreatePolicyVersion", Some(arn)).draw());
+        text.actions.push(edit.requiring(ctx, "iam:CreatePolicyVersion", Some(arn)).into_html());
     }
-    let sections = vec![holders(&policy).await, text.draw(), version_list(&policy, in_force).await];
+    let sections = vec![
+        attached_entities(&policy).await,
+        text.into_html(),
+        version_list(&policy, default_version).await,
+    ];
     Ok(policy.page(sections).await)
 }
 
-async fn holders(policy: &Entity<'_>) -> Html {
+async fn attached_entities(policy: &Entity<'_>) -> Html {
     let mut section = Section::new("Who has it");
     let input =
         [("PolicyArn", policy.arn()), ("Marker", policy.visit.query("after")), ("MaxItems", "20")];
-    let found =
-        section.noting(policy.visit.read("ListEntitiesForPolicy", policy.arn(), &input).await);
+    let found = section.or_note(
+        policy.visit.iam_if_permitted("ListEntitiesForPolicy", policy.arn(), &input).await,
+    );
     for kind in [Kind::Group, Kind::Role, Kind::User] {
-        for holder in found.list(&format!("Policy{}s", kind.title())) {
-            let name = holder.get(kind.parameter());
+        for entity in found.list(&format!("Policy{}s", kind.title())) {
+            let name = entity.get(kind.parameter());
             section.rows.push(Row::new(name, kind.title()).linked(kind.page(name)));
         }
     }
-    section.actions.push(policy.more(&found));
-    section.draw_or("Nobody. Attach it on the page of a user, a group or a role.")
+    section.actions.push(policy.next_page_link(&found));
+    section.into_html_or("Nobody. Attach it on the page of a user, a group or a role.")
 }
 
-async fn version_list(policy: &Entity<'_>, in_force: &str) -> Html {
-    let (visit, mut section) = (policy.visit, Section::new("Versions"));
-    for version in section.noting(policy.list("ListPolicyVersions").await).list("Versions") {
-        let (id, saved) = (version.get("VersionId"), visit.ago(version.time("CreateDate")));
-        if id == in_force {
+async fn version_list(policy: &Entity<'_>, default_version: &str) -> Html {
+    let (ctx, mut section) = (policy.visit, Section::new("Versions"));
+    for version in section.or_note(policy.list("ListPolicyVersions").await).list("Versions") {
+        let (id, saved) = (version.get("VersionId"), ctx.ago(version.time("CreateDate")));
+        if id == default_version {
             section.rows.push(Row::new(id, format!("In force. Saved {saved}.")));
             continue;
         }
         let compare = Link::new(
             "Compare",
-            link("/versions", &[("name", policy.arn()), ("left", id), ("right", in_force)]),
+            link("/versions", &[("name", policy.arn()), ("left", id), ("right", default_version)]),
         );
-        let restore = policy.form("SetDefaultPolicyVersion", "Put in force").asking(
+        let restore = policy.form("SetDefaultPolicyVersion", "Put in force").dialog(
             format!("Put {id} in force?"),
             "It then decides for everybody who has this policy.",
         );
         let delete = policy
             .form("DeletePolicyVersion", "Delete")
-            .asking(format!("Delete {id}?"), "No decision changes. This can’t be undone.");
+            .dialog(format!("Delete {id}?"), "No decision changes. This can’t be undone.");
         let [restore, delete] =
-            [restore, delete].map(|form| form.with("VersionId", id).draw(visit));
+            [restore, delete].map(|form| form.with("VersionId", id).into_html(ctx));
         section.rows.push(
             Row::new(id, format!("Saved {saved}."))
-                .action(compare.draw())
+                .action(compare.into_html())
                 .action(restore)
                 .action(delete),
         );
     }
-    section.draw()
+    section.into_html()
 }
 
 #[derive(Template)]
 #[template(path = "versions.html")]
-struct Versions<'a> {
+struct VersionsPage<'a> {
     arn: &'a str,
     lead: String,
     sides: [(&'a str, Html); 2],
 }
 
-pub(crate) async fn versions(visit: &Visit<'_>) -> Result<Page, Refusal> {
-    let (arn, left, right) = (visit.query("name"), visit.query("left"), visit.query("right"));
-    let before = code::indented(&document(visit, arn, left).await?);
-    let after = code::indented(&document(visit, arn, right).await?);
-    let differing = code::differing(&before, &after);
-    let lead = match &differing {
+pub(crate) async fn versions(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    let (arn, left, right) = (ctx.query("name"), ctx.query("left"), ctx.query("right"));
+    let before = code::indent_json(&document(ctx, arn, left).await?);
+    let after = code::indent_json(&document(ctx, arn, right).await?);
+    let diff = code::diff_lines(&before, &after);
+    let lead = match &diff {
         Some([removed, added]) => format!(
             "From {left} to {right}: {} removed, {} added.",
             words::count(removed.len(), "line"),
@@ -109,10 +115,10 @@ pub(crate) async fn versions(visit: &Visit<'_>) -> Result<Page, Refusal> {
         ),
         None => "These versions are too long to mark their differences.".to_owned(),
     };
-    let [removed, added] = differing.unwrap_or_default();
+    let [removed, added] = diff.unwrap_or_default();
     let sides = [
         (left, code::listing(&before, |line| removed.contains(&line))),
         (right, code::listing(&after, |line| added.contains(&line))),
     ];
-    Ok(Page::new("Versions", &Versions { arn, lead, sides }))
+    Ok(Page::new("Versions", &VersionsPage { arn, lead, sides }))
 }

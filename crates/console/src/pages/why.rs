@@ -1,84 +1,87 @@
-//! Why somebody may or may not: the answer in each region, the statement that decided, and the
-//! change that would allow it.
+//! The policy simulator: the decision in each region, the deciding statement and a suggested fix.
 
 use std::sync::Arc;
 
 use askama::Template;
 use tidegate_policy::{
     CompiledPolicy, Context, Effect, PolicyDocument, PolicyKind, PolicySource, PrincipalKind,
-    StatementEffect, StatementRef, catalogue,
-    explain::{Change, Compared, Edit, NearMiss},
+    StatementEffect, StatementRef, catalog,
+    explain::{Change, Edit, ElementComparison, NearMiss},
 };
-use tidegate_service::Question;
+use tidegate_service::AuthorizationRequest;
 
 use crate::{
     code,
     command::Command,
     frame::Page,
     html::Html,
-    kind::{Kind, page_of},
-    node::{Explained, Member, Offer, Refusal},
+    kind::{Kind, page_url_for_arn},
+    node::{ConsoleError, ExplainedDecision, Member, PermissionHint},
     pulse::region_of,
     request::link,
-    visit::Visit,
+    visit::PageContext,
     words::{several, short},
     xml::Xml,
 };
 
-/// Pairs of key and value in one question.
+/// Maximum number of key-value pairs in the request context.
 const CONDITIONS_MAX: usize = 64;
 
 #[derive(Template)]
 #[template(path = "why.html")]
-struct Why<'a> {
-    visit: &'a Visit<'a>,
+struct SimulatorPage<'a> {
+    visit: &'a PageContext<'a>,
     heading: String,
     lead: String,
-    answer: Option<Answer>,
+    answer: Option<Simulation>,
 }
 
-struct Answer {
+struct Simulation {
     commands: Vec<Command>,
-    regions: Vec<Says>,
-    evidence: Option<Evidence>,
+    regions: Vec<RegionDecision>,
+    evidence: Option<StatementView>,
     is_allowed: bool,
     is_quarantined: bool,
-    remedies: Vec<Remedy>,
+    remedies: Vec<SuggestedFix>,
     principal_page: String,
     missing_keys: String,
     reasoning: String,
 }
 
-/// The answer of one region.
-struct Says {
+/// The decision in one region.
+struct RegionDecision {
     region: String,
-    /// `None`: it can't be told.
+    /// `None` if the decision is unknown.
     allows: Option<bool>,
     word: &'static str,
     age: String,
     differs: bool,
 }
 
-/// A statement in its policy.
-struct Evidence {
+/// A statement, highlighted within its policy.
+struct StatementView {
     title: &'static str,
     policy: String,
     page: String,
-    /// Empty if the person may not read the policy.
+    /// Empty if the user is not allowed to read the policy.
     text: Html,
 }
 
-struct Remedy {
+struct SuggestedFix {
     sentence: String,
-    /// The statement to add, where the change adds one.
+    /// The statement to add, if the fix adds one.
     text: Html,
 }
 
-pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
-    let blank =
-        |heading: &str, lead| Why { visit, heading: heading.to_owned(), lead, answer: None };
-    let why = if visit.query("action").contains(':') {
-        ask(visit).await.unwrap_or_else(|refusal| blank("That can’t be answered", refusal.message))
+pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    let blank = |heading: &str, lead| SimulatorPage {
+        visit: ctx,
+        heading: heading.to_owned(),
+        lead,
+        answer: None,
+    };
+    let page = if ctx.query("action").contains(':') {
+        simulate(ctx).await.unwrap_or_else(|error| blank("That can’t be answered", error.message))
     } else {
         blank(
             "Ask who may do what",
@@ -86,79 +89,88 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
                 .to_owned(),
         )
     };
-    Ok(Page::new("Why", &why))
+    Ok(Page::new("Why", &page))
 }
 
-/// Reads about an entity whose ARN is not known, unless that is sure to be refused. See
-/// [`Visit::require`].
-async fn get(visit: &Visit<'_>, operation: &str, input: &[(&str, &str)]) -> Result<Xml, Refusal> {
+/// Calls an IAM read on an entity whose ARN is unknown, unless it is certain to be denied. See
+/// [`PageContext::require`].
+async fn get(
+    ctx: &PageContext<'_>,
+    operation: &str,
+    input: &[(&str, &str)],
+) -> Result<Xml, ConsoleError> {
     let action = format!("iam:{operation}");
-    if visit.node.offer(&action, None) == Offer::Refused {
-        return Err(Refusal::lacking(&action));
+    if ctx.node.permission_hint(&action, None) == PermissionHint::Refused {
+        return Err(ConsoleError::missing_permission(&action));
     }
-    visit.iam(operation, input).await
+    ctx.iam(operation, input).await
 }
 
-/// Finds the ARN of an entity, which holds its path.
-async fn arn_of(visit: &Visit<'_>, kind: Kind, name: &str) -> Result<String, Refusal> {
-    let answer = get(visit, &format!("Get{}", kind.title()), &[(kind.parameter(), name)]).await?;
-    Ok(answer.child(kind.title()).get("Arn").to_owned())
+/// Looks up an entity's ARN, which includes its path.
+async fn arn_of(ctx: &PageContext<'_>, kind: Kind, name: &str) -> Result<String, ConsoleError> {
+    let response = get(ctx, &format!("Get{}", kind.title()), &[(kind.parameter(), name)]).await?;
+    Ok(response.child(kind.title()).get("Arn").to_owned())
 }
 
-/// Reads an ARN, `user/ada`, `role/deploy` or a bare name. An empty field means the person herself.
-async fn principal(visit: &Visit<'_>) -> String {
-    let typed = visit.query("who");
-    let (kinds, name): (&[Kind], _) = match typed.split_once('/') {
-        _ if typed.is_empty() => return visit.viewer.principal.arn.to_string(),
-        _ if typed.starts_with("arn:") => return typed.to_owned(),
-        _ if typed == "root" => return visit.arn(typed),
+/// Resolves an ARN, `user/ada`, `role/deploy` or a bare name. An empty field means the signed-in
+/// user.
+async fn principal(ctx: &PageContext<'_>) -> String {
+    let input = ctx.query("who");
+    let (kinds, name): (&[Kind], _) = match input.split_once('/') {
+        _ if input.is_empty() => return ctx.viewer.principal.arn.to_string(),
+        _ if input.starts_with("arn:") => return input.to_owned(),
+        _ if input == "root" => return ctx.arn(input),
         Some(("role", name)) => (&[Kind::Role], name),
         Some((_, name)) => (&[Kind::User], name),
-        None => (&[Kind::User, Kind::Role], typed),
+        None => (&[Kind::User, Kind::Role], input),
     };
     for kind in kinds {
-        if let Ok(arn) = arn_of(visit, *kind, name).await {
+        if let Ok(arn) = arn_of(ctx, *kind, name).await {
             return arn;
         }
     }
-    visit.arn(&format!("{}/{name}", kinds.first().map_or("", |kind| kind.word())))
+    ctx.arn(&format!("{}/{name}", kinds.first().map_or("", |kind| kind.word())))
 }
 
-/// Takes `photos/cat.jpg` for the ARN of that object. A bare bucket stands for a file in it where the
-/// action works on files: the bucket's own ARN would give an answer and a remedy that mean nothing.
-fn resource(visit: &Visit<'_>) -> String {
-    match visit.query("on") {
+/// Expands S3 shorthand such as `photos/cat.jpg` to an ARN. For object-level actions, a bare bucket
+/// name becomes a sample object in it, because the bucket's own ARN would produce a meaningless
+/// decision and fix.
+fn resource(ctx: &PageContext<'_>) -> String {
+    match ctx.query("on") {
         "" | "*" => "*".to_owned(),
-        name if !name.starts_with("arn:") && visit.query("action").starts_with("s3:") => {
+        name if !name.starts_with("arn:") && ctx.query("action").starts_with("s3:") => {
             let name = name.trim_start_matches("s3://");
-            let types = catalogue::action(visit.query("action")).map(|a| &*a.resource_types);
+            let types = catalog::action(ctx.query("action")).map(|a| &*a.resource_types);
             let has = |kind| types.unwrap_or_default().iter().any(|t| t.name == kind);
-            let lacks_file = !name.contains('/') && has("object") && !has("bucket");
-            let file = if lacks_file { "/some-file" } else { "" };
-            format!("arn:{}:s3:::{name}{file}", visit.viewer.partition)
+            let needs_object_key = !name.contains('/') && has("object") && !has("bucket");
+            let file = if needs_object_key { "/some-file" } else { "" };
+            format!("arn:{}:s3:::{name}{file}", ctx.viewer.partition)
         }
         arn => arn.to_owned(),
     }
 }
 
-/// The condition keys of the question, each as `key=value`.
-fn conditions<'a>(visit: &Visit<'a>) -> impl Iterator<Item = &'a str> {
-    let factor = visit.request.query.has("factor").then_some("aws:MultiFactorAuthPresent=true");
-    visit.query("context").split_whitespace().chain(factor)
+/// Returns the request context as `key=value` pairs.
+fn conditions<'a>(ctx: &PageContext<'a>) -> impl Iterator<Item = &'a str> {
+    let mfa = ctx.request.query.has("factor").then_some("aws:MultiFactorAuthPresent=true");
+    ctx.query("context").split_whitespace().chain(mfa)
 }
 
-fn context(visit: &Visit<'_>) -> Result<Context, Refusal> {
-    if conditions(visit).count() > CONDITIONS_MAX {
-        return Err(Refusal::invalid(format!("Give at most {CONDITIONS_MAX} conditions.")));
+fn context(ctx: &PageContext<'_>) -> Result<Context, ConsoleError> {
+    if conditions(ctx).count() > CONDITIONS_MAX {
+        return Err(ConsoleError::invalid(format!("Give at most {CONDITIONS_MAX} conditions.")));
     }
     let mut context = Context::default();
-    for pair in conditions(visit) {
+    for pair in conditions(ctx) {
         let (key, value) = pair
             .split_once('=')
-            .ok_or_else(|| Refusal::invalid(format!("Write {pair} as key=value.")))?;
-        match catalogue::condition_key(key) {
-            Some(known) if !known.value_type.admits(value) => {
-                return Err(Refusal::invalid(format!("{key} has the type {}.", known.value_type)));
+            .ok_or_else(|| ConsoleError::invalid(format!("Write {pair} as key=value.")))?;
+        match catalog::condition_key(key) {
+            Some(known) if !known.value_type.accepts(value) => {
+                return Err(ConsoleError::invalid(format!(
+                    "{key} has the type {}.",
+                    known.value_type
+                )));
             }
             Some(known) if known.multivalued => {
                 let earlier = context.get(key).map(|values| values.as_slice().to_vec());
@@ -170,34 +182,36 @@ fn context(visit: &Visit<'_>) -> Result<Context, Refusal> {
     Ok(context)
 }
 
-async fn ask<'a>(visit: &'a Visit<'a>) -> Result<Why<'a>, Refusal> {
-    let (principal, action, resource) =
-        (principal(visit).await, visit.query("action"), resource(visit));
-    let question = Question {
+async fn simulate<'a>(ctx: &'a PageContext<'a>) -> Result<SimulatorPage<'a>, ConsoleError> {
+    let (principal, action, resource) = (principal(ctx).await, ctx.query("action"), resource(ctx));
+    let request = AuthorizationRequest {
         principal: &principal,
-        shown: None,
+        token_caller: None,
         action,
         resource: &resource,
-        context: context(visit)?,
+        context: context(ctx)?,
     };
-    let behind = visit.pulse.members.iter().filter(|member| member.behind.is_some());
-    let mut positions: Vec<u64> = behind.map(|member| member.position).collect();
+    let lagging = ctx.pulse.members.iter().filter(|member| member.lag.is_some());
+    let mut positions: Vec<u64> = lagging.map(|member| member.position).collect();
     positions.sort_unstable();
     positions.dedup();
-    let explained = visit.node.explain(question, &positions).await?;
-    let is_allowed = explained.answered.decision.is_allowed();
-    let regions: Vec<Says> =
-        visit.pulse.regions().filter_map(|region| says(visit, &explained, region)).collect();
+    let explained = ctx.node.explain(request, &positions).await?;
+    let is_allowed = explained.result.decision.is_allowed();
+    let regions: Vec<RegionDecision> =
+        ctx.pulse.regions().filter_map(|region| says(ctx, &explained, region)).collect();
     let verb = if is_allowed { "may" } else { "may not" };
     let mut heading = format!("{} {verb} do {action}", short(&principal));
-    for (words, allows) in [(", except in ", Some(!is_allowed)), (", not confirmed in ", None)] {
-        let places: Vec<_> =
-            regions.iter().filter(|says| says.allows == allows).map(|says| &says.region).collect();
-        if !places.is_empty() {
-            heading.extend([words, &several(&places)]);
+    for (prefix, allows) in [(", except in ", Some(!is_allowed)), (", not confirmed in ", None)] {
+        let names: Vec<_> = regions
+            .iter()
+            .filter(|region| region.allows == allows)
+            .map(|region| &region.region)
+            .collect();
+        if !names.is_empty() {
+            heading.extend([prefix, &several(&names)]);
         }
     }
-    let simulate = Command::iam("SimulatePrincipalPolicy")
+    let aws_command = Command::iam("SimulatePrincipalPolicy")
         .value("--policy-source-arn ", &principal)
         .value("--action-names ", action)
         .value("--resource-arns ", &resource);
@@ -205,160 +219,165 @@ async fn ask<'a>(visit: &'a Visit<'a>) -> Result<Why<'a>, Refusal> {
         .value("", action)
         .value("", &resource)
         .value("--principal ", &principal);
-    let explain =
-        conditions(visit).fold(explain, |command, pair| command.value("--context ", pair));
+    let explain = conditions(ctx).fold(explain, |command, pair| command.value("--context ", pair));
     let explanation = &explained.explanation;
-    let answer = Answer {
-        // The second command has no condition keys, and would answer another question.
+    let result = Simulation {
+        // The AWS command omits the request context, so it would simulate a different request.
         commands: [explain]
             .into_iter()
-            .chain(conditions(visit).next().is_none().then_some(simulate))
+            .chain(conditions(ctx).next().is_none().then_some(aws_command))
             .collect(),
         regions,
-        evidence: evidence(visit, &explained).await,
+        evidence: evidence(ctx, &explained).await,
         is_allowed,
-        is_quarantined: explained.answered.quarantine.is_some(),
+        is_quarantined: explained.result.quarantine.is_some(),
         remedies: explanation.suggestion.iter().flat_map(|s| &s.changes).map(remedy).collect(),
-        principal_page: page_of(&principal, visit.viewer.account.as_str()),
+        principal_page: page_url_for_arn(&principal, ctx.viewer.account.as_str()),
         missing_keys: explanation.missing_keys.join(", "),
         reasoning: explanation.to_string(),
     };
     let mut lead = reason(&explained, &resource);
-    if *principal == *visit.viewer.principal.arn {
+    if *principal == *ctx.viewer.principal.arn {
         lead.push_str(
             " This holds for your present sign-in, with the factor that it has or lacks. An access \
              key of yours may get another answer.",
         );
     }
-    Ok(Why { visit, heading, lead, answer: Some(answer) })
+    Ok(SimulatorPage { visit: ctx, heading, lead, answer: Some(result) })
 }
 
-/// The decision of a node, from the state that it has confirmed last. `None`: it can't be told.
-fn allows(visit: &Visit<'_>, explained: &Explained, member: &Member) -> Option<bool> {
-    let pulse = &visit.pulse;
-    let by_policies = if member.behind.is_some() {
-        explained.earlier.get(&member.position).copied()
+/// Returns a node's decision based on its last confirmed state, or `None` if it is unknown.
+fn allows(ctx: &PageContext<'_>, explained: &ExplainedDecision, member: &Member) -> Option<bool> {
+    let replication = &ctx.pulse;
+    let by_policies = if member.lag.is_some() {
+        explained.allowed_at.get(&member.position).copied()
     } else {
-        // Another node may know more than this one.
-        let is_level =
-            member.position == pulse.position && !(pulse.is_old() && member.silent.is_some());
-        is_level.then(|| explained.explanation.decision.is_allowed())
+        // The other node may be ahead of this one.
+        let is_in_sync = member.position == replication.position
+            && !(replication.is_stale() && member.silent.is_some());
+        is_in_sync.then(|| explained.explanation.decision.is_allowed())
     };
-    match &explained.answered.quarantine {
-        Some(q) if member.lacks_writes_of.contains(&q.node) => by_policies.filter(|allows| !allows),
+    match &explained.result.quarantine {
+        Some(q) if member.unconfirmed_origins.contains(&q.node) => {
+            by_policies.filter(|allows| !allows)
+        }
         Some(_) => Some(false),
         None => by_policies,
     }
 }
 
-fn says(visit: &Visit<'_>, explained: &Explained, region: &[Member]) -> Option<Says> {
-    // A silent node may still serve, so any node with another answer speaks for its region.
-    let here = Some(explained.answered.decision.is_allowed());
-    let answers = region.iter().map(|member| (member, allows(visit, explained, member)));
-    let (member, allows) = answers
-        .min_by_key(|(member, allows)| (*allows == here, allows.is_none(), member.position))?;
-    let differs = allows != here;
-    let word = match (allows, differs) {
+fn says(
+    ctx: &PageContext<'_>,
+    explained: &ExplainedDecision,
+    region: &[Member],
+) -> Option<RegionDecision> {
+    // An unreachable node may still serve clients, so any node that disagrees represents its
+    // region.
+    let local = Some(explained.result.decision.is_allowed());
+    let decisions = region.iter().map(|member| (member, allows(ctx, explained, member)));
+    let (member, allows) = decisions
+        .min_by_key(|(member, allows)| (*allows == local, allows.is_none(), member.position))?;
+    let differs = allows != local;
+    let label = match (allows, differs) {
         (None, _) => "Can’t tell",
         (Some(true), false) => "Yes",
         (Some(false), false) => "No",
         (Some(true), true) => "Yes, still",
         (Some(false), true) => "No, still",
     };
-    Some(Says {
+    Some(RegionDecision {
         region: region_of(region).to_owned(),
         allows,
-        word,
-        age: visit.pulse.age_of(member),
+        word: label,
+        age: ctx.pulse.age_of(member),
         differs,
     })
 }
 
-fn nearest_allow(explained: &Explained) -> Option<&NearMiss> {
+fn nearest_allow(explained: &ExplainedDecision) -> Option<&NearMiss> {
     let blocking = explained.explanation.checks.iter().filter(|check| check.outcome.blocks());
     blocking
-        .flat_map(|check| &check.parts)
+        .flat_map(|check| &check.groups)
         .flat_map(|part| &part.near_misses)
         .find(|miss| miss.effect == StatementEffect::Allow)
 }
 
-fn named(statement: &StatementRef) -> String {
+fn statement_name(statement: &StatementRef) -> String {
     let name = statement.sid().map_or_else(|| (statement.index + 1).to_string(), str::to_owned);
     format!("Statement {name} of “{}”", short(&statement.policy.source().to_string()))
 }
 
-/// Says why an element of a statement does not cover the request.
-fn shortfall(failed: &Compared) -> String {
-    let wanted = several(failed.resolved.as_ref().unwrap_or(&failed.wanted));
+/// Describes why an element of a statement does not match the request.
+fn describe_mismatch(failed: &ElementComparison) -> String {
+    let expected = several(failed.resolved.as_ref().unwrap_or(&failed.expected));
     match &failed.condition {
-        Some(condition) => format!("only if {condition} {wanted}"),
-        None if failed.negated => format!("not for {wanted}"),
-        None => format!("only for {wanted}"),
+        Some(condition) => format!("only if {condition} {expected}"),
+        None if failed.negated => format!("not for {expected}"),
+        None => format!("only for {expected}"),
     }
 }
 
-fn reason(explained: &Explained, resource: &str) -> String {
-    if let Some(quarantine) = &explained.answered.quarantine {
+fn reason(explained: &ExplainedDecision, resource: &str) -> String {
+    if let Some(quarantine) = &explained.result.quarantine {
         return format!("A quarantine denies everything: “{}”", quarantine.reason);
     }
     let decision = &explained.explanation.decision;
     match (decision.effect, decision.statements.first()) {
-        (Effect::Allow, None)
-            if explained.answered.subject.principal.kind == PrincipalKind::Root =>
-        {
+        (Effect::Allow, None) if explained.result.subject.principal.kind == PrincipalKind::Root => {
             "The root user needs no policy.".to_owned()
         }
         (Effect::Allow, None) => format!("The policies of both accounts allow it on {resource}."),
         // The operation rejects the request regardless of policies.
         _ if decision.policy_type.is_none() && !decision.is_allowed() => {
-            explained.explanation.sentence.clone().unwrap_or_default()
+            explained.explanation.message.clone().unwrap_or_default()
         }
         (Effect::Allow, Some(statement)) => {
-            format!("{} allows it on {resource}.", named(statement))
+            format!("{} allows it on {resource}.", statement_name(statement))
         }
         (Effect::ExplicitDeny, Some(statement)) => {
-            format!("{} denies it on {resource}.", named(statement))
+            format!("{} denies it on {resource}.", statement_name(statement))
         }
         _ => {
             let kind =
                 decision.policy_type.map_or_else(|| "policy".to_owned(), |kind| kind.to_string());
-            let nearly = nearest_allow(explained).and_then(|miss| {
+            let near_miss = nearest_allow(explained).and_then(|miss| {
                 Some(format!(
                     " {} would, but {}.",
-                    named(&miss.statement),
-                    shortfall(miss.failures.first()?)
+                    statement_name(&miss.statement),
+                    describe_mismatch(miss.failures.first()?)
                 ))
             });
-            format!("No {kind} allows it on {resource}.{}", nearly.unwrap_or_default())
+            format!("No {kind} allows it on {resource}.{}", near_miss.unwrap_or_default())
         }
     }
 }
 
-async fn evidence(visit: &Visit<'_>, explained: &Explained) -> Option<Evidence> {
+async fn evidence(ctx: &PageContext<'_>, explained: &ExplainedDecision) -> Option<StatementView> {
     let decision = &explained.explanation.decision;
     let (title, statement) =
         match decision.statements.first().filter(|_| decision.effect != Effect::ImplicitDeny) {
-            Some(statement) if explained.answered.quarantine.is_some() => {
+            Some(statement) if explained.result.quarantine.is_some() => {
                 ("Without the quarantine", statement)
             }
             Some(statement) => ("What decided", statement),
             None => ("What came nearest", &nearest_allow(explained)?.statement),
         };
     let source = statement.policy.source();
-    let page = readable_at(visit, source).await;
-    let text = page.as_ref().and_then(|_| marked(statement)).unwrap_or_default();
-    Some(Evidence { title, policy: source.to_string(), page: page.unwrap_or_default(), text })
+    let page = readable_policy_url(ctx, source).await;
+    let text = page.as_ref().and_then(|_| highlight_statement(statement)).unwrap_or_default();
+    Some(StatementView { title, policy: source.to_string(), page: page.unwrap_or_default(), text })
 }
 
-/// The page of a policy, if the person may read it. `Explain` alone does not give whole policies.
-async fn readable_at(visit: &Visit<'_>, source: &PolicySource) -> Option<String> {
-    let (kind, holder, name) = match source {
+/// Returns the URL of a policy if the user may read it. Permission to call `Explain` does not
+/// extend to whole policies.
+async fn readable_policy_url(ctx: &PageContext<'_>, source: &PolicySource) -> Option<String> {
+    let (kind, owner, name) = match source {
         PolicySource::Managed(arn) | PolicySource::Boundary(arn) => {
-            let (arn, named) = (arn.as_str(), ("PolicyArn", arn.as_str()));
-            let policy = visit.read("GetPolicy", arn, &[named]).await.ok()?;
+            let (arn, arn_param) = (arn.as_str(), ("PolicyArn", arn.as_str()));
+            let policy = ctx.iam_if_permitted("GetPolicy", arn, &[arn_param]).await.ok()?;
             let version = ("VersionId", policy.child("Policy").get("DefaultVersionId"));
-            return visit
-                .read("GetPolicyVersion", arn, &[named, version])
+            return ctx
+                .iam_if_permitted("GetPolicyVersion", arn, &[arn_param, version])
                 .await
                 .ok()
                 .map(|_| Kind::Policy.page(arn));
@@ -368,28 +387,29 @@ async fn readable_at(visit: &Visit<'_>, source: &PolicySource) -> Option<String>
         PolicySource::RoleInline { role, name } => (Kind::Role, role, name),
         _ => return None,
     };
-    let input = [(kind.parameter(), &**holder), ("PolicyName", &**name)];
-    get(visit, &format!("Get{}Policy", kind.title()), &input).await.ok()?;
-    Some(link("/edit", &[("kind", kind.word()), ("name", holder), ("inline", name)]))
+    let input = [(kind.parameter(), &**owner), ("PolicyName", &**name)];
+    get(ctx, &format!("Get{}Policy", kind.title()), &input).await.ok()?;
+    Some(link("/edit", &[("kind", kind.word()), ("name", owner), ("inline", name)]))
 }
 
-/// Draws a statement's policy. It is read again, since indenting moves the statement's lines.
-fn marked(statement: &StatementRef) -> Option<Html> {
-    let text = code::readable(statement.policy.text());
+/// Renders a policy with one statement highlighted. The policy is parsed again because indenting
+/// changes line numbers.
+fn highlight_statement(statement: &StatementRef) -> Option<Html> {
+    let text = code::indent_if_minified(statement.policy.text());
     let document = PolicyDocument::parse(&text, PolicyKind::Identity).ok()?;
     let policy = Arc::new(CompiledPolicy::compile(statement.policy.source().clone(), &document));
     let ((first, _), (last, _)) = StatementRef { policy, index: statement.index }.position();
     Some(code::listing(&text, |line| (first..=last).contains(&line)))
 }
 
-fn remedy(change: &Change) -> Remedy {
+fn remedy(change: &Change) -> SuggestedFix {
     let (mut change, mut text) = (change.clone(), Html::default());
     if let Change::Policy(change) = &mut change {
-        // The place counts in the stored text, and the page may show an indented one.
-        change.place = None;
+        // The location refers to the stored text, but the page may show a reformatted version.
+        change.location = None;
         if let Edit::AddStatement(statement) = &change.edit {
             text = code::listing(&statement.to_json(), |_| false);
         }
     }
-    Remedy { sentence: change.to_string().replace('`', ""), text }
+    SuggestedFix { sentence: change.to_string().replace('`', ""), text }
 }

@@ -12,7 +12,7 @@ use tidegate_cluster::{
     read_keys,
     state_machine::{generations, read_chunks},
 };
-use tidegate_consensus::begin_at;
+use tidegate_consensus::reinitialize_at;
 use tidegate_model::{
     DirectoryState, Key,
     record::{AccountPlacement, Cluster, Placement},
@@ -23,13 +23,13 @@ use tidegate_store::{
     Committer, Engine, NodeStore, SledEngine, StoreError, Tree, check_data_directory,
 };
 
-use super::{Backup, BackupError, Image};
+use super::{Backup, BackupError, GroupImage};
 use crate::bootstrap::nodes;
 
 /// Records per write batch.
-const RECORDS_AT_ONCE: usize = 4_096;
+const RECORDS_PER_BATCH: usize = 4_096;
 
-/// The reason why a restore failed.
+/// An error from restoring a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     /// The backup is invalid.
@@ -38,10 +38,10 @@ pub enum RestoreError {
     /// A configured key is unusable.
     #[error(transparent)]
     Settings(#[from] OpenError),
-    /// There is a store already.
+    /// The data directory already contains a store.
     #[error("`{0}` holds a store already: a backup makes a new cluster, in an empty folder")]
     There(PathBuf),
-    /// An account was being moved.
+    /// The backup was created during an account migration.
     #[error(
         "account {0:012} was being moved between groups when the backup was made: take another one"
     )]
@@ -55,12 +55,12 @@ pub enum RestoreError {
 }
 
 impl Backup {
-    /// The directory as the backup has it.
+    /// Decodes the directory from the backup.
     pub(super) fn directory(&self) -> Result<DirectoryState, BackupError> {
         let image = self.images.get(&GroupId::DIRECTORY.0).ok_or(BackupError::Missing(0))?;
         let mut directory = DirectoryState::default();
         for record in read_chunks(image.chunks.clone())?.0 {
-            let read = directory.absorb(&record);
+            let read = directory.apply_record(&record);
             read.map_err(|e| BackupError::Unknown(e.to_string()))?;
         }
         Ok(directory)
@@ -72,10 +72,10 @@ impl Backup {
 fn rewrite_directory(
     records: Vec<Record>,
     config: &NodeConfig,
-    (id, backup_taken): (&str, u64),
-    at: Dot,
+    (id, backup_time): (&str, u64),
+    dot: Dot,
 ) -> Vec<Record> {
-    let mut all = Vec::new();
+    let mut rewritten = Vec::new();
     for mut record in records {
         let Some(value) = record.value.take() else { continue };
         record.value = match Key::decode(&record.key) {
@@ -83,14 +83,21 @@ fn rewrite_directory(
             Some(Key::Cluster) => {
                 let old = Cluster::decode(value).unwrap_or_default();
                 // Existing policies keep referring to the same organization ID.
-                let known = Some(&old.organization).filter(|id| !id.is_empty());
-                let organization = known.unwrap_or(&old.id).clone();
+                let existing = Some(&old.organization).filter(|id| !id.is_empty());
+                let organization = existing.unwrap_or(&old.id).clone();
                 let (id, name) = (id.to_owned(), config.cluster.clone());
                 let restored_from = old.id.clone();
                 Some(
-                    Cluster { id, name, organization, restored_from, backup_taken, ..old }
-                        .encode_to_vec()
-                        .into(),
+                    Cluster {
+                        id,
+                        name,
+                        organization,
+                        restored_from,
+                        backup_taken: backup_time,
+                        ..old
+                    }
+                    .encode_to_vec()
+                    .into(),
                 )
             }
             Some(Key::Placement(_)) => {
@@ -98,25 +105,32 @@ fn rewrite_directory(
                 let settled = old.changes;
                 let (region, voters) = (config.region.clone(), vec![config.node]);
                 let leaving = Vec::new();
-                let new = Placement { region, voters, former: Vec::new(), leaving, settled, ..old };
+                let new = Placement {
+                    region,
+                    voters,
+                    former_voters: Vec::new(),
+                    leaving,
+                    settled,
+                    ..old
+                };
                 Some(new.encode_to_vec().into())
             }
             Some(Key::AccountPlacement(_)) => {
                 let old = AccountPlacement::decode(value).unwrap_or_default();
-                Some(AccountPlacement { former: Vec::new(), ..old }.encode_to_vec().into())
+                Some(AccountPlacement { former_voters: Vec::new(), ..old }.encode_to_vec().into())
             }
             _ => Some(value),
         };
-        all.push(record);
+        rewritten.push(record);
     }
-    let stamp = Stamp { epoch: 0, revision: at.sequence };
-    all.extend(nodes(config).into_iter().map(|node| Record {
+    let stamp = Stamp { epoch: 0, revision: dot.sequence };
+    rewritten.extend(nodes(config).into_iter().map(|node| Record {
         key: Key::Node(node.id).encode(),
         value: Some(node.encode_to_vec().into()),
         stamp,
-        dot: at,
+        dot,
     }));
-    all
+    rewritten
 }
 
 /// Writes one group's state and log for its only voter.
@@ -124,26 +138,27 @@ async fn write_group(
     store: &NodeStore,
     config: &NodeConfig,
     placement: &Placement,
-    image: Image,
+    image: GroupImage,
     identity: (&str, u64),
 ) -> Result<(), RestoreError> {
     let group = GroupId(placement.group);
-    let (past, origin) = generations(group, &placement.ended);
+    let (past, origin) = generations(group, &placement.generation_ends);
     let (mut records, local) = read_chunks(image.chunks).map_err(BackupError::from)?;
     if group == GroupId::DIRECTORY {
-        let at = Dot { origin, sequence: image.index };
-        records = rewrite_directory(records, config, identity, at);
+        let dot = Dot { origin, sequence: image.index };
+        records = rewrite_directory(records, config, identity, dot);
     }
-    // Temporary credentials end with their cluster.
+    // Sessions do not carry over to the new cluster.
     let is_session =
         |key| matches!(key, Some(Key::Resource(_, tidegate_model::ResourceKind::SignInSession, _)));
     records.retain(|record| record.value.is_some() && !is_session(Key::decode(&record.key)));
-    let known = |of| of == origin || past.iter().any(|(past, _)| *past == of);
-    if let Some(record) = records.iter().find(|record| !known(record.dot.origin)) {
-        let what = format!("{} is newer than the directory", record.dot.origin);
-        return Err(BackupError::Mixed(what).into());
+    let is_known =
+        |candidate| candidate == origin || past.iter().any(|(past, _)| *past == candidate);
+    if let Some(record) = records.iter().find(|record| !is_known(record.dot.origin)) {
+        let detail = format!("{} is newer than the directory", record.dot.origin);
+        return Err(BackupError::Mixed(detail).into());
     }
-    for records in records.chunks(RECORDS_AT_ONCE) {
+    for records in records.chunks(RECORDS_PER_BATCH) {
         let (batch, _) = store.merge(records, &Clock::default(), None)?;
         store.engine().apply(&batch)?;
     }
@@ -155,7 +170,7 @@ async fn write_group(
         }
     }
     store.engine().apply(&batch)?;
-    begin_at(group, store, NodeId(config.node), image.index, image.time).await?;
+    reinitialize_at(group, store, NodeId(config.node), image.index, image.time).await?;
     Ok(())
 }
 
@@ -163,38 +178,39 @@ async fn write_group(
 /// too, and sync once they start. The cluster key must be that of the backup.
 ///
 /// # Errors
-/// The backup is incomplete, or the store already exists: see [`RestoreError`].
-pub async fn restore(config: &NodeConfig, from: impl Read) -> Result<Backup, RestoreError> {
+///
+/// Fails if the backup is incomplete or the store already exists. See [`RestoreError`].
+pub async fn restore(config: &NodeConfig, reader: impl Read) -> Result<Backup, RestoreError> {
     let platform = TokioPlatform::new();
     let key = read_keys(config)?;
-    let mut backup = Backup::read(from, &key)?;
+    let mut backup = Backup::read(reader, &key)?;
     let directory = backup.directory()?;
-    if let Some(account) = directory.moving().next() {
+    if let Some(account) = directory.migrating().next() {
         return Err(RestoreError::Moving(account.account));
     }
     let mut id = [0; 16];
     platform.entropy(&mut id);
     let id = hex::encode(id);
-    // Otherwise the restore would succeed, and the node would then refuse to start.
+    // Otherwise the restore would succeed, and the node would then fail to start.
     if let Some(audit) = config.audit.directory_of(config.node) {
         check_data_directory(&audit)?;
     }
-    // With a committer in this thread the store is closed where it is dropped.
+    // With an inline committer, dropping the store closes it.
     let engine: Arc<dyn Engine> = Arc::new(SledEngine::open(&config.data, config.store.options())?);
     let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine))?;
     if !store.is_blank()? {
         return Err(RestoreError::There(config.data.clone()));
     }
     // After an interrupted restore, the next start wipes the store and does not bootstrap.
-    store.condemn().await?;
-    let mut images: BTreeMap<u32, Image> = core::mem::take(&mut backup.images);
+    store.mark_for_wipe().await?;
+    let mut images: BTreeMap<u32, GroupImage> = core::mem::take(&mut backup.images);
     for placement in directory.placements() {
         let image = images.remove(&placement.group).unwrap_or_default();
         let index = image.index;
-        write_group(&store, config, placement, image, (&id, backup.head().taken)).await?;
+        write_group(&store, config, placement, image, (&id, backup.header().created_at)).await?;
         // The caller reports each group's index.
-        backup.images.insert(placement.group, Image { index, ..Image::default() });
+        backup.images.insert(placement.group, GroupImage { index, ..GroupImage::default() });
     }
-    store.acquit().await?;
+    store.clear_wipe_mark().await?;
     Ok(backup)
 }

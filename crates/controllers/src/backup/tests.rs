@@ -9,22 +9,22 @@ fn key() -> ClusterKey {
     ClusterKey::new(1, &[7; 32]).unwrap()
 }
 
-/// A file with one part: the directory of a cluster without groups of accounts.
+/// Builds a one-part backup that contains only the directory.
 fn file(id: u8, cluster: &str) -> Vec<u8> {
     let origin = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
-    let named = Cluster { id: cluster.to_owned(), ..Cluster::default() };
+    let cluster_record = Cluster { id: cluster.to_owned(), ..Cluster::default() };
     let record = Record {
         key: Key::Cluster.encode(),
-        value: Some(named.encode_to_vec().into()),
+        value: Some(cluster_record.encode_to_vec().into()),
         stamp: Stamp { epoch: 0, revision: 1 },
         dot: Dot { origin, sequence: 1 },
     };
     let (records, after, upto) = (vec![record], 0, 1);
     let frame = Pushed { origin, after, upto, records, trace: None, proof: None };
     let data = [&[0][..], &Pushing::Push { frame, hops: 0 }.encode()].concat().into();
-    let head = Head { cluster_id: cluster.to_owned(), ..Head::default() };
+    let head = BackupHeader { cluster_id: cluster.to_owned(), ..BackupHeader::default() };
     let frames = [
-        Frame { head: Some(head), ..Frame::default() },
+        Frame { header: Some(head), ..Frame::default() },
         Frame { chunk: Some(Chunk { group: 0, index: 1, time: 1, data }), ..Frame::default() },
         Frame { end: Some(End {}), ..Frame::default() },
     ];
@@ -32,7 +32,7 @@ fn file(id: u8, cluster: &str) -> Vec<u8> {
     let mut file = [MAGIC, &id].concat();
     for (number, frame) in (0..).zip(frames) {
         let nonce = [u8::try_from(number).unwrap(); 12];
-        let sealed = key().seal(&place(&id, number), &frame.encode_to_vec(), nonce).unwrap();
+        let sealed = key().seal(&frame_aad(&id, number), &frame.encode_to_vec(), nonce).unwrap();
         file.extend(u32::try_from(sealed.len()).unwrap().to_be_bytes());
         file.extend(sealed);
     }
@@ -40,24 +40,24 @@ fn file(id: u8, cluster: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_backup_is_whole_or_refused() {
-    let whole = file(1, "one");
+fn rejects_truncated_or_modified_backup() {
+    let intact = file(1, "one");
     let read = |bytes: &[u8]| Backup::read(bytes, &key());
-    assert_eq!(read(&whole).unwrap().head().cluster_id, "one");
-    for end in 0..whole.len() {
-        assert!(read(&whole[..end]).is_err(), "cut at {end}");
+    assert_eq!(read(&intact).unwrap().header().cluster_id, "one");
+    for end in 0..intact.len() {
+        assert!(read(&intact[..end]).is_err(), "cut at {end}");
     }
-    for at in 0..whole.len() {
-        let mut altered = whole.clone();
-        altered[at] ^= 1;
-        assert!(read(&altered).is_err(), "byte {at}");
+    for offset in 0..intact.len() {
+        let mut altered = intact.clone();
+        altered[offset] ^= 1;
+        assert!(read(&altered).is_err(), "byte {offset}");
     }
     let other = ClusterKey::new(1, &[8; 32]).unwrap();
-    assert!(matches!(Backup::read(&*whole, &other), Err(BackupError::Sealed(_))));
+    assert!(matches!(Backup::read(&*intact, &other), Err(BackupError::Sealed(_))));
 }
 
 #[test]
-fn parts_of_two_clusters_or_of_one_group_are_no_backup() {
+fn rejects_mismatched_parts() {
     for second in [file(2, "one"), file(2, "two")] {
         let both = [file(1, "one"), second].concat();
         assert!(matches!(Backup::read(&*both, &key()), Err(BackupError::Mixed(_))));
@@ -65,7 +65,7 @@ fn parts_of_two_clusters_or_of_one_group_are_no_backup() {
 }
 
 #[test]
-fn a_backup_in_another_format_is_rejected() {
+fn rejects_other_formats() {
     let read = |first_line: &str| {
         let file = [first_line.as_bytes(), &file(1, "one")[MAGIC.len()..]].concat();
         Backup::read(&*file, &key()).unwrap_err()

@@ -9,14 +9,19 @@ use tidegate_model::{
 use tidegate_replica::GroupId;
 use tidegate_service::Reason;
 
-use super::{STEP_TIMEOUT, report, system};
+use super::{STEP_TIMEOUT, log_failure, system_caller};
 
 /// Records erased per log entry. They are gossiped together and must fit a peer message.
 const RECORDS_MAX: u32 = 1_000;
 
 fn envelope(account: u64, command: Command) -> Envelope {
     // Every step is idempotent, so it needs no idempotency record.
-    Envelope { account, caller: Some(system()), command: Some(command), ..Envelope::default() }
+    Envelope {
+        account,
+        caller: Some(system_caller()),
+        command: Some(command),
+        ..Envelope::default()
+    }
 }
 
 /// Erases a closed account. If a step fails, the next pass starts over.
@@ -37,7 +42,7 @@ pub(super) async fn erase(cluster: &Cluster, account: &AccountPlacement) {
         }
     }
     let forget = Command::ForgetAccount(ForgetAccount { account: number });
-    report(
+    log_failure(
         "an account can't be forgotten",
         cluster.propose(GroupId::DIRECTORY, &envelope(number, forget), STEP_TIMEOUT).await,
     );

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, time::Duration};
 use futures::future::join_all;
 use tidegate_cluster::{
     Cluster, NodeStatus,
-    gossip::{Input, Status},
+    gossip::{GossipInput, GossipStatus},
 };
 use tidegate_consensus::Group;
 use tidegate_model::{
@@ -34,19 +34,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of a leadership transfer: a few elections.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
-/// The delay between two checks of who leads.
+/// The delay between two checks for a new leader.
 const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The minimum interval between transfers caused by a full disk.
 const FULL_DISK_TRANSFER_INTERVAL: Duration = Duration::from_secs(10);
 
 /// For each leaving node: the directory position at which it first had no votes, and the last
 /// observed position of its node-local log.
-type Leaving = BTreeMap<u64, (u64, Clock)>;
+type LeavingNodes = BTreeMap<u64, (u64, Clock)>;
 
-/// Drains this node when the directory says so, and removes nodes that have finished leaving.
+/// Drains this node when the directory requires it, and removes nodes that have finished leaving.
 #[derive(Default)]
 pub(crate) struct Decommission {
-    leaving: Leaving,
+    leaving: LeavingNodes,
     /// When this node last transferred leadership because its disk was nearly full.
     last_full_disk_transfer: Option<Duration>,
 }
@@ -58,44 +58,46 @@ impl Controller for Decommission {
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
         let state = view.directory.node(cluster.me.0).map_or(node_state::ACTIVE, |n| n.state);
-        let leads = cluster.group(GroupId::DIRECTORY).is_some_and(|group| group.is_leading());
-        let left = view.directory.departed(cluster.me.0).is_some_and(|gone| !gone.may_return);
+        let is_leader = cluster.group(GroupId::DIRECTORY).is_some_and(|group| group.is_leading());
+        let has_left =
+            view.directory.departed(cluster.me.0).is_some_and(|departed| !departed.can_rejoin);
         let is_leaving = state == node_state::LEAVING && !is_member(&view, cluster.me.0);
-        set_leaving(cluster, left || is_leaving);
+        set_leaving(cluster, has_left || is_leaving);
         let departing = view.directory.nodes().any(|n| n.state == node_state::LEAVING);
         // A leader that cannot write blocks every write. Transfers are rate-limited because the
         // other voters' disks may be full too.
         let now = cluster.platform.monotonic();
         let is_recent = |at| now.saturating_sub(at) < FULL_DISK_TRANSFER_INTERVAL;
-        let full = !self.last_full_disk_transfer.is_some_and(is_recent)
-            && cluster.own.engine.is_nearly_full();
-        if state == node_state::ACTIVE && !full && !(leads && departing) {
+        let is_disk_full = !self.last_full_disk_transfer.is_some_and(is_recent)
+            && cluster.health.engine.is_nearly_full();
+        if state == node_state::ACTIVE && !is_disk_full && !(is_leader && departing) {
             return Ok(Requeue::After(POLL_INTERVAL));
         }
         let status = status(cluster).await.ok_or(ControllerError::GossipStopped)?;
-        if state != node_state::ACTIVE || full {
-            self.last_full_disk_transfer = full.then_some(now);
+        if state != node_state::ACTIVE || is_disk_full {
+            self.last_full_disk_transfer = is_disk_full.then_some(now);
             transfer_all(cluster, &view, &status).await;
         }
-        if leads {
+        if is_leader {
             remove_departed(cluster, &view, &status, &mut self.leaving).await;
         }
         Ok(Requeue::After(POLL_INTERVAL))
     }
 }
 
-async fn status(cluster: &Cluster) -> Option<Status> {
+async fn status(cluster: &Cluster) -> Option<GossipStatus> {
     let (reply, status) = oneshot::channel();
-    cluster.gossip.tell(Input::Status(reply)).await;
+    cluster.gossip.send(GossipInput::Status(reply)).await;
     status.await.ok()
 }
 
 /// Transfers all groups that this node leads, before it stops.
 pub async fn before_stop(cluster: &Cluster) {
-    let leads = || cluster.groups.read().values().any(Group::is_leading);
+    let is_leader = || cluster.groups.read().values().any(Group::is_leading);
     let all = async {
         // A successor may lag behind, and leadership may return in the meantime.
-        while leads() && cluster.groups.read().values().any(|group| group.status().voters.len() > 1)
+        while is_leader()
+            && cluster.groups.read().values().any(|group| group.status().voters.len() > 1)
         {
             let Some(status) = status(cluster).await else { return };
             transfer_all(cluster, &cluster.views.load(), &status).await;
@@ -132,47 +134,48 @@ pub async fn wait_for_leadership_transfer(
 }
 
 fn is_member(view: &View, node: u64) -> bool {
-    view.directory.placements().any(|p| p.speakers().any(|n| n == node))
+    view.directory.placements().any(|p| p.members().any(|n| n == node))
 }
 
 /// Switches between serving and leaving. An evicted node stays evicted.
-fn set_leaving(cluster: &Cluster, leaves: bool) {
-    let standing = if leaves { NodeStatus::Leaving } else { NodeStatus::Serving };
-    cluster.status.send_if_modified(|now| {
-        let changes = matches!(now, NodeStatus::Serving | NodeStatus::Leaving) && *now != standing;
-        if changes {
-            tracing::warn!(?standing, "this node takes part otherwise");
-            *now = standing;
+fn set_leaving(cluster: &Cluster, is_leaving: bool) {
+    let new_status = if is_leaving { NodeStatus::Leaving } else { NodeStatus::Serving };
+    cluster.status.send_if_modified(|current| {
+        let is_changed =
+            matches!(current, NodeStatus::Serving | NodeStatus::Leaving) && *current != new_status;
+        if is_changed {
+            tracing::warn!(?new_status, "this node takes part otherwise");
+            *current = new_status;
         }
-        changes
+        is_changed
     });
 }
 
 /// Picks another active, reachable voter, spreading the groups over the eligible ones.
 fn successor(
     view: &View,
-    status: &Status,
+    status: &GossipStatus,
     placement: &Placement,
     voters: &[NodeId],
     me: NodeId,
 ) -> Option<NodeId> {
     let eligible = |n: &u64| {
         let active = view.directory.node(*n).is_some_and(|n| n.state == node_state::ACTIVE);
-        let heard = status.peers.iter().any(|peer| peer.node.0 == *n && peer.alive);
+        let is_alive = status.peers.iter().any(|peer| peer.node.0 == *n && peer.alive);
         // A voter of the directory may still be learning the group.
-        *n != me.0 && active && heard && voters.contains(&NodeId(*n))
+        *n != me.0 && active && is_alive && voters.contains(&NodeId(*n))
     };
     let eligible: Vec<u64> = placement.voters.iter().copied().filter(eligible).collect();
-    let place = usize::try_from(placement.group).ok()?.checked_rem(eligible.len())?;
-    eligible.get(place).copied().map(NodeId)
+    let index = usize::try_from(placement.group).ok()?.checked_rem(eligible.len())?;
+    eligible.get(index).copied().map(NodeId)
 }
 
 /// Transfers all groups that this node leads, concurrently.
-async fn transfer_all(cluster: &Cluster, view: &View, status: &Status) {
-    let leads = |placement: &&Placement| {
+async fn transfer_all(cluster: &Cluster, view: &View, status: &GossipStatus) {
+    let is_leader = |placement: &&Placement| {
         cluster.group(GroupId(placement.group)).is_some_and(|group| group.is_leading())
     };
-    let handed = view.directory.placements().filter(leads).map(|placement| async move {
+    let transfers = view.directory.placements().filter(is_leader).map(|placement| async move {
         let group = GroupId(placement.group);
         let voters = cluster.group(group).map(|group| group.status().voters).unwrap_or_default();
         let Some(successor) = successor(view, status, placement, &voters, cluster.me) else {
@@ -185,25 +188,31 @@ async fn transfer_all(cluster: &Cluster, view: &View, status: &Status) {
             }
         }
     });
-    join_all(handed).await;
+    join_all(transfers).await;
 }
 
 /// Removes leaving nodes that have no votes, know it, and whose node-local log is replicated.
-async fn remove_departed(cluster: &Cluster, view: &View, status: &Status, leaving: &mut Leaving) {
+async fn remove_departed(
+    cluster: &Cluster,
+    view: &View,
+    status: &GossipStatus,
+    leaving: &mut LeavingNodes,
+) {
     let directory = view.positions.get(cluster.origin(GroupId::DIRECTORY));
-    let gone = view.directory.nodes().filter(|n| n.state == node_state::LEAVING);
-    let gone: Vec<u64> = gone.map(|n| n.id).filter(|n| !is_member(view, *n)).collect();
-    leaving.retain(|node, _| gone.contains(node));
-    for node in gone {
+    let candidates = view.directory.nodes().filter(|n| n.state == node_state::LEAVING);
+    let candidates: Vec<u64> = candidates.map(|n| n.id).filter(|n| !is_member(view, *n)).collect();
+    leaving.retain(|node, _| candidates.contains(node));
+    for node in candidates {
         let Some(peer) = status.peers.iter().find(|peer| peer.node.0 == node) else { continue };
-        let own = |(o, _): &(Origin, u64)| matches!(o, Origin::Node { node: n, .. } if n.0 == node);
-        let written: Clock = peer.published.iter().filter(own).collect();
+        let is_own_origin =
+            |(o, _): &(Origin, u64)| matches!(o, Origin::Node { node: n, .. } if n.0 == node);
+        let written: Clock = peer.published.iter().filter(is_own_origin).collect();
         let (known_at, before) =
             leaving.entry(node).or_insert_with(|| (directory, Clock::default()));
-        let knows = peer.published.get(cluster.origin(GroupId::DIRECTORY)) >= *known_at;
+        let has_seen = peer.published.get(cluster.origin(GroupId::DIRECTORY)) >= *known_at;
         // Writes that were in flight when it learned this have finished by the next pass.
-        let ended = core::mem::replace(before, written.clone()) == written;
-        if !(knows && ended && view.positions.covers_clock(&written)) {
+        let is_log_idle = core::mem::replace(before, written.clone()) == written;
+        if !(has_seen && is_log_idle && view.positions.covers_clock(&written)) {
             continue;
         }
         let envelope = Envelope {
@@ -218,10 +227,11 @@ async fn remove_departed(cluster: &Cluster, view: &View, status: &Status, leavin
     }
 }
 
-/// Transfers a group if this node leads it. Returns the leader afterwards.
+/// Transfers a Raft group's leadership if this node has it. Returns the leader afterwards.
 ///
 /// # Errors
-/// A message for the operator.
+///
+/// Returns a message for the operator if `to` is not a voter or the transfer fails.
 pub async fn transfer_leader_here(
     cluster: &Cluster,
     group: GroupId,
@@ -235,12 +245,12 @@ pub async fn transfer_leader_here(
         return Err(format!("{to} does not vote in {group}"));
     }
     handle.transfer_leader(to).await.map_err(|e| e.to_string())?;
-    let handed = async {
+    let transfers = async {
         while handle.leader().is_none_or(|leader| leader == cluster.me) {
             tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
         }
     };
-    let _in_time = tokio::time::timeout(TRANSFER_TIMEOUT, handed).await.is_ok();
+    let _in_time = tokio::time::timeout(TRANSFER_TIMEOUT, transfers).await.is_ok();
     Ok(handle.leader())
 }
 
@@ -251,30 +261,30 @@ pub async fn transfer_leader(
     to: NodeId,
     timeout: Duration,
 ) -> Result<(), ServiceError> {
-    let end = cluster.platform.monotonic() + timeout;
-    while cluster.platform.monotonic() < end {
+    let deadline = cluster.platform.monotonic() + timeout;
+    while cluster.platform.monotonic() < deadline {
         for node in cluster.candidates(group) {
-            let left = end.saturating_sub(cluster.platform.monotonic()).min(STEP_TIMEOUT);
-            let answer = if node == cluster.me {
+            let remaining = deadline.saturating_sub(cluster.platform.monotonic()).min(STEP_TIMEOUT);
+            let response = if node == cluster.me {
                 transfer_leader_here(cluster, group, to).await
             } else {
                 let request = TransferLeaderRequest { group: group.0, to: to.0 };
-                let answer = cluster
+                let response = cluster
                     .peers
-                    .call(node, left, |mut c| async move { c.transfer_leader(request).await });
-                match answer.await {
-                    Ok(answer) if !answer.refusal.is_empty() => Err(answer.refusal),
-                    Ok(answer) => Ok((answer.leader != 0).then_some(NodeId(answer.leader))),
+                    .call(node, remaining, |mut c| async move { c.transfer_leader(request).await });
+                match response.await {
+                    Ok(response) if !response.refusal.is_empty() => Err(response.refusal),
+                    Ok(response) => Ok((response.leader != 0).then_some(NodeId(response.leader))),
                     Err(_) => continue,
                 }
             };
-            match answer {
+            match response {
                 Ok(Some(leader)) if leader == to => {
                     cluster.leaders.write().insert(group, leader);
                     return Ok(());
                 }
                 Ok(_) => {}
-                Err(why) => return Err(ServiceError::new(Reason::ValidationError, why)),
+                Err(reason) => return Err(ServiceError::new(Reason::ValidationError, reason)),
             }
         }
         tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;

@@ -22,7 +22,7 @@ fn command(node: u64) -> Envelope {
         caller: Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }),
         command: Some(Command::SetIssuing(SetIssuing {
             node,
-            distrust: true,
+            revoke: true,
             ..SetIssuing::default()
         })),
         ..Envelope::default()
@@ -32,11 +32,11 @@ fn command(node: u64) -> Envelope {
 /// Checks at startup that the directory would accept `--distrust`.
 pub fn check(config: &NodeConfig, view: &View) -> Result<(), String> {
     let Some(node) = config.distrust else { return Ok(()) };
-    if node == config.node || !view.directory.votes(config.node, GroupId::DIRECTORY) {
+    if node == config.node || !view.directory.is_trusted_voter(config.node, GroupId::DIRECTORY) {
         return Err("give it to a voter of the directory, and name another node".to_owned());
     }
-    let tried = view.directory.clone().apply(0, 0, &command(node));
-    tried.outcome.into_result().map(drop).map_err(|refusal| refusal.message)
+    let dry_run = view.directory.clone().apply(0, 0, &command(node));
+    dry_run.outcome.into_result().map(drop).map_err(|rejection| rejection.message)
 }
 
 /// Revokes the node named by `--distrust`.

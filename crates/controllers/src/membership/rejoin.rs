@@ -1,19 +1,20 @@
 //! Rejoins a node that was evicted while it was offline.
 //!
 //! Its group state is too old to merge, because its peers have collected their tombstones. But it
-//! may have the only copy of node-local records, such as quarantines. So it hands those over, wipes
+//! may have the only copy of node-local records, such as quarantines. So it uploads those, wipes
 //! its store, and resyncs under a new incarnation. Any peer can trigger the check; only a response
 //! confirmed by a quorum of the directory leads to action.
 
 use std::time::Duration;
 
 use tidegate_cluster::{
-    Cluster, NodeStatus, gossip::Input, peer_authz, peers::CallError, state_machine::generations,
+    Cluster, NodeStatus, gossip::GossipInput, peer_authz, peers::PeerCallError,
+    state_machine::generations,
 };
 use tidegate_model::{
     CallerRef, Envelope,
     command::caller_kind,
-    membership::{Change, ReadmitNode},
+    membership::{MembershipChange, ReadmitNode},
 };
 use tidegate_proto::peer::v1::{ComeBackRequest, ComeBackResponse, NodeStanding, OriginPosition};
 use tidegate_replica::{Clock, Frame, GroupId, Message, NodeId, Origin};
@@ -23,7 +24,7 @@ use tonic::Status;
 
 use crate::{
     error::ControllerError,
-    recovery::order::{self, Signed},
+    recovery::signed_plan::{self, SignedPlan},
     runner::{Controller, Requeue},
 };
 
@@ -33,7 +34,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a handler waits for its quorum, and for received frames to become visible.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
-/// The size of one frame that is handed over.
+/// The size of one uploaded frame.
 const FRAME_BYTES: usize = 256 << 10;
 
 /// The reason why a node could not rejoin yet.
@@ -44,7 +45,7 @@ enum RejoinError {
     )]
     Nobody,
     #[error("the peer does not answer")]
-    Call(#[from] CallError),
+    Call(#[from] PeerCallError),
     #[error("the store can't be read or written")]
     Store(#[from] StoreError),
     #[error("this node was taken out for good")]
@@ -60,9 +61,9 @@ impl Controller for Rejoin {
 
     async fn triggered(&mut self, cluster: &Cluster) {
         let needs_generation =
-            cluster.peer_authz.refill.lock().as_ref().is_some_and(|r| r.generation.is_none());
+            cluster.peer_authz.resync.lock().as_ref().is_some_and(|r| r.generation.is_none());
         if !needs_generation {
-            cluster.peers.suspected().await;
+            cluster.peers.wait_for_eviction_report().await;
         }
     }
 
@@ -80,53 +81,62 @@ impl Controller for Rejoin {
     }
 }
 
-fn request(cluster: &Cluster) -> ComeBackRequest {
+fn base_request(cluster: &Cluster) -> ComeBackRequest {
     ComeBackRequest { node: cluster.me.0, ..ComeBackRequest::default() }
 }
 
-async fn ask(
+async fn send_request(
     cluster: &Cluster,
-    of: NodeId,
-    request: ComeBackRequest,
-) -> Result<ComeBackResponse, CallError> {
-    cluster.peers.call(of, REQUEST_TIMEOUT, |mut c| async move { c.come_back(request).await }).await
+    peer: NodeId,
+    base_request: ComeBackRequest,
+) -> Result<ComeBackResponse, PeerCallError> {
+    cluster
+        .peers
+        .call(peer, REQUEST_TIMEOUT, |mut c| async move { c.come_back(base_request).await })
+        .await
 }
 
 /// Returns true if a peer's response may cause this node to wipe its store: the peer votes in the
 /// directory, or shows a signed recovery command that replaced the directory and made it a voter.
-fn is_trusted(cluster: &Cluster, peer: NodeId, answer: &ComeBackResponse) -> bool {
+fn is_trusted(cluster: &Cluster, peer: NodeId, response: &ComeBackResponse) -> bool {
     let view = cluster.views.load();
     let voters = view.directory.placement(GroupId::DIRECTORY);
-    if cluster.attestation.is_taught_by(peer)
+    if cluster.attestation.is_bootstrap_peer(peer)
         || voters.is_none()
-        || view.directory.votes(peer.0, GroupId::DIRECTORY)
+        || view.directory.is_trusted_voter(peer.0, GroupId::DIRECTORY)
     {
         return true;
     }
-    let known = cluster.generation(&view, GroupId::DIRECTORY);
+    let generation = cluster.generation(&view, GroupId::DIRECTORY);
     let Some(key) = &cluster.recovery_key else { return false };
-    let signed = Signed { order: answer.order.clone(), signature: answer.order_signature.clone() };
-    order::verify(key, &Cluster::cluster_id(&view), &signed).is_ok_and(|order| {
-        order.voters.contains(&peer.0)
-            && order.groups.iter().any(|g| g.group == GroupId::DIRECTORY.0 && g.generation >= known)
+    let signed =
+        SignedPlan { plan: response.order.clone(), signature: response.order_signature.clone() };
+    signed_plan::verify(key, &Cluster::cluster_id(&view), &signed).is_ok_and(|plan| {
+        plan.voters.contains(&peer.0)
+            && plan
+                .groups
+                .iter()
+                .any(|g| g.group == GroupId::DIRECTORY.0 && g.generation >= generation)
     })
 }
 
 async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
     let peers = cluster.peers.known();
-    let answers =
-        peers.iter().map(|peer| async { (*peer, ask(cluster, *peer, request(cluster)).await) });
-    let answers = futures::future::join_all(answers).await;
-    let answers = answers.into_iter().filter_map(|(peer, answer)| Some((peer, answer.ok()?)));
-    let answers = answers.filter(|(peer, answer)| is_trusted(cluster, *peer, answer));
+    let responses = peers
+        .iter()
+        .map(|peer| async { (*peer, send_request(cluster, *peer, base_request(cluster)).await) });
+    let responses = futures::future::join_all(responses).await;
+    let responses =
+        responses.into_iter().filter_map(|(peer, response)| Some((peer, response.ok()?)));
+    let responses = responses.filter(|(peer, response)| is_trusted(cluster, *peer, response));
     // Voters that a recovery replaced still know each other, and know nothing of the recovery.
-    let mut known: Vec<_> =
-        answers.filter(|(_, a)| a.standing() != NodeStanding::Unspecified).collect();
-    let newest = known.iter().map(|(_, answer)| answer.generation).max();
-    known.retain(|(_, answer)| Some(answer.generation) == newest);
-    let mut done = Err(RejoinError::Nobody);
-    for (peer, answer) in known {
-        done = match answer.standing() {
+    let mut conclusive: Vec<_> =
+        responses.filter(|(_, a)| a.standing() != NodeStanding::Unspecified).collect();
+    let newest = conclusive.iter().map(|(_, response)| response.generation).max();
+    conclusive.retain(|(_, response)| Some(response.generation) == newest);
+    let mut result = Err(RejoinError::Nobody);
+    for (peer, response) in conclusive {
+        result = match response.standing() {
             NodeStanding::Unspecified => Err(RejoinError::Nobody),
             NodeStanding::Member if has_discarded_entries(cluster, store)? => {
                 tracing::error!(
@@ -139,16 +149,16 @@ async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
                 cluster.status.send_replace(NodeStatus::Evicted);
                 return Err(RejoinError::Removed);
             }
-            NodeStanding::Evicted => resync(cluster, store, peer, &answer.positions).await,
+            NodeStanding::Evicted => resync(cluster, store, peer, &response.positions).await,
         };
-        if done.is_ok() {
-            if let Some(refill) = cluster.peer_authz.refill.lock().as_mut() {
+        if result.is_ok() {
+            if let Some(refill) = cluster.peer_authz.resync.lock().as_mut() {
                 refill.generation = newest;
             }
             break;
         }
     }
-    done
+    result
 }
 
 /// Returns true if the store has entries past the end of a generation, received from a node that
@@ -159,7 +169,7 @@ pub(crate) fn has_discarded_entries(
 ) -> Result<bool, StoreError> {
     let view = cluster.views.load();
     for placement in view.directory.placements() {
-        let (past, _) = generations(GroupId(placement.group), &placement.ended);
+        let (past, _) = generations(GroupId(placement.group), &placement.generation_ends);
         for (origin, end) in past {
             if store.position(origin)? > end {
                 return Ok(true);
@@ -171,31 +181,31 @@ pub(crate) fn has_discarded_entries(
 
 async fn mark_for_wiping(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
     cluster.status.send_replace(NodeStatus::Evicted);
-    store.condemn().await?;
+    store.mark_for_wipe().await?;
     tracing::error!("this node's store is emptied, and it begins anew");
     cluster.status.send_replace(NodeStatus::Void);
     Ok(())
 }
 
-fn read(positions: &[OriginPosition]) -> Clock {
+fn decode_positions(positions: &[OriginPosition]) -> Clock {
     positions.iter().filter_map(|p| Some((Origin::from_bytes(&p.origin)?, p.sequence))).collect()
 }
 
 /// Returns the node-local part of a clock.
-fn of_nodes(clock: &Clock) -> Clock {
+fn node_local(clock: &Clock) -> Clock {
     clock.iter().filter(|(origin, _)| origin.group().is_none()).collect()
 }
 
-/// Returns a batch of node-local frames that a peer lacks, and advances `has` past them.
-fn frames(
+/// Returns a batch of node-local frames that a peer lacks, and advances `peer_clock` past them.
+fn missing_frames(
     store: &NodeStore,
-    own: &Clock,
-    has: &mut Clock,
+    local_clock: &Clock,
+    peer_clock: &mut Clock,
 ) -> Result<Vec<bytes::Bytes>, StoreError> {
-    let mut frames = Vec::new();
-    for (origin, upto) in own.iter() {
-        let mut after = has.get(origin);
-        while after < upto && frames.len() < peer_authz::REJOIN_FRAMES_MAX {
+    let mut missing_frames = Vec::new();
+    for (origin, upto) in local_clock.iter() {
+        let mut after = peer_clock.get(origin);
+        while after < upto && missing_frames.len() < peer_authz::REJOIN_FRAMES_MAX {
             let page = store.page(origin, after, FRAME_BYTES)?;
             let frame = Frame {
                 origin,
@@ -207,14 +217,14 @@ fn frames(
             };
             // A sweep may have dropped the origin meanwhile.
             after = if page.more { page.upto } else { upto };
-            has.advance(origin, after);
-            frames.push(Message::Push { frame, hops: 1 }.encode());
+            peer_clock.advance(origin, after);
+            missing_frames.push(Message::Push { frame, hops: 1 }.encode());
         }
     }
-    Ok(frames)
+    Ok(missing_frames)
 }
 
-/// Hands over the node-local records and marks the store for wiping. If the store is already empty,
+/// Uploads the node-local records and marks the store for wiping. If the store is already empty,
 /// requests readmission.
 async fn resync(
     cluster: &Cluster,
@@ -223,21 +233,26 @@ async fn resync(
     positions: &[OriginPosition],
 ) -> Result<(), RejoinError> {
     if store.clock()?.is_empty() {
-        let request = ComeBackRequest { readmit: true, ..request(cluster) };
-        let answer = ask(cluster, peer, request).await?;
-        tracing::warn!(standing = ?answer.standing(), "this node begins anew");
+        let base_request = ComeBackRequest { readmit: true, ..base_request(cluster) };
+        let response = send_request(cluster, peer, base_request).await?;
+        tracing::warn!(standing = ?response.standing(), "this node begins anew");
         return Ok(());
     }
     cluster.status.send_replace(NodeStatus::Evicted);
     tracing::error!(%peer, "this node was evicted while it was away; it hands over what it alone may have");
     // This waits for any local write in progress.
     cluster.local_log.incarnation().await;
-    let own = of_nodes(&store.clock()?);
-    let mut has = read(positions);
-    while !has.covers_clock(&own) {
-        let frames = frames(store, &own, &mut has)?;
+    let local_clock = node_local(&store.clock()?);
+    let mut peer_clock = decode_positions(positions);
+    while !peer_clock.covers_clock(&local_clock) {
+        let missing_frames = missing_frames(store, &local_clock, &mut peer_clock)?;
         // Once the peer responds, it has merged every frame that it will accept.
-        ask(cluster, peer, ComeBackRequest { frames, ..request(cluster) }).await?;
+        send_request(
+            cluster,
+            peer,
+            ComeBackRequest { frames: missing_frames, ..base_request(cluster) },
+        )
+        .await?;
     }
     mark_for_wiping(cluster, store).await
 }
@@ -249,27 +264,28 @@ fn unavailable(error: &ServiceError) -> Status {
 /// Handles the request of a node that may have been evicted.
 pub async fn handle(
     cluster: &Cluster,
-    request: ComeBackRequest,
+    base_request: ComeBackRequest,
 ) -> Result<ComeBackResponse, Status> {
     let confirmed = cluster.read_index(GroupId::DIRECTORY, RESPONSE_TIMEOUT).await;
     let confirmed = confirmed.map_err(|e| unavailable(&e))?;
-    let view = cluster.views.covering(&confirmed, RESPONSE_TIMEOUT).await;
+    let view = cluster.views.wait_for(&confirmed, RESPONSE_TIMEOUT).await;
     let view = view.ok_or_else(|| Status::unavailable("the directory has not arrived here"))?;
     let directory = &view.directory;
-    let mut standing = match (directory.node(request.node), directory.departed(request.node)) {
-        (Some(_), _) => NodeStanding::Member,
-        (None, Some(gone)) if gone.may_return => NodeStanding::Evicted,
-        (None, Some(_)) => NodeStanding::Removed,
-        (None, None) => NodeStanding::Unspecified,
-    };
-    if standing == NodeStanding::Evicted {
-        take(cluster, NodeId(request.node), request.frames).await?;
-        if request.readmit {
-            readmit(cluster, request.node).await.map_err(|e| unavailable(&e))?;
-            standing = NodeStanding::Member;
+    let mut membership =
+        match (directory.node(base_request.node), directory.departed(base_request.node)) {
+            (Some(_), _) => NodeStanding::Member,
+            (None, Some(departed)) if departed.can_rejoin => NodeStanding::Evicted,
+            (None, Some(_)) => NodeStanding::Removed,
+            (None, None) => NodeStanding::Unspecified,
+        };
+    if membership == NodeStanding::Evicted {
+        merge_frames(cluster, NodeId(base_request.node), base_request.frames).await?;
+        if base_request.readmit {
+            readmit(cluster, base_request.node).await.map_err(|e| unavailable(&e))?;
+            membership = NodeStanding::Member;
         }
     }
-    let positions = of_nodes(&cluster.views.load().positions);
+    let positions = node_local(&cluster.views.load().positions);
     let position = |(origin, sequence): (Origin, u64)| OriginPosition {
         origin: origin.to_bytes().to_vec().into(),
         sequence,
@@ -277,49 +293,53 @@ pub async fn handle(
     let positions = positions.iter().map(position).collect();
     let row = cluster.recoveries.row(GroupId::DIRECTORY).unwrap_or_default();
     Ok(ComeBackResponse {
-        standing: standing.into(),
+        standing: membership.into(),
         positions,
         generation: cluster.generation(&view, GroupId::DIRECTORY),
-        order: row.order,
-        order_signature: row.order_signature,
+        order: row.plan,
+        order_signature: row.plan_signature,
     })
 }
 
-/// Merges the frames that a node hands over, skipping unproven ones, and waits until they are
+/// Merges the frames that a node uploads, skipping unverified ones, and waits until they are
 /// durable and visible.
-async fn take(cluster: &Cluster, from: NodeId, frames: Vec<bytes::Bytes>) -> Result<(), Status> {
+async fn merge_frames(
+    cluster: &Cluster,
+    from: NodeId,
+    missing_frames: Vec<bytes::Bytes>,
+) -> Result<(), Status> {
     let view = cluster.views.load();
     let mut reached = Clock::default();
-    for bytes in frames {
+    for bytes in missing_frames {
         let mut frame = match Message::decode(bytes) {
             Ok(Message::Push { frame, .. }) if frame.origin.group().is_none() => frame,
             _ => return Err(Status::invalid_argument("what is handed over is none of a node's")),
         };
         let (origin, offered) = (frame.origin, frame.upto);
-        let is_taken = !view.positions.supersedes(origin)
+        let is_accepted = !view.positions.supersedes(origin)
             && frame.after <= view.positions.get(origin).max(reached.get(origin))
             && peer_authz::gossip::check_frame(cluster, &view, &frame).is_ok()
-            && cluster.attestation.check_handed_over(from, &mut frame);
-        if !is_taken || frame.upto < offered {
+            && cluster.attestation.check_transferred(from, &mut frame);
+        if !is_accepted || frame.upto < offered {
             tracing::warn!(%from, %origin, "not all that a node hands over is proven");
         }
-        if is_taken {
+        if is_accepted {
             reached.advance(origin, frame.upto);
-            cluster.gossip.tell_urgent(Input::HandedOver(frame)).await;
+            cluster.gossip.send_urgent(GossipInput::HandedOver(frame)).await;
         }
     }
-    let merged = cluster.views.covering(&reached, RESPONSE_TIMEOUT).await;
+    let merged = cluster.views.wait_for(&reached, RESPONSE_TIMEOUT).await;
     merged.map(drop).ok_or_else(|| Status::unavailable("what was handed over is not merged yet"))
 }
 
 async fn readmit(cluster: &Cluster, node: u64) -> Result<(), ServiceError> {
     let envelope = Envelope {
         caller: Some(CallerRef { kind: caller_kind::NODE, ..CallerRef::default() }),
-        command: Some(Change::Readmit(ReadmitNode { node }).into()),
+        command: Some(MembershipChange::Readmit(ReadmitNode { node }).into()),
         ..Envelope::default()
     };
     let (index, _) = cluster.propose(GroupId::DIRECTORY, &envelope, RESPONSE_TIMEOUT).await?;
     let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
-    let _heard_soon = cluster.views.covering(&position, RESPONSE_TIMEOUT).await;
+    let _best_effort = cluster.views.wait_for(&position, RESPONSE_TIMEOUT).await;
     Ok(())
 }

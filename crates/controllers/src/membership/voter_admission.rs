@@ -1,12 +1,12 @@
 //! Keeps a new or restored store from voting until that is safe.
 //!
-//! Raft relies on a voter remembering its votes and acknowledgements. A new store remembers none,
+//! Raft relies on a voter remembering its votes and acknowledgments. A new store remembers none,
 //! whether the node is new or its disk was replaced. So the store records where it may vote:
 //!
 //! - A cluster is bootstrapped once every configured node reports that it knows none.
 //! - In an existing cluster, the node reads the directory from a quorum. Where it is already a
-//!   voter, it waits until the leader has removed it, which voids its earlier acknowledgements.
-//!   The leader then adds it like any new voter.
+//!   voter, it waits until the leader has removed it, which invalidates its earlier
+//!   acknowledgments. The leader then adds it like any new voter.
 //! - Groups created later need no special handling.
 //!
 //! A store restored from an old copy ([`crate::rollback_detection`]) takes the same path. It keeps
@@ -21,8 +21,8 @@ use std::{
 use futures::future::join_all;
 use tidegate_cluster::{
     Cluster, NodeStatus,
-    gossip::oldest,
-    peers::{CallError, dial::OTHER_KEY},
+    gossip::max_staleness,
+    peers::{PeerCallError, dial::WRONG_CLUSTER_KEY},
 };
 use tidegate_consensus::Group;
 use tidegate_model::record::Placement;
@@ -33,7 +33,7 @@ use tidegate_store::StoreError;
 use tonic::Status;
 
 use crate::{
-    admissions::{Admission, Admissions, Waiting},
+    admissions::{Admission, Admissions, PendingAdmission},
     error::ControllerError,
     rollback_detection::{self, StoreCheck, StoreCounters},
     runner::{Controller, Requeue},
@@ -46,13 +46,13 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a starting node waits for its peers.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// A view at most this stale counts as caught up.
-const FRESH: Duration = Duration::from_secs(5);
+const MAX_STALENESS: Duration = Duration::from_secs(5);
 /// The minimum interval between warnings.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The reason why the node does not vote yet.
 #[derive(Debug, thiserror::Error)]
-enum Blocked {
+enum AdmissionBlocked {
     #[error(
         "a new cluster needs a `recovery_key` in the settings of its nodes: docs/guides/recovery.md says how to make one"
     )]
@@ -93,7 +93,7 @@ pub enum StartupError {
 /// compromised peer cannot keep a node from starting.
 async fn check_key(cluster: &Cluster) -> Result<(), StartupError> {
     let peers = cluster.peers.known();
-    let asked = peers.iter().map(|peer| {
+    let requested = peers.iter().map(|peer| {
         let request = IntroduceRequest { node: cluster.me.0, ..IntroduceRequest::default() };
         cluster.peers.call(
             *peer,
@@ -101,10 +101,11 @@ async fn check_key(cluster: &Cluster) -> Result<(), StartupError> {
             |mut c| async move { c.introduce(request).await },
         )
     });
-    let answers = join_all(asked).await;
-    let refuses =
-        |a: &Result<_, _>| matches!(a, Err(CallError::Status(s)) if s.message() == OTHER_KEY);
-    if answers.iter().any(refuses) && !answers.iter().flatten().any(|answer| answer.knows) {
+    let responses = join_all(requested).await;
+    let rejects_key = |a: &Result<_, _>| matches!(a, Err(PeerCallError::Status(s)) if s.message() == WRONG_CLUSTER_KEY);
+    if responses.iter().any(rejects_key)
+        && !responses.iter().flatten().any(|response| response.knows)
+    {
         return Err(StartupError::WrongClusterKey);
     }
     Ok(())
@@ -122,7 +123,7 @@ pub async fn check_at_startup(
     }
     match rollback_detection::check_store(cluster, counters).await {
         StoreCheck::DuplicateNode => Err(StartupError::DuplicateNode(cluster.me)),
-        StoreCheck::RolledBack if admissions.is_settled() => {
+        StoreCheck::RolledBack if admissions.is_admitted() => {
             tracing::error!(
                 "this node's store was put back from an older copy: it votes again once the groups have taken it out and in"
             );
@@ -158,28 +159,28 @@ impl Controller for VoterAdmission {
         let (admissions, counters) = (&*self.admissions, &*self.counters);
         let view = cluster.views.load();
         let is_known = view.directory.cluster().is_some();
-        let waiting = admissions.waiting();
+        let waiting = admissions.waiting_groups();
         let result = match (admissions.is_new(), is_known) {
-            (true, true) => learn(cluster, admissions, counters).await,
+            (true, true) => discover_memberships(cluster, admissions, counters).await,
             (true, false) if leads_bootstrap(cluster) => bootstrap(cluster, admissions).await,
             (false, _) if !waiting.is_empty() => {
                 request_readmission(cluster, admissions, &view, &waiting).await
             }
-            (false, true) if !admissions.is_settled() => {
+            (false, true) if !admissions.is_admitted() => {
                 catch_up(cluster, admissions, counters, &view).await
             }
             (false, true) => return Ok(Requeue::Done),
             (_, false) => Ok(()),
         };
         let now = cluster.platform.monotonic();
-        if let Err(why) = &result
+        if let Err(reason) = &result
             && now.saturating_sub(self.last_warning) > WARN_INTERVAL
         {
-            tracing::warn!(%why, "this node does not vote yet");
+            tracing::warn!(%reason, "this node does not vote yet");
             self.last_warning = now;
         }
         match result {
-            Err(Blocked::Store(error)) => Err(error.into()),
+            Err(AdmissionBlocked::Store(error)) => Err(error.into()),
             // Waiting for peers is normal, and backing off would delay startup.
             Ok(()) | Err(_) => Ok(Requeue::After(POLL_INTERVAL)),
         }
@@ -212,22 +213,28 @@ async fn introduce(
 }
 
 /// Bootstraps a cluster if no configured node knows an existing one.
-async fn bootstrap(cluster: &Cluster, admissions: &Admissions) -> Result<(), Blocked> {
+async fn bootstrap(cluster: &Cluster, admissions: &Admissions) -> Result<(), AdmissionBlocked> {
     let peers = cluster.peers.known();
-    let founders = cluster.config.founding.as_ref().map(|f| f.voters.clone()).unwrap_or_default();
-    // Every node is queried before any is told to start.
+    let initial_voters =
+        cluster.config.founding.as_ref().map(|f| f.voters.clone()).unwrap_or_default();
+    // Query every node before starting any.
     for begin in [false, true] {
-        let guards = cluster.config.founding.as_ref().is_some_and(|founding| !founding.development);
-        if begin && guards && cluster.recovery_key.is_none() {
-            return Err(Blocked::Unkeyed);
+        let is_production = cluster
+            .config
+            .founding
+            .as_ref()
+            .is_some_and(|bootstrap_config| !bootstrap_config.development);
+        if begin && is_production && cluster.recovery_key.is_none() {
+            return Err(AdmissionBlocked::Unkeyed);
         }
-        let to = peers.iter().filter(|peer| !begin || founders.contains(&peer.0));
+        let to = peers.iter().filter(|peer| !begin || initial_voters.contains(&peer.0));
         let request = || IntroduceRequest { begin, ..IntroduceRequest::default() };
-        let answers = to.map(|peer| async { (*peer, introduce(cluster, *peer, request()).await) });
-        for (peer, answer) in join_all(answers).await {
-            match answer {
-                None => return Err(Blocked::Silent(peer.0)),
-                Some(answer) if answer.knows => return Err(Blocked::Known(peer.0)),
+        let responses =
+            to.map(|peer| async { (*peer, introduce(cluster, *peer, request()).await) });
+        for (peer, response) in join_all(responses).await {
+            match response {
+                None => return Err(AdmissionBlocked::Silent(peer.0)),
+                Some(response) if response.knows => return Err(AdmissionBlocked::Known(peer.0)),
                 Some(_) => {}
             }
         }
@@ -238,38 +245,43 @@ async fn bootstrap(cluster: &Cluster, admissions: &Admissions) -> Result<(), Blo
 }
 
 /// Reads from a quorum of the directory where this node is already a voter.
-async fn learn(
+async fn discover_memberships(
     cluster: &Cluster,
     admissions: &Admissions,
     counters: &StoreCounters,
-) -> Result<(), Blocked> {
+) -> Result<(), AdmissionBlocked> {
     let confirmed = cluster.read_index(GroupId::DIRECTORY, RESPONSE_TIMEOUT).await;
-    let confirmed = confirmed.map_err(|_| Blocked::Unconfirmed)?;
-    let view =
-        cluster.views.covering(&confirmed, RESPONSE_TIMEOUT).await.ok_or(Blocked::Unconfirmed)?;
+    let confirmed = confirmed.map_err(|_| AdmissionBlocked::Unconfirmed)?;
+    let view = cluster
+        .views
+        .wait_for(&confirmed, RESPONSE_TIMEOUT)
+        .await
+        .ok_or(AdmissionBlocked::Unconfirmed)?;
     // Otherwise the groups would remove the node that legitimately has this ID.
-    let found = rollback_detection::check_store(cluster, counters).await;
-    if found == StoreCheck::DuplicateNode {
+    let check = rollback_detection::check_store(cluster, counters).await;
+    if check == StoreCheck::DuplicateNode {
         // The next start knows the directory, and fails with the reason.
         cluster.status.send_replace(NodeStatus::Void);
-        return Err(Blocked::Runs);
+        return Err(AdmissionBlocked::Runs);
     }
-    let votes = view.directory.placements().filter(|p| p.speakers().any(|n| n == cluster.me.0));
-    let waiting = |group: u32| Waiting {
+    let votes = view.directory.placements().filter(|p| p.members().any(|n| n == cluster.me.0));
+    let waiting = |group: u32| PendingAdmission {
         group,
         generation: cluster.generation(&view, GroupId(group)),
-        out: false,
+        is_removed: false,
     };
-    let older: Vec<Waiting> = votes.map(|p| waiting(p.group)).collect();
-    if !older.is_empty() {
+    let preexisting: Vec<PendingAdmission> = votes.map(|p| waiting(p.group)).collect();
+    if !preexisting.is_empty() {
         tracing::warn!(
-            groups = older.len(),
+            groups = preexisting.len(),
             "this node votes in the cluster, and its store is new: it was replaced, or lost"
         );
     }
     // Clients already know a node that had a store, so it must not serve a partial state.
-    let copied = admissions.state().copied || found == StoreCheck::RolledBack;
-    admissions.write(Admission { new: false, older, behind: true, copied }).await?;
+    let is_rolled_back = admissions.state().is_rolled_back || check == StoreCheck::RolledBack;
+    admissions
+        .write(Admission { is_new: false, preexisting, needs_counter_skip: true, is_rolled_back })
+        .await?;
     cluster.reconcile_now.notify_one();
     Ok(())
 }
@@ -278,23 +290,23 @@ async fn learn(
 /// own accounts, so that a compromised node or a lost region cannot block all others.
 fn is_caught_up(cluster: &Cluster, admissions: &Admissions, view: &View) -> bool {
     let (fresh, now) = (cluster.gossip.freshness.load(), cluster.platform.monotonic());
-    let serves = !admissions.is_incomplete();
-    let is_unheard = |placement: &&Placement| {
+    let is_serving = !admissions.is_incomplete();
+    let is_stale = |placement: &&Placement| {
         let group = GroupId(placement.group);
-        (!serves || view.unheard.contains(&group))
-            && oldest(&fresh, now, &[group]).is_none_or(|age| age > FRESH)
+        (!is_serving || view.unsynced.contains(&group))
+            && max_staleness(&fresh, now, &[group]).is_none_or(|age| age > MAX_STALENESS)
     };
-    let waiting = || view.directory.placements().filter(is_unheard);
-    if !serves
+    let waiting = || view.directory.placements().filter(is_stale);
+    if !is_serving
         && waiting()
-            .flat_map(Placement::speakers)
-            .any(|node| view.directory.votes(node, GroupId::DIRECTORY))
+            .flat_map(Placement::members)
+            .any(|node| view.directory.is_trusted_voter(node, GroupId::DIRECTORY))
     {
         return false;
     }
-    let unheard = waiting().map(|placement| GroupId(placement.group)).collect();
-    if view.unheard != unheard {
-        cluster.views.publish(|view| view.unheard = unheard);
+    let stale = waiting().map(|placement| GroupId(placement.group)).collect();
+    if view.unsynced != stale {
+        cluster.views.publish(|view| view.unsynced = stale);
     }
     let is_done = waiting().next().is_none();
     if !is_done {
@@ -309,73 +321,73 @@ async fn catch_up(
     admissions: &Admissions,
     counters: &StoreCounters,
     view: &View,
-) -> Result<(), Blocked> {
-    if admissions.state().copied && !is_caught_up(cluster, admissions, view) {
-        return Err(Blocked::Behind);
+) -> Result<(), AdmissionBlocked> {
+    if admissions.state().is_rolled_back && !is_caught_up(cluster, admissions, view) {
+        return Err(AdmissionBlocked::Behind);
     }
     rollback_detection::skip_ahead(cluster, counters).await?;
     let row = admissions.state();
-    admissions.write(Admission { behind: false, copied: false, ..row }).await?;
+    admissions.write(Admission { needs_counter_skip: false, is_rolled_back: false, ..row }).await?;
     Ok(())
 }
 
-/// Asks the other voters to remove this node from the groups in which it waits.
+/// Requests that the other voters remove this node from the Raft groups in which it waits.
 async fn request_readmission(
     cluster: &Cluster,
     admissions: &Admissions,
     view: &View,
     waiting: &[GroupId],
-) -> Result<(), Blocked> {
+) -> Result<(), AdmissionBlocked> {
     // A recovery started a new generation, in which the node's earlier votes do not count.
     if let Some(group) = waiting.iter().find(|group| admissions.may_vote(cluster, view, **group)) {
-        return Ok(admissions.settle(*group, false).await?);
+        return Ok(admissions.finish_waiting(*group, false).await?);
     }
     let mut voters: BTreeMap<GroupId, BTreeSet<NodeId>> = BTreeMap::new();
     for group in waiting {
-        let speakers = view.directory.placement(*group).into_iter().flat_map(Placement::speakers);
-        let others = speakers.map(NodeId).filter(|n| *n != cluster.me).collect();
+        let members = view.directory.placement(*group).into_iter().flat_map(Placement::members);
+        let others = members.map(NodeId).filter(|n| *n != cluster.me).collect();
         voters.insert(*group, others);
     }
     let groups = waiting.iter().map(|g| g.0).collect();
     let request = IntroduceRequest { groups, ..IntroduceRequest::default() };
     let to: BTreeSet<NodeId> = voters.values().flatten().copied().collect();
-    let answers =
+    let responses =
         to.iter().map(|peer| async { (*peer, introduce(cluster, *peer, request.clone()).await) });
-    let answers: BTreeMap<NodeId, IntroduceResponse> =
-        join_all(answers).await.into_iter().filter_map(|(peer, a)| Some((peer, a?))).collect();
-    let mut left = Vec::new();
+    let responses: BTreeMap<NodeId, IntroduceResponse> =
+        join_all(responses).await.into_iter().filter_map(|(peer, a)| Some((peer, a?))).collect();
+    let mut remaining = Vec::new();
     for (group, voters) in voters {
-        let said = |of: fn(&IntroduceResponse) -> &Vec<u32>| {
+        let count_reports = |field: fn(&IntroduceResponse) -> &Vec<u32>| {
             voters
                 .iter()
-                .filter(|v| answers.get(v).is_some_and(|a| of(a).contains(&group.0)))
+                .filter(|v| responses.get(v).is_some_and(|a| field(a).contains(&group.0)))
                 .count()
         };
-        let votes = view
-            .directory
-            .placement(group)
-            .is_some_and(|p| p.speakers().any(|n| n == cluster.me.0));
-        let heard = view.positions.get(cluster.origin(group)) > 0;
+        let votes =
+            view.directory.placement(group).is_some_and(|p| p.members().any(|n| n == cluster.me.0));
+        let has_data = view.positions.get(cluster.origin(group)) > 0;
         // If no voter has any data for the group, none can be lost.
-        let is_empty = !voters.is_empty() && !heard && said(|a| &a.empty) == voters.len();
-        if said(|a| &a.out) > 0 || !votes {
-            admissions.settle(group, true).await?;
+        let is_empty =
+            !voters.is_empty() && !has_data && count_reports(|a| &a.empty) == voters.len();
+        if count_reports(|a| &a.out) > 0 || !votes {
+            admissions.finish_waiting(group, true).await?;
             tracing::info!(%group, "this node begins in the group with nothing");
         } else if is_empty {
-            admissions.settle(group, false).await?;
+            admissions.finish_waiting(group, false).await?;
         } else {
-            left.push(group.to_string());
+            remaining.push(group.to_string());
             continue;
         }
         cluster.reconcile_now.notify_one();
     }
-    if left.is_empty() { Ok(()) } else { Err(Blocked::Waiting(left.join(", "))) }
+    if remaining.is_empty() { Ok(()) } else { Err(AdmissionBlocked::Waiting(remaining.join(", "))) }
 }
 
 /// Handles the request of a node whose store is new.
 ///
 /// # Errors
-/// The peer asks this node to bootstrap a cluster, and is not the node that may do so.
+///
+/// Fails if a node other than the designated one requests a bootstrap.
 pub async fn handle(
     cluster: &Cluster,
     admissions: &Admissions,
@@ -383,35 +395,40 @@ pub async fn handle(
 ) -> Result<IntroduceResponse, Status> {
     let view = cluster.views.load();
     let running: Vec<_> = cluster.groups.read().values().cloned().collect();
-    let knows = view.directory.cluster().is_some() || running.iter().any(Group::has_begun);
-    if request.begin && !knows && admissions.is_new() {
+    let knows_cluster = view.directory.cluster().is_some() || running.iter().any(Group::has_log);
+    if request.begin && !knows_cluster && admissions.is_new() {
         if bootstrap_node(cluster) != Some(request.node) {
             return Err(Status::permission_denied("another node begins the cluster"));
         }
-        let begun = admissions.write(Admission::default()).await;
-        begun.map_err(|e| Status::unavailable(e.to_string()))?;
+        let result = admissions.write(Admission::default()).await;
+        result.map_err(|e| Status::unavailable(e.to_string()))?;
         cluster.reconcile_now.notify_one();
     }
-    let speaks = |group: &GroupId| {
+    let is_member = |group: &GroupId| {
         let placement = view.directory.placement(*group);
-        placement.is_some_and(|p| p.speakers().any(|n| n == request.node))
+        placement.is_some_and(|p| p.members().any(|n| n == request.node))
     };
-    let asked: BTreeSet<GroupId> = request.groups.into_iter().map(GroupId).collect();
-    let asked = asked.into_iter().filter(speaks).filter_map(|group| cluster.group(group));
-    let answers = asked.map(|group| async move {
-        let out = if group.is_leading() {
-            let taken_out = group.take_out(NodeId(request.node), RESPONSE_TIMEOUT).await;
+    let requested: BTreeSet<GroupId> = request.groups.into_iter().map(GroupId).collect();
+    let requested =
+        requested.into_iter().filter(is_member).filter_map(|group| cluster.group(group));
+    let responses = requested.map(|group| async move {
+        let is_removed = if group.is_leading() {
+            let removal = group.remove_member(NodeId(request.node), RESPONSE_TIMEOUT).await;
             let log =
                 |error: &_| tracing::info!(group = %group.id(), %error, "a voter with a new store");
-            taken_out.inspect_err(log).is_ok()
+            removal.inspect_err(log).is_ok()
         } else {
             false
         };
-        (group.id().0, out, !group.has_begun())
+        (group.id().0, is_removed, !group.has_log())
     });
-    let answers = join_all(answers).await;
-    let of = |pick: fn(&(u32, bool, bool)) -> bool| {
-        answers.iter().filter(|a| pick(a)).map(|(group, ..)| *group).collect()
+    let responses = join_all(responses).await;
+    let groups_where = |pick: fn(&(u32, bool, bool)) -> bool| {
+        responses.iter().filter(|a| pick(a)).map(|(group, ..)| *group).collect()
     };
-    Ok(IntroduceResponse { knows, out: of(|a| a.1), empty: of(|a| a.2) })
+    Ok(IntroduceResponse {
+        knows: knows_cluster,
+        out: groups_where(|a| a.1),
+        empty: groups_where(|a| a.2),
+    })
 }

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use tidegate_cluster::{Cluster, gossip::Input};
+use tidegate_cluster::{Cluster, gossip::GossipInput};
 use tidegate_consensus::{Group, MembershipError};
 use tidegate_model::{
     Command, Envelope,
@@ -75,109 +75,119 @@ async fn step(cluster: &Cluster, settled: &mut SettledPositions) {
             continue;
         };
         // The directory still lists the lost voters, with which there would be no quorum.
-        if cluster.recoveries.under_way(&view, group.id()).is_some() {
+        if cluster.recoveries.in_progress(&view, group.id()).is_some() {
             continue;
         }
-        steps.push(keep(cluster, group, placement, settled.observe(placement, directory)));
+        steps.push(reconcile_group(
+            cluster,
+            group,
+            placement,
+            settled.observe(placement, directory),
+        ));
     }
     // A new voter may take long to catch up, and must not delay other groups.
     futures::future::join_all(steps).await;
 }
 
 /// Reconciles the voters of a group that this node leads.
-async fn keep(cluster: &Cluster, group: Group, placement: &Placement, settled: Option<u64>) {
-    let done = async {
-        let Some(settled) = settled else { return change(cluster, &group, placement).await };
-        restore(cluster, &group, placement).await?;
-        forget(cluster, &group, placement, settled).await
+async fn reconcile_group(
+    cluster: &Cluster,
+    group: Group,
+    placement: &Placement,
+    settled: Option<u64>,
+) {
+    let work = async {
+        let Some(settled) = settled else { return change_voters(cluster, &group, placement).await };
+        restore_voters(cluster, &group, placement).await?;
+        remove_learners(cluster, &group, placement, settled).await
     };
-    if let Err(error) = done.await {
+    if let Err(error) = work.await {
         tracing::info!(group = placement.group, %error, "a change of voters goes on");
     }
 }
 
 /// Adds back voters that were removed because they had lost their store.
-async fn restore(
+async fn restore_voters(
     cluster: &Cluster,
     group: &Group,
     placement: &Placement,
 ) -> Result<(), MembershipError> {
-    let wanted = wanted(placement);
+    let desired = desired(placement);
     let voters: BTreeSet<NodeId> = group.status().voters.into_iter().collect();
-    if wanted.is_subset(&voters) {
+    if desired.is_subset(&voters) {
         return Ok(());
     }
     // This leader's directory may be older than the previous leader's.
     let confirmed = cluster.read_index(GroupId::DIRECTORY, STEP_TIMEOUT).await;
-    let refused = |why: String| MembershipError::Refused(why);
-    let confirmed = confirmed.map_err(|e| refused(e.to_string()))?;
+    let rejected = |reason: String| MembershipError::Refused(reason);
+    let confirmed = confirmed.map_err(|e| rejected(e.to_string()))?;
     let view =
-        cluster.views.covering(&confirmed, STEP_TIMEOUT).await.ok_or(MembershipError::Late)?;
+        cluster.views.wait_for(&confirmed, STEP_TIMEOUT).await.ok_or(MembershipError::Late)?;
     if view.directory.placement(group.id()) != Some(placement) {
         return Ok(());
     }
-    group.change_voters(&wanted, STEP_TIMEOUT).await?;
-    tracing::info!(group = %group.id(), ?wanted, "all voters vote again");
+    group.change_voters(&desired, STEP_TIMEOUT).await?;
+    tracing::info!(group = %group.id(), ?desired, "all voters vote again");
     Ok(())
 }
 
-fn wanted(placement: &Placement) -> BTreeSet<NodeId> {
+fn desired(placement: &Placement) -> BTreeSet<NodeId> {
     placement.voters.iter().map(|v| NodeId(*v)).collect()
 }
 
-async fn change(
+async fn change_voters(
     cluster: &Cluster,
     group: &Group,
     placement: &Placement,
 ) -> Result<(), MembershipError> {
-    let wanted = wanted(placement);
-    let heir = group.status().voters.into_iter().find(|v| wanted.contains(v));
-    if !wanted.contains(&cluster.me)
-        && let Some(heir) = heir
+    let desired = desired(placement);
+    let successor = group.status().voters.into_iter().find(|v| desired.contains(v));
+    if !desired.contains(&cluster.me)
+        && let Some(successor) = successor
     {
         // A remaining voter leads the change, so the leader always counts towards the quorum.
-        let handed = group.transfer_leader(heir).await;
-        return handed.map_err(|e| MembershipError::Refused(e.to_string()));
+        let result = group.transfer_leader(successor).await;
+        return result.map_err(|e| MembershipError::Refused(e.to_string()));
     }
-    if !group.change_voters(&wanted, STEP_TIMEOUT).await? {
-        tracing::info!(group = %group.id(), ?wanted, "the voters are changed");
+    if !group.change_voters(&desired, STEP_TIMEOUT).await? {
+        tracing::info!(group = %group.id(), ?desired, "the voters are changed");
     }
     let caller = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
-    let done = VotersChanged { group: placement.group, change: placement.changes };
+    let completion = VotersChanged { group: placement.group, change: placement.changes };
     let envelope = Envelope {
         caller: Some(caller),
-        command: Some(Command::VotersChanged(done)),
+        command: Some(Command::VotersChanged(completion)),
         ..Envelope::default()
     };
-    let told = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await;
-    told.map(drop).map_err(|e| MembershipError::Refused(e.to_string()))
+    let result = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await;
+    result.map(drop).map_err(|e| MembershipError::Refused(e.to_string()))
 }
 
 /// Stops replicating to former voters. Those of the directory can learn of their removal only from
 /// its log, so they are kept until they have.
-async fn forget(
+async fn remove_learners(
     cluster: &Cluster,
     group: &Group,
     placement: &Placement,
     settled: u64,
 ) -> Result<(), MembershipError> {
-    let mut left = group.learners();
-    left.retain(|node| !placement.voters.contains(&node.0));
-    if left.is_empty() {
+    let mut former = group.learners();
+    former.retain(|node| !placement.voters.contains(&node.0));
+    if former.is_empty() {
         return Ok(());
     }
     if group.id() == GroupId::DIRECTORY {
         let (reply, status) = oneshot::channel();
-        cluster.gossip.tell(Input::Status(reply)).await;
+        cluster.gossip.send(GossipInput::Status(reply)).await;
         let Ok(status) = status.await else { return Ok(()) };
-        let knows = |node: &NodeId| {
+        let has_seen_removal = |node: &NodeId| {
             let peer = status.peers.iter().find(|p| p.node == *node);
             // A node that has left the cluster is not waited for.
             peer.is_none_or(|p| p.published.get(cluster.origin(GroupId::DIRECTORY)) >= settled)
         };
-        left.retain(knows);
+        former.retain(has_seen_removal);
     }
-    if left.is_empty() { Ok(()) } else { group.forget_learners(&left, STEP_TIMEOUT).await }
+    if former.is_empty() { Ok(()) } else { group.remove_learners(&former, STEP_TIMEOUT).await }
 }
 
 #[cfg(test)]
@@ -187,7 +197,7 @@ mod tests {
     /// With an earlier position, the leader would stop replicating to the former voter before it
     /// learns of its removal. It would then ignore gossip for the directory forever.
     #[test]
-    fn leader_elected_during_a_change_waits_for_the_position_of_its_completion() {
+    fn new_leader_waits_for_completion_position() {
         let placement = |changes, settled| Placement { changes, settled, ..Placement::default() };
         let mut positions = SettledPositions::default();
         assert_eq!(positions.observe(&placement(1, 0), 19), None);

@@ -61,7 +61,7 @@ async fn check(script: Vec<Option<Requeue>>, views_at: &[u64], expected: &[u128]
     };
     futures::future::join(run(Scripted(script.into_iter()), &node), publish).await;
     assert_eq!(*node.passes.lock(), expected);
-    node.metrics.text()
+    node.metrics.encode_text()
 }
 
 #[tokio::test(start_paused = true)]
@@ -76,7 +76,7 @@ async fn fixed_delays_ignore_view_changes() {
 
 #[tokio::test(start_paused = true)]
 async fn view_changes_wake_the_controller_after_the_debounce() {
-    let wait = Some(Requeue::OnViewChange { at_most: ms(500), debounce: ms(20) });
+    let wait = Some(Requeue::OnViewChange { max_wait: ms(500), debounce: ms(20) });
     // The view at 60 ms arrives during the debounce and still causes a pass.
     check(vec![wait; 3], &[50, 60], &[10, 70, 90, 610]).await;
 }

@@ -10,10 +10,10 @@ use tidegate_api::{
     registry::{Route, cloudtrail},
     request::{Payload, header, joined_header},
 };
-use tidegate_audit::members;
+use tidegate_audit::redaction;
 use tidegate_audit_log::search::invalid;
 use tidegate_aws_protocol::Code;
-use tidegate_policy::catalogue;
+use tidegate_policy::catalog;
 
 use super::{HttpResponse, response};
 
@@ -55,8 +55,8 @@ impl JsonCodec {
         let route = cloudtrail::find(name);
         // Only AWS's own names are recorded: an invented one could pass for an alarm.
         let unsupported = || {
-            let service = catalogue::service(Service::CloudTrail.name());
-            let mut actions = service.into_iter().flat_map(catalogue::Service::actions);
+            let service = catalog::service(Service::CloudTrail.name());
+            let mut actions = service.into_iter().flat_map(catalog::Service::actions);
             let known = actions.find(|action| action.name == name).map(|action| action.name);
             Operation::unsupported(Service::CloudTrail, known)
         };
@@ -74,8 +74,8 @@ impl Codec for JsonCodec {
             .ok_or_else(|| invalid("SerializationException", "The body is no JSON object."))?;
         cx.audit().request(|redactor| {
             let redact = |member: &&str| {
-                let name = members::name(member);
-                redactor.json(&name, input.get(member)?).map(|value| (name, value))
+                let name = redaction::member_name(member);
+                redactor.filter_json(&name, input.get(member)?).map(|value| (name, value))
             };
             RECORDED_MEMBERS.iter().filter_map(redact).collect()
         });

@@ -8,8 +8,8 @@ use tidegate_api::{
     registry::{Route, aws},
     request::Payload,
 };
-use tidegate_audit::members;
-use tidegate_aws_protocol::{Asked, AwsError, Code, Fields, Form, Service};
+use tidegate_audit::redaction;
+use tidegate_aws_protocol::{AwsError, Code, Fields, Form, OperationRef, Service};
 
 use super::{HttpResponse, response, scope, set_header, set_metadata_headers};
 
@@ -49,7 +49,7 @@ fn accepts_json(headers: &HeaderMap) -> bool {
 /// One Query request.
 pub(super) struct QueryCodec {
     /// An error is reported only after authentication.
-    request: Result<(Asked, Form), AwsError>,
+    request: Result<(OperationRef, Form), AwsError>,
     route: Option<&'static Route<aws::Handler>>,
     format: Format,
 }
@@ -59,14 +59,16 @@ impl QueryCodec {
     pub(super) fn route(parts: &Parts, body: &[u8]) -> (Operation, Self) {
         let form = core::str::from_utf8(body)
             .map_err(|_| AwsError::new(Code::MalformedQueryString, "the body is not UTF-8"))
-            .and_then(|body| Ok(Form::read(&[parts.uri.query().unwrap_or_default(), body])?));
+            .and_then(|body| Ok(Form::parse(&[parts.uri.query().unwrap_or_default(), body])?));
         let action = form.as_ref().ok().and_then(|form| form.text("Action")).unwrap_or_default();
-        // Without a signature, only the action can tell the service.
+        // Without a signature, only the action identifies the service.
         let unsigned = aws::find(Service::Sts.into(), action)
             .filter(|route| route.operation.has(Flag::Unsigned));
         let service = if unsigned.is_some() { Service::Sts } else { scope(parts, body) };
-        let request = form.and_then(|form| Ok((Asked::read(&form, Some(service))?, form)));
-        let name = request.as_ref().ok().map(|(asked, _)| asked.operation.name.as_str());
+        let request =
+            form.and_then(|form| Ok((OperationRef::from_form(&form, Some(service))?, form)));
+        let name =
+            request.as_ref().ok().map(|(operation_ref, _)| operation_ref.operation.name.as_str());
         let route = unsigned.or_else(|| aws::find(service.into(), name?));
         let operation = route
             .map_or_else(|| Operation::unsupported(service.into(), name), |route| route.operation);
@@ -86,35 +88,36 @@ impl QueryCodec {
 }
 
 impl Codec for QueryCodec {
-    type Input = (Asked, Fields);
+    type Input = (OperationRef, Fields);
     type Output = HttpResponse;
 
     fn decode(&self, cx: &Context, _: Payload) -> Result<Self::Input, ApiError> {
-        let (asked, form) = self.request.as_ref().map_err(AwsError::clone)?;
-        let input = asked.input(form);
+        let (operation_ref, form) = self.request.as_ref().map_err(AwsError::clone)?;
+        let input = operation_ref.input(form);
         match &input {
             Ok(input) => cx.audit().request_fields(input),
             // The error message repeats the invalid value, which the redactor must have seen.
             Err(_) => cx.audit().request(|redactor| {
                 let redact = |(name, text)| {
-                    let name = members::name(name);
-                    redactor.text(&name, text).map(|value| (name, value))
+                    let name = redaction::member_name(name);
+                    redactor.filter_text(&name, text).map(|value| (name, value))
                 };
                 let texts = form.texts().filter(|(name, _)| !matches!(*name, "Action" | "Version"));
                 texts.filter_map(redact).collect()
             }),
         }
-        Ok((*asked, input?))
+        Ok((*operation_ref, input?))
     }
 
     fn dispatch<'a>(
         &'a self,
         cx: &'a Context,
-        (asked, input): Self::Input,
+        (operation_ref, input): Self::Input,
     ) -> BoxFuture<'a, Result<HttpResponse, ApiError>> {
         Box::pin(async move {
             let route = self.route.ok_or_else(|| {
-                let message = format!("The operation {} is not served here.", asked.operation.name);
+                let message =
+                    format!("The operation {} is not served here.", operation_ref.operation.name);
                 ApiError::new(Code::UnsupportedOperation, message)
             })?;
             let output = (route.handler)(cx, &input).await?;
@@ -122,9 +125,9 @@ impl Codec for QueryCodec {
             cx.audit().response_fields(&output);
             let request_id = &cx.head().request_id;
             let body = if self.format.is_json() {
-                asked.answer_json(&output, request_id)
+                operation_ref.encode_json(&output, request_id)
             } else {
-                asked.answer(&output, request_id)
+                operation_ref.encode_xml(&output, request_id)
             };
             Ok(self.format.response(StatusCode::OK, body.map_err(ApiError::internal)?))
         })
@@ -145,7 +148,7 @@ pub(super) fn encode_error(
         error.body(format.service, request_id)
     };
     let mut response = format.response(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), body);
-    // In a header, because clients show the body's message to people.
+    // Sent in a header, because clients show the body's message to users.
     if let Some(denial) = &error.denial {
         let mut nonce = [0; 12];
         api.cluster.platform.entropy(&mut nonce);

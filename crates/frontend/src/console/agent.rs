@@ -1,4 +1,4 @@
-//! The node as the pages see it: it acts for one signed-in user during one request.
+//! The node interface that console pages use, scoped to one signed-in user and one request.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,72 +8,73 @@ use http::{header, request::Parts};
 use tidegate_api::{Api, Queue, request::Source};
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{
-    At, Explained, IamAnswer, Node, Offer, Pulse, Refusal, Snapshot, Viewer,
+    ConsoleError, ExplainedDecision, IamResponse, Node, PermissionHint, ReplicationState, Snapshot,
+    TargetNode, Viewer,
 };
 use tidegate_model::Collection;
 use tidegate_policy::UnixMillis;
-use tidegate_service::{Question, is_operator};
+use tidegate_service::{AuthorizationRequest, is_operator};
 
 use super::history::History;
-use crate::sign_in::{Person, Visit};
+use crate::sign_in::{BrowserRequest, ConsoleUser};
 
 /// Acts on behalf of a signed-in user.
-pub(super) struct Agent<'a> {
+pub(super) struct ConsoleAgent<'a> {
     pub(super) api: &'a Arc<Api>,
     pub(super) cluster: &'a Cluster,
     pub(super) history: &'a Arc<History>,
-    pub(super) visit: &'a Visit,
-    pub(super) person: &'a Person,
+    pub(super) request: &'a BrowserRequest,
+    pub(super) user: &'a ConsoleUser,
     /// The browser's request without `Referer`. A page's signed requests have none, and its direct
     /// reads must have the same condition keys.
     pub(super) parts: Parts,
 }
 
-impl<'a> Agent<'a> {
+impl<'a> ConsoleAgent<'a> {
     pub(super) fn new(
         api: &'a Arc<Api>,
         history: &'a Arc<History>,
-        visit: &'a Visit,
-        person: &'a Person,
+        browser_request: &'a BrowserRequest,
+        user: &'a ConsoleUser,
     ) -> Self {
-        let mut parts = visit.parts.clone();
+        let mut parts = browser_request.parts.clone();
         parts.headers.remove(header::REFERER);
-        Self { api, cluster: &api.cluster, history, visit, person, parts }
+        Self { api, cluster: &api.cluster, history, request: browser_request, user, parts }
     }
 
     /// Returns the browser's connection, which every request of the page is attributed to.
     pub(super) fn source(&self) -> Source {
-        Source::direct(Some(&self.visit.peer))
+        Source::direct(Some(&self.request.peer))
     }
 }
 
-impl Node for Agent<'_> {
+impl Node for ConsoleAgent<'_> {
     fn viewer(&self) -> Viewer {
-        let (view, caller) = (self.cluster.views.load(), &self.person.caller);
+        let (view, caller) = (self.cluster.views.load(), &self.user.caller);
         Viewer {
             principal: caller.resolved.principal.clone(),
             account: caller.account,
             partition: caller.state.partition().to_owned(),
             is_operator: is_operator(&view, caller),
-            is_development: Cluster::development(&view),
+            is_development: Cluster::is_development(&view),
             now: self.cluster.platform.wall(),
         }
     }
 
-    fn iam(&self, form: String) -> BoxFuture<'_, Result<IamAnswer, Refusal>> {
+    fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>> {
         Box::pin(self.call_iam(form))
     }
 
     fn grpc<'a>(
         &'a self,
-        at: At,
+        target: TargetNode,
         path: &'a str,
         message: Vec<u8>,
-    ) -> BoxFuture<'a, Result<Bytes, Refusal>> {
-        Box::pin(self.call_grpc(at, path, message))
+    ) -> BoxFuture<'a, Result<Bytes, ConsoleError>> {
+        Box::pin(self.call_grpc(target, path, message))
     }
 
-    fn offer(&self, action: &str, arn: Option<&str>) -> Offer {
+    fn permission_hint(&self, action: &str, arn: Option<&str>) -> PermissionHint {
         self.predict(action, arn)
     }
 
@@ -81,25 +82,25 @@ impl Node for Agent<'_> {
         &self,
         operation: &'static str,
         collection: Option<Collection>,
-    ) -> BoxFuture<'_, Result<Snapshot, Refusal>> {
+    ) -> BoxFuture<'_, Result<Snapshot, ConsoleError>> {
         Box::pin(self.read_account(operation, collection))
     }
 
     fn explain<'a>(
         &'a self,
-        question: Question<'a>,
+        request: AuthorizationRequest<'a>,
         positions: &'a [u64],
-    ) -> BoxFuture<'a, Result<Explained, Refusal>> {
-        Box::pin(self.explain_request(question, positions))
+    ) -> BoxFuture<'a, Result<ExplainedDecision, ConsoleError>> {
+        Box::pin(self.explain_request(request, positions))
     }
 
-    fn pulse<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Pulse> {
+    fn pulse<'a>(&'a self, token: &'a str) -> BoxFuture<'a, ReplicationState> {
         Box::pin(self.replication_status(token))
     }
 
     fn compute(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let (queues, account) = (&self.api.limits.queues, self.person.caller.account);
+            let (queues, account) = (&self.api.limits.queues, self.user.caller.account);
             if let Err(error) =
                 queues.run(Queue::Analysis, account, |_| async move { work() }).await
             {
@@ -108,7 +109,7 @@ impl Node for Agent<'_> {
         })
     }
 
-    fn machine_time(&self) -> UnixMillis {
+    fn system_time(&self) -> UnixMillis {
         self.cluster.platform.real_wall()
     }
 

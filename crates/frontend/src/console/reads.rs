@@ -12,23 +12,29 @@ use tidegate_api::{
     registry::browser,
     request::{Payload, Protocol, RequestHead},
 };
-use tidegate_console::node::{Explained, Refusal, Snapshot};
+use tidegate_console::node::{ConsoleError, ExplainedDecision, Snapshot};
 use tidegate_model::Collection;
-use tidegate_service::{Caller, Question, Reason, ServiceError, View};
+use tidegate_service::{Caller, Reason, ServiceError, View};
 
-use super::{agent::Agent, history::History};
+use super::{agent::ConsoleAgent, history::History};
 
-impl Agent<'_> {
-    async fn run<C: Codec>(&self, operation: Operation, codec: C) -> Result<C::Output, Refusal> {
+impl ConsoleAgent<'_> {
+    async fn run<C: Codec>(
+        &self,
+        operation: Operation,
+        codec: C,
+    ) -> Result<C::Output, ConsoleError> {
         let head = RequestHead {
-            session: Some(self.person.caller.clone()),
+            session: Some(self.user.caller.clone()),
             ..RequestHead::new(Protocol::Browser, operation, self.parts.clone(), self.source())
         };
         let payload = Payload::Buffered(bytes::Bytes::new());
         match pipeline::run(self.api, head, payload, codec).await.outcome {
             Outcome::Success(output) => Ok(output),
-            Outcome::Error(error) => Err(to_refusal(error)),
-            Outcome::Forwarded(_) => Err(to_refusal(ApiError::internal("a read was forwarded"))),
+            Outcome::Error(error) => Err(to_console_error(error)),
+            Outcome::Forwarded(_) => {
+                Err(to_console_error(ApiError::internal("a read was forwarded")))
+            }
         }
     }
 
@@ -36,24 +42,24 @@ impl Agent<'_> {
         &self,
         operation: &str,
         collection: Option<Collection>,
-    ) -> Result<Snapshot, Refusal> {
+    ) -> Result<Snapshot, ConsoleError> {
         let row = browser::OPERATIONS
             .iter()
             .find(|row| (row.service, row.kind, row.name) == (Service::Iam, Kind::Read, operation));
         let missing = || ApiError::internal(format_args!("{operation} is not a console read"));
-        self.run(*row.ok_or_else(|| to_refusal(missing()))?, ReadAccount(collection)).await
+        self.run(*row.ok_or_else(|| to_console_error(missing()))?, ReadAccount(collection)).await
     }
 
     pub(super) async fn explain_request(
         &self,
-        question: Question<'_>,
+        query: tidegate_service::AuthorizationRequest<'_>,
         positions: &[u64],
-    ) -> Result<Explained, Refusal> {
-        let context = question.context.iter();
+    ) -> Result<ExplainedDecision, ConsoleError> {
+        let context = query.context.iter();
         let request = AuthorizationRequest {
-            principal: question.principal.to_owned(),
-            action: question.action.to_owned(),
-            resource: question.resource.to_owned(),
+            principal: query.principal.to_owned(),
+            action: query.action.to_owned(),
+            resource: query.resource.to_owned(),
             context: context.map(|(key, value)| (key.into(), value.as_slice().into())).collect(),
         };
         let history = Arc::clone(self.history);
@@ -62,7 +68,7 @@ impl Agent<'_> {
     }
 }
 
-fn to_refusal(error: ApiError) -> Refusal {
+fn to_console_error(error: ApiError) -> ConsoleError {
     ServiceError::from(error).into()
 }
 
@@ -99,7 +105,7 @@ struct Explain {
 
 impl Codec for Explain {
     type Input = ();
-    type Output = Explained;
+    type Output = ExplainedDecision;
 
     /// Records the request in the same form as the gRPC method does.
     fn decode(&self, cx: &Context, _: Payload) -> Result<(), ApiError> {
@@ -107,7 +113,7 @@ impl Codec for Explain {
         cx.audit().request(|redactor| {
             let members = [("principal", principal), ("action", action), ("resource", resource)]
                 .into_iter()
-                .filter_map(|(name, text)| Some((name, redactor.text(name, text)?)));
+                .filter_map(|(name, text)| Some((name, redactor.filter_text(name, text)?)));
             [("question".to_owned(), members.collect())].into_iter().collect()
         });
         Ok(())
@@ -117,14 +123,15 @@ impl Codec for Explain {
         &'a self,
         cx: &'a Context,
         (): (),
-    ) -> BoxFuture<'a, Result<Explained, ApiError>> {
+    ) -> BoxFuture<'a, Result<ExplainedDecision, ApiError>> {
         Box::pin(async move {
-            let decide::Explained { answered, explanation, view, caller } =
+            let decide::ExplainedDecision { outcome: answered, explanation, view, caller } =
                 decide::explain(cx, &self.request).await?;
-            let at =
+            let decision_at =
                 |&position: &u64| Some((position, self.was_allowed(cx, &view, &caller, position)?));
-            let earlier: BTreeMap<u64, bool> = self.positions.iter().filter_map(at).collect();
-            Ok(Explained { answered, explanation, earlier })
+            let earlier: BTreeMap<u64, bool> =
+                self.positions.iter().filter_map(decision_at).collect();
+            Ok(ExplainedDecision { result: answered, explanation, allowed_at: earlier })
         })
     }
 }

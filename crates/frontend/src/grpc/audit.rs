@@ -5,7 +5,7 @@ use prost_reflect::{
 };
 use serde_json::{Map, Value as Json, json};
 use tidegate_api::Context;
-use tidegate_audit::members::{self, Sieve};
+use tidegate_audit::redaction::{self, Redactor};
 use tidegate_policy::UnixMillis;
 
 /// Records a message as `requestParameters`.
@@ -39,13 +39,13 @@ fn is_member(field: &FieldDescriptor) -> bool {
 
 /// Converts messages to `CloudTrail`'s format.
 struct Converter<'a> {
-    redactor: &'a mut Sieve,
+    redactor: &'a mut Redactor,
     /// Determines the format of dates.
     service: &'static str,
 }
 
 impl<'a> Converter<'a> {
-    fn new(cx: &Context, redactor: &'a mut Sieve) -> Self {
+    fn new(cx: &Context, redactor: &'a mut Redactor) -> Self {
         Self { redactor, service: cx.operation().service.name() }
     }
 
@@ -61,7 +61,7 @@ impl<'a> Converter<'a> {
 
     fn value(&mut self, field: &FieldDescriptor, value: &Value) -> Option<Json> {
         Some(match value {
-            Value::String(text) => return self.redactor.text(field.json_name(), text),
+            Value::String(text) => return self.redactor.filter_text(field.json_name(), text),
             Value::Bytes(_) | Value::Map(_) => return None,
             Value::Bool(flag) => json!(flag),
             Value::I32(number) => json!(number),
@@ -75,7 +75,7 @@ impl<'a> Converter<'a> {
             Value::Message(time) if time.descriptor().name() == "Timestamp" => {
                 let time: prost_types::Timestamp = time.transcode_to().ok()?;
                 let millis = u64::try_from(time.seconds).ok()?.checked_mul(1_000)?;
-                members::date(UnixMillis(millis), self.service)
+                redaction::format_date(UnixMillis(millis), self.service)
             }
             Value::Message(inner) => {
                 let mut members = self.message(inner);

@@ -81,7 +81,7 @@ impl GrpcCodec {
         payload: &Payload,
     ) -> Result<Bytes, ApiError> {
         let message = framing::single_message(payload.bytes())?;
-        // Reflection is too slow for decisions, and for input that anybody can send.
+        // Reflection is too slow for decisions and for unauthenticated input.
         if method.operation.kind != Kind::Decision && !method.operation.has(Flag::Unsigned) {
             self.inspect(cx, method, message.clone())?;
         }

@@ -7,7 +7,7 @@ use tidegate_api::{
     Operation,
     registry::{aws, rpc},
 };
-use tidegate_aws_protocol::{Asked, Service};
+use tidegate_aws_protocol::{OperationRef, Service};
 
 /// The gRPC services whose methods are AWS operations of the same name.
 const TRANSCODED_SERVICES: [(&str, Service); 2] =
@@ -26,7 +26,7 @@ pub(super) enum Handler {
     /// Takes protobuf messages.
     Native(rpc::Handler),
     /// Takes the input of an operation in AWS's service model.
-    Transcoded(Asked, aws::Handler),
+    Transcoded(OperationRef, aws::Handler),
 }
 
 static METHODS: LazyLock<BTreeMap<String, Method>> = LazyLock::new(|| {
@@ -70,7 +70,7 @@ fn transcoded(method: &MethodDescriptor) -> Option<(Operation, Handler)> {
     let parent = method.parent_service();
     let (_, service) =
         TRANSCODED_SERVICES.into_iter().find(|(name, _)| *name == parent.full_name())?;
-    let model = Asked { service, operation: service.api().operation(method.name())? };
+    let model = OperationRef { service, operation: service.api().operation(method.name())? };
     let route = aws::find(service.into(), method.name())?;
     Some((route.operation, Handler::Transcoded(model, route.handler)))
 }

@@ -18,7 +18,7 @@ use tidegate_api::{
     request::{Protocol, Source},
 };
 use tidegate_net::{
-    connection::{Accepted, PeerIdentity},
+    connection::{AcceptedConnection, PeerIdentity},
     connection_limiter::{ConnectionLimiter, Slot},
 };
 use tidegate_proto::FILE_DESCRIPTORS;
@@ -35,7 +35,7 @@ const STREAMS_MAX: u32 = 256;
 /// policies up to a few thousand more.
 const HEADERS_BYTES_MAX: u32 = 64 << 10;
 /// Concurrent requests that need no signature: health, reflection and workload credentials.
-const OPEN_CALLS_MAX: usize = 1_024;
+const UNSIGNED_REQUESTS_MAX: usize = 1_024;
 /// Pings free the connection slot of a client that has vanished.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -46,14 +46,14 @@ const STANDARD_SERVICES: [&str; 2] = ["/grpc.health.v1.", "/grpc.reflection."];
 /// Serves clients until `stop` becomes true or `incoming` ends.
 pub async fn serve(
     frontend: Arc<Frontend>,
-    incoming: impl Stream<Item = io::Result<Accepted>> + Send,
+    incoming: impl Stream<Item = io::Result<AcceptedConnection>> + Send,
     mut stop: watch::Receiver<bool>,
 ) {
     let (reporter, health_service) = tonic_health::server::health_reporter();
     let router = Router(Arc::new(Shared {
         api: Arc::clone(&frontend.api),
         standard_services: with_reflection(Routes::new(health_service)).prepare(),
-        open_calls: ConnectionLimiter::new(OPEN_CALLS_MAX),
+        unsigned_requests: ConnectionLimiter::new(UNSIGNED_REQUESTS_MAX),
     }));
     let stopped = async move {
         // A dropped sender also means that the node is stopping.
@@ -96,7 +96,7 @@ struct Router(Arc<Shared>);
 struct Shared {
     api: Arc<Api>,
     standard_services: Routes,
-    open_calls: Arc<ConnectionLimiter>,
+    unsigned_requests: Arc<ConnectionLimiter>,
 }
 
 impl Service<Request<Body>> for Router {
@@ -118,9 +118,11 @@ async fn route(shared: Arc<Shared>, request: Request<Body>) -> Result<Response<B
     let path = request.uri().path();
     let method = routes::find(path);
     let is_standard = STANDARD_SERVICES.iter().any(|prefix| path.starts_with(prefix));
-    let is_open = is_standard || method.is_some_and(|method| method.operation.has(Flag::Unsigned));
-    let slot = if is_open { shared.open_calls.take(source.address) } else { None };
-    if is_open && slot.is_none() {
+    let is_unsigned =
+        is_standard || method.is_some_and(|method| method.operation.has(Flag::Unsigned));
+    let slot =
+        if is_unsigned { shared.unsigned_requests.try_acquire(source.address) } else { None };
+    if is_unsigned && slot.is_none() {
         let error = ApiError::throttled();
         pipeline::count_error(&shared.api, Protocol::Grpc, &error);
         return Ok(status::from_error(&error).into_http());
@@ -151,7 +153,7 @@ impl http_body::Body for Evictable {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        if self.slot.poll_gone(cx).is_ready() {
+        if self.slot.poll_evicted(cx).is_ready() {
             return Poll::Ready(Some(Err(status::from_error(&ApiError::throttled()))));
         }
         Pin::new(&mut self.body).poll_frame(cx)

@@ -58,7 +58,7 @@ pub(super) fn from_error(error: &ApiError) -> Status {
     let error = error.service();
     let details = error.details.iter().map(|(key, value)| ((*key).to_owned(), value.clone()));
     let metadata: std::collections::HashMap<String, String> =
-        details.chain([("retryable".to_owned(), error.retryable().to_string())]).collect();
+        details.chain([("retryable".to_owned(), error.is_retryable().to_string())]).collect();
     let details = ErrorDetails::with_error_info(error.reason.row().0, DOMAIN, metadata);
     Status::with_error_details(code(error.reason), error.message.clone(), details)
 }

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-/// The most time that is reserved for the response to reach the client.
+/// Maximum time reserved for the response to reach the client.
 const MARGIN_MAX: Duration = Duration::from_millis(500);
 
 /// Returns how long the node may wait; `None` if the header is malformed.
@@ -41,8 +41,8 @@ mod tests {
         assert_eq!(parse("5S"), Some(Duration::from_secs(5)));
         assert_eq!(parse("250m"), Some(Duration::from_millis(250)));
         assert_eq!(parse("99999999H"), Some(Duration::from_secs(99_999_999 * 3_600)));
-        for wrong in ["", "S", "5", "5s", "-5S", "123456789n", "5é"] {
-            assert_eq!(parse(wrong), None, "{wrong}");
+        for invalid in ["", "S", "5", "5s", "-5S", "123456789n", "5é"] {
+            assert_eq!(parse(invalid), None, "{invalid}");
         }
     }
 

@@ -11,7 +11,7 @@ use prost_reflect::{
     Value as ProtoValue,
 };
 use tidegate_api::{ApiError, Context, ops::wire};
-use tidegate_aws_protocol::{Asked, Fields, Value};
+use tidegate_aws_protocol::{Fields, OperationRef, Value};
 
 /// Request fields that the codec turns into options of the [`Context`].
 const OPTIONS: [&str; 4] = ["consistency", "request_id", "validate_only", "etag"];
@@ -72,7 +72,7 @@ fn mismatch(field: &FieldDescriptor) -> ApiError {
 
 /// Converts a request and validates it against AWS's service model. A field that has its default
 /// value is an absent member.
-pub(super) fn request(model: Asked, request: &DynamicMessage) -> Result<Fields, ApiError> {
+pub(super) fn request(model: OperationRef, request: &DynamicMessage) -> Result<Fields, ApiError> {
     let mut input = defaults(&model.operation.name);
     let mut page_token = None;
     for (field, value) in request.fields().filter(|(field, _)| !OPTIONS.contains(&field.name())) {
@@ -121,7 +121,7 @@ pub(super) fn response(
         set(&mut response, &field, from_typed(&field, &metadata)?)?;
     }
     if let Some(field) = descriptor.get_field_by_name("evidence")
-        && let Some(evidence) = wire::evidence(cx)?
+        && let Some(evidence) = wire::read_metadata(cx)?
     {
         set(&mut response, &field, from_typed(&field, &evidence)?)?;
     }

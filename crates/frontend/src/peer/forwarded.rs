@@ -42,7 +42,7 @@ impl ForwardedRequests {
     ) -> Result<ForwardedRequest, Status> {
         let total = Arc::clone(&self.total).try_acquire_owned().ok();
         let permits =
-            self.per_peer.take(peer.0).zip(total).ok_or_else(|| {
+            self.per_peer.try_acquire(peer.0).zip(total).ok_or_else(|| {
                 Status::resource_exhausted("too many forwarded requests in progress")
             })?;
         let (cluster, view) = (&self.frontend.api.cluster, self.frontend.api.cluster.views.load());

@@ -3,8 +3,10 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tidegate_api::{passwords, registry::browser};
 use tidegate_authn::{Secret, Seed, qr_code_png};
-use tidegate_aws_protocol::percent_encoded;
-use tidegate_console::sign_in::{AddApp, AddPasskey, Confirm, Notice, OwnPassword};
+use tidegate_aws_protocol::percent_encode;
+use tidegate_console::sign_in::{
+    AddAuthenticatorApp, AddPasskey, ChangePasswordPage, Confirm, Notice,
+};
 use tidegate_model::{
     AccountState, Command, ResourceKind,
     mfa::{ChangePassword, DeactivateMfaDevice, MfaDevice},
@@ -15,16 +17,16 @@ use tidegate_service::{Caller, Reason, ServiceError};
 use super::{
     audit, passkeys,
     reply::{
-        Outcome, Reply, SignInReason, Stop, denied, fail_with, internal, invalid, page,
-        page_allowing, redirect, with_query,
+        HandlerError, HandlerResult, Reply, SignInReason, denied, fail_with, internal, invalid,
+        page, page_allowing, redirect, with_query,
     },
     request::hash,
     session::{self, SignedIn},
-    step::Step,
+    step::StepContext,
 };
 
 /// A form is shown only while this many milliseconds are left to submit it.
-const FORM_MILLIS: u64 = 60_000;
+const FORM_TIME_LEFT_MIN_MS: u64 = 60_000;
 
 /// A recovery code has 128 random bits, so a fast hash protects it (OWASP ASVS 6.5.2).
 pub(super) fn recovery_hash(entity: &str, code: &str) -> Vec<u8> {
@@ -32,26 +34,26 @@ pub(super) fn recovery_hash(entity: &str, code: &str) -> Vec<u8> {
 }
 
 /// A user who has signed in recently.
-struct Me {
+struct CurrentUser {
     caller: Caller,
     /// The user's name; empty for the root user.
     user: String,
 }
 
-impl Me {
-    async fn of(r: &Step<'_>) -> Result<Self, Stop> {
-        let SignedIn { mut caller, session, .. } = session::identify(r).await?;
-        if r.is_post() {
-            r.read_at_voter(caller.account.as_u64()).await?;
-            caller.renew(&r.cluster.views.load(), r.cx.now())?;
+impl CurrentUser {
+    async fn authenticate(req: &StepContext<'_>) -> Result<Self, HandlerError> {
+        let SignedIn { mut caller, session, .. } = session::identify(req).await?;
+        if req.is_post() {
+            req.read_at_voter(caller.account.as_u64()).await?;
+            caller.revalidate(&req.cluster.views.load(), req.cx.now())?;
         }
-        let user = caller.state.name_of(&session.entity).map(str::to_owned);
+        let user = caller.state.user_name(&session.entity).map(str::to_owned);
         let user = user.ok_or_else(|| {
             denied("Your identity provider keeps your password and your second factors.")
         })?;
-        audit::parameters(r, &[("userName", &user)]);
-        if !session.is_fresh(r.now() + if r.is_post() { 0 } else { FORM_MILLIS }) {
-            return Err(Stop::SignIn(SignInReason::NotRecent));
+        audit::record_parameters(req, &[("userName", &user)]);
+        if !session.is_fresh(req.now() + if req.is_post() { 0 } else { FORM_TIME_LEFT_MIN_MS }) {
+            return Err(HandlerError::SignIn(SignInReason::NotRecent));
         }
         Ok(Self { caller, user })
     }
@@ -66,21 +68,21 @@ impl Me {
 
     /// Authorizes `blank`, a command without its secrets. For a GET, returns the form. For a POST,
     /// commits the `complete` command and returns `None`, or fails with the form if the input is
-    /// invalid. The argument of `form` is the problem to show.
+    /// invalid. The argument of `form` is the error message to show.
     async fn change(
         &self,
-        r: &Step<'_>,
+        req: &StepContext<'_>,
         blank: Command,
         complete: impl Future<Output = Result<Command, ServiceError>>,
-        form: impl FnOnce(&str) -> Outcome,
-    ) -> Result<Option<Reply>, Stop> {
-        if !r.is_post() {
-            r.cx.authorize_command_as(&self.caller, &blank)?;
+        form: impl FnOnce(&str) -> HandlerResult,
+    ) -> Result<Option<Reply>, HandlerError> {
+        if !req.is_post() {
+            req.cx.authorize_command_as(&self.caller, &blank)?;
             return form("").map(Some);
         }
         let committed = async {
-            r.cx.authorize_command_as(&self.caller, &blank)?;
-            r.cx.commit_as(&self.caller, complete.await?).await
+            req.cx.authorize_command_as(&self.caller, &blank)?;
+            req.cx.commit_as(&self.caller, complete.await?).await
         };
         let Err(error) = committed.await else { return Ok(None) };
         if !matches!(error.reason, Reason::ValidationError | Reason::PasswordPolicyViolation) {
@@ -90,31 +92,31 @@ impl Me {
         fail_with(error, form).map(Some)
     }
 
-    fn note_serial(&self, r: &Step<'_>, serial: &str) {
-        audit::parameters(r, &[("userName", &self.user), ("serialNumber", serial)]);
+    fn note_serial(&self, req: &StepContext<'_>, serial: &str) {
+        audit::record_parameters(req, &[("userName", &self.user), ("serialNumber", serial)]);
     }
 }
 
-pub(super) async fn passkey(r: &Step<'_>) -> Outcome {
-    let me = Me::of(r).await?;
-    let command = |passkey| me.command(SignInChange::AddPasskey(passkey));
+pub(super) async fn add_passkey(req: &StepContext<'_>) -> HandlerResult {
+    let current = CurrentUser::authenticate(req).await?;
+    let command = |add_passkey| current.command(SignInChange::AddPasskey(add_passkey));
     let complete = async {
-        let passkey = passkeys::register(r, me.state(), &me.user)?;
-        me.note_serial(r, &me.state().passkey_arn(&me.user, &passkey));
-        Ok(command(passkey))
+        let add_passkey = passkeys::register(req, current.state(), &current.user)?;
+        current.note_serial(req, &current.state().passkey_arn(&current.user, &add_passkey));
+        Ok(command(add_passkey))
     };
-    let form = |problem: &str| {
-        let ceremony = passkeys::creation_options(r, me.state(), &me.user)?;
-        page(&AddPasskey { problem, ceremony })
+    let form = |error_message: &str| {
+        let ceremony = passkeys::creation_options(req, current.state(), &current.user)?;
+        page(&AddPasskey { problem: error_message, ceremony })
     };
-    let form = me.change(r, command(Passkey::default()), complete, form).await?;
+    let form = current.change(req, command(Passkey::default()), complete, form).await?;
     Ok(form.unwrap_or_else(|| redirect("/")))
 }
 
-pub(super) async fn app(r: &Step<'_>) -> Outcome {
-    let me = Me::of(r).await?;
-    let (state, kind) = (me.state(), ResourceKind::MfaDevice);
-    let owner = if me.user.is_empty() { "root" } else { &me.user };
+pub(super) async fn add_authenticator_app(req: &StepContext<'_>) -> HandlerResult {
+    let current = CurrentUser::authenticate(req).await?;
+    let (state, kind) = (current.state(), ResourceKind::MfaDevice);
+    let owner = if current.user.is_empty() { "root" } else { &current.user };
     // Common policies allow only the device that is named after the user. Further devices get a
     // one-character suffix, so that a policy can allow them and still bound their number.
     let others = ('2'..='9').chain('a'..='z').map(|suffix| format!("{owner}-{suffix}"));
@@ -122,58 +124,65 @@ pub(super) async fn app(r: &Step<'_>) -> Outcome {
     let name = names.find(|name| state.resource(kind, name).is_none()).ok_or_else(|| {
         denied("You have too many old MFA devices. Ask an administrator to delete some.")
     })?;
-    let purpose = format!("new seed of {}", me.caller.reference.access_key);
-    let shown =
-        r.open(&purpose, r.field("seed")).and_then(|text| Seed::from_base32(&Secret::new(text)));
-    let seed = shown
-        .map_or_else(|| Seed::new(hash(&[&r.random_secret()]).into_iter().take(20).collect()), Ok)
+    let purpose = format!("new seed of {}", current.caller.reference.access_key);
+    let submitted = req
+        .open(&purpose, req.field("seed"))
+        .and_then(|text| Seed::from_base32(&Secret::new(text)));
+    let seed = submitted
+        .map_or_else(|| Seed::new(hash(&[&req.random_secret()]).into_iter().take(20).collect()), Ok)
         .map_err(internal)?;
     let command = |sealed_seed, step| {
-        me.command(SignInChange::AddDevice(NewDevice { name: name.clone(), sealed_seed, step }))
+        current.command(SignInChange::AddDevice(NewDevice {
+            name: name.clone(),
+            sealed_seed,
+            step,
+        }))
     };
     let complete = async {
         let arn = kind.arn(state, "/", &name);
-        me.note_serial(r, &arn);
-        let step = seed
-            .step_of(&r.field("code").replace(' ', ""), MfaDevice::default().good_steps(r.now()));
+        current.note_serial(req, &arn);
+        let step = seed.find_step(
+            &req.field("code").replace(' ', ""),
+            MfaDevice::default().valid_steps(req.now()),
+        );
         let step = step.ok_or_else(|| {
             invalid("That code did not match. Check the clock of your phone, and type the next one")
         })?;
-        Ok(command(r.cx.seal_secret(&arn, seed.expose())?, step))
+        Ok(command(req.cx.seal_secret(&arn, seed.expose())?, step))
     };
-    let form = |problem: &str| {
+    let form = |error_message: &str| {
         let secret = seed.base32();
-        let label = format!("otpauth://totp/{}@{}", percent_encoded(owner), state.id());
+        let label = format!("otpauth://totp/{}@{}", percent_encode(owner), state.id());
         let url = with_query(&label, &[("secret", secret.expose()), ("issuer", "Tidegate")]);
-        let form = AddApp {
-            problem,
+        let form = AddAuthenticatorApp {
+            problem: error_message,
             secret: secret.expose(),
-            sealed: &r.seal(&purpose, &secret.expose())?,
+            sealed: &req.seal(&purpose, &secret.expose())?,
             png: &STANDARD.encode(qr_code_png(&url).map_err(internal)?),
         };
         page_allowing(&form, "img-src", "data:")
     };
-    let form = me.change(r, command(Vec::new(), 0), complete, form).await?;
+    let form = current.change(req, command(Vec::new(), 0), complete, form).await?;
     Ok(form.unwrap_or_else(|| redirect("/")))
 }
 
-pub(super) async fn recovery_codes(r: &Step<'_>) -> Outcome {
-    let me = Me::of(r).await?;
-    let code = |_| r.cx.random_id().chunks(4).map(hex::encode).collect::<Vec<_>>().join("-");
+pub(super) async fn recovery_codes(req: &StepContext<'_>) -> HandlerResult {
+    let current = CurrentUser::authenticate(req).await?;
+    let code = |_| req.cx.random_id().chunks(4).map(hex::encode).collect::<Vec<_>>().join("-");
     let codes: Vec<String> = (0..10).map(code).collect();
-    let entity = me.state().entity_of(&me.user).unwrap_or_default();
+    let entity = current.state().user_id(&current.user).unwrap_or_default();
     let hashes = codes.iter().map(|code| recovery_hash(entity, code)).collect();
-    let command = me.command(SignInChange::SetRecoveryCodes(RecoveryCodes { hashes }));
-    let form = |problem: &str| {
+    let command = current.command(SignInChange::SetRecoveryCodes(RecoveryCodes { hashes }));
+    let form = |error_message: &str| {
         page(&Confirm {
             heading: "Make new recovery codes?",
             text: "Each of the ten codes stands in once for your second factor. Your old codes \
                 stop working.",
             verb: "Make codes",
-            problem,
+            problem: error_message,
         })
     };
-    match me.change(r, command.clone(), async { Ok(command) }, form).await? {
+    match current.change(req, command.clone(), async { Ok(command) }, form).await? {
         Some(form) => Ok(form),
         None => page(&Notice {
             heading: "Keep these codes safe",
@@ -183,22 +192,25 @@ pub(super) async fn recovery_codes(r: &Step<'_>) -> Outcome {
     }
 }
 
-pub(super) async fn remove(r: &Step<'_>) -> Outcome {
-    let me = Me::of(r).await?;
-    let (state, serial) = (me.state(), r.field("serial"));
-    let passkey =
-        state.passkeys(&me.user).iter().find(|p| state.passkey_arn(&me.user, p) == serial);
+pub(super) async fn remove_mfa_device(req: &StepContext<'_>) -> HandlerResult {
+    let current = CurrentUser::authenticate(req).await?;
+    let (state, serial) = (current.state(), req.field("serial"));
+    let add_passkey = state
+        .passkeys(&current.user)
+        .iter()
+        .find(|p| state.passkey_arn(&current.user, p) == serial);
     let device =
-        state.mfa_devices_of(&me.user).find(|(device, _)| state.mfa_serial(device) == serial);
-    let (label, command) = match (passkey, device) {
-        (Some(passkey), _) => {
-            (&passkey.label, me.command(SignInChange::RemovePasskey(passkey.id.clone())))
-        }
+        state.mfa_devices_of(&current.user).find(|(device, _)| state.mfa_serial(device) == serial);
+    let (label, command) = match (add_passkey, device) {
+        (Some(add_passkey), _) => (
+            &add_passkey.label,
+            current.command(SignInChange::RemovePasskey(add_passkey.id.clone())),
+        ),
         (_, Some((device, _))) => (
             &device.name,
             Command::DeactivateMfaDevice(DeactivateMfaDevice {
                 name: device.name.clone(),
-                user: me.user.clone(),
+                user: current.user.clone(),
             }),
         ),
         _ => {
@@ -206,47 +218,51 @@ pub(super) async fn remove(r: &Step<'_>) -> Outcome {
             return fail_with(error, Ok(redirect("/")));
         }
     };
-    me.note_serial(r, serial);
-    let text = if state.factors(&me.user) == 1 {
+    current.note_serial(req, serial);
+    let text = if state.factor_count(&current.user) == 1 {
         "It is your last second factor. Your password alone will then sign you in."
     } else {
         "It will not sign you in any more. Your other sessions end, and your recovery codes stop \
          working: make new ones."
     };
     let heading = &format!("Remove “{label}”?");
-    let form = |problem: &str| page(&Confirm { heading, text, verb: "Remove it", problem });
-    let form = me.change(r, command.clone(), async { Ok(command) }, form).await?;
+    let form = |error_message: &str| {
+        page(&Confirm { heading, text, verb: "Remove it", problem: error_message })
+    };
+    let form = current.change(req, command.clone(), async { Ok(command) }, form).await?;
     Ok(form.unwrap_or_else(|| redirect("/")))
 }
 
-pub(super) async fn password(r: &Step<'_>) -> Outcome {
-    let me = Me::of(r).await?;
-    let (state, user) = (me.state(), &me.user);
+pub(super) async fn change_password(req: &StepContext<'_>) -> HandlerResult {
+    let current = CurrentUser::authenticate(req).await?;
+    let (state, user) = (current.state(), &current.user);
     let command = |hash| match state.password(user).filter(|_| !user.is_empty()) {
         Some(old) => Command::ChangePassword(ChangePassword {
             user: user.clone(),
             old_hash: old.hash.clone(),
             hash,
         }),
-        None => me.command(SignInChange::SetRootPassword(hash)),
+        None => current.command(SignInChange::SetRootPassword(hash)),
     };
     if user.is_empty() {
-        r.cx.audit().record_as(&browser::PASSWORD_UPDATED);
+        req.cx.audit().record_as(&browser::PASSWORD_UPDATED);
     }
     let complete = async {
-        match passwords::is_current(r.cx, state, user, r.field("old")).await? {
+        match passwords::is_current(req.cx, state, user, req.field("old")).await? {
             None => Err(invalid("That were too many wrong passwords. Wait ten minutes")),
             Some(false) => Err(invalid("The present password did not match")),
-            Some(true) if r.field("new") != r.field("again") => {
+            Some(true) if req.field("new") != req.field("again") => {
                 Err(invalid("The two new passwords differ"))
             }
             Some(true) => {
-                let remembered = state.passwords_remembered(user);
-                passwords::hash(r.cx, state, user, r.field("new"), remembered).await.map(command)
+                let remembered = state.password_history_len(user);
+                passwords::hash(req.cx, state, user, req.field("new"), remembered)
+                    .await
+                    .map(command)
             }
         }
     };
-    let form = |problem: &str| page(&OwnPassword { problem });
-    let form = me.change(r, command(String::new()), complete, form).await?;
+    let form = |error_message: &str| page(&ChangePasswordPage { problem: error_message });
+    let form = current.change(req, command(String::new()), complete, form).await?;
     Ok(form.unwrap_or_else(|| redirect("/signin?why=changed")))
 }

@@ -1,6 +1,6 @@
 //! Signs users in through an identity provider, with OIDC's code flow or with SAML.
 //!
-//! A request id is derived from the browser's cookie, so a response is valid only in the browser
+//! A request ID is derived from the browser's cookie, so a response is valid only in the browser
 //! that requested it. The account's Raft group accepts each assertion once.
 
 use std::{future::ready, sync::Arc};
@@ -8,49 +8,51 @@ use std::{future::ready, sync::Arc};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::Value;
 use tidegate_api::ops::sign_in::providers::{find_in_iam, redirect_url};
-use tidegate_audit::{Identity, cut};
+use tidegate_audit::{Identity, truncate_text};
 use tidegate_authn::{IdentityToken, SamlExpected, SamlMetadata, pkce_challenge, verify_saml};
-use tidegate_aws_protocol::percent_encoded;
+use tidegate_aws_protocol::percent_encode;
 use tidegate_cluster::Cluster;
 use tidegate_console::sign_in::{Providers, Roles};
 use tidegate_model::{
     AccountState, EntityKind, ResourceKind,
-    resource::Body,
-    sign_in::{Federated, Provider, Session, SignInStep},
+    resource::ResourceBody,
+    sign_in::{FederatedSignIn, SignInProvider, SignInSession, SignInStep},
 };
 use tidegate_net::egress::{FetchError, Post};
 use tidegate_policy::UnixMillis;
-use tidegate_service::{AssumeFederated, AssumedRole, ServiceError, Vouched, assume_federated};
+use tidegate_service::{
+    AssumeFederated, AssumedRole, ProviderAssertion, ServiceError, assume_federated,
+};
 
 use super::{
-    audit::{self, Failure},
-    reply::{Outcome, busy, denied, invalid, page, redirect, with_query},
+    audit::{self, SignInFailure},
+    reply::{HandlerResult, busy, denied, invalid, page, redirect, with_query},
     request::hash,
     session::NewSession,
-    step::Step,
+    step::StepContext,
 };
 
 /// How long a user may spend at the identity provider, in milliseconds.
-const REQUEST_MILLIS: u64 = 10 * 60_000;
+const REQUEST_LIFETIME_MS: u64 = 10 * 60_000;
 /// Maximum number of roles that are evaluated for one sign-in.
-const OFFERED_MAX: usize = 200;
+const CANDIDATE_ROLES_MAX: usize = 200;
 const ALREADY_USED: &str = "This answer of your identity provider was used before. Sign in again.";
 const NO_ROLE: &str = "Your identity provider knows you, but no role of this account trusts you. \
     Ask an administrator.";
 
 /// The identity provider that a request refers to.
-struct Chosen {
+struct SelectedProvider {
     state: Arc<AccountState>,
     name: String,
-    /// The id that its secret is sealed for.
+    /// The ID that its secret is sealed for.
     id: String,
-    provider: Provider,
+    provider: SignInProvider,
     redirect_url: String,
 }
 
 /// A verified response of an identity provider.
 struct Assertion<'a> {
-    claims: Vouched<'a>,
+    claims: ProviderAssertion<'a>,
     id: &'a str,
     session_name: &'a str,
     /// The ARNs of the roles that it may grant.
@@ -60,15 +62,15 @@ struct Assertion<'a> {
     resubmit: (&'a str, &'a [(&'a str, &'a str)]),
 }
 
-fn rejected(why: impl core::fmt::Display) -> ServiceError {
-    denied(format!("The answer of your identity provider was refused: {why}."))
+fn rejected(reason: impl core::fmt::Display) -> ServiceError {
+    denied(format!("The answer of your identity provider was refused: {reason}."))
 }
 
-impl Chosen {
-    fn find(r: &Step<'_>, state: &Arc<AccountState>, name: &str) -> Option<Self> {
+impl SelectedProvider {
+    fn find(req: &StepContext<'_>, state: &Arc<AccountState>, name: &str) -> Option<Self> {
         let (resource, provider) =
             state.sign_in_providers().find(|(resource, _)| resource.name == name)?;
-        let redirect_url = redirect_url(&r.origin(), state.id(), name, provider);
+        let redirect_url = redirect_url(&req.origin(), state.id(), name, provider);
         Some(Self {
             state: Arc::clone(state),
             name: name.to_owned(),
@@ -79,31 +81,31 @@ impl Chosen {
     }
 
     /// Returns the provider that the path ends with. Forwards to a voter of its account.
-    async fn of_path(r: &Step<'_>) -> Result<Self, ServiceError> {
+    async fn from_path(req: &StepContext<'_>) -> Result<Self, ServiceError> {
         let unknown = || invalid("No identity provider answers to this address.");
-        let mut parts = r.parts.uri.path().rsplit('/');
+        let mut parts = req.parts.uri.path().rsplit('/');
         let (name, account) = parts
             .next()
             .zip(parts.next().and_then(|text| text.parse().ok()))
             .ok_or_else(unknown)?;
-        r.read_at_voter(account)
+        req.read_at_voter(account)
             .await?
-            .and_then(|state| Self::find(r, &state, name))
+            .and_then(|state| Self::find(req, &state, name))
             .ok_or_else(unknown)
     }
 
-    /// Returns SAML's request id, which is also OIDC's state and nonce.
-    fn request_id(&self, r: &Step<'_>, time: u64) -> String {
+    /// Returns the SAML request ID, which is also the OIDC state and nonce.
+    fn request_id(&self, req: &StepContext<'_>, time: u64) -> String {
         format!(
             "_{time}_{}",
-            hex::encode(r.flow_hash(&["request", &self.redirect_url, &time.to_string()]))
+            hex::encode(req.flow_hash(&["request", &self.redirect_url, &time.to_string()]))
         )
     }
 
-    fn check_request(&self, r: &Step<'_>, id: &str) -> Result<(), ServiceError> {
+    fn check_request(&self, req: &StepContext<'_>, id: &str) -> Result<(), ServiceError> {
         let time = id.split('_').nth(1).and_then(|time| time.parse().ok()).unwrap_or_default();
-        if r.cluster.platform.real_wall().0.abs_diff(time) < REQUEST_MILLIS
-            && hash(&[id]) == hash(&[&self.request_id(r, time)])
+        if req.cluster.platform.real_wall().0.abs_diff(time) < REQUEST_LIFETIME_MS
+            && hash(&[id]) == hash(&[&self.request_id(req, time)])
         {
             return Ok(());
         }
@@ -111,19 +113,19 @@ impl Chosen {
     }
 
     /// Returns the URL that starts a new request at the provider.
-    fn request_url(&self, r: &Step<'_>) -> String {
-        let (Provider { sign_in_url, client_id, issuer, .. }, now) =
-            (&self.provider, r.cluster.platform.real_wall());
-        let (id, back) = (self.request_id(r, now.0), &self.redirect_url);
+    fn request_url(&self, req: &StepContext<'_>) -> String {
+        let (SignInProvider { sign_in_url, client_id, issuer, .. }, now) =
+            (&self.provider, req.cluster.platform.real_wall());
+        let (id, redirect_url) = (self.request_id(req, now.0), &self.redirect_url);
         if !issuer.is_empty() {
-            let challenge = pkce_challenge(&verifier(r, &id));
+            let challenge = pkce_challenge(&pkce_verifier(req, &id));
             return with_query(
                 sign_in_url,
                 &[
                     ("response_type", "code"),
                     ("scope", "openid"),
                     ("client_id", client_id),
-                    ("redirect_uri", back),
+                    ("redirect_uri", redirect_url),
                     ("state", &id),
                     ("nonce", &id),
                     ("code_challenge", &challenge),
@@ -135,9 +137,9 @@ impl Chosen {
             sign_in_url.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
         let request = format!(
             r#"<p:AuthnRequest xmlns:p="urn:oasis:names:tc:SAML:2.0:protocol" Version="2.0"
- ID="{id}" IssueInstant="{now}" Destination="{destination}" AssertionConsumerServiceURL="{back}"
+ ID="{id}" IssueInstant="{now}" Destination="{destination}" AssertionConsumerServiceURL="{redirect_url}"
  ProtocolBinding="urn:oasis:names:tc:SAML:2.0:bindings:HTTP-POST"
-><a:Issuer xmlns:a="urn:oasis:names:tc:SAML:2.0:assertion">{back}</a:Issuer></p:AuthnRequest>"#
+><a:Issuer xmlns:a="urn:oasis:names:tc:SAML:2.0:assertion">{redirect_url}</a:Issuer></p:AuthnRequest>"#
         );
         with_query(
             sign_in_url,
@@ -151,23 +153,23 @@ impl Chosen {
     /// Evaluates the role's trust policy, as STS does.
     fn assume(
         &self,
-        r: &Step<'_>,
+        req: &StepContext<'_>,
         assertion: &Assertion<'_>,
         role_arn: &str,
     ) -> Option<AssumedRole> {
-        let (cluster, role) = (r.cluster, self.state.role(role_arn.rsplit('/').next()?)?);
+        let (cluster, role) = (req.cluster, self.state.role(role_arn.rsplit('/').next()?)?);
         let request = AssumeFederated {
             role_arn,
             session_name: assertion.session_name,
             duration_seconds: role.value.session_seconds_max,
             policies: Vec::new(),
-            context: r.condition_keys(r.region),
+            context: req.condition_keys(req.region),
         };
         assume_federated(
             &cluster.views.load(),
             &assertion.claims,
             &request,
-            UnixMillis(r.now()),
+            UnixMillis(req.now()),
             &mut |bytes| cluster.platform.entropy(bytes),
             &cluster.cluster_key,
         )
@@ -178,39 +180,39 @@ impl Chosen {
         let kind = if self.provider.issuer.is_empty() { "SAMLUser" } else { "WebIdentityUser" };
         Identity {
             kind: kind.to_owned(),
-            name: cut(subject),
-            principal_id: cut(subject),
+            name: truncate_text(subject),
+            principal_id: truncate_text(subject),
             provider: self.provider.arn.clone(),
             ..Identity::default()
         }
     }
 
     /// Fails the sign-in of a subject whom the provider has authenticated.
-    fn reject(&self, r: &Step<'_>, subject: &str, message: &str) -> Outcome {
+    fn reject(&self, req: &StepContext<'_>, subject: &str, message: &str) -> HandlerResult {
         let (account, identity) = (Some(self.state.id().as_u64()), Some(self.identity(subject)));
-        audit::failed(r, Failure { account, identity, ..Failure::default() });
+        audit::record_failure(req, SignInFailure { account, identity, ..SignInFailure::default() });
         Err(denied(message).into())
     }
 
-    /// Creates a session from a verified assertion, or asks the user to choose a role.
-    async fn sign_in(&self, r: &Step<'_>, assertion: Assertion<'_>) -> Outcome {
+    /// Creates a session from a verified assertion, or prompts the user to choose a role.
+    async fn sign_in(&self, req: &StepContext<'_>, assertion: Assertion<'_>) -> HandlerResult {
         let (subject, (action, fields)) = (&assertion.claims.identity.subject, assertion.resubmit);
         // Another site can post a response, but only the console's own page can post a choice.
-        let choice = Some(r.field("role"))
-            .filter(|role| !role.is_empty() && r.is_post() && r.parts.uri.path() == action);
-        let offered = assertion
+        let choice = Some(req.field("role"))
+            .filter(|role| !role.is_empty() && req.is_post() && req.parts.uri.path() == action);
+        let candidates = assertion
             .roles
             .iter()
             .filter(|role| choice.is_none_or(|choice| choice == *role))
-            .take(OFFERED_MAX);
-        let (roles, mut assumed): (Vec<_>, Vec<_>) = offered
-            .filter_map(|role| Some((role.as_str(), self.assume(r, &assertion, role)?)))
+            .take(CANDIDATE_ROLES_MAX);
+        let (roles, mut assumed): (Vec<_>, Vec<_>) = candidates
+            .filter_map(|role| Some((role.as_str(), self.assume(req, &assertion, role)?)))
             .unzip();
         let Some(AssumedRole { session: credentials, .. }) = assumed.pop() else {
-            return self.reject(r, subject, NO_ROLE);
+            return self.reject(req, subject, NO_ROLE);
         };
         if choice.is_none() && (roles.len() > 1 || assertion.is_unsolicited) {
-            audit::verified(r, self.state.id().as_u64(), self.identity(subject));
+            audit::record_verified(req, self.state.id().as_u64(), self.identity(subject));
             return page(&Roles {
                 name: assertion.session_name,
                 provider: &self.name,
@@ -226,67 +228,71 @@ impl Chosen {
             .join("/");
         // The Raft group checks this too, but a replay must not use the role's audit budget.
         if self.state.resource(ResourceKind::UsedAssertion, &name).is_some() {
-            return self.reject(r, subject, ALREADY_USED);
+            return self.reject(req, subject, ALREADY_USED);
         }
-        let owner = Session {
+        let owner = SignInSession {
             entity: credentials.role_id.clone(),
             subject: subject.clone(),
             provider: self.name.clone(),
-            ..Session::default()
+            ..SignInSession::default()
         };
-        let new = NewSession::prepare(r, credentials, owner)?;
-        let federated = Federated { assertion: name, session: new.session.clone() };
-        match r.commit(self.state.id(), SignInStep::Federated(federated)).await? {
-            Some(token) => new.respond(r, token).await,
-            None => self.reject(r, subject, ALREADY_USED),
+        let new_session = NewSession::prepare(req, credentials, owner)?;
+        let federated = FederatedSignIn { assertion: name, session: new_session.session.clone() };
+        match req.commit(self.state.id(), SignInStep::Federated(federated)).await? {
+            Some(token) => new_session.respond(req, token).await,
+            None => self.reject(req, subject, ALREADY_USED),
         }
     }
 
     /// Exchanges the authorization code for an ID token.
-    async fn redeem(&self, r: &Step<'_>, thumbprints: &[String]) -> Result<String, ServiceError> {
-        if r.field("code").is_empty() {
+    async fn redeem(
+        &self,
+        req: &StepContext<'_>,
+        thumbprints: &[String],
+    ) -> Result<String, ServiceError> {
+        if req.field("code").is_empty() {
             return Err(denied("Your identity provider has not signed you in."));
         }
-        let (cluster, Provider { client_id, sealed_secret, token_url, .. }) =
-            (r.cluster, &self.provider);
-        let verifier = verifier(r, r.field("state"));
+        let (cluster, SignInProvider { client_id, sealed_secret, token_url, .. }) =
+            (req.cluster, &self.provider);
+        let code_verifier = pkce_verifier(req, req.field("state"));
         let mut form = vec![
             ("grant_type", "authorization_code"),
-            ("code", r.field("code")),
+            ("code", req.field("code")),
             ("redirect_uri", &self.redirect_url),
-            ("code_verifier", &verifier),
+            ("code_verifier", &code_verifier),
         ];
         let authorization = if sealed_secret.is_empty() {
             form.push(("client_id", client_id));
             None
         } else {
-            let secret = r.cx.open_secret(self.state.id(), &self.id, sealed_secret)?;
+            let secret = req.cx.open_secret(self.state.id(), &self.id, sealed_secret)?;
             Some(format!(
                 "Basic {}",
                 STANDARD.encode(
-                    [client_id, &*String::from_utf8_lossy(&secret)].map(percent_encoded).join(":")
+                    [client_id, &*String::from_utf8_lossy(&secret)].map(percent_encode).join(":")
                 )
             ))
         };
-        let _permit = r.frontend.sign_in_queue.code_exchange(r.address).ok_or_else(busy)?;
+        let _permit = req.frontend.sign_in_queue.code_exchange(req.address).ok_or_else(busy)?;
         let post = Post { form: with_query("", &form).split_off(1), authorization };
-        let response = r
+        let response = req
             .frontend
             .api
             .jwks
-            .ask(
+            .sign_in_request(
                 self.state.id().as_u64(),
                 token_url,
                 Some(post),
                 thumbprints,
-                Cluster::development(&cluster.views.load()),
+                Cluster::is_development(&cluster.views.load()),
             )
             .await;
         if response == Err(FetchError::Soon) {
             return Err(busy());
         }
-        let response = response.map_err(|why| {
-            rejected(format!("its code is used, or the client secret is wrong ({why})"))
+        let response = response.map_err(|reason| {
+            rejected(format!("its code is used, or the client secret is wrong ({reason})"))
         })?;
         let response: Value = serde_json::from_slice(&response).unwrap_or_default();
         response
@@ -298,56 +304,65 @@ impl Chosen {
 }
 
 /// Returns the PKCE verifier of a request. It is never sent to the browser.
-fn verifier(r: &Step<'_>, request_id: &str) -> String {
-    hex::encode(r.flow_hash(&["verifier", request_id]))
+fn pkce_verifier(req: &StepContext<'_>, request_id: &str) -> String {
+    hex::encode(req.flow_hash(&["verifier", request_id]))
 }
 
 /// Lists an account's providers, or sends the browser to one.
-pub(super) fn start(r: &Step<'_>) -> impl Future<Output = Outcome> {
-    let account = r.field("account");
-    let state = r.resolve_account(account).and_then(|number| r.account(number));
-    let is_requested = |name: &&str| r.field("provider").is_empty() || r.field("provider") == *name;
-    let all = state
+pub(super) fn start(req: &StepContext<'_>) -> impl Future<Output = HandlerResult> {
+    let account = req.field("account");
+    let state = req.resolve_account(account).and_then(|number| req.account(number));
+    let is_requested =
+        |name: &&str| req.field("provider").is_empty() || req.field("provider") == *name;
+    let providers = state
         .iter()
         .flat_map(|state| state.sign_in_providers())
         .filter(|(_, provider)| !provider.sign_in_url.is_empty());
-    let names: Vec<&str> = all.map(|(resource, _)| &*resource.name).filter(is_requested).collect();
+    let names: Vec<&str> =
+        providers.map(|(resource, _)| &*resource.name).filter(is_requested).collect();
     // Any tenant can configure any URL, so an external link must not cause an open redirect.
-    r.begin_flow();
-    let click = hex::encode(r.flow_hash(&["click"]));
-    let is_own_click = r.field("click") == click && !names.is_empty();
-    let chosen = state.as_ref().and_then(|state| Chosen::find(r, state, r.field("provider")));
-    ready(match chosen.filter(|_| is_own_click) {
-        Some(chosen) => Ok(redirect(&chosen.request_url(r))),
+    req.begin_flow();
+    let click = hex::encode(req.flow_hash(&["click"]));
+    let is_own_click = req.field("click") == click && !names.is_empty();
+    let selected =
+        state.as_ref().and_then(|state| SelectedProvider::find(req, state, req.field("provider")));
+    ready(match selected.filter(|_| is_own_click) {
+        Some(selected) => Ok(redirect(&selected.request_url(req))),
         None => page(&Providers { account, click: &click, names: &names }),
     })
 }
 
-pub(super) async fn saml(r: &Step<'_>) -> Outcome {
-    let chosen = Chosen::of_path(r).await?;
-    let (state, arn, now) = (&chosen.state, &chosen.provider.arn, UnixMillis(r.now()));
-    let found = find_in_iam(state, arn)?.clone();
-    let Some(Body::SamlProvider(provider)) = found.body else {
+pub(super) async fn saml(req: &StepContext<'_>) -> HandlerResult {
+    let selected = SelectedProvider::from_path(req).await?;
+    let (state, arn, now) = (&selected.state, &selected.provider.arn, UnixMillis(req.now()));
+    let resource = find_in_iam(state, arn)?.clone();
+    let Some(ResourceBody::SamlProvider(provider)) = resource.body else {
         return Err(rejected("it speaks OIDC").into());
     };
     if now.0 >= provider.valid_until {
         return Err(rejected("its metadata has expired").into());
     }
-    let (text, account) = (r.field("SAMLResponse").to_owned(), state.id());
-    let recipients = [chosen.redirect_url.clone(), "urn:amazon:webservices".to_owned()];
+    let (text, account) = (req.field("SAMLResponse").to_owned(), state.id());
+    let recipients = [selected.redirect_url.clone(), "urn:amazon:webservices".to_owned()];
     let verify = move || {
         let expected = SamlExpected {
             recipients: &recipients,
             account: account.as_str(),
-            provider: &found.name,
+            provider: &resource.name,
         };
         verify_saml(&text, &SamlMetadata::parse(&provider.metadata)?, &expected, now)
     };
-    let response =
-        r.cx.limits().parsers.read(r.address, verify).await.ok_or_else(busy)?.map_err(rejected)?;
+    let response = req
+        .cx
+        .limits()
+        .parsers
+        .run(req.address, verify)
+        .await
+        .ok_or_else(busy)?
+        .map_err(rejected)?;
     match &response.in_response_to {
-        Some(id) => chosen.check_request(r, id)?,
-        None if chosen.provider.allows_unsolicited => {}
+        Some(id) => selected.check_request(req, id)?,
+        None if selected.provider.allows_unsolicited => {}
         None => return Err(rejected("nobody asked for it. Begin at the sign-in page").into()),
     }
     let roles = response
@@ -355,76 +370,81 @@ pub(super) async fn saml(r: &Step<'_>) -> Outcome {
         .iter()
         .filter_map(|(a, b)| if a == arn { Some(b) } else { (b == arn).then_some(a) });
     let assertion = Assertion {
-        claims: Vouched {
+        claims: ProviderAssertion {
             action: "sts:AssumeRoleWithSAML",
             provider: arn,
             identity: &response.identity,
             seconds_max: response.session_seconds,
-            until: response.session_until,
-            behind: None,
+            not_after: response.session_until,
+            requester: None,
         },
         id: &response.assertion_id,
         session_name: &response.session_name,
         roles: roles.cloned().collect(),
         is_unsolicited: response.in_response_to.is_none(),
         resubmit: (
-            &format!("/signin/saml/{account}/{}", chosen.name),
-            &[("SAMLResponse", r.field("SAMLResponse"))],
+            &format!("/signin/saml/{account}/{}", selected.name),
+            &[("SAMLResponse", req.field("SAMLResponse"))],
         ),
     };
-    chosen.sign_in(r, assertion).await
+    selected.sign_in(req, assertion).await
 }
 
-pub(super) async fn oidc(r: &Step<'_>) -> Outcome {
-    let chosen = Chosen::of_path(r).await?;
-    let (state, Provider { arn, issuer, client_id, .. }, id) =
-        (&chosen.state, &chosen.provider, r.field("state"));
-    chosen.check_request(r, id)?;
-    let found = find_in_iam(state, arn)?;
-    let provider = match &found.body {
-        Some(Body::OidcProvider(provider)) if provider.client_ids.contains(client_id) => provider,
+pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
+    let selected = SelectedProvider::from_path(req).await?;
+    let (state, SignInProvider { arn, issuer, client_id, .. }, id) =
+        (&selected.state, &selected.provider, req.field("state"));
+    selected.check_request(req, id)?;
+    let resource = find_in_iam(state, arn)?;
+    let provider = match &resource.body {
+        Some(ResourceBody::OidcProvider(provider)) if provider.client_ids.contains(client_id) => {
+            provider
+        }
         _ => return Err(rejected("the account no longer has this client id").into()),
     };
-    let text = match r.open("id token v1", r.field("token")) {
+    let text = match req.open("id token v1", req.field("token")) {
         Some(text) => text,
-        None => chosen.redeem(r, &provider.thumbprints).await?,
+        None => selected.redeem(req, &provider.thumbprints).await?,
     };
     let token = IdentityToken::parse(&text).map_err(rejected)?;
     if token.issuer() != issuer || token.nonce() != Some(id) {
         return Err(rejected("it answers another request").into());
     }
-    let checked = token
-        .check(&found.name, core::slice::from_ref(client_id), UnixMillis(r.now()))
+    let validated = token
+        .check(&resource.name, core::slice::from_ref(client_id), UnixMillis(req.now()))
         .map_err(rejected)?;
-    let keys = r.frontend.api.jwks.keys(
+    let keys = req.frontend.api.jwks.keys(
         state.id().as_u64(),
         issuer,
         provider.thumbprints.clone(),
-        Cluster::development(&r.cluster.views.load()),
-        checked.jws(),
+        Cluster::is_development(&req.cluster.views.load()),
+        validated.jws(),
     );
     let keys = keys.await.map_err(rejected)?;
-    let identity = checked.verify(&keys).map_err(rejected)?;
-    let plain = identity
+    let identity = validated.verify(&keys).map_err(rejected)?;
+    let sanitized_subject = identity
         .subject
         .replace(|c: char| !c.is_ascii_alphanumeric() && !"_+=,.@".contains(c), "-");
-    let host = found.name.split('/').next().unwrap_or_default();
+    let host = resource.name.split('/').next().unwrap_or_default();
     let roles =
         state.roles().map(|role| &role.value).filter(|role| role.trust_policy.contains(host));
     let assertion = Assertion {
-        claims: Vouched {
+        claims: ProviderAssertion {
             action: "sts:AssumeRoleWithWebIdentity",
             provider: arn,
             identity: &identity,
             seconds_max: None,
-            until: None,
-            behind: None,
+            not_after: None,
+            requester: None,
         },
         id,
-        session_name: &format!("{plain:_<2.64}"),
+        session_name: &format!("{sanitized_subject:_<2.64}"),
         roles: roles.map(|role| state.arn(EntityKind::Role, &role.path, &role.name)).collect(),
         is_unsolicited: false,
-        resubmit: (r.parts.uri.path(), &[("state", id), ("token", &r.seal("id token v1", &text)?)]),
+        resubmit: (
+            req.parts.uri.path(),
+            &[("state", id), ("token", &req.seal("id token v1", &text)?)],
+        ),
     };
-    chosen.sign_in(r, assertion).await
+    selected.sign_in(req, assertion).await
 }

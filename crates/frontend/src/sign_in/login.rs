@@ -6,51 +6,51 @@
 use std::{future::ready, time::Duration};
 
 use tidegate_api::passwords;
-use tidegate_console::sign_in::{FirstStep, Name, SecondStep};
+use tidegate_console::sign_in::{MfaStep, PasswordStep, SignInName};
 use tidegate_model::{
     resource::PasswordState,
-    sign_in::{Attempt, Factor, Pending},
+    sign_in::{Factor, PendingSignIn, SignInAttempt},
 };
 use tidegate_service::{Reason, ServiceError};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
-    audit::{self, Failure},
+    audit::{self, SignInFailure},
     candidate::{Candidate, ticket_hash},
     passkeys,
-    reply::{Outcome, busy, denied, fail_with, internal, invalid, page},
+    reply::{HandlerResult, busy, denied, fail_with, internal, invalid, page},
     request::{Cookie, Request},
     session,
-    step::Step,
+    step::StepContext,
 };
 use crate::sign_in_queue::Source;
 
 /// A failure is reported this long after its check, which hides whether anything was committed.
 const RESPONSE_DELAY: Duration = Duration::from_millis(250);
-const NO_MATCH: &str = "That did not match. The account, name, password or second factor is wrong; \
+const INVALID_CREDENTIALS: &str = "That did not match. The account, name, password or second factor is wrong; \
     we don’t say which. After five wrong tries you may have to wait 30 minutes.";
-const TOO_OLD: &str = "That page was open too long. Try again.";
+const PAGE_EXPIRED: &str = "That page was open too long. Try again.";
 const NO_COOKIES: &str = "Your browser keeps no cookies of this page. Allow them. Safari keeps \
     none of a development cluster: use Chrome or Firefox there.";
 const NEEDS_PASSWORD: &str =
     "This passkey asks for no finger, face or PIN. Give your password first.";
 
-fn name<'r>(r: &'r Request<'_>) -> Name<'r> {
-    Name {
-        is_root: r.field("as") == "root",
-        account: r.field("account").trim(),
-        user: r.field("user").trim(),
-        email: r.field("email").trim(),
+fn submitted_name<'r>(req: &'r Request<'_>) -> SignInName<'r> {
+    SignInName {
+        is_root: req.field("as") == "root",
+        account: req.field("account").trim(),
+        user: req.field("user").trim(),
+        email: req.field("email").trim(),
     }
 }
 
-pub(super) fn form(r: &Step<'_>) -> impl Future<Output = Outcome> {
-    ready(first_page(r, ""))
+pub(super) fn form(req: &StepContext<'_>) -> impl Future<Output = HandlerResult> {
+    ready(first_page(req, ""))
 }
 
-fn first_page(r: &Request<'_>, problem: &str) -> Outcome {
-    session::remember_next(r)?;
-    let lead = match r.field("why") {
+fn first_page(req: &Request<'_>, error_message: &str) -> HandlerResult {
+    session::remember_next(req)?;
+    let lead = match req.field("why") {
         "idle" => "You were away for more than 15 minutes.",
         "ended" => "Your session has ended.",
         "out" => "You are signed out.",
@@ -58,193 +58,229 @@ fn first_page(r: &Request<'_>, problem: &str) -> Outcome {
         "changed" => "The password is changed, and all its sessions have ended.",
         _ => "",
     };
-    let mut name = name(r);
-    if name.account.is_empty() {
-        name.account = r.cookie(Cookie::ACCOUNT).unwrap_or_default();
+    let mut submitted_name = submitted_name(req);
+    if submitted_name.account.is_empty() {
+        submitted_name.account = req.cookie(Cookie::ACCOUNT).unwrap_or_default();
     }
-    page(&FirstStep { name, lead, problem, ceremony: passkeys::request_options(r) })
+    page(&PasswordStep {
+        name: submitted_name,
+        lead,
+        problem: error_message,
+        ceremony: passkeys::request_options(req),
+    })
 }
 
 /// Fails, and shows the first page with the error's message.
-fn start_over(r: &Request<'_>, error: ServiceError) -> Outcome {
-    let page = first_page(r, &error.message);
+fn start_over(req: &Request<'_>, error: ServiceError) -> HandlerResult {
+    let page = first_page(req, &error.message);
     fail_with(error, page)
 }
 
-/// Returns the text by which the form names an account, and the account's id if it resolves.
-fn named_account<'r>(r: &'r Request<'_>) -> (&'r str, Option<u64>) {
-    let name = name(r);
-    if name.is_root {
-        (name.email, r.cluster.views.load().directory.email(name.email))
+/// Returns the account identifier entered in the form, and the account ID if it resolves.
+fn named_account<'r>(req: &'r Request<'_>) -> (&'r str, Option<u64>) {
+    let submitted_name = submitted_name(req);
+    if submitted_name.is_root {
+        (submitted_name.email, req.cluster.views.load().directory.email(submitted_name.email))
     } else {
-        (name.account, r.resolve_account(name.account))
+        (submitted_name.account, req.resolve_account(submitted_name.account))
     }
 }
 
 /// Returns the account and the user that the form names, if they exist. Forwards to a voter.
-async fn look_up(r: &Step<'_>) -> Result<(Option<u64>, Option<Candidate>), ServiceError> {
-    let (text, number) = named_account(r);
+async fn look_up(req: &StepContext<'_>) -> Result<(Option<u64>, Option<Candidate>), ServiceError> {
+    let (text, account_id) = named_account(req);
     // An unknown account is routed like a real one, and always to the same Raft group.
-    let decoy = r.keyed_hash(&[&text.to_ascii_lowercase()]).first_chunk().copied();
-    let routed = number.unwrap_or(decoy.map_or(0, u64::from_be_bytes));
-    let Some(state) = r.read_at_voter(routed).await?.filter(|_| number.is_some()) else {
+    let decoy = req.keyed_hash(&[&text.to_ascii_lowercase()]).first_chunk().copied();
+    let routed = account_id.unwrap_or(decoy.map_or(0, u64::from_be_bytes));
+    let Some(state) = req.read_at_voter(routed).await?.filter(|_| account_id.is_some()) else {
         return Ok((None, None));
     };
-    let name = name(r);
-    let user =
-        if name.is_root { Some("") } else { Some(name.user).filter(|user| !user.is_empty()) };
-    Ok((number, user.and_then(|user| Candidate::find(r, &state, state.entity_of(user)?))))
+    let submitted_name = submitted_name(req);
+    let user = if submitted_name.is_root {
+        Some("")
+    } else {
+        Some(submitted_name.user).filter(|user| !user.is_empty())
+    };
+    Ok((account_id, user.and_then(|user| Candidate::find(req, &state, state.user_id(user)?))))
 }
 
-fn record_failure(r: &Step<'_>, account: Option<u64>, who: Option<&Candidate>, is_counted: bool) {
-    let Name { user, email, .. } = name(r);
-    let failure = Failure {
+fn record_failure(
+    req: &StepContext<'_>,
+    account: Option<u64>,
+    candidate: Option<&Candidate>,
+    is_counted: bool,
+) {
+    let SignInName { user, email, .. } = submitted_name(req);
+    let failure = SignInFailure {
         account,
-        identity: who.map(|who| audit::identity(&who.state, &who.user)),
-        name_hash: hex::encode(r.keyed_hash(&[user, email])).chars().take(8).collect(),
-        has_mfa: r.parts.uri.path() != "/signin",
+        identity: candidate.map(|candidate| audit::identity(&candidate.state, &candidate.user)),
+        name_hash: hex::encode(req.keyed_hash(&[user, email])).chars().take(8).collect(),
+        has_mfa: req.parts.uri.path() != "/signin",
         is_counted,
     };
-    audit::failed(r, failure);
+    audit::record_failure(req, failure);
 }
 
 /// Records a wrong password or code and counts it towards the lockout, in one commit.
 async fn count_failure(
-    r: &Step<'_>,
-    who: &Candidate,
-    attempt: Attempt,
+    req: &StepContext<'_>,
+    candidate: &Candidate,
+    attempt: SignInAttempt,
 ) -> Result<(), ServiceError> {
-    record_failure(r, Some(who.state.id().as_u64()), Some(who), true);
-    who.submit(r, Attempt { is_wrong: true, ..attempt }).await.map(drop)
+    record_failure(req, Some(candidate.state.id().as_u64()), Some(candidate), true);
+    candidate.submit(req, SignInAttempt { is_failure: true, ..attempt }).await.map(drop)
 }
 
-pub(super) async fn password(r: &Step<'_>) -> Outcome {
-    if r.cookie(Cookie::FLOW).is_none() {
-        r.note_account(named_account(r).1.unwrap_or_default());
-        return start_over(r, invalid(NO_COOKIES));
+pub(super) async fn password(req: &StepContext<'_>) -> HandlerResult {
+    if req.cookie(Cookie::FLOW).is_none() {
+        req.note_account(named_account(req).1.unwrap_or_default());
+        return start_over(req, invalid(NO_COOKIES));
     }
-    let (account, found) = look_up(r).await?;
-    let source = found.as_ref().map_or(Source::of(r.address), |who| who.source(r));
-    let permit = r.frontend.sign_in_queue.acquire(&source, r.cx.monotonic()).await;
+    let (account, found) = look_up(req).await?;
+    let source =
+        found.as_ref().map_or(Source::from_address(req.address), |candidate| candidate.source(req));
+    let permit = req.frontend.sign_in_queue.acquire(&source, req.cx.monotonic()).await;
     let permit = permit.ok_or_else(busy)?;
     // A password that is checked is also counted and recorded, even if the client disconnects.
-    r.cx.run_to_completion();
+    req.cx.run_to_completion();
     // Earlier attempts in the queue may have locked the user out.
-    let found = found.and_then(|who| {
-        Candidate::find(r, r.cluster.views.load().account(who.state.id()).ok()?, &who.entity)
+    let found = found.and_then(|candidate| {
+        Candidate::find(
+            req,
+            req.cluster.views.load().account(candidate.state.id()).ok()?,
+            &candidate.entity,
+        )
     });
-    let open = found.as_ref().filter(|who| who.may_attempt(r));
-    let stored = open.and_then(|who| who.state.password(&who.user)).map(|login| login.hash.clone());
-    let checked = permit.check(&r.cluster.platform, r.field("password"), stored.clone()).await;
+    let eligible = found.as_ref().filter(|candidate| candidate.may_attempt(req));
+    let stored = eligible
+        .and_then(|candidate| candidate.state.password(&candidate.user))
+        .map(|login| login.hash.clone());
+    let checked = permit.check(&req.cluster.platform, req.field("password"), stored.clone()).await;
     let (is_correct, checked_at) = checked.ok_or_else(|| internal("the password check failed"))?;
-    let (ticket, mut needs_mfa) = (r.random_secret(), false);
-    if let Some((who, password)) = open.zip(stored) {
-        let attempt = Attempt { password, ..who.first_attempt() };
+    let (ticket, mut needs_mfa) = (req.random_secret(), false);
+    if let Some((candidate, password)) = eligible.zip(stored) {
+        let attempt = SignInAttempt { password, ..candidate.first_attempt() };
         if !is_correct {
-            count_failure(r, who, attempt).await?;
-        } else if who.state.factors(&who.user) > 0 {
-            audit::mfa_required(r, &who.state, &who.user);
-            let pending = Some(Pending { ticket: ticket_hash(r, &ticket), ..Pending::default() });
-            needs_mfa = who.submit(r, Attempt { pending, ..attempt }).await?;
-        } else if let Some(reply) = who.complete(r, attempt, String::new()).await? {
+            count_failure(req, candidate, attempt).await?;
+        } else if candidate.state.factor_count(&candidate.user) > 0 {
+            audit::record_mfa_required(req, &candidate.state, &candidate.user);
+            let pending = Some(PendingSignIn {
+                ticket: ticket_hash(req, &ticket),
+                ..PendingSignIn::default()
+            });
+            needs_mfa = candidate.submit(req, SignInAttempt { pending, ..attempt }).await?;
+        } else if let Some(reply) = candidate.complete(req, attempt, String::new()).await? {
             return Ok(reply);
         }
     }
     if !needs_mfa {
-        record_failure(r, account, found.as_ref(), open.is_some());
+        record_failure(req, account, found.as_ref(), eligible.is_some());
     }
     sleep_until(checked_at + RESPONSE_DELAY).await;
-    let ceremony = passkeys::request_options(r);
-    let page = page(&SecondStep { name: name(r), ticket: &ticket, ceremony });
-    if needs_mfa { page } else { fail_with(denied(NO_MATCH), page) }
+    let ceremony = passkeys::request_options(req);
+    let page = page(&MfaStep { name: submitted_name(req), ticket: &ticket, ceremony });
+    if needs_mfa { page } else { fail_with(denied(INVALID_CREDENTIALS), page) }
 }
 
-pub(super) async fn code(r: &Step<'_>) -> Outcome {
-    let (account, found) = look_up(r).await?;
+pub(super) async fn code(req: &StepContext<'_>) -> HandlerResult {
+    let (account, found) = look_up(req).await?;
     let respond_at = Instant::now() + RESPONSE_DELAY;
     // Without a valid ticket the password was wrong, which has been counted already.
-    let open = found.as_ref().filter(|who| who.may_attempt(r) && who.pending(r).is_some());
-    if let Some(who) = open {
-        let attempt = who.next_attempt(r);
-        if let Some((factor, name)) = who.match_code(r)? {
-            let attempt = Attempt { factor: Some(factor), ..attempt };
-            if let Some(reply) = who.complete(r, attempt, name).await? {
+    let eligible = found
+        .as_ref()
+        .filter(|candidate| candidate.may_attempt(req) && candidate.pending(req).is_some());
+    if let Some(candidate) = eligible {
+        let attempt = candidate.next_attempt(req);
+        if let Some((factor, submitted_name)) = candidate.match_code(req)? {
+            let attempt = SignInAttempt { factor: Some(factor), ..attempt };
+            if let Some(reply) = candidate.complete(req, attempt, submitted_name).await? {
                 return Ok(reply);
             }
         } else {
-            count_failure(r, who, attempt).await?;
+            count_failure(req, candidate, attempt).await?;
         }
     }
-    record_failure(r, account, found.as_ref(), open.is_some());
+    record_failure(req, account, found.as_ref(), eligible.is_some());
     sleep_until(respond_at).await;
-    start_over(r, denied(NO_MATCH))
+    start_over(req, denied(INVALID_CREDENTIALS))
 }
 
 /// A signature cannot be guessed, so an invalid one does not count towards the lockout.
-pub(super) async fn passkey(r: &Step<'_>) -> Outcome {
-    let Some((response, account, entity)) = passkeys::parse_response(r) else {
-        return start_over(r, invalid(TOO_OLD));
+pub(super) async fn passkey(req: &StepContext<'_>) -> HandlerResult {
+    let Some((response, account, entity)) = passkeys::parse_response(req) else {
+        return start_over(req, invalid(PAGE_EXPIRED));
     };
-    if passkeys::challenge_time(r).is_none() {
-        r.note_account(account);
-        return start_over(r, invalid(TOO_OLD));
+    if passkeys::challenge_time(req).is_none() {
+        req.note_account(account);
+        return start_over(req, invalid(PAGE_EXPIRED));
     }
-    let state = r.read_at_voter(account).await?;
+    let state = req.read_at_voter(account).await?;
     let respond_at = Instant::now() + RESPONSE_DELAY;
-    let found = state.as_ref().and_then(|state| Candidate::find(r, state, &entity));
-    let failed = || record_failure(r, state.as_ref().and(Some(account)), found.as_ref(), false);
-    if let Some(who) = &found
-        && let Some((passkey, used)) = passkeys::verify(r, &response, who.state.passkeys(&who.user))
+    let found = state.as_ref().and_then(|state| Candidate::find(req, state, &entity));
+    let record_failed =
+        || record_failure(req, state.as_ref().and(Some(account)), found.as_ref(), false);
+    if let Some(candidate) = &found
+        && let Some((passkey, usage)) =
+            passkeys::verify(req, &response, candidate.state.passkeys(&candidate.user))
     {
-        if !used.is_user_verified && r.field("ticket").is_empty() {
-            failed();
-            return start_over(r, denied(NEEDS_PASSWORD));
+        if !usage.is_user_verified && req.field("ticket").is_empty() {
+            record_failed();
+            return start_over(req, denied(NEEDS_PASSWORD));
         }
-        who.check_quarantine(r).inspect_err(|_| failed())?;
+        candidate.check_quarantine(req).inspect_err(|_| record_failed())?;
         // An attempt that is bound to fail must not be charged to the user's audit budget.
-        if used.is_user_verified || who.pending(r).is_some() {
-            let attempt = Attempt { factor: Some(Factor::Passkey(used)), ..who.next_attempt(r) };
-            let factor = who.state.passkey_arn(&who.user, passkey);
-            if let Some(reply) = who.complete(r, attempt, factor).await? {
+        if usage.is_user_verified || candidate.pending(req).is_some() {
+            let attempt = SignInAttempt {
+                factor: Some(Factor::Passkey(usage)),
+                ..candidate.next_attempt(req)
+            };
+            let factor = candidate.state.passkey_arn(&candidate.user, passkey);
+            if let Some(reply) = candidate.complete(req, attempt, factor).await? {
                 return Ok(reply);
             }
         }
     }
-    failed();
+    record_failed();
     sleep_until(respond_at).await;
-    start_over(r, denied(NO_MATCH))
+    start_over(req, denied(INVALID_CREDENTIALS))
 }
 
 /// Sets the new password of a user who must change it, and signs the user in.
-pub(super) async fn new_password(r: &Step<'_>) -> Outcome {
-    let (account, found) = look_up(r).await?;
+pub(super) async fn new_password(req: &StepContext<'_>) -> HandlerResult {
+    let (account, found) = look_up(req).await?;
     let expired = || {
-        record_failure(r, account, found.as_ref(), false);
-        start_over(r, denied(TOO_OLD))
+        record_failure(req, account, found.as_ref(), false);
+        start_over(req, denied(PAGE_EXPIRED))
     };
     let verified = found
         .as_ref()
-        .filter(|who| who.state.password_state(&who.user, r.now()) == PasswordState::MustChange)
-        .and_then(|who| Some((who, who.pending(r).filter(|pending| pending.is_proven)?)));
-    let Some((who, pending)) = verified else { return expired() };
+        .filter(|candidate| {
+            candidate.state.password_state(&candidate.user, req.now()) == PasswordState::MustChange
+        })
+        .and_then(|candidate| {
+            Some((candidate, candidate.pending(req).filter(|pending| pending.is_authenticated)?))
+        });
+    let Some((candidate, pending)) = verified else { return expired() };
     // The ticket authenticates the user, so a rejected password is recorded under that name.
-    r.cx.audit().unauthenticated(false, |event| {
-        event.identity = audit::identity(&who.state, &who.user);
+    req.cx.audit().unauthenticated(false, |event| {
+        event.identity = audit::identity(&candidate.state, &candidate.user);
         event.account = event.identity.account;
     });
-    let ask_again = |error: ServiceError| {
-        let form = who.new_password_form(r.field("ticket"), &error.message);
+    let retry_form = |error: ServiceError| {
+        let form = candidate.new_password_form(req.field("ticket"), &error.message);
         fail_with(error, form)
     };
-    if r.field("new") != r.field("again") {
-        return ask_again(invalid("The two passwords differ"));
+    if req.field("new") != req.field("again") {
+        return retry_form(invalid("The two passwords differ"));
     }
-    let remembered = who.state.passwords_remembered(&who.user).max(1);
-    let hashed = passwords::hash(r.cx, &who.state, &who.user, r.field("new"), remembered).await;
+    let remembered = candidate.state.password_history_len(&candidate.user).max(1);
+    let hashed =
+        passwords::hash(req.cx, &candidate.state, &candidate.user, req.field("new"), remembered)
+            .await;
     let new_password = match hashed {
-        Err(error) if error.reason == Reason::PasswordPolicyViolation => return ask_again(error),
+        Err(error) if error.reason == Reason::PasswordPolicyViolation => return retry_form(error),
         hashed => hashed?,
     };
-    let attempt = Attempt { new_password, ..who.next_attempt(r) };
-    who.complete(r, attempt, pending.factor.clone()).await?.map_or_else(expired, Ok)
+    let attempt = SignInAttempt { new_password, ..candidate.next_attempt(req) };
+    candidate.complete(req, attempt, pending.factor.clone()).await?.map_or_else(expired, Ok)
 }

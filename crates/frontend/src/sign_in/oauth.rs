@@ -12,20 +12,20 @@ use tidegate_authn::{Secret, Session as Credentials, pkce_challenge, verify_dpop
 use tidegate_console::sign_in::{Consent, Notice};
 use tidegate_model::{
     AccountState, ids,
-    resource::holder,
-    sign_in::{Authorize, Grant, Rotate, Session, SignInStep},
+    resource::split_owned_name,
+    sign_in::{AuthorizeCli, CliGrant, RotateGrant, SignInSession, SignInStep},
 };
 use tidegate_service::{Caller, ServiceError, check, sign_in};
 
 use super::{
     audit,
     reply::{
-        self, Outcome, denied, fail_with, internal, invalid, page, page_allowing, redirect,
+        self, HandlerResult, denied, fail_with, internal, invalid, page, page_allowing, redirect,
         with_query,
     },
     request::{decrypt, hash},
     session::{self, Handle, SignedIn},
-    step::Step,
+    step::StepContext,
 };
 
 const AUTHORIZE_ACTION: &str = "signin:AuthorizeOAuth2Access";
@@ -35,25 +35,25 @@ const CROSS_DEVICE: &str = "arn:aws:signin:::devtools/cross-device";
 const CODE: &str = "authorization_code";
 const REFRESH: &str = "refresh_token";
 /// The lifetime of credentials in milliseconds, as at AWS.
-const CREDENTIALS_MILLIS: u64 = 900_000;
+const CREDENTIALS_LIFETIME_MS: u64 = 900_000;
 /// The previous refresh token gets the same response for this many milliseconds, because botocore
 /// refreshes without a lock.
-const GRACE_MILLIS: u64 = 30_000;
+const REFRESH_GRACE_MS: u64 = 30_000;
 
 /// Authorizes `action` on the client's resource, as AWS does.
 fn check_access(
-    r: &Step<'_>,
+    req: &StepContext<'_>,
     caller: &mut Caller,
     action: &str,
     client: &str,
 ) -> Result<(), ServiceError> {
-    caller.context = r.condition_keys(r.region);
-    audit::parameters(r, &[("clientId", client)]);
+    caller.context = req.condition_keys(req.region);
+    audit::record_parameters(req, &[("clientId", client)]);
     let name = if client == SAME_DEVICE { "localhost" } else { "remote" };
     let resource = format!(
         "arn:{}:signin:{}:{}:oauth2/public-client/{name}",
         caller.state.partition(),
-        r.region,
+        req.region,
         caller.account
     );
     check(caller, action, &resource).map_err(|mut error| {
@@ -65,22 +65,22 @@ fn check_access(
 }
 
 /// Validates an authorization request. Returns the port of a CLI on the browser's own device.
-fn callback_port(r: &Step<'_>) -> Result<Option<u16>, ServiceError> {
-    let uri = r.field("redirect_uri");
+fn callback_port(req: &StepContext<'_>) -> Result<Option<u16>, ServiceError> {
+    let uri = req.field("redirect_uri");
     let port =
         uri.strip_prefix("http://127.0.0.1:").and_then(|rest| rest.strip_suffix("/oauth/callback"));
     let port = port.filter(|port| !port.starts_with('+')).and_then(|port| port.parse().ok());
-    let is_valid_redirect = match r.field("client_id") {
+    let is_valid_redirect = match req.field("client_id") {
         SAME_DEVICE => port.is_some(),
-        CROSS_DEVICE => uri == format!("{}/v1/sessions/confirmation", r.origin()),
+        CROSS_DEVICE => uri == format!("{}/v1/sessions/confirmation", req.origin()),
         _ => false,
     };
-    let has_challenge = r.field("code_challenge").len() == 43
-        && matches!(r.field("code_challenge_method"), "SHA-256" | "S256");
+    let has_challenge = req.field("code_challenge").len() == 43
+        && matches!(req.field("code_challenge_method"), "SHA-256" | "S256");
     if is_valid_redirect
         && has_challenge
-        && r.field("response_type") == "code"
-        && (1..=128).contains(&r.field("state").len())
+        && req.field("response_type") == "code"
+        && (1..=128).contains(&req.field("state").len())
     {
         return Ok(port);
     }
@@ -88,12 +88,12 @@ fn callback_port(r: &Step<'_>) -> Result<Option<u16>, ServiceError> {
 }
 
 /// Creates the CLI's session, which expires with the browser's, and returns its authorization code.
-async fn grant(r: &Step<'_>, signed_in: SignedIn) -> Result<String, ServiceError> {
+async fn grant(req: &StepContext<'_>, signed_in: SignedIn) -> Result<String, ServiceError> {
     let SignedIn { mut caller, session: browser, credentials, .. } = signed_in;
-    check_access(r, &mut caller, AUTHORIZE_ACTION, r.field("client_id"))?;
-    let id = ids::session_key_id(credentials.account, &r.cx.random_id());
-    r.cx.audit().note("sessionId", &id);
-    let mut session = Session {
+    check_access(req, &mut caller, AUTHORIZE_ACTION, req.field("client_id"))?;
+    let id = ids::session_key_id(credentials.account, &req.cx.random_id());
+    req.cx.audit().note("sessionId", &id);
+    let mut session = SignInSession {
         id: id.clone(),
         sealed: Vec::new(),
         parent: browser.id.clone(),
@@ -103,38 +103,45 @@ async fn grant(r: &Step<'_>, signed_in: SignedIn) -> Result<String, ServiceError
         access_key_id: id,
         secret: Secret::new(String::new()),
         expires: 1,
-        lineage: vec![session.mark(), browser.id.clone()],
+        lineage: vec![session.lineage_entry(), browser.id.clone()],
         ..credentials
     };
-    let code = Handle::new(r, template.account, &session);
-    session.grant = Some(Grant {
-        client: r.field("client_id").to_owned(),
-        template: template.seal(&r.cluster.cluster_key, r.nonce()).map_err(internal)?,
-        challenge: hash(&[r.field("code_challenge"), r.field("redirect_uri")]),
+    let code = Handle::new(req, template.account, &session);
+    session.grant = Some(CliGrant {
+        client: req.field("client_id").to_owned(),
+        template: template.seal(&req.cluster.cluster_key, req.nonce()).map_err(internal)?,
+        challenge: hash(&[req.field("code_challenge"), req.field("redirect_uri")]),
         current: hash(&[&code.secret]),
-        rotated: r.now(),
-        ..Grant::default()
+        rotated: req.now(),
+        ..CliGrant::default()
     });
-    r.commit(caller.account, SignInStep::Authorize(Authorize { browser: browser.name(), session }))
-        .await?
-        .ok_or_else(|| denied("Your session has ended."))?;
-    r.seal(CODE, &code)
+    req.commit(
+        caller.account,
+        SignInStep::Authorize(AuthorizeCli { browser: browser.name(), session }),
+    )
+    .await?
+    .ok_or_else(|| denied("Your session has ended."))?;
+    req.seal(CODE, &code)
 }
 
-fn consent_page(r: &Step<'_>, signed_in: &mut SignedIn, port: Option<u16>) -> Outcome {
+fn consent_page(
+    req: &StepContext<'_>,
+    signed_in: &mut SignedIn,
+    port: Option<u16>,
+) -> HandlerResult {
     let SignedIn { caller, session, .. } = signed_in;
-    let denial = check_access(r, caller, AUTHORIZE_ACTION, r.field("client_id")).err();
+    let denial = check_access(req, caller, AUTHORIZE_ACTION, req.field("client_id")).err();
     let arn = &*caller.resolved.principal.arn;
-    let device = device_name(r.header("user-agent").unwrap_or_default());
-    let here = r.parts.uri.path_and_query().map_or("", |here| here.as_str());
+    let device = device_name(req.header("user-agent").unwrap_or_default());
+    let current_url = req.parts.uri.path_and_query().map_or("", |current_url| current_url.as_str());
     let consent = Consent {
         name: arn.rsplit_once('/').map_or("the root user", |(_, name)| name),
         arn,
-        device: &format!("{device}, {}", r.address),
+        device: &format!("{device}, {}", req.address),
         port,
-        hours: session.expires.saturating_sub(r.now()).div_ceil(3_600_000),
+        hours: session.expires.saturating_sub(req.now()).div_ceil(3_600_000),
         session: &session.id,
-        other: &with_query("/signin", &[("next", here)]),
+        other: &with_query("/signin", &[("next", current_url)]),
         problem: denial.as_ref().map_or("", |error| &error.message),
     };
     match port {
@@ -143,26 +150,26 @@ fn consent_page(r: &Step<'_>, signed_in: &mut SignedIn, port: Option<u16>) -> Ou
     }
 }
 
-pub(super) async fn authorize(r: &Step<'_>) -> Outcome {
-    let signed_in = session::identify(r).await;
-    let port = callback_port(r)?;
+pub(super) async fn authorize(req: &StepContext<'_>) -> HandlerResult {
+    let signed_in = session::identify(req).await;
+    let port = callback_port(req)?;
     let mut signed_in = signed_in?;
-    if !r.is_post() {
-        return consent_page(r, &mut signed_in, port);
+    if !req.is_post() {
+        return consent_page(req, &mut signed_in, port);
     }
     // The consent must be for the user whom the page named.
-    if r.field("session") != signed_in.session.id {
+    if req.field("session") != signed_in.session.id {
         let error = invalid("The consent form belongs to another session.");
-        return fail_with(error, consent_page(r, &mut signed_in, port));
+        return fail_with(error, consent_page(req, &mut signed_in, port));
     }
-    let (uri, state) = (r.field("redirect_uri"), ("state", r.field("state")));
-    if r.field("answer") != "yes" {
+    let (uri, state) = (req.field("redirect_uri"), ("state", req.field("state")));
+    if req.field("answer") != "yes" {
         let url =
             port.map_or("/".to_owned(), |_| with_query(uri, &[state, ("error", "access_denied")]));
         return fail_with(denied("The user declined the request."), Ok(redirect(&url)));
     }
-    r.read_at_voter(signed_in.credentials.account).await?;
-    let code = grant(r, signed_in).await?;
+    req.read_at_voter(signed_in.credentials.account).await?;
+    let code = grant(req, signed_in).await?;
     if port.is_some() {
         return Ok(redirect(&with_query(uri, &[state, ("code", &code)])));
     }
@@ -187,25 +194,26 @@ struct TokenRequest {
 
 /// Returns an error with one of the codes that the AWS CLI has a message for.
 fn sign_in_ended(code: &str) -> ServiceError {
-    denied("The sign-in has ended. Sign in again.").with("error", code)
+    denied("The sign-in has ended. Sign in again.").with_detail("error", code)
 }
 
 /// A token request with a valid `DPoP` proof.
-struct Exchange {
+struct TokenExchange {
     request: TokenRequest,
     handle: Handle,
     /// The hash of the proof's key.
     key: Vec<u8>,
 }
 
-impl Exchange {
+impl TokenExchange {
     fn is_code(&self) -> bool {
         self.request.grant_type == CODE
     }
 
     fn rejection(&self, state: &AccountState) -> ServiceError {
-        let password =
-            state.name_of(holder(&self.handle.session).0).and_then(|user| state.password(user));
+        let password = state
+            .user_name(split_owned_name(&self.handle.session).0)
+            .and_then(|user| state.password(user));
         sign_in_ended(match password {
             _ if self.is_code() => "AUTHCODE_EXPIRED",
             Some(password) if password.changed >= self.handle.time => "USER_CREDENTIALS_CHANGED",
@@ -214,13 +222,16 @@ impl Exchange {
     }
 
     /// Returns the response, or `None` if another request has rotated the token in the meantime.
-    async fn run(&self, r: &Step<'_>) -> Result<Option<Value>, ServiceError> {
-        let (Self { request, handle, key }, cluster, now) = (self, r.cluster, r.now());
-        let state =
-            r.read_at_voter(handle.account).await?.ok_or_else(|| sign_in_ended("TOKEN_EXPIRED"))?;
+    #[expect(clippy::too_many_lines, reason = "a linear sequence of steps")]
+    async fn run(&self, req: &StepContext<'_>) -> Result<Option<Value>, ServiceError> {
+        let (Self { request, handle, key }, cluster, now) = (self, req.cluster, req.now());
+        let state = req
+            .read_at_voter(handle.account)
+            .await?
+            .ok_or_else(|| sign_in_ended("TOKEN_EXPIRED"))?;
         let session =
             state.sign_in_session(&handle.session, now).ok_or_else(|| self.rejection(&state))?;
-        let is_holder = |grant: &&Grant| {
+        let is_holder = |grant: &&CliGrant| {
             grant.client == request.client_id
                 && if self.is_code() {
                     grant.challenge
@@ -234,51 +245,53 @@ impl Exchange {
         let template = sign_in::open(
             &cluster.views.load(),
             &cluster.cluster_key,
-            &r.frontend.api.signing_keys,
+            &req.frontend.api.signing_keys,
             &grant.template,
         )
         .map_err(|_| self.rejection(&state))?;
         // The issue time stays that of the sign-in, so a refresh cannot evade a revocation by date.
         let credentials = Credentials {
-            secret: Secret::new(format!("{:.40}", r.random_secret())),
-            expires: session.expires.min(now + CREDENTIALS_MILLIS),
+            secret: Secret::new(format!("{:.40}", req.random_secret())),
+            expires: session.expires.min(now + CREDENTIALS_LIFETIME_MS),
             ..template
         };
-        let mut caller = session::caller(r, &credentials).map_err(|_| self.rejection(&state))?;
+        let mut caller = session::caller(req, &credentials).map_err(|_| self.rejection(&state))?;
         let presented = hash(&[&handle.secret]);
-        let is_retry = presented == grant.previous && now <= grant.rotated + GRACE_MILLIS;
+        let is_retry = presented == grant.previous && now <= grant.rotated + REFRESH_GRACE_MS;
         let is_reused = !is_retry && presented != grant.current;
         if is_reused {
-            r.cx.audit().exempt_from_limits();
+            req.cx.audit().exempt_from_limits();
         }
-        r.cx.audit().identify(&mut caller)?;
-        let allowed = check_access(r, &mut caller, "signin:CreateOAuth2Token", &grant.client);
+        req.cx.audit().identify(&mut caller)?;
+        let allowed = check_access(req, &mut caller, "signin:CreateOAuth2Token", &grant.client);
         let arn = &*caller.resolved.principal.arn;
         if is_reused {
-            return Err(self.revoke(r, &state, session, arn).await?);
+            return Err(self.revoke(req, &state, session, arn).await?);
         }
         allowed?;
         if is_retry {
-            return Ok(decrypt(&handle.secret, &grant.answer).and_then(|text| text.parse().ok()));
+            return Ok(
+                decrypt(&handle.secret, &grant.last_response).and_then(|text| text.parse().ok())
+            );
         }
-        let next = Handle::new(r, handle.account, session);
-        let response = self.response(r, &credentials, &next, arn)?;
+        let next = Handle::new(req, handle.account, session);
+        let response = self.response(req, &credentials, &next, arn)?;
         let (previous, stored) = if self.is_code() {
             Default::default()
         } else {
-            (presented.clone(), r.encrypt(&handle.secret, &response.to_string())?)
+            (presented.clone(), req.encrypt(&handle.secret, &response.to_string())?)
         };
-        let grant = Grant {
+        let grant = CliGrant {
             key: key.clone(),
             current: hash(&[&next.secret]),
             previous,
-            answer: stored,
+            last_response: stored,
             ..grant.clone()
         };
-        let rotated = r
+        let rotated = req
             .commit(
                 state.id(),
-                SignInStep::Rotate(Rotate { session: session.name(), from: presented, grant }),
+                SignInStep::Rotate(RotateGrant { session: session.name(), from: presented, grant }),
             )
             .await?;
         Ok(rotated.map(|_| response))
@@ -287,35 +300,35 @@ impl Exchange {
     /// Ends a session whose code or refresh token was used twice, and returns the error to report.
     async fn revoke(
         &self,
-        r: &Step<'_>,
+        req: &StepContext<'_>,
         state: &AccountState,
-        session: &Session,
+        session: &SignInSession,
         arn: &str,
     ) -> Result<ServiceError, ServiceError> {
         let error = self.rejection(state);
-        r.cx.audit().note("revokedSessionId", &session.id);
-        r.cx.audit().fail(&error.clone().into());
-        r.commit(state.id(), SignInStep::End(session.name())).await?;
+        req.cx.audit().note("revokedSessionId", &session.id);
+        req.cx.audit().fail(&error.clone().into());
+        req.commit(state.id(), SignInStep::End(session.name())).await?;
         let message = format!(
             "{} showed a used {} of {arn}: two parties had it, so the session {} was ended",
-            r.address, self.request.grant_type, session.id
+            req.address, self.request.grant_type, session.id
         );
-        r.frontend.api.audit_log.report(Rule::TokenReused, self.handle.account, message);
+        req.frontend.api.audit_log.report(Rule::TokenReused, self.handle.account, message);
         Ok(error)
     }
 
     fn response(
         &self,
-        r: &Step<'_>,
+        req: &StepContext<'_>,
         credentials: &Credentials,
         next: &Handle,
         arn: &str,
     ) -> Result<Value, ServiceError> {
         // Unsigned: the client reads only `sub`, and receives the token from this endpoint over TLS
         // (OpenID Connect Core 3.1.3.7).
-        let id_token = [json!({ "alg": "none" }), json!({ "iss": r.origin(), "sub": arn })]
+        let id_token = [json!({ "alg": "none" }), json!({ "iss": req.origin(), "sub": arn })]
             .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()) + ".");
-        let token = credentials.seal(&r.cluster.cluster_key, r.nonce()).map_err(internal)?;
+        let token = credentials.seal(&req.cluster.cluster_key, req.nonce()).map_err(internal)?;
         Ok(json!({
             "accessToken": {
                 "accessKeyId": credentials.access_key_id,
@@ -324,28 +337,28 @@ impl Exchange {
             },
             "tokenType": "aws_sigv4",
             "expiresIn": (credentials.expires.saturating_sub(next.time) / 1_000).max(1),
-            "refreshToken": r.seal(REFRESH, next)?,
+            "refreshToken": req.seal(REFRESH, next)?,
             "idToken": self.is_code().then(|| id_token.concat()),
         }))
     }
 }
 
-pub(super) async fn token(r: &Step<'_>) -> Outcome {
-    let request: TokenRequest = serde_json::from_slice(r.body)
+pub(super) async fn token(req: &StepContext<'_>) -> HandlerResult {
+    let request: TokenRequest = serde_json::from_slice(req.body)
         .map_err(|_| invalid("The body is no request for a token."))?;
     let handle: Handle = match &*request.grant_type {
-        CODE => r.open(CODE, &request.code).ok_or_else(|| sign_in_ended("AUTHCODE_EXPIRED")),
+        CODE => req.open(CODE, &request.code).ok_or_else(|| sign_in_ended("AUTHCODE_EXPIRED")),
         REFRESH => {
-            r.open(REFRESH, &request.refresh_token).ok_or_else(|| sign_in_ended("TOKEN_EXPIRED"))
+            req.open(REFRESH, &request.refresh_token).ok_or_else(|| sign_in_ended("TOKEN_EXPIRED"))
         }
         _ => Err(invalid(format!("grantType is {CODE} or {REFRESH}."))),
     }?;
-    r.note_account(handle.account);
-    let url = format!("{}/v1/token", r.origin());
+    req.note_account(handle.account);
+    let url = format!("{}/v1/token", req.origin());
     let key = verify_dpop(
-        r.header("dpop").unwrap_or_default(),
+        req.header("dpop").unwrap_or_default(),
         &url,
-        r.cluster.platform.real_wall().0 / 1_000,
+        req.cluster.platform.real_wall().0 / 1_000,
     );
     let key = key
         .ok_or_else(|| {
@@ -354,10 +367,10 @@ pub(super) async fn token(r: &Step<'_>) -> Outcome {
             ))
         })?
         .to_vec();
-    let exchange = Exchange { request, handle, key };
+    let exchange = TokenExchange { request, handle, key };
     // If a concurrent request rotates the token first, the second run returns its response.
     for _ in 0..2 {
-        if let Some(response) = exchange.run(r).await? {
+        if let Some(response) = exchange.run(req).await? {
             return Ok(reply::json(&response));
         }
     }

@@ -13,7 +13,7 @@ use tidegate_cluster::config::NodeConfig;
 use tidegate_console::sign_in::Ceremony;
 use tidegate_model::{
     AccountState,
-    sign_in::{Passkey, PasskeyUse},
+    sign_in::{Passkey, PasskeyAssertion},
 };
 use tidegate_service::{ServiceError, View};
 use webauthn_rs_core::{
@@ -27,7 +27,7 @@ use super::{
 };
 
 /// How long a challenge is valid, in milliseconds.
-const CHALLENGE_MILLIS: u64 = 15 * 60_000;
+const CHALLENGE_LIFETIME_MS: u64 = 15 * 60_000;
 /// Maximum size of a stored credential.
 const CREDENTIAL_BYTES_MAX: usize = 4_096;
 /// How long the browser waits for the user.
@@ -60,12 +60,12 @@ pub fn check_console_name(config: &NodeConfig, view: &View) -> Result<(), String
 }
 
 /// Uses the library's core, because its facade requires user verification and so rejects keys that
-/// only serve as a second factor.
-fn verifier(r: &Request<'_>) -> Result<WebauthnCore, ServiceError> {
-    let origins = vec![r.origin().parse().map_err(internal)?];
+/// are only used for MFA.
+fn verifier(req: &Request<'_>) -> Result<WebauthnCore, ServiceError> {
+    let origins = vec![req.origin().parse().map_err(internal)?];
     Ok(WebauthnCore::new_unsafe_experts_only(
         "Tidegate",
-        &r.cluster.config.console.host(),
+        &req.cluster.config.console.host(),
         origins,
         TIMEOUT,
         None,
@@ -73,16 +73,16 @@ fn verifier(r: &Request<'_>) -> Result<WebauthnCore, ServiceError> {
     ))
 }
 
-fn challenge(r: &Request<'_>, time: u64) -> Value {
-    URL_SAFE_NO_PAD.encode(r.flow_hash(&["passkey", &time.to_string()])).into()
+fn challenge(req: &Request<'_>, time: u64) -> Value {
+    URL_SAFE_NO_PAD.encode(req.flow_hash(&["passkey", &time.to_string()])).into()
 }
 
 /// Returns the time of the challenge that the form responds to, unless it is too old.
-pub(super) fn challenge_time(r: &Request<'_>) -> Option<u64> {
-    r.field("challenged")
+pub(super) fn challenge_time(req: &Request<'_>) -> Option<u64> {
+    req.field("challenged")
         .parse()
         .ok()
-        .filter(|time| r.cluster.platform.real_wall().0.abs_diff(*time) < CHALLENGE_MILLIS)
+        .filter(|time| req.cluster.platform.real_wall().0.abs_diff(*time) < CHALLENGE_LIFETIME_MS)
 }
 
 fn short_id(credential_id: &[u8]) -> String {
@@ -90,12 +90,12 @@ fn short_id(credential_id: &[u8]) -> String {
 }
 
 /// Requests any passkey of this console. Listing a user's passkeys would reveal that it exists.
-pub(super) fn request_options(r: &Request<'_>) -> Ceremony {
-    r.begin_flow();
-    let time = r.cluster.platform.real_wall().0;
+pub(super) fn request_options(req: &Request<'_>) -> Ceremony {
+    req.begin_flow();
+    let time = req.cluster.platform.real_wall().0;
     let options = json!({
-        "challenge": challenge(r, time),
-        "rpId": r.cluster.config.console.host(),
+        "challenge": challenge(req, time),
+        "rpId": req.cluster.config.console.host(),
         "userVerification": "preferred",
         "timeout": TIMEOUT.as_millis(),
     });
@@ -103,93 +103,101 @@ pub(super) fn request_options(r: &Request<'_>) -> Ceremony {
 }
 
 /// Returns a passkey's unverified response, with the account and entity that it claims.
-pub(super) fn parse_response(r: &Request<'_>) -> Option<(PublicKeyCredential, u64, String)> {
-    let response: PublicKeyCredential = serde_json::from_str(r.field("credential")).ok()?;
+pub(super) fn parse_response(req: &Request<'_>) -> Option<(PublicKeyCredential, u64, String)> {
+    let response: PublicKeyCredential = serde_json::from_str(req.field("credential")).ok()?;
     let (account, entity) = str::from_utf8(response.get_user_unique_id()?).ok()?.split_once('/')?;
     let (account, entity) = (account.parse().ok()?, entity.to_owned());
     Some((response, account, entity))
 }
 
 pub(super) fn verify<'p>(
-    r: &Request<'_>,
+    req: &Request<'_>,
     response: &PublicKeyCredential,
     passkeys: &'p [Passkey],
-) -> Option<(&'p Passkey, PasskeyUse)> {
-    let (id, challenged) = (short_id(response.get_credential_id()), challenge_time(r)?);
+) -> Option<(&'p Passkey, PasskeyAssertion)> {
+    let (id, challenged) = (short_id(response.get_credential_id()), challenge_time(req)?);
     let passkey =
-        passkeys.iter().find(|passkey| passkey.id == id && passkey.challenged < challenged)?;
+        passkeys.iter().find(|passkey| passkey.id == id && passkey.challenged_at < challenged)?;
     let state = json!({
         "credentials": [],
         "policy": "preferred",
-        "challenge": challenge(r, challenged),
+        "challenge": challenge(req, challenged),
         "allow_backup_eligible_upgrade": true,
     });
     let (state, credential) =
         (serde_json::from_value(state).ok()?, serde_json::from_str(&passkey.credential).ok()?);
     let result =
-        verifier(r).ok()?.authenticate_single_credential(response, &state, &credential).ok()?;
+        verifier(req).ok()?.authenticate_single_credential(response, &state, &credential).ok()?;
     // A thief can set a PIN on a key that was registered without one.
     let is_user_verified = result.user_verified() && credential.user_verified;
-    Some((passkey, PasskeyUse { id, challenged, counter: result.counter(), is_user_verified }))
+    Some((
+        passkey,
+        PasskeyAssertion {
+            id,
+            challenged_at: challenged,
+            counter: result.counter(),
+            is_user_verified,
+        },
+    ))
 }
 
 /// Returns the browser's options and the library's state for registering a passkey.
 fn registration(
-    r: &Request<'_>,
+    req: &Request<'_>,
     account: &AccountState,
     user: &str,
     time: u64,
 ) -> Result<[Value; 2], ServiceError> {
-    let handle = format!("{}/{}", account.id(), account.entity_of(user).unwrap_or_default());
+    let handle = format!("{}/{}", account.id(), account.user_id(user).unwrap_or_default());
     let name =
         format!("{} in {}", if user.is_empty() { "The root user" } else { user }, account.id());
-    let known = account
+    let existing = account
         .passkeys(user)
         .iter()
         .filter_map(|p| serde_json::from_str::<Credential>(&p.credential).ok());
-    let verifier = verifier(r)?;
+    let verifier = verifier(req)?;
     let builder = verifier
         .new_challenge_register_builder(handle.as_bytes(), &name, &name)
         .map_err(internal)?
         .credential_algorithms(COSEAlgorithm::secure_algs())
         .user_verification_policy(UserVerificationPolicy::Preferred)
         .require_resident_key(true)
-        .exclude_credentials(Some(known.map(|credential| credential.cred_id).collect()));
+        .exclude_credentials(Some(existing.map(|credential| credential.cred_id).collect()));
     let (options, state) = verifier.generate_challenge_register(builder).map_err(internal)?;
-    let mut both = [json!(options.public_key), json!(state)];
-    for members in both.iter_mut().filter_map(Value::as_object_mut) {
-        members.insert("challenge".to_owned(), challenge(r, time));
+    let mut documents = [json!(options.public_key), json!(state)];
+    for members in documents.iter_mut().filter_map(Value::as_object_mut) {
+        members.insert("challenge".to_owned(), challenge(req, time));
     }
-    Ok(both)
+    Ok(documents)
 }
 
 pub(super) fn creation_options(
-    r: &Request<'_>,
+    req: &Request<'_>,
     account: &AccountState,
     user: &str,
 ) -> Result<Ceremony, ServiceError> {
-    r.begin_flow();
-    let time = r.cluster.platform.real_wall().0;
-    let [options, _] = registration(r, account, user, time)?;
+    req.begin_flow();
+    let time = req.cluster.platform.real_wall().0;
+    let [options, _] = registration(req, account, user, time)?;
     Ok(Ceremony { options: options.to_string(), time })
 }
 
 pub(super) fn register(
-    r: &Request<'_>,
+    req: &Request<'_>,
     account: &AccountState,
     user: &str,
 ) -> Result<Passkey, ServiceError> {
     let rejected =
-        |why: &dyn core::fmt::Display| invalid(format!("The passkey was not added: {why}"));
+        |reason: &dyn core::fmt::Display| invalid(format!("The passkey was not added: {reason}"));
     let [_, state] = registration(
-        r,
+        req,
         account,
         user,
-        challenge_time(r).ok_or_else(|| rejected(&"the page was too old"))?,
+        challenge_time(req).ok_or_else(|| rejected(&"the page was too old"))?,
     )?;
-    let response = serde_json::from_str(r.field("credential"))
+    let response = serde_json::from_str(req.field("credential"))
         .map_err(|_| rejected(&"the browser has sent none"))?;
-    let created = verifier(r)?
+    let created = verifier(req)?
         .register_credential(&response, &serde_json::from_value(state).map_err(internal)?, None)
         .map_err(|e| rejected(&e))?;
     let credential = json!(created).to_string();
@@ -198,9 +206,9 @@ pub(super) fn register(
     }
     Ok(Passkey {
         id: short_id(&created.cred_id),
-        label: r.field("label").chars().filter(|c| !c.is_control()).take(40).collect(),
+        label: req.field("label").chars().filter(|c| !c.is_control()).take(40).collect(),
         credential,
-        console: r.cluster.config.console.host(),
+        console: req.cluster.config.console.host(),
         counter: created.counter,
         ..Passkey::default()
     })

@@ -9,90 +9,107 @@ use tidegate_authn::{ROOT_RECOVERY_PURPOSE, payload_hash, verify_signature};
 use tidegate_console::sign_in::RecoverRoot;
 use tidegate_model::{
     AccountState,
-    sign_in::{DAY_MILLIS, FRESH_MILLIS, Recover, Recovery, SignInStep},
+    sign_in::{DAY_MILLIS, FRESH_MILLIS, RootRecovery, SignInStep},
 };
 use tidegate_policy::UnixMillis;
 use tidegate_service::{Reason, ServiceError};
 
 use super::{
     audit,
-    reply::{self, Outcome, busy, denied, fail_with, invalid, page, redirect},
-    step::Step,
+    reply::{self, HandlerResult, busy, denied, fail_with, invalid, page, redirect},
+    step::StepContext,
 };
 
 const ALREADY_USED: &str = "The order was used before.";
 
 /// Commits a step together with its event. An attacker who has taken over the account must not be
 /// able to prevent this by exhausting its audit budget.
-async fn commit(r: &Step<'_>, state: &AccountState, step: SignInStep) -> Result<(), ServiceError> {
-    r.cx.audit().exempt_from_limits();
-    r.cx.audit().identify_as(state.id().as_u64(), audit::identity(state, ""))?;
-    r.commit(state.id(), step).await?.map(drop).ok_or_else(|| denied(ALREADY_USED))
+async fn commit(
+    req: &StepContext<'_>,
+    state: &AccountState,
+    step: SignInStep,
+) -> Result<(), ServiceError> {
+    req.cx.audit().exempt_from_limits();
+    req.cx.audit().identify_as(state.id().as_u64(), audit::identity(state, ""))?;
+    req.commit(state.id(), step).await?.map(drop).ok_or_else(|| denied(ALREADY_USED))
 }
 
-pub(super) async fn request(r: &Step<'_>) -> Outcome {
-    let cluster = r.cluster;
-    let state = r.read_at_voter(r.field("account").parse().unwrap_or_default()).await?;
+pub(super) async fn request(req: &StepContext<'_>) -> HandlerResult {
+    let cluster = req.cluster;
+    let state = req.read_at_voter(req.field("account").parse().unwrap_or_default()).await?;
     let key = cluster.recovery_key.ok_or_else(|| {
         denied("The cluster has no recovery key: give every voter the setting recovery_key.")
     })?;
-    let signed =
-        [&cluster.config.console.host(), r.field("account"), r.field("time"), r.field("code_hash")]
-            .map(str::to_owned);
-    let signature = hex::decode(r.field("signature")).unwrap_or_default();
+    let signed = [
+        &cluster.config.console.host(),
+        req.field("account"),
+        req.field("time"),
+        req.field("code_hash"),
+    ]
+    .map(str::to_owned);
+    let signature = hex::decode(req.field("signature")).unwrap_or_default();
     let verify = move || {
         let signed = signed.each_ref().map(String::as_bytes);
         verify_signature(&key, ROOT_RECOVERY_PURPOSE, &signed, &signature)
     };
-    if !r.cx.limits().parsers.read(r.address, verify).await.ok_or_else(busy)? {
+    if !req.cx.limits().parsers.run(req.address, verify).await.ok_or_else(busy)? {
         return Err(denied("The recovery key of this cluster has not signed the order.").into());
     }
     let is_recent = |time: &u64| cluster.platform.real_wall().0.abs_diff(*time) < FRESH_MILLIS;
-    let ordered = r.field("time").parse().ok().filter(is_recent);
-    let ordered = ordered
+    let requested_at = req.field("time").parse().ok().filter(is_recent);
+    let requested_at = requested_at
         .ok_or_else(|| denied("The order is older than five minutes, or a clock is wrong."))?;
     let state = state
-        .filter(|state| state.id().as_str() == r.field("account"))
+        .filter(|state| state.id().as_str() == req.field("account"))
         .ok_or_else(|| invalid("There is no such account. Give its twelve digits."))?;
     // The Raft group checks this too, but a replay must not get the exemption from audit limits.
-    if state.person("").is_some_and(|root| ordered <= root.recovery.ordered) {
+    if state.sign_in_state("").is_some_and(|root| requested_at <= root.recovery.requested_at) {
         return Err(denied(ALREADY_USED).into());
     }
-    let due = UnixMillis(r.now() + DAY_MILLIS).to_string();
-    r.cx.audit().note(alarms::RECOVERY_DUE, &due);
-    let recovery = Recovery { ordered, code: r.field("code_hash").into(), due: 0 };
-    commit(r, &state, SignInStep::OrderRecovery(recovery)).await?;
+    let due = UnixMillis(req.now() + DAY_MILLIS).to_string();
+    req.cx.audit().note(alarms::RECOVERY_DUE, &due);
+    let recovery = RootRecovery { requested_at, code: req.field("code_hash").into(), due: 0 };
+    commit(req, &state, SignInStep::OrderRecovery(recovery)).await?;
     Ok(reply::json(&json!({ "due": due })))
 }
 
-pub(super) async fn complete(r: &Step<'_>) -> Outcome {
-    let form = |problem: &str| page(&RecoverRoot { account: r.field("account"), problem });
-    if !r.is_post() {
+pub(super) async fn complete(req: &StepContext<'_>) -> HandlerResult {
+    let form = |error_message: &str| {
+        page(&RecoverRoot { account: req.field("account"), problem: error_message })
+    };
+    if !req.is_post() {
         return form("");
     }
-    let ask_again = |error: ServiceError| {
+    let retry_form = |error: ServiceError| {
         let form = form(&error.message);
         fail_with(error, form)
     };
-    let state = r.read_at_voter(r.resolve_account(r.field("account")).unwrap_or_default()).await?;
-    let code = payload_hash(r.field("code").trim().as_bytes()).into_bytes();
-    let recovery = state.as_ref().and_then(|state| state.person("")).map(|root| &root.recovery);
-    let recovery = recovery.filter(|recovery| recovery.is_open(r.now()) && recovery.code == code);
+    let state =
+        req.read_at_voter(req.resolve_account(req.field("account")).unwrap_or_default()).await?;
+    let code = payload_hash(req.field("code").trim().as_bytes()).into_bytes();
+    let recovery =
+        state.as_ref().and_then(|state| state.sign_in_state("")).map(|root| &root.recovery);
+    let recovery = recovery.filter(|recovery| recovery.is_open(req.now()) && recovery.code == code);
     let Some((state, recovery)) = state.as_ref().zip(recovery) else {
         let message = "That did not match. The order may have been cancelled, replaced or used";
-        return ask_again(denied(message));
+        return retry_form(denied(message));
     };
-    if r.now() < recovery.due {
+    if req.now() < recovery.due {
         let due = UnixMillis(recovery.due);
-        return ask_again(denied(format!("The waiting time ends at {due}. Come back then")));
+        return retry_form(denied(format!("The waiting time ends at {due}. Come back then")));
     }
-    if r.field("new") != r.field("again") {
-        return ask_again(invalid("The two passwords differ"));
+    if req.field("new") != req.field("again") {
+        return retry_form(invalid("The two passwords differ"));
     }
-    let password = match passwords::hash(r.cx, state, "", r.field("new"), 1).await {
-        Err(error) if error.reason == Reason::PasswordPolicyViolation => return ask_again(error),
+    let password = match passwords::hash(req.cx, state, "", req.field("new"), 1).await {
+        Err(error) if error.reason == Reason::PasswordPolicyViolation => return retry_form(error),
         hashed => hashed?,
     };
-    commit(r, state, SignInStep::Recover(Recover { code, password })).await?;
+    commit(
+        req,
+        state,
+        SignInStep::Recover(tidegate_model::sign_in::RecoverRoot { code, password }),
+    )
+    .await?;
     Ok(redirect("/signin?as=root&why=changed"))
 }

@@ -13,11 +13,11 @@ use tidegate_service::{Reason, ServiceError};
 use super::request::Request;
 
 pub(super) type Reply = Response<Full<Bytes>>;
-pub(super) type Outcome = Result<Reply, Stop>;
+pub(super) type HandlerResult = Result<Reply, HandlerError>;
 
 /// The failure of a handler.
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(super) enum HandlerError {
     /// An error that is shown on the generic error page.
     Error(ServiceError),
     /// An error with a response of its own, such as a form that is shown again.
@@ -26,7 +26,7 @@ pub(super) enum Stop {
     SignIn(SignInReason),
 }
 
-/// Why a user must sign in.
+/// The reason a user must sign in.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SignInReason {
     NoSession,
@@ -79,11 +79,11 @@ pub(super) fn internal(error: impl core::fmt::Display) -> ServiceError {
 }
 
 /// Fails with `error` in the audit record, and responds with `page`.
-pub(super) fn fail_with(error: ServiceError, page: Outcome) -> Outcome {
-    Err(Stop::Page(Box::new((error, page?))))
+pub(super) fn fail_with(error: ServiceError, page: HandlerResult) -> HandlerResult {
+    Err(HandlerError::Page(Box::new((error, page?))))
 }
 
-impl From<ServiceError> for Stop {
+impl From<ServiceError> for HandlerError {
     fn from(error: ServiceError) -> Self {
         Self::Error(error)
     }
@@ -95,14 +95,18 @@ fn with_content_type(kind: &'static str, body: String) -> Reply {
     reply
 }
 
-pub(super) fn page(page: &impl Template) -> Outcome {
+pub(super) fn page(page: &impl Template) -> HandlerResult {
     Ok(with_content_type("text/html; charset=utf-8", page.render().map_err(internal)?))
 }
 
 /// Renders a page that needs one more source in one directive of the content security policy.
-pub(super) fn page_allowing(shown: &impl Template, directive: &str, source: &str) -> Outcome {
+pub(super) fn page_allowing(
+    template: &impl Template,
+    directive: &str,
+    source: &str,
+) -> HandlerResult {
     let policy = CONTENT_SECURITY_POLICY.replace(directive, &format!("{directive} {source}"));
-    let mut reply = page(shown)?;
+    let mut reply = page(template)?;
     reply.headers_mut().insert(header::CONTENT_SECURITY_POLICY, policy.parse().map_err(internal)?);
     Ok(reply)
 }
@@ -126,27 +130,29 @@ pub(super) fn with_query(url: &str, pairs: &[(&str, &str)]) -> String {
     format!("{url}{}{query}", if url.contains('?') { '&' } else { '?' })
 }
 
-impl Stop {
-    /// Returns the error, and the response to send in place of the generic error page.
-    pub(super) fn split(self, r: &Request<'_>) -> (ServiceError, Option<Reply>) {
+impl HandlerError {
+    /// Returns the error, and the response to send instead of the generic error page.
+    pub(super) fn split(self, req: &Request<'_>) -> (ServiceError, Option<Reply>) {
         match self {
             Self::Error(error) => (error, None),
             Self::Page(failure) => (failure.0, Some(failure.1)),
             Self::SignIn(reason) => {
-                let here = r.parts.uri.path_and_query().map_or("/", |here| here.as_str());
+                let current_url =
+                    req.parts.uri.path_and_query().map_or("/", |current_url| current_url.as_str());
                 // These forms post to the page that shows them.
-                let can_return =
-                    !r.is_post() || here.starts_with("/me/") || here.starts_with("/v1/");
-                let next = if can_return { here } else { "/" };
+                let can_return = !req.is_post()
+                    || current_url.starts_with("/me/")
+                    || current_url.starts_with("/v1/");
+                let next = if can_return { current_url } else { "/" };
                 let url = with_query("/signin", &[("why", reason.parameter()), ("next", next)]);
                 (reason.error(), Some(redirect(&url)))
             }
         }
     }
 
-    pub(super) fn into_reply(self, r: &Request<'_>) -> Reply {
-        let (error, page) = self.split(r);
-        page.unwrap_or_else(|| error_page(r.parts.uri.path(), r.region, &error))
+    pub(super) fn into_reply(self, req: &Request<'_>) -> Reply {
+        let (error, page) = self.split(req);
+        page.unwrap_or_else(|| error_page(req.parts.uri.path(), req.region, &error))
     }
 }
 
@@ -165,12 +171,14 @@ pub(super) fn error_page(path: &str, region: &str, error: &ServiceError) -> Repl
             "INSUFFICIENT_PERMISSIONS",
             "That was refused",
         ),
-        reason if error.retryable() || matches!(reason, Reason::Internal | Reason::DiskFull) => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "InternalServerException",
-            "server_error",
-            "That can’t be done now",
-        ),
+        reason if error.is_retryable() || matches!(reason, Reason::Internal | Reason::DiskFull) => {
+            (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "InternalServerException",
+                "server_error",
+                "That can’t be done now",
+            )
+        }
         _ => {
             (StatusCode::BAD_REQUEST, "ValidationException", "INVALID_REQUEST", "That did not work")
         }

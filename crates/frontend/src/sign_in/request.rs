@@ -182,7 +182,7 @@ impl<'a> Request<'a> {
 
     /// Returns a hash that only nodes can compute.
     pub(super) fn keyed_hash(&self, parts: &[&str]) -> Vec<u8> {
-        hash(&[&Mac::new(&self.cluster.cluster_key, "sign-in v1").write(&hash(parts))])
+        hash(&[&Mac::new(&self.cluster.cluster_key, "sign-in v1").encode(&hash(parts))])
     }
 
     /// Returns a [`Self::keyed_hash`] that differs for each browser. A page that contains one must
@@ -195,7 +195,8 @@ impl<'a> Request<'a> {
         self.set_cookie(Cookie::FLOW, &self.flow);
     }
 
-    /// Seals a value for a client to send back. Any node can forge one, so it authenticates nobody.
+    /// Seals a value for a client to send back. Any node can forge one, so it is not proof of
+    /// identity.
     pub(super) fn seal(
         &self,
         purpose: &str,
@@ -217,13 +218,13 @@ impl<'a> Request<'a> {
         derive_key(secret)?.seal("", text.as_bytes(), self.nonce()).map_err(internal)
     }
 
-    /// Resolves an account id or alias that a user has typed.
+    /// Resolves an account ID or alias that a user has typed.
     pub(super) fn resolve_account(&self, text: &str) -> Option<u64> {
         let (view, text) = (self.cluster.views.load(), text.trim().to_ascii_lowercase());
         let digits = text.replace('-', "");
         // An alias stays reserved for a while after its account has released it.
-        let has_alias = |number: &u64| {
-            self.account(*number)
+        let has_alias = |account_id: &u64| {
+            self.account(*account_id)
                 .is_some_and(|state| state.resource(ResourceKind::AccountAlias, &text).is_some())
         };
         let id = digits.parse().ok().filter(|_| digits.len() == 12);

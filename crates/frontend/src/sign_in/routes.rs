@@ -16,14 +16,14 @@ use tidegate_api::{
 
 use super::{
     factors, federation, login, oauth, recovery,
-    reply::{self, Outcome, Reply},
+    reply::{self, HandlerResult, Reply},
     request::check_host,
     session,
-    step::Step,
+    step::StepContext,
 };
 use crate::state::Frontend;
 
-type Handler = for<'a> fn(&'a Step<'a>) -> BoxFuture<'a, Outcome>;
+type Handler = for<'a> fn(&'a StepContext<'a>) -> BoxFuture<'a, HandlerResult>;
 
 /// A row reads `METHOD path => registry row, handler;`. A path that ends with a slash is a prefix.
 macro_rules! routes {
@@ -51,16 +51,16 @@ routes! {
     GET "/signin/oidc/" => CONSOLE_LOGIN, federation::oidc;
     POST "/signin/oidc/" => CONSOLE_LOGIN, federation::oidc;
     POST "/signout" => CONSOLE_LOGOUT, session::sign_out;
-    GET "/me/passkey" => GET_SIGN_IN_PAGE, factors::passkey;
-    POST "/me/passkey" => ENABLE_MFA_DEVICE, factors::passkey;
-    GET "/me/app" => GET_SIGN_IN_PAGE, factors::app;
-    POST "/me/app" => ENABLE_MFA_DEVICE, factors::app;
+    GET "/me/passkey" => GET_SIGN_IN_PAGE, factors::add_passkey;
+    POST "/me/passkey" => ENABLE_MFA_DEVICE, factors::add_passkey;
+    GET "/me/app" => GET_SIGN_IN_PAGE, factors::add_authenticator_app;
+    POST "/me/app" => ENABLE_MFA_DEVICE, factors::add_authenticator_app;
     GET "/me/recovery-codes" => GET_SIGN_IN_PAGE, factors::recovery_codes;
     POST "/me/recovery-codes" => RECOVERY_CODES_UPDATED, factors::recovery_codes;
-    GET "/me/remove" => GET_SIGN_IN_PAGE, factors::remove;
-    POST "/me/remove" => DEACTIVATE_MFA_DEVICE, factors::remove;
-    GET "/me/password" => GET_SIGN_IN_PAGE, factors::password;
-    POST "/me/password" => CHANGE_PASSWORD, factors::password;
+    GET "/me/remove" => GET_SIGN_IN_PAGE, factors::remove_mfa_device;
+    POST "/me/remove" => DEACTIVATE_MFA_DEVICE, factors::remove_mfa_device;
+    GET "/me/password" => GET_SIGN_IN_PAGE, factors::change_password;
+    POST "/me/password" => CHANGE_PASSWORD, factors::change_password;
     GET "/v1/authorize" => GET_SIGN_IN_PAGE, oauth::authorize;
     POST "/v1/authorize" => AUTHORIZE_OAUTH2_ACCESS, oauth::authorize;
     POST "/v1/token" => CREATE_OAUTH2_TOKEN, oauth::token;
@@ -113,16 +113,16 @@ impl Codec for FormCodec {
         body: Bytes,
     ) -> BoxFuture<'a, Result<Reply, ApiError>> {
         Box::pin(async move {
-            let step = Step::new(&self.frontend, cx, &body);
+            let step = StepContext::new(&self.frontend, cx, &body);
             let outcome = (self.handler)(&step).await;
             let rendered = &mut *self.rendered.lock();
             rendered.cookies = step.take_cookies();
-            outcome.or_else(|stop| {
+            outcome.or_else(|failure| {
                 // A form that cannot be shown is not a failed authentication.
                 if cx.operation().kind == Kind::Read {
-                    return Ok(stop.into_reply(&step));
+                    return Ok(failure.into_reply(&step));
                 }
-                let (error, page) = stop.split(&step);
+                let (error, page) = failure.split(&step);
                 rendered.error_page = page;
                 Err(error.into())
             })
@@ -160,7 +160,7 @@ pub(super) async fn handle(
     for (name, value) in &cookies {
         reply.headers_mut().append(name, value.clone());
     }
-    // The pipeline's event id header is left out: it would reveal that a password was correct.
+    // The pipeline's event ID header is omitted: it would reveal that a password was correct.
     if let Some(token) = response.headers.remove(TOKEN_HEADER) {
         reply.headers_mut().insert(TOKEN_HEADER, token);
     }

@@ -6,19 +6,19 @@
 use serde::{Deserialize, Serialize};
 use tidegate_authn::Session as Credentials;
 use tidegate_aws_protocol::GLOBAL_REGION;
-use tidegate_model::sign_in::{Session, SignInStep};
+use tidegate_model::sign_in::{SignInSession, SignInStep};
 use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_service::{Caller, Reason, ServiceError, sign_in};
 
 use super::{
     audit,
-    reply::{Outcome, SignInReason, Stop, fail_with, internal, redirect},
+    reply::{HandlerError, HandlerResult, SignInReason, fail_with, internal, redirect},
     request::{Cookie, Request, decrypt},
-    step::Step,
+    step::StepContext,
 };
 
 /// A session ends this many milliseconds after the user's last action (PCI DSS 8.2.8).
-const IDLE_MILLIS_MAX: u64 = 15 * 60_000;
+const IDLE_TIMEOUT_MS: u64 = 15 * 60_000;
 const SESSION_COOKIE: &str = "session cookie v1";
 const NEXT_COOKIE: &str = "next page v1";
 
@@ -35,46 +35,46 @@ pub(super) struct Handle {
 }
 
 impl Handle {
-    pub(super) fn new(r: &Request<'_>, account: u64, session: &Session) -> Self {
+    pub(super) fn new(req: &Request<'_>, account: u64, session: &SignInSession) -> Self {
         Self {
             account,
             session: session.name(),
-            secret: r.random_secret(),
-            time: r.now(),
+            secret: req.random_secret(),
+            time: req.now(),
             token: String::new(),
         }
     }
 
-    fn of_cookie(r: &Request<'_>) -> Option<Self> {
-        r.open(SESSION_COOKIE, r.cookie(Cookie::SESSION)?)
+    fn from_cookie(req: &Request<'_>) -> Option<Self> {
+        req.open(SESSION_COOKIE, req.cookie(Cookie::SESSION)?)
     }
 }
 
 /// A user with a valid session cookie.
 pub(super) struct SignedIn {
     pub(super) caller: Caller,
-    pub(super) session: Session,
+    pub(super) session: SignInSession,
     pub(super) credentials: Credentials,
     pub(super) token: String,
 }
 
 /// Returns the caller that `credentials` represent in IAM requests.
-pub(super) fn caller(r: &Request<'_>, credentials: &Credentials) -> Result<Caller, ServiceError> {
-    let keys = r.condition_keys(GLOBAL_REGION);
-    sign_in::caller(&r.cluster.views.load(), credentials, UnixMillis(r.now()), keys)
+pub(super) fn caller(req: &Request<'_>, credentials: &Credentials) -> Result<Caller, ServiceError> {
+    let keys = req.condition_keys(GLOBAL_REGION);
+    sign_in::caller(&req.cluster.views.load(), credentials, UnixMillis(req.now()), keys)
 }
 
-async fn open(r: &Request<'_>, handle: &Handle) -> Result<SignedIn, Stop> {
-    let (cluster, ended) = (r.cluster, || Stop::SignIn(SignInReason::Ended));
+async fn open(req: &Request<'_>, handle: &Handle) -> Result<SignedIn, HandlerError> {
+    let (cluster, ended) = (req.cluster, || HandlerError::SignIn(SignInReason::Ended));
     cluster.check_ready()?;
-    r.wait_for(&handle.token).await;
-    let state = r.account(handle.account).ok_or_else(ended)?;
-    let session = state.sign_in_session(&handle.session, r.now()).ok_or_else(ended)?.clone();
+    req.wait_for(&handle.token).await;
+    let state = req.account(handle.account).ok_or_else(ended)?;
+    let session = state.sign_in_session(&handle.session, req.now()).ok_or_else(ended)?.clone();
     let token = decrypt(&handle.secret, &session.sealed).ok_or_else(ended)?;
-    let (view, cache) = (cluster.views.load(), &r.frontend.api.signing_keys);
+    let (view, cache) = (cluster.views.load(), &req.frontend.api.signing_keys);
     let credentials =
         sign_in::open(&view, &cluster.cluster_key, cache, &token).map_err(|_| ended())?;
-    match caller(r, &credentials) {
+    match caller(req, &credentials) {
         Ok(caller) => Ok(SignedIn { caller, session, credentials, token }),
         Err(error) if error.reason == Reason::Quarantined => Err(error.into()),
         Err(_) => Err(ended()),
@@ -83,42 +83,45 @@ async fn open(r: &Request<'_>, handle: &Handle) -> Result<SignedIn, Stop> {
 
 /// Verifies and renews the session cookie. The time of the last action is in the cookie, so
 /// sessions keep working in a partitioned region.
-pub(super) async fn authenticate(r: &Request<'_>) -> Result<SignedIn, Stop> {
-    let handle = Handle::of_cookie(r).ok_or(Stop::SignIn(SignInReason::NoSession))?;
-    if r.now().abs_diff(handle.time) > IDLE_MILLIS_MAX {
-        return Err(Stop::SignIn(SignInReason::Idle));
+pub(super) async fn authenticate(req: &Request<'_>) -> Result<SignedIn, HandlerError> {
+    let handle = Handle::from_cookie(req).ok_or(HandlerError::SignIn(SignInReason::NoSession))?;
+    if req.now().abs_diff(handle.time) > IDLE_TIMEOUT_MS {
+        return Err(HandlerError::SignIn(SignInReason::Idle));
     }
-    let signed_in = open(r, &handle).await?;
-    r.set_cookie(Cookie::SESSION, &r.seal(SESSION_COOKIE, &Handle { time: r.now(), ..handle })?);
+    let signed_in = open(req, &handle).await?;
+    req.set_cookie(
+        Cookie::SESSION,
+        &req.seal(SESSION_COOKIE, &Handle { time: req.now(), ..handle })?,
+    );
     Ok(signed_in)
 }
 
 /// Like [`authenticate`], and attributes a POST's audit record to the user.
-pub(super) async fn identify(r: &Step<'_>) -> Result<SignedIn, Stop> {
-    if !r.is_post() {
-        return authenticate(r).await;
+pub(super) async fn identify(req: &StepContext<'_>) -> Result<SignedIn, HandlerError> {
+    if !req.is_post() {
+        return authenticate(req).await;
     }
-    if let Some(handle) = Handle::of_cookie(r) {
-        r.note_account(handle.account);
+    if let Some(handle) = Handle::from_cookie(req) {
+        req.note_account(handle.account);
     }
-    let mut signed_in = authenticate(r).await?;
-    r.cx.audit().identify(&mut signed_in.caller)?;
+    let mut signed_in = authenticate(req).await?;
+    req.cx.audit().identify(&mut signed_in.caller)?;
     Ok(signed_in)
 }
 
 /// Stores the page to show after the sign-in, if it is a path of this console.
-pub(super) fn remember_next(r: &Request<'_>) -> Result<(), ServiceError> {
-    let next = r.field("next");
+pub(super) fn remember_next(req: &Request<'_>) -> Result<(), ServiceError> {
+    let next = req.field("next");
     let is_plain = next.len() < 2_048 && next.bytes().all(|b| b.is_ascii_graphic() && b != b'\\');
     if is_plain && next.starts_with('/') && !next.starts_with("//") {
-        r.set_cookie(Cookie::NEXT, &r.seal(NEXT_COOKIE, &next)?);
+        req.set_cookie(Cookie::NEXT, &req.seal(NEXT_COOKIE, &next)?);
     }
     Ok(())
 }
 
 /// A session that has not been committed yet.
 pub(super) struct NewSession {
-    pub(super) session: Session,
+    pub(super) session: SignInSession,
     account: AccountId,
     handle: Handle,
     /// The page to redirect to.
@@ -129,69 +132,69 @@ impl NewSession {
     /// Binds credentials to a new session, and describes the request as a successful sign-in.
     /// `owner` specifies the session's user and MFA device.
     pub(super) fn prepare(
-        r: &Step<'_>,
+        req: &StepContext<'_>,
         mut credentials: Credentials,
-        owner: Session,
+        owner: SignInSession,
     ) -> Result<Self, ServiceError> {
-        let mut session = Session {
+        let mut session = SignInSession {
             id: credentials.access_key_id.clone(),
-            authenticated: r.now(),
+            authenticated: req.now(),
             expires: credentials.expires,
-            address: r.address.to_string(),
-            user_agent: r.header("user-agent").unwrap_or_default().chars().take(200).collect(),
+            address: req.address.to_string(),
+            user_agent: req.header("user-agent").unwrap_or_default().chars().take(200).collect(),
             ..owner
         };
         // Once the credentials refer to the session, they resolve only after it is committed.
         credentials.lineage.clear();
-        let mut caller = caller(r, &credentials)?;
-        credentials.lineage.push(session.mark());
-        let handle = Handle::new(r, credentials.account, &session);
-        let token = credentials.seal(&r.cluster.cluster_key, r.nonce()).map_err(internal)?;
-        session.sealed = r.encrypt(&handle.secret, &token)?;
-        let next = r.cookie(Cookie::NEXT).and_then(|next| r.open(NEXT_COOKIE, next));
+        let mut caller = caller(req, &credentials)?;
+        credentials.lineage.push(session.lineage_entry());
+        let handle = Handle::new(req, credentials.account, &session);
+        let token = credentials.seal(&req.cluster.cluster_key, req.nonce()).map_err(internal)?;
+        session.sealed = req.encrypt(&handle.secret, &token)?;
+        let next = req.cookie(Cookie::NEXT).and_then(|next| req.open(NEXT_COOKIE, next));
         let next: String = next.unwrap_or_else(|| "/".to_owned());
         let path = next.split('?').next().unwrap_or_default();
-        audit::succeeded(r, &mut caller, path, &session.factor)?;
+        audit::record_success(req, &mut caller, path, &session.factor)?;
         Ok(Self { session, account: caller.account, handle, next })
     }
 
     /// Returns the response for the committed session, which `token` covers.
-    pub(super) async fn respond(self, r: &Step<'_>, token: String) -> Outcome {
+    pub(super) async fn respond(self, req: &StepContext<'_>, token: String) -> HandlerResult {
         // The new cookie replaces the browser's previous one. A session that is not ended here,
         // such as one in another account, ends when it has been idle.
-        if let Some(old) = Handle::of_cookie(r).filter(|old| old.account == self.handle.account)
-            && let Ok(SignedIn { session, .. }) = open(r, &old).await
+        if let Some(old) = Handle::from_cookie(req).filter(|old| old.account == self.handle.account)
+            && let Ok(SignedIn { session, .. }) = open(req, &old).await
         {
-            r.cx.audit().note("replacedSessionId", session.id);
+            req.cx.audit().note("replacedSessionId", session.id);
             // The sign-in is committed, and must not be recorded as a failure.
-            if let Err(error) = r.commit(self.account, SignInStep::End(old.session)).await {
+            if let Err(error) = req.commit(self.account, SignInStep::End(old.session)).await {
                 tracing::warn!(%error, "failed to end a browser's previous session");
             }
         }
         // Not `set_cookie`: the pipeline withholds this response if its record is not durable.
         let mut reply = redirect(&self.next);
-        let cookie = r.seal(SESSION_COOKIE, &Handle { token, ..self.handle })?;
+        let cookie = req.seal(SESSION_COOKIE, &Handle { token, ..self.handle })?;
         Cookie::SESSION.set(reply.headers_mut(), &cookie);
         Cookie::NEXT.set(reply.headers_mut(), "");
         Ok(reply)
     }
 }
 
-pub(super) async fn sign_out(r: &Step<'_>) -> Outcome {
-    r.set_cookie(Cookie::SESSION, "");
+pub(super) async fn sign_out(req: &StepContext<'_>) -> HandlerResult {
+    req.set_cookie(Cookie::SESSION, "");
     let signed_out = || Ok(redirect("/signin?why=out"));
-    let Some(handle) = Handle::of_cookie(r) else {
+    let Some(handle) = Handle::from_cookie(req) else {
         return fail_with(SignInReason::NoSession.error(), signed_out());
     };
-    r.note_account(handle.account);
-    let Ok(SignedIn { mut caller, .. }) = open(r, &handle).await else {
+    req.note_account(handle.account);
+    let Ok(SignedIn { mut caller, .. }) = open(req, &handle).await else {
         return fail_with(SignInReason::Ended.error(), signed_out());
     };
     // Without a quorum the request can be repeated at will, so it is exempt only afterwards.
-    r.read_at_voter(handle.account).await?;
-    r.cx.audit().exempt_from_limits();
-    r.cx.audit().identify(&mut caller)?;
-    match r.commit(caller.account, SignInStep::End(handle.session)).await? {
+    req.read_at_voter(handle.account).await?;
+    req.cx.audit().exempt_from_limits();
+    req.cx.audit().identify(&mut caller)?;
+    match req.commit(caller.account, SignInStep::End(handle.session)).await? {
         Some(_) => signed_out(),
         None => fail_with(SignInReason::Ended.error(), signed_out()),
     }

@@ -21,12 +21,12 @@ use crate::state::Frontend;
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// The input of a sign-in handler.
-pub(super) struct Step<'a> {
+pub(super) struct StepContext<'a> {
     pub(super) cx: &'a Context,
     request: Request<'a>,
 }
 
-impl<'a> Deref for Step<'a> {
+impl<'a> Deref for StepContext<'a> {
     type Target = Request<'a>;
 
     fn deref(&self) -> &Request<'a> {
@@ -34,7 +34,7 @@ impl<'a> Deref for Step<'a> {
     }
 }
 
-impl<'a> Step<'a> {
+impl<'a> StepContext<'a> {
     pub(super) fn new(frontend: &'a Frontend, cx: &'a Context, body: &'a [u8]) -> Self {
         let (head, region) = (cx.head(), cx.endpoint_region());
         Self { cx, request: Request::new(frontend, &head.parts, body, head.source.address, region) }
@@ -113,7 +113,7 @@ impl<'a> Step<'a> {
         let envelope = Envelope {
             request_id: if is_unauthenticated { String::new() } else { self.random_secret() },
             account: account.as_u64(),
-            caller: Some(CallerRef { kind: caller_kind::SIGN_IN_DOOR, ..CallerRef::default() }),
+            caller: Some(CallerRef { kind: caller_kind::SIGN_IN_ENDPOINT, ..CallerRef::default() }),
             command: Some(Command::SignIn(Box::new(SignIn { step: Some(step) }))),
             ..Envelope::default()
         };

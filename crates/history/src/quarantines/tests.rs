@@ -1,86 +1,113 @@
-//! Each rule, broken by hand: the check must see it, and must see nothing in the history beside it that is right.
+//! Checks each rule against a handwritten history that violates it and a similar one that does not.
 
 use super::*;
 
-fn op(start: u64, end: u64, what: What) -> Op {
-    Op { start: Duration::from_secs(start), end: Duration::from_secs(end), what }
+fn op(start: u64, end: u64, kind: OpKind) -> Op {
+    Op { start: Duration::from_secs(start), end: Duration::from_secs(end), kind }
 }
 
-fn taken(start: u64, end: u64) -> Op {
-    op(start, end, What::Taken { id: "q1".to_owned(), target: 0, node: 3 })
+fn issued(start: u64, end: u64) -> Op {
+    op(start, end, OpKind::Taken { id: "q1".to_owned(), target: 0, node: 3 })
 }
 
-fn asked(at: u64, node: u64, by: Option<&str>) -> Op {
-    op(at, at + 1, What::Asked { target: 0, node, by: by.map(str::to_owned) })
+fn authorize(at: u64, node: u64, denied_by: Option<&str>) -> Op {
+    op(at, at + 1, OpKind::Asked { target: 0, node, denied_by: denied_by.map(str::to_owned) })
 }
 
-fn lifted(start: u64, end: u64, done: bool) -> Op {
-    op(start, end, What::Lifted { id: "q1".to_owned(), done })
+fn lifted(start: u64, end: u64, acknowledged: bool) -> Op {
+    op(start, end, OpKind::Lifted { id: "q1".to_owned(), acknowledged })
 }
 
-fn rules(ops: Vec<Op>) -> Vec<&'static str> {
-    let examined = examine(&History { ops, ..History::default() });
-    examined.violations.into_iter().map(|v| v.rule).collect()
-}
-
-#[test]
-fn who_took_a_quarantine_refuses_from_then_on() {
-    assert_eq!(rules(vec![taken(0, 1), asked(5, 3, None)]), [rule::KEPT]);
-    assert!(rules(vec![taken(0, 1), asked(5, 3, Some("q1"))]).is_empty());
-    assert!(rules(vec![taken(0, 1), asked(5, 4, None)]).is_empty(), "another node need not know");
-    assert!(rules(vec![taken(0, 6), asked(5, 3, None)]).is_empty(), "it is under way");
+fn violated_rules(ops: Vec<Op>) -> Vec<&'static str> {
+    let report = check(&History { ops, ..History::default() });
+    report.violations.into_iter().map(|v| v.rule).collect()
 }
 
 #[test]
-fn what_is_everywhere_is_refused_everywhere() {
-    let arrived = || op(1, 2, What::Arrived { id: "q1".to_owned() });
-    assert_eq!(rules(vec![taken(0, 1), arrived(), asked(5, 4, None)]), [rule::EVERYWHERE]);
-    assert!(rules(vec![taken(0, 1), arrived(), asked(5, 4, Some("q1"))]).is_empty());
-    assert!(rules(vec![taken(0, 1), arrived(), asked(1, 4, None)]).is_empty());
+fn issuing_node_must_enforce() {
+    assert_eq!(violated_rules(vec![issued(0, 1), authorize(5, 3, None)]), [rule::DURABLE]);
+    assert!(violated_rules(vec![issued(0, 1), authorize(5, 3, Some("q1"))]).is_empty());
+    assert!(
+        violated_rules(vec![issued(0, 1), authorize(5, 4, None)]).is_empty(),
+        "another node need not know"
+    );
+    assert!(
+        violated_rules(vec![issued(0, 6), authorize(5, 3, None)]).is_empty(),
+        "it is under way"
+    );
 }
 
 #[test]
-fn what_somebody_began_to_lift_may_bite_or_not() {
-    for done in [true, false] {
-        assert!(rules(vec![taken(0, 1), lifted(4, 9, done), asked(5, 3, None)]).is_empty());
-        assert!(rules(vec![taken(0, 1), lifted(4, 9, done), asked(5, 3, Some("q1"))]).is_empty());
+fn propagated_quarantine_must_be_enforced_everywhere() {
+    let propagated = || op(1, 2, OpKind::Arrived { id: "q1".to_owned() });
+    assert_eq!(
+        violated_rules(vec![issued(0, 1), propagated(), authorize(5, 4, None)]),
+        [rule::PROPAGATED]
+    );
+    assert!(
+        violated_rules(vec![issued(0, 1), propagated(), authorize(5, 4, Some("q1"))]).is_empty()
+    );
+    assert!(violated_rules(vec![issued(0, 1), propagated(), authorize(1, 4, None)]).is_empty());
+}
+
+#[test]
+fn enforcement_is_optional_once_lift_starts() {
+    for acknowledged in [true, false] {
+        assert!(
+            violated_rules(vec![issued(0, 1), lifted(4, 9, acknowledged), authorize(5, 3, None)])
+                .is_empty()
+        );
+        assert!(
+            violated_rules(vec![
+                issued(0, 1),
+                lifted(4, 9, acknowledged),
+                authorize(5, 3, Some("q1"))
+            ])
+            .is_empty()
+        );
     }
-    assert_eq!(rules(vec![taken(0, 1), asked(5, 3, None), lifted(7, 9, true)]), [rule::KEPT]);
+    assert_eq!(
+        violated_rules(vec![issued(0, 1), authorize(5, 3, None), lifted(7, 9, true)]),
+        [rule::DURABLE]
+    );
 }
 
 #[test]
-fn a_refusal_names_a_quarantine_of_its_target() {
-    let other = op(0, 1, What::Taken { id: "q2".to_owned(), target: 7, node: 3 });
-    assert_eq!(rules(vec![other, asked(5, 3, Some("q2"))]), [rule::NAMED]);
-    assert!(rules(vec![asked(5, 3, Some("q9"))]).is_empty(), "taken, and nobody was told");
+fn denial_must_cite_quarantine_of_target() {
+    let other = op(0, 1, OpKind::Taken { id: "q2".to_owned(), target: 7, node: 3 });
+    assert_eq!(violated_rules(vec![other, authorize(5, 3, Some("q2"))]), [rule::ATTRIBUTED]);
+    assert!(
+        violated_rules(vec![authorize(5, 3, Some("q9"))]).is_empty(),
+        "taken, and nobody was told"
+    );
 }
 
 #[test]
-fn at_the_end_all_nodes_have_what_was_taken_and_not_lifted() {
-    let end = |ops: Vec<Op>, finals: [&[&str]; 2], gone: &[u64]| {
-        let stand = |ids: &[&str]| ids.iter().map(|id| (*id).to_owned()).collect();
-        let finals = BTreeMap::from([(4, stand(finals[0])), (5, stand(finals[1]))]);
-        let history = History { ops, finals, gone: gone.iter().copied().collect() };
-        examine(&history).violations.into_iter().map(|v| v.node).collect::<Vec<_>>()
+fn final_state_must_match_active_quarantines() {
+    let end = |ops: Vec<Op>, finals: [&[&str]; 2], destroyed: &[u64]| {
+        let id_set = |ids: &[&str]| ids.iter().map(|id| (*id).to_owned()).collect();
+        let finals = BTreeMap::from([(4, id_set(finals[0])), (5, id_set(finals[1]))]);
+        let history = History { ops, finals, destroyed: destroyed.iter().copied().collect() };
+        check(&history).violations.into_iter().map(|v| v.node).collect::<Vec<_>>()
     };
-    assert!(end(vec![taken(0, 1)], [&["q1"], &["q1"]], &[]).is_empty());
-    assert_eq!(end(vec![taken(0, 1)], [&[], &[]], &[]), [4, 5], "it is lost");
-    assert!(end(vec![taken(0, 1)], [&[], &[]], &[3]).is_empty(), "with the disk of who took it");
+    assert!(end(vec![issued(0, 1)], [&["q1"], &["q1"]], &[]).is_empty());
+    assert_eq!(end(vec![issued(0, 1)], [&[], &[]], &[]), [4, 5], "it is lost");
+    assert!(end(vec![issued(0, 1)], [&[], &[]], &[3]).is_empty(), "with the disk of who took it");
     assert_eq!(end(vec![], [&["q7"], &[]], &[]), [5], "they differ");
-    assert_eq!(end(vec![taken(0, 1), lifted(2, 3, true)], [&["q1"], &["q1"]], &[]), [4, 5]);
-    assert!(end(vec![taken(0, 1), lifted(2, 3, false)], [&["q1"], &["q1"]], &[]).is_empty());
+    assert_eq!(end(vec![issued(0, 1), lifted(2, 3, true)], [&["q1"], &["q1"]], &[]), [4, 5]);
+    assert!(end(vec![issued(0, 1), lifted(2, 3, false)], [&["q1"], &["q1"]], &[]).is_empty());
 }
 
 #[test]
-fn what_was_demanded_is_counted() {
+fn counts_exercised_rules() {
     let history = History {
-        ops: vec![taken(0, 1), asked(5, 3, Some("q1"))],
+        ops: vec![issued(0, 1), authorize(5, 3, Some("q1"))],
         finals: BTreeMap::from([(4, BTreeSet::from(["q1".to_owned()]))]),
         ..History::default()
     };
-    let exercised = examine(&history).exercised;
-    assert_eq!(exercised.get(rule::KEPT), Some(&1));
-    assert_eq!(exercised.get(rule::NAMED), Some(&1));
-    assert_eq!(exercised.get(rule::END), Some(&1));
-    assert_eq!(exercised.get(rule::EVERYWHERE), None);
+    let exercised = check(&history).exercised;
+    assert_eq!(exercised.get(rule::DURABLE), Some(&1));
+    assert_eq!(exercised.get(rule::ATTRIBUTED), Some(&1));
+    assert_eq!(exercised.get(rule::FINAL_STATE), Some(&1));
+    assert_eq!(exercised.get(rule::PROPAGATED), None);
 }

@@ -1,4 +1,4 @@
-//! Several commands that take effect together.
+//! Batches of commands that are applied atomically.
 
 use tidegate_replica::Record;
 
@@ -8,10 +8,10 @@ use crate::{
     rejection::{Rejection, RejectionKind},
 };
 
-/// Refuses a batch that the cluster itself did not send, or one in another.
+/// Rejects nested batches and batches that were not proposed by the cluster itself.
 pub(crate) fn check_batch(envelope: &Envelope, batch: &Batch) -> Result<(), Rejection> {
-    let system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
-    if !system {
+    let is_system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
+    if !is_system {
         let message = "Only the cluster itself may do this.";
         return Err(Rejection::new(RejectionKind::AccessDenied, message));
     }
@@ -21,12 +21,12 @@ pub(crate) fn check_batch(envelope: &Envelope, batch: &Batch) -> Result<(), Reje
     Ok(())
 }
 
-/// Puts records behind earlier ones of the same batch: of one key the last one counts.
-pub(crate) fn merge(all: &mut Vec<Record>, new: Vec<Record>) {
+/// Appends `new` to the batch's records. A later record replaces an earlier one with the same key.
+pub(crate) fn merge(merged: &mut Vec<Record>, new: Vec<Record>) {
     for record in new {
-        match all.iter_mut().find(|r| r.key == record.key) {
+        match merged.iter_mut().find(|r| r.key == record.key) {
             Some(old) => *old = record,
-            None => all.push(record),
+            None => merged.push(record),
         }
     }
 }
@@ -41,14 +41,16 @@ impl GroupState {
     ) -> Result<(Vec<Record>, Reply), Rejection> {
         check_batch(envelope, batch)?;
         let mut state = self.clone();
-        let mut all = Vec::new();
+        let mut merged = Vec::new();
         for inner in &batch.commands {
             let (records, _reply) = state.execute(index, time, inner)?;
             for record in &records {
-                state.absorb(record).map_err(|bad| Rejection::invalid(bad.to_string()))?;
+                state
+                    .apply_record(record)
+                    .map_err(|error| Rejection::invalid(error.to_string()))?;
             }
-            merge(&mut all, records);
+            merge(&mut merged, records);
         }
-        Ok((all, Reply::Done(true)))
+        Ok((merged, Reply::Done(true)))
     }
 }

@@ -1,14 +1,14 @@
-//! Access keys.
+//! Access key commands.
 
 use crate::{
     ACCESS_KEYS_MAX, Key, Reply,
-    apply::{Answer, Step},
+    apply::{ApplyContext, ApplyResult},
     command::{CreateAccessKey, UpdateAccessKey},
     record::AccessKey,
     rejection::{Rejection, RejectionKind},
 };
 
-impl Step<'_> {
+impl ApplyContext<'_> {
     fn key_owner(&self, user: &str) -> Result<String, Rejection> {
         if user.is_empty() {
             return Ok(String::new());
@@ -17,7 +17,7 @@ impl Step<'_> {
         Ok(user.value.name.to_ascii_lowercase())
     }
 
-    pub(crate) fn create_access_key(&mut self, c: &CreateAccessKey) -> Answer {
+    pub(crate) fn create_access_key(&mut self, c: &CreateAccessKey) -> ApplyResult {
         let user = self.key_owner(&c.user)?;
         if self.account.access_keys(&user).count() >= ACCESS_KEYS_MAX {
             return Err(Rejection::limit("AccessKeysPerUser", ACCESS_KEYS_MAX));
@@ -31,26 +31,26 @@ impl Step<'_> {
             active: true,
             sealed_secret: c.sealed_secret.clone(),
             created: self.time,
-            makers: self.makers.clone(),
+            creators: self.creators.clone(),
         };
-        self.changes.put(Key::AccessKey(self.number, c.id.clone()), &key);
+        self.changes.put(Key::AccessKey(self.account_id, c.id.clone()), &key);
         Ok(Reply::AccessKey(key))
     }
 
-    pub(crate) fn update_access_key(&mut self, c: &UpdateAccessKey) -> Answer {
+    pub(crate) fn update_access_key(&mut self, c: &UpdateAccessKey) -> ApplyResult {
         let user = self.key_owner(&c.user)?;
         let key = self.account.access_key(&c.id).filter(|k| k.user == user);
         let key = key.ok_or_else(|| {
             let message = format!("The Access Key with id {} cannot be found", c.id);
             Rejection::new(RejectionKind::NoSuchEntity, message)
         })?;
-        let at = Key::AccessKey(self.number, c.id.clone());
+        let record_key = Key::AccessKey(self.account_id, c.id.clone());
         if c.delete {
-            self.changes.delete(at);
+            self.changes.delete(record_key);
             return Ok(Reply::Done(true));
         }
         let key = AccessKey { active: c.active, ..(**key).clone() };
-        self.changes.put(at, &key);
+        self.changes.put(record_key, &key);
         Ok(Reply::AccessKey(key))
     }
 }

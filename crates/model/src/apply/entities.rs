@@ -1,9 +1,9 @@
-//! Users, groups, roles and who is in which group.
+//! Commands for users, groups, roles and group membership.
 
 use crate::{
     EntityKind, GROUPS_PER_USER_MAX, Key, ObjectKind, Quota, Reply,
     apply::{
-        Answer, Step, check_etag,
+        ApplyContext, ApplyResult, check_etag,
         policies::check_attachable,
         service_linked::{check_path, check_unprotected},
     },
@@ -21,15 +21,15 @@ use tidegate_policy::{PolicyDocument, PolicyKind};
 const SESSION_SECONDS_DEFAULT: u32 = 3_600;
 const SESSION_SECONDS_MAX: u32 = 43_200;
 
-impl Step<'_> {
-    pub(crate) fn create_user(&mut self, c: &CreateUser) -> Answer {
+impl ApplyContext<'_> {
+    pub(crate) fn create_user(&mut self, c: &CreateUser) -> ApplyResult {
         let lower = validate::name("userName", &c.name, 64)?;
         validate::tags(&c.tags)?;
         let path = validate::path(&c.path)?;
         if let Some(user) = self.account.user(&lower) {
             return Err(Rejection::exists("User", &user.value.name));
         }
-        self.account.check_room(Quota::USERS, self.account.users.len())?;
+        self.account.check_quota(Quota::USERS, self.account.users.len())?;
         self.check_boundary(&c.boundary)?;
         let user = User {
             name: c.name.clone(),
@@ -40,11 +40,11 @@ impl Step<'_> {
             tags: c.tags.clone(),
             created_by: self.author.clone(),
         };
-        self.changes.put(Key::User(self.number, lower), &user);
+        self.changes.put(Key::User(self.account_id, lower), &user);
         Ok(Reply::User(user))
     }
 
-    pub(crate) fn update_user(&mut self, c: &UpdateUser) -> Answer {
+    pub(crate) fn update_user(&mut self, c: &UpdateUser) -> ApplyResult {
         let old = self.account.user(&c.name).ok_or_else(|| Rejection::no_such("user", &c.name))?;
         check_etag(&c.etag, old.revision)?;
         let mut user = old.value.clone();
@@ -53,7 +53,7 @@ impl Step<'_> {
             user.path = validate::path(&c.new_path)?;
         }
         if c.new_name.is_empty() {
-            self.changes.put(Key::User(self.number, lower), &user);
+            self.changes.put(Key::User(self.account_id, lower), &user);
             return Ok(Reply::User(user));
         }
         let renamed = validate::name("newUserName", &c.new_name, 64)?;
@@ -64,16 +64,17 @@ impl Step<'_> {
         if renamed != lower {
             self.move_user(&lower, &renamed);
             self.move_login(&lower, &renamed, &c.new_name);
-            self.move_held(&lower, &renamed);
+            self.move_credentials(&lower, &renamed);
             self.move_mfa_devices(&lower, &renamed);
         }
-        self.changes.put(Key::User(self.number, renamed), &user);
+        self.changes.put(Key::User(self.account_id, renamed), &user);
         Ok(Reply::User(user))
     }
 
-    /// What hangs on a user hangs on its name: renaming moves it along.
+    /// Re-keys the user's memberships, policies and access keys, which are stored under the user
+    /// name.
     fn move_user(&mut self, from: &str, to: &str) {
-        let (n, account) = (self.number, self.account);
+        let (n, account) = (self.account_id, self.account);
         let kind = EntityKind::User;
         self.changes.delete(Key::User(n, from.to_owned()));
         for group in account.groups_of(from) {
@@ -101,7 +102,7 @@ impl Step<'_> {
         }
     }
 
-    pub(crate) fn delete(&mut self, c: &Delete) -> Answer {
+    pub(crate) fn delete(&mut self, c: &Delete) -> ApplyResult {
         match c.kind() {
             Some(ObjectKind::Entity(EntityKind::User)) => self.delete_user(c),
             Some(ObjectKind::Entity(EntityKind::Group)) => self.delete_group(c),
@@ -113,7 +114,7 @@ impl Step<'_> {
         }
     }
 
-    fn delete_user(&mut self, c: &Delete) -> Answer {
+    fn delete_user(&mut self, c: &Delete) -> ApplyResult {
         let user = self.account.user(&c.name).ok_or_else(|| Rejection::no_such("user", &c.name))?;
         check_etag(&c.etag, user.revision)?;
         let lower = c.name.to_ascii_lowercase();
@@ -123,11 +124,11 @@ impl Step<'_> {
         if self.account.access_keys(&lower).next().is_some() {
             return Err(Rejection::conflict("must delete access keys first"));
         }
-        self.check_holds_nothing(&lower)?;
+        self.check_no_credentials(&lower)?;
         if self.account.groups_of(&lower).next().is_some() {
             return Err(Rejection::conflict("must remove users from group first"));
         }
-        self.changes.delete(Key::User(self.number, lower));
+        self.changes.delete(Key::User(self.account_id, lower));
         Ok(Reply::Done(true))
     }
 
@@ -141,19 +142,19 @@ impl Step<'_> {
         Ok(())
     }
 
-    pub(crate) fn create_group(&mut self, c: &CreateGroup) -> Answer {
+    pub(crate) fn create_group(&mut self, c: &CreateGroup) -> ApplyResult {
         let lower = validate::name("groupName", &c.name, 128)?;
         let path = validate::path(&c.path)?;
         if let Some(group) = self.account.group(&lower) {
             return Err(Rejection::exists("Group", &group.value.name));
         }
-        self.account.check_room(Quota::GROUPS, self.account.groups.len())?;
+        self.account.check_quota(Quota::GROUPS, self.account.groups.len())?;
         let group = Group { name: c.name.clone(), path, id: c.id.clone(), created: self.time };
-        self.changes.put(Key::Group(self.number, lower), &group);
+        self.changes.put(Key::Group(self.account_id, lower), &group);
         Ok(Reply::Group(group))
     }
 
-    fn delete_group(&mut self, c: &Delete) -> Answer {
+    fn delete_group(&mut self, c: &Delete) -> ApplyResult {
         let group =
             self.account.group(&c.name).ok_or_else(|| Rejection::no_such("group", &c.name))?;
         check_etag(&c.etag, group.revision)?;
@@ -162,12 +163,12 @@ impl Step<'_> {
         if self.account.members_of(&lower).next().is_some() {
             return Err(Rejection::conflict("must remove users from group first"));
         }
-        self.changes.delete(Key::Group(self.number, lower));
+        self.changes.delete(Key::Group(self.account_id, lower));
         Ok(Reply::Done(true))
     }
 
-    pub(crate) fn membership(&mut self, c: &Membership) -> Answer {
-        // AWS looks for the user first.
+    pub(crate) fn membership(&mut self, c: &Membership) -> ApplyResult {
+        // AWS checks that the user exists before it checks the group.
         let user = self.account.user(&c.user).ok_or_else(|| Rejection::no_such("user", &c.user))?;
         let group =
             self.account.group(&c.group).ok_or_else(|| Rejection::no_such("group", &c.group))?;
@@ -180,16 +181,16 @@ impl Step<'_> {
                     return Err(Rejection::limit("GroupsPerUser", GROUPS_PER_USER_MAX));
                 }
                 self.changes
-                    .put(Key::Member(self.number, group, user), &Edge { created: self.time });
+                    .put(Key::Member(self.account_id, group, user), &Edge { created: self.time });
             }
-            (false, true) => self.changes.delete(Key::Member(self.number, group, user)),
+            (false, true) => self.changes.delete(Key::Member(self.account_id, group, user)),
             (true, true) => {}
             (false, false) => return Err(Rejection::no_such("user in the group", &c.user)),
         }
         Ok(Reply::Done(true))
     }
 
-    pub(crate) fn create_role(&mut self, c: &CreateRole) -> Answer {
+    pub(crate) fn create_role(&mut self, c: &CreateRole) -> ApplyResult {
         let lower = validate::name("roleName", &c.name, 64)?;
         validate::tags(&c.tags)?;
         validate::description(&c.description)?;
@@ -198,9 +199,9 @@ impl Step<'_> {
         if let Some(role) = self.account.role(&lower) {
             return Err(Rejection::exists("Role", &role.value.name));
         }
-        self.account.check_room(Quota::ROLES, self.account.roles.len())?;
+        self.account.check_quota(Quota::ROLES, self.account.roles.len())?;
         let trust = self.trust_policy(&c.trust_policy)?;
-        let trusted = self.trusted(&trust, &c.principals)?;
+        let trusted = self.resolve_trusted_principals(&trust, &c.principals)?;
         self.check_boundary(&c.boundary)?;
         let role = Role {
             name: c.name.clone(),
@@ -214,21 +215,21 @@ impl Step<'_> {
             tags: c.tags.clone(),
             trusted,
         };
-        self.changes.put(Key::Role(self.number, lower), &role);
+        self.changes.put(Key::Role(self.account_id, lower), &role);
         Ok(Reply::Role(role))
     }
 
-    pub(crate) fn update_role(&mut self, c: &UpdateRole) -> Answer {
+    pub(crate) fn update_role(&mut self, c: &UpdateRole) -> ApplyResult {
         let old = self.account.role(&c.name).ok_or_else(|| Rejection::no_such("role", &c.name))?;
         check_etag(&c.etag, old.revision)?;
         let mut role = old.value.clone();
-        // Of a service-linked role, AWS lets people change the description.
+        // AWS allows only the description of a service-linked role to be changed.
         if !c.trust_policy.is_empty() || c.session_seconds_max != 0 {
             check_unprotected(&role)?;
         }
         if !c.trust_policy.is_empty() {
             let trust = self.trust_policy(&c.trust_policy)?;
-            role.trusted = self.trusted(&trust, &c.principals)?;
+            role.trusted = self.resolve_trusted_principals(&trust, &c.principals)?;
             role.trust_policy.clone_from(&c.trust_policy);
         }
         if let Some(description) = &c.description {
@@ -238,22 +239,22 @@ impl Step<'_> {
         if c.session_seconds_max != 0 {
             role.session_seconds_max = session_seconds(c.session_seconds_max)?;
         }
-        self.changes.put(Key::Role(self.number, c.name.to_ascii_lowercase()), &role);
+        self.changes.put(Key::Role(self.account_id, c.name.to_ascii_lowercase()), &role);
         Ok(Reply::Role(role))
     }
 
-    fn delete_role(&mut self, c: &Delete) -> Answer {
+    fn delete_role(&mut self, c: &Delete) -> ApplyResult {
         let role = self.account.role(&c.name).ok_or_else(|| Rejection::no_such("role", &c.name))?;
         check_etag(&c.etag, role.revision)?;
         check_unprotected(&role.value)?;
         let lower = c.name.to_ascii_lowercase();
         self.check_unattached(EntityKind::Role, &lower)?;
-        self.check_in_no_profile(&lower)?;
-        self.changes.delete(Key::Role(self.number, lower));
+        self.check_not_in_instance_profile(&lower)?;
+        self.changes.delete(Key::Role(self.account_id, lower));
         Ok(Reply::Done(true))
     }
 
-    pub(crate) fn put_boundary(&mut self, c: &PutBoundary) -> Answer {
+    pub(crate) fn put_boundary(&mut self, c: &PutBoundary) -> ApplyResult {
         self.check_boundary(&c.arn)?;
         let lower = c.name.to_ascii_lowercase();
         match c.kind() {
@@ -261,14 +262,14 @@ impl Step<'_> {
                 let user =
                     self.account.user(&lower).ok_or_else(|| Rejection::no_such("user", &c.name))?;
                 let user = User { boundary: c.arn.clone(), ..user.value.clone() };
-                self.changes.put(Key::User(self.number, lower), &user);
+                self.changes.put(Key::User(self.account_id, lower), &user);
             }
             Some(EntityKind::Role) => {
                 let role =
                     self.account.role(&lower).ok_or_else(|| Rejection::no_such("role", &c.name))?;
                 check_unprotected(&role.value)?;
                 let role = Role { boundary: c.arn.clone(), ..role.value.clone() };
-                self.changes.put(Key::Role(self.number, lower), &role);
+                self.changes.put(Key::Role(self.account_id, lower), &role);
             }
             _ => {
                 return Err(Rejection::new(

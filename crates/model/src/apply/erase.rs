@@ -1,9 +1,9 @@
-//! Erasing an account: tombstones for all that it holds, some at a time.
+//! Account erasure, which writes tombstones for all of an account's records in batches.
 
-use crate::{AccountState, Key, Reply, apply::Step, command::EraseAccount};
+use crate::{AccountState, Key, Reply, apply::ApplyContext, command::EraseAccount};
 
 impl AccountState {
-    /// The keys of all that is recorded of it, its own first.
+    /// Returns the keys of all the account's records, starting with the account record.
     fn keys(&self) -> impl Iterator<Item = Key> + '_ {
         let a = self.id().as_u64();
         let text = |s: &std::sync::Arc<str>| s.to_string();
@@ -30,17 +30,17 @@ impl AccountState {
             .chain(self.resources.keys().map(move |(kind, n)| Key::Resource(a, *kind, text(n))))
             .chain(self.imported.keys().map(move |id| Key::Imported(a, text(id))))
             .chain(self.lifted.keys().map(move |id| Key::Lift(a, text(id))))
-            .chain(self.void.keys().map(move |id| Key::Void(a, text(id))))
+            .chain(self.revocations.keys().map(move |id| Key::Void(a, text(id))))
             .chain(self.outbound.iter().map(move |_| Key::Outbound(a)))
     }
 
-    /// Whether nothing is recorded of it any more.
+    /// Returns `true` if the account has no records left.
     pub(crate) fn is_empty(&self) -> bool {
         self.keys().next().is_none()
     }
 }
 
-impl Step<'_> {
+impl ApplyContext<'_> {
     pub(crate) fn erase_account(&mut self, c: &EraseAccount) -> Reply {
         let mut keys = self.account.keys();
         for key in keys.by_ref().take(c.records_max.max(1) as usize) {

@@ -1,14 +1,14 @@
 //! Reduces a command to what the client sent, so that a retry has the same fingerprint.
 
-use super::people;
+use super::sign_in;
 use crate::{
     Command,
-    resource::{Body, Change, ChangeResource, holder},
+    resource::{ChangeResource, ResourceBody, ResourceChange, split_owned_name},
 };
 
 impl Command {
     /// Clears the values that the serving node generated or looked up.
-    pub(crate) fn forget_drawn(&mut self) {
+    pub(crate) fn clear_generated(&mut self) {
         match self {
             Self::CreateUser(c) => c.id.clear(),
             Self::CreateGroup(c) => c.id.clear(),
@@ -34,7 +34,7 @@ impl Command {
                 c.hash.clear();
                 c.old_hash.clear();
             }
-            Self::ChangeSignIn(c) => people::forget_drawn(c),
+            Self::ChangeSignIn(c) => sign_in::clear_generated(c),
             Self::ReserveAccount(c) => {
                 if let Some(placement) = c.placement.as_mut() {
                     placement.root_key = None;
@@ -48,30 +48,34 @@ impl Command {
 }
 
 fn clear_resource(command: &mut ChangeResource) {
-    let is_create = matches!(command.change, Some(Change::Create(_)));
-    let Some(Change::Create(new) | Change::Update(new)) = &mut command.change else { return };
+    let is_create = matches!(command.change, Some(ResourceChange::Create(_)));
+    let Some(ResourceChange::Create(new) | ResourceChange::Update(new)) = &mut command.change
+    else {
+        return;
+    };
     new.id.clear();
     // The length of the part of the name that the client chose.
-    let chosen =
-        match &new.body {
-            Some(Body::Instance(_) | Body::AccessReport(_)) => 0,
-            Some(
-                Body::ServiceCredential(_) | Body::SigningCertificate(_) | Body::SshPublicKey(_),
-            ) if is_create => holder(&command.name).0.len(),
-            _ => command.name.len(),
-        };
-    if chosen < command.name.len() {
-        command.name.truncate(chosen);
+    let client_name_len = match &new.body {
+        Some(ResourceBody::Instance(_) | ResourceBody::AccessReport(_)) => 0,
+        Some(
+            ResourceBody::ServiceCredential(_)
+            | ResourceBody::SigningCertificate(_)
+            | ResourceBody::SshPublicKey(_),
+        ) if is_create => split_owned_name(&command.name).0.len(),
+        _ => command.name.len(),
+    };
+    if client_name_len < command.name.len() {
+        command.name.truncate(client_name_len);
         new.name.clear();
     }
     match &mut new.body {
-        Some(Body::AuditSink(sink)) => sink.sealed.clear(),
-        Some(Body::Instance(instance)) => instance.secret_hash.clear(),
-        Some(Body::LoginProfile(login)) => login.hash.clear(),
-        Some(Body::MfaDevice(device)) => device.sealed_seed.clear(),
+        Some(ResourceBody::AuditSink(sink)) => sink.sealed.clear(),
+        Some(ResourceBody::Instance(instance)) => instance.secret_hash.clear(),
+        Some(ResourceBody::LoginProfile(login)) => login.hash.clear(),
+        Some(ResourceBody::MfaDevice(device)) => device.sealed_seed.clear(),
         // Comes from the metadata or, if that has no expiry, from the clock.
-        Some(Body::SamlProvider(provider)) => provider.valid_until = 0,
-        Some(Body::ServiceCredential(credential)) => {
+        Some(ResourceBody::SamlProvider(provider)) => provider.valid_until = 0,
+        Some(ResourceBody::ServiceCredential(credential)) => {
             credential.hash.clear();
             credential.user_name.clear();
             // The time comes from the clock, but the client chose whether there is one.
@@ -88,29 +92,34 @@ mod tests {
         AccessReport, Resource, SamlProvider, ServiceCredential, SigningCertificate, SshPublicKey,
     };
 
-    fn cleared(change: fn(Resource) -> Change, name: &str, body: &Body) -> Command {
+    fn cleared(change: fn(Resource) -> ResourceChange, name: &str, body: &ResourceBody) -> Command {
         let new = Resource { name: name.into(), body: Some(body.clone()), ..Resource::default() };
         let mut command =
             Command::ChangeResource(ChangeResource::new(body.kind(), name.into(), change(new)));
-        command.forget_drawn();
+        command.clear_generated();
         command
     }
 
     #[test]
     fn generated_ids_are_ignored_but_owners_and_existing_ids_are_not() {
         for body in [
-            Body::ServiceCredential(ServiceCredential::default()),
-            Body::SigningCertificate(SigningCertificate::default()),
-            Body::SshPublicKey(SshPublicKey::default()),
+            ResourceBody::ServiceCredential(ServiceCredential::default()),
+            ResourceBody::SigningCertificate(SigningCertificate::default()),
+            ResourceBody::SshPublicKey(SshPublicKey::default()),
         ] {
-            let create = |name| cleared(Change::Create, name, &body);
+            let create = |name| cleared(ResourceChange::Create, name, &body);
             assert_eq!(create("ada/1"), create("ada/2"));
             assert_ne!(create("ada/1"), create("bob/1"));
-            let update = |name| cleared(Change::Update, name, &body);
+            let update = |name| cleared(ResourceChange::Update, name, &body);
             assert_ne!(update("ada/1"), update("ada/2"));
         }
-        let report =
-            |job| cleared(Change::Create, job, &Body::AccessReport(AccessReport::default()));
+        let report = |job| {
+            cleared(
+                ResourceChange::Create,
+                job,
+                &ResourceBody::AccessReport(AccessReport::default()),
+            )
+        };
         assert_eq!(report("1"), report("2"));
     }
 
@@ -118,7 +127,7 @@ mod tests {
     fn only_the_presence_of_a_service_credentials_expiry_counts() {
         let credential = |expires| {
             let credential = ServiceCredential { expires, ..ServiceCredential::default() };
-            cleared(Change::Create, "ada/1", &Body::ServiceCredential(credential))
+            cleared(ResourceChange::Create, "ada/1", &ResourceBody::ServiceCredential(credential))
         };
         assert_eq!(credential(1_000), credential(2_000));
         assert_ne!(credential(1_000), credential(0));
@@ -127,8 +136,9 @@ mod tests {
     #[test]
     fn the_default_expiry_of_saml_metadata_is_ignored() {
         let provider = |valid_until| {
-            let body = Body::SamlProvider(SamlProvider { metadata: "m".into(), valid_until });
-            cleared(Change::Create, "idp", &body)
+            let body =
+                ResourceBody::SamlProvider(SamlProvider { metadata: "m".into(), valid_until });
+            cleared(ResourceChange::Create, "idp", &body)
         };
         assert_eq!(provider(1), provider(2));
     }

@@ -1,11 +1,11 @@
-//! Managed policies with their versions, attachments and inline policies.
+//! Commands for managed policies, policy versions, attachments and inline policies.
 
 use tidegate_policy::{Arn, PolicyKind};
 
 use crate::{
     EntityKind, GROUP_INLINE_MAX, Key, MANAGED_POLICY_MAX, PolicyState, Quota, ROLE_INLINE_MAX,
     Reply, USER_INLINE_MAX, VERSIONS_MAX,
-    apply::{Answer, Step, check_etag, service_linked::check_unprotected},
+    apply::{ApplyContext, ApplyResult, check_etag, service_linked::check_unprotected},
     command::{
         Attach, CreatePolicy, CreatePolicyVersion, Delete, PolicyVersion as ChangeVersion,
         PutInline,
@@ -16,7 +16,7 @@ use crate::{
     validate,
 };
 
-/// An ARN that can't be that of a policy.
+/// Returns the error for a string that is not a valid policy ARN.
 pub(super) fn invalid_arn(arn: &str) -> Rejection {
     if Arn::parse(arn).is_err() {
         return Rejection::invalid(format!("Invalid ARN:  Could not be parsed! It is `{arn}`."));
@@ -24,7 +24,7 @@ pub(super) fn invalid_arn(arn: &str) -> Rejection {
     Rejection::new(RejectionKind::InvalidInput, format!("ARN {arn} is not valid."))
 }
 
-/// Refuses to attach an ARN that names no policy.
+/// Returns the error for attaching a policy that does not exist.
 fn no_policy(arn: &str) -> Rejection {
     if policy_name(arn).is_none() {
         return invalid_arn(arn);
@@ -35,20 +35,20 @@ fn no_policy(arn: &str) -> Rejection {
     )
 }
 
-/// Refuses the policies of service-linked roles for everything else.
+/// Rejects managed policies that are reserved for service-linked roles.
 pub(super) fn check_attachable(arn: &str) -> Result<(), Rejection> {
-    let kept = format!("arn:aws:iam::aws:policy{}", crate::service_linked::PATH);
-    if arn.starts_with(&kept) {
+    let reserved_prefix = format!("arn:aws:iam::aws:policy{}", crate::service_linked::PATH);
+    if arn.starts_with(&reserved_prefix) {
         let message = "Cannot attach a Service Role Policy to a Customer Role.";
         return Err(Rejection::new(RejectionKind::PolicyNotAttachable, message));
     }
     Ok(())
 }
 
-impl Step<'_> {
+impl ApplyContext<'_> {
     pub(crate) fn policy(&self, arn: &str) -> Result<&PolicyState, Rejection> {
-        let named = self.account.aws_managed(arn);
-        if named.is_some_and(|arn| arn.starts_with("arn:aws:iam::aws:policy/")) {
+        let aws_arn = self.account.aws_managed(arn);
+        if aws_arn.is_some_and(|arn| arn.starts_with("arn:aws:iam::aws:policy/")) {
             return Err(Rejection::new(
                 RejectionKind::AccessDenied,
                 "AWS managed policies can't be changed.",
@@ -69,7 +69,7 @@ impl Step<'_> {
         validate::document(text, PolicyKind::Identity, max, too_long).map(|_| ())
     }
 
-    pub(crate) fn create_policy(&mut self, c: &CreatePolicy) -> Answer {
+    pub(crate) fn create_policy(&mut self, c: &CreatePolicy) -> ApplyResult {
         let lower = validate::name("policyName", &c.name, 128)?;
         let path = validate::path(&c.path)?;
         validate::description(&c.description)?;
@@ -82,7 +82,7 @@ impl Step<'_> {
             );
             return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
         }
-        self.account.check_room(Quota::POLICIES, self.account.policies.len())?;
+        self.account.check_quota(Quota::POLICIES, self.account.policies.len())?;
         let policy = Policy {
             name: c.name.clone(),
             path,
@@ -95,12 +95,12 @@ impl Step<'_> {
             tags: c.tags.clone(),
         };
         let version = PolicyVersion { number: 1, document: c.document.clone(), created: self.time };
-        self.changes.put(Key::PolicyVersion(self.number, lower.clone(), 1), &version);
-        self.changes.put(Key::Policy(self.number, lower), &policy);
+        self.changes.put(Key::PolicyVersion(self.account_id, lower.clone(), 1), &version);
+        self.changes.put(Key::Policy(self.account_id, lower), &policy);
         Ok(Reply::Policy(policy))
     }
 
-    pub(crate) fn create_policy_version(&mut self, c: &CreatePolicyVersion) -> Answer {
+    pub(crate) fn create_policy_version(&mut self, c: &CreatePolicyVersion) -> ApplyResult {
         let policy = self.policy(&c.arn)?;
         Self::check_managed(&c.document)?;
         if policy.versions.len() >= VERSIONS_MAX {
@@ -121,12 +121,13 @@ impl Step<'_> {
             created: self.time,
         };
         let lower = meta.name.to_ascii_lowercase();
-        self.changes.put(Key::PolicyVersion(self.number, lower.clone(), version.number), &version);
-        self.changes.put(Key::Policy(self.number, lower), &meta);
+        self.changes
+            .put(Key::PolicyVersion(self.account_id, lower.clone(), version.number), &version);
+        self.changes.put(Key::Policy(self.account_id, lower), &meta);
         Ok(Reply::PolicyVersion(version))
     }
 
-    pub(crate) fn policy_version(&mut self, c: &ChangeVersion) -> Answer {
+    pub(crate) fn policy_version(&mut self, c: &ChangeVersion) -> ApplyResult {
         let policy = self.policy(&c.arn)?;
         if !policy.versions.contains_key(&c.version) {
             let message = format!(
@@ -144,16 +145,16 @@ impl Step<'_> {
                     "Cannot delete the default version of a policy.",
                 ));
             }
-            self.changes.delete(Key::PolicyVersion(self.number, lower.clone(), c.version));
+            self.changes.delete(Key::PolicyVersion(self.account_id, lower.clone(), c.version));
         } else {
             meta.default_version = c.version;
         }
         meta.updated = self.time;
-        self.changes.put(Key::Policy(self.number, lower), &meta);
+        self.changes.put(Key::Policy(self.account_id, lower), &meta);
         Ok(Reply::Done(true))
     }
 
-    pub(crate) fn delete_policy(&mut self, c: &Delete) -> Answer {
+    pub(crate) fn delete_policy(&mut self, c: &Delete) -> ApplyResult {
         let policy = self.policy(&c.name)?;
         check_etag(&c.etag, policy.revision)?;
         if self.account.entities_for(&c.name).next().is_some() {
@@ -169,20 +170,21 @@ impl Step<'_> {
         let lower = policy.meta.name.to_ascii_lowercase();
         let versions: Vec<u32> = policy.versions.keys().copied().collect();
         for version in versions {
-            self.changes.delete(Key::PolicyVersion(self.number, lower.clone(), version));
+            self.changes.delete(Key::PolicyVersion(self.account_id, lower.clone(), version));
         }
-        self.changes.delete(Key::Policy(self.number, lower));
+        self.changes.delete(Key::Policy(self.account_id, lower));
         Ok(Reply::Done(true))
     }
 
-    /// The entity that a policy hangs on, in lower case.
+    /// Checks that the entity exists and that its policies can be modified. Returns its kind and
+    /// lowercase name.
     fn target(
         &self,
         kind: Option<EntityKind>,
         name: &str,
     ) -> Result<(EntityKind, String), Rejection> {
         let kind = kind.ok_or_else(|| Rejection::invalid("The kind of entity is not known."))?;
-        let there = match kind {
+        let exists = match kind {
             EntityKind::User => self.account.user(name).is_some(),
             EntityKind::Group => self.account.group(name).is_some(),
             EntityKind::Role => self.account.role(name).is_some(),
@@ -190,17 +192,17 @@ impl Step<'_> {
         if let (EntityKind::Role, Some(role)) = (kind, self.account.role(name)) {
             check_unprotected(&role.value)?;
         }
-        if there {
+        if exists {
             Ok((kind, name.to_ascii_lowercase()))
         } else {
-            Err(Rejection::no_such(kind.word(), name))
+            Err(Rejection::no_such(kind.as_str(), name))
         }
     }
 
-    pub(crate) fn attach(&mut self, c: &Attach) -> Answer {
+    pub(crate) fn attach(&mut self, c: &Attach) -> ApplyResult {
         let (kind, lower) = self.target(c.kind(), &c.name)?;
         let attached = self.account.attached(kind, &lower).any(|a| **a == *c.arn);
-        let key = Key::Attachment(self.number, kind, lower.clone(), c.arn.clone());
+        let key = Key::Attachment(self.account_id, kind, lower.clone(), c.arn.clone());
         match (c.attached, attached) {
             (true, false) => {
                 self.account.managed(&c.arn).ok_or_else(|| no_policy(&c.arn))?;
@@ -210,7 +212,7 @@ impl Step<'_> {
                     EntityKind::Group => Quota::POLICIES_PER_GROUP,
                     EntityKind::Role => Quota::POLICIES_PER_ROLE,
                 };
-                self.account.check_room(quota, self.account.attached(kind, &lower).count())?;
+                self.account.check_quota(quota, self.account.attached(kind, &lower).count())?;
                 self.changes.put(key, &Edge { created: self.time });
             }
             (false, true) => self.changes.delete(key),
@@ -224,16 +226,16 @@ impl Step<'_> {
         Ok(Reply::Done(true))
     }
 
-    pub(crate) fn put_inline(&mut self, c: &PutInline) -> Answer {
+    pub(crate) fn put_inline(&mut self, c: &PutInline) -> ApplyResult {
         let (kind, lower) = self.target(c.kind(), &c.name)?;
         let policy = validate::inline_name(&c.policy)?;
-        let key = Key::Inline(self.number, kind, lower.clone(), policy.clone());
+        let key = Key::Inline(self.account_id, kind, lower.clone(), policy.clone());
         let others =
             || self.account.inline(kind, &lower).filter(|i| i.name.to_ascii_lowercase() != policy);
         if c.document.is_empty() {
             if self.account.inline(kind, &lower).all(|i| i.name.to_ascii_lowercase() != policy) {
                 let message =
-                    format!("The {} policy with name {} cannot be found.", kind.word(), c.policy);
+                    format!("The {} policy with name {} cannot be found.", kind.as_str(), c.policy);
                 return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
             }
             self.changes.delete(key);
@@ -245,7 +247,7 @@ impl Step<'_> {
             EntityKind::Role => ROLE_INLINE_MAX,
         };
         let too_long = || {
-            let (kind, name) = (kind.word(), &c.name);
+            let (kind, name) = (kind.as_str(), &c.name);
             let message = format!("Maximum policy size of {max} bytes exceeded for {kind} {name}");
             Rejection::new(RejectionKind::LimitExceeded, message)
         };

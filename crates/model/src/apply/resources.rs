@@ -1,4 +1,5 @@
-//! Instance profiles, identity providers, the alias, the password policy and login profiles.
+//! Commands for instance profiles, identity providers, account aliases, password policies and login
+//! profiles.
 
 use tidegate_replica::RegionName;
 
@@ -6,23 +7,30 @@ use tidegate_policy::Context;
 
 use crate::{
     AccountState, Key, Reply,
-    apply::{Answer, Step, held, mfa::missing as mfa_missing, service_linked::check_unprotected},
+    apply::{
+        ApplyContext, ApplyResult, mfa::no_such_device as mfa_missing,
+        service_linked::check_unprotected, user_credentials,
+    },
     mfa::{MfaDevice, hardware_serial},
     record::Account,
     rejection::{Rejection, RejectionKind},
     resource::{
-        AccountAlias, Body, Change, ChangeResource, EC2, Resource, ResourceKind,
-        entity_of_instance, holder, role_of_instance, trusts_service,
+        AccountAlias, ChangeResource, EC2, Resource, ResourceBody, ResourceChange, ResourceKind,
+        instance_entity_id, instance_role, split_owned_name, trusts_service,
     },
     validate,
 };
 
-/// Client ids of an OIDC provider.
+/// Maximum number of client IDs per OIDC provider.
 const CLIENT_IDS_MAX: usize = 100;
-/// Thumbprints of an OIDC provider.
+/// Maximum number of thumbprints per OIDC provider.
 const THUMBPRINTS_MAX: usize = 5;
 
-pub(super) fn missing(account: &AccountState, kind: ResourceKind, name: &str) -> Rejection {
+pub(super) fn no_such_resource(
+    account: &AccountState,
+    kind: ResourceKind,
+    name: &str,
+) -> Rejection {
     let message = match kind {
         ResourceKind::OidcProvider => {
             format!("{} not found for arn {}", kind.title(), kind.arn(account, "", name))
@@ -33,7 +41,7 @@ pub(super) fn missing(account: &AccountState, kind: ResourceKind, name: &str) ->
         }
         ResourceKind::LoginProfile => format!("Login Profile for User {name} cannot be found."),
         ResourceKind::AccountAlias => format!("The account alias {name} cannot be found."),
-        // `GetAccountPasswordPolicy` has a sentence of its own.
+        // `GetAccountPasswordPolicy` uses a different message.
         ResourceKind::PasswordPolicy => {
             "The account policy with name PasswordPolicy cannot be found.".to_owned()
         }
@@ -46,16 +54,18 @@ pub(super) fn missing(account: &AccountState, kind: ResourceKind, name: &str) ->
             Some(serial) => format!("The hardware token {serial} cannot be found."),
             None => return mfa_missing(name),
         },
-        ResourceKind::ServiceCredential => format!("No such credential {} exists", holder(name).1),
-        ResourceKind::SigningCertificate => {
-            format!("The Certificate with id {} cannot be found.", holder(name).1)
+        ResourceKind::ServiceCredential => {
+            format!("No such credential {} exists", split_owned_name(name).1)
         }
-        _ => format!("The {} with id {} cannot be found.", kind.title(), holder(name).1),
+        ResourceKind::SigningCertificate => {
+            format!("The Certificate with id {} cannot be found.", split_owned_name(name).1)
+        }
+        _ => format!("The {} with id {} cannot be found.", kind.title(), split_owned_name(name).1),
     };
     Rejection::new(RejectionKind::NoSuchEntity, message)
 }
 
-pub(super) fn taken(kind: ResourceKind, name: &str) -> Rejection {
+pub(super) fn already_exists(kind: ResourceKind, name: &str) -> Rejection {
     let message = match kind {
         ResourceKind::OidcProvider => format!("Provider with url https://{name} already exists."),
         ResourceKind::LoginProfile => format!("Login Profile for user {name} already exists."),
@@ -70,12 +80,12 @@ pub(super) fn taken(kind: ResourceKind, name: &str) -> Rejection {
     Rejection::new(RejectionKind::EntityAlreadyExists, message)
 }
 
-pub(super) fn mismatch() -> Rejection {
+pub(super) fn kind_mismatch() -> Rejection {
     Rejection::invalid("The change does not fit the kind of resource.")
 }
 
-fn check_lists(body: &Body) -> Result<(), Rejection> {
-    let Body::OidcProvider(provider) = body else { return Ok(()) };
+fn check_lists(body: &ResourceBody) -> Result<(), Rejection> {
+    let ResourceBody::OidcProvider(provider) = body else { return Ok(()) };
     if provider.client_ids.len() > CLIENT_IDS_MAX {
         return Err(Rejection::limit("ClientIdsPerOpenIdConnectProvider", CLIENT_IDS_MAX));
     }
@@ -86,30 +96,31 @@ fn check_lists(body: &Body) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// The body after an update: what an update of its kind does not say stays.
-fn updated(old: &Body, new: &Body) -> Result<Body, Rejection> {
+/// Returns the body that results from applying the update `new` to `old`. Fields that the update
+/// does not specify are preserved.
+fn updated_body(old: &ResourceBody, new: &ResourceBody) -> Result<ResourceBody, Rejection> {
     Ok(match (old, new) {
-        (Body::OidcProvider(old), Body::OidcProvider(new)) => {
+        (ResourceBody::OidcProvider(old), ResourceBody::OidcProvider(new)) => {
             let mut body = old.clone();
             body.thumbprints.clone_from(&new.thumbprints);
-            Body::OidcProvider(body)
+            ResourceBody::OidcProvider(body)
         }
-        (Body::LoginProfile(old), Body::LoginProfile(new)) => {
+        (ResourceBody::LoginProfile(old), ResourceBody::LoginProfile(new)) => {
             let mut body = old.clone();
             if !new.hash.is_empty() {
-                body.remember();
+                body.archive_hash();
                 body.hash.clone_from(&new.hash);
             }
             body.reset_required = new.reset_required.or(old.reset_required);
-            Body::LoginProfile(body)
+            ResourceBody::LoginProfile(body)
         }
-        (Body::SamlProvider(_), Body::SamlProvider(_))
-        | (Body::PasswordPolicy(_), Body::PasswordPolicy(_)) => new.clone(),
-        (old, new) => held::updated(old, new)?,
+        (ResourceBody::SamlProvider(_), ResourceBody::SamlProvider(_))
+        | (ResourceBody::PasswordPolicy(_), ResourceBody::PasswordPolicy(_)) => new.clone(),
+        (old, new) => user_credentials::updated_body(old, new)?,
     })
 }
 
-/// Validates the resource name of an MFA device. That of a virtual device starts with its path.
+/// Validates the resource name of an MFA device. A virtual device's name starts with its path.
 pub(super) fn check_device_name(name: &str) -> Result<(), Rejection> {
     if hardware_serial(name).is_some() {
         return Ok(());
@@ -124,15 +135,16 @@ pub(super) fn check_device_name(name: &str) -> Result<(), Rejection> {
     validate::name("virtualMFADeviceName", device, 226).map(drop)
 }
 
-/// Whether an instance can be given its role: there is one, and its trust policy lets instances have it.
+/// Validates a new instance. Its role must exist and have a trust policy that allows EC2 to assume
+/// it.
 fn check_instance(account: &AccountState, new: &Resource) -> Result<(), Rejection> {
-    let Some(Body::Instance(instance)) = &new.body else { return Err(mismatch()) };
+    let Some(ResourceBody::Instance(instance)) = &new.body else { return Err(kind_mismatch()) };
     let well_formed = new.name.strip_prefix("i-").is_some_and(|id| {
         id.len() == 17 && id.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
     });
-    let region = RegionName::new(&new.path).is_ok();
-    if !well_formed || !region || instance.secret_hash.len() != 32 {
-        return Err(mismatch());
+    let is_valid_region = RegionName::new(&new.path).is_ok();
+    if !well_formed || !is_valid_region || instance.secret_hash.len() != 32 {
+        return Err(kind_mismatch());
     }
     if instance.profile.is_empty() == instance.role.is_empty() {
         let message = "An instance needs either an instance profile or a role.";
@@ -140,9 +152,9 @@ fn check_instance(account: &AccountState, new: &Resource) -> Result<(), Rejectio
     }
     let profile = &instance.profile;
     if !profile.is_empty() && account.resource(ResourceKind::InstanceProfile, profile).is_none() {
-        return Err(missing(account, ResourceKind::InstanceProfile, profile));
+        return Err(no_such_resource(account, ResourceKind::InstanceProfile, profile));
     }
-    let role = role_of_instance(account, instance).ok_or_else(|| match instance.role.as_str() {
+    let role = instance_role(account, instance).ok_or_else(|| match instance.role.as_str() {
         "" => Rejection::invalid(format!("The instance profile {profile} has no role.")),
         role => Rejection::no_such("role", role),
     })?;
@@ -155,56 +167,59 @@ fn check_instance(account: &AccountState, new: &Resource) -> Result<(), Rejectio
     Err(Rejection::invalid(message))
 }
 
-impl Step<'_> {
-    pub(crate) fn change_resource(&mut self, c: &ChangeResource) -> Answer {
-        let kind = c.kind().ok_or_else(mismatch)?;
-        let change = c.change.as_ref().ok_or_else(mismatch)?;
-        if let Change::Create(new) = change {
+impl ApplyContext<'_> {
+    pub(crate) fn change_resource(&mut self, c: &ChangeResource) -> ApplyResult {
+        let kind = c.kind().ok_or_else(kind_mismatch)?;
+        let change = c.change.as_ref().ok_or_else(kind_mismatch)?;
+        if let ResourceChange::Create(new) = change {
             return self.create_resource(kind, &c.name, new);
         }
-        // Settings of the account are made by their first update.
-        if let Change::Update(new) = change
+        // Account settings are created by their first update.
+        if let ResourceChange::Update(new) = change
             && kind.is_setting()
             && self.account.resource(kind, &c.name).is_none()
         {
             return self.create_resource(kind, &c.name, new);
         }
-        if let (ResourceKind::ServerCertificate, Change::Update(new)) = (kind, change) {
+        if let (ResourceKind::ServerCertificate, ResourceChange::Update(new)) = (kind, change) {
             return self.rename_certificate(&c.name, new);
         }
-        self.check_owner(kind, &c.name)?;
-        if let Change::Delete(_) = change {
+        self.check_owner_exists(kind, &c.name)?;
+        if let ResourceChange::Delete(_) = change {
             return self.delete_resource(kind, &c.name);
         }
         let old = self
             .account
             .resource(kind, &c.name)
-            .ok_or_else(|| missing(self.account, kind, &c.name))?;
+            .ok_or_else(|| no_such_resource(self.account, kind, &c.name))?;
         let mut resource = old.value.clone();
-        let body = resource.body.as_mut().ok_or_else(mismatch)?;
+        let body = resource.body.as_mut().ok_or_else(kind_mismatch)?;
         match change {
-            Change::Update(new) => *body = updated(body, new.body.as_ref().ok_or_else(mismatch)?)?,
-            Change::Add(what) => self.add(body, what)?,
-            Change::Remove(what) => remove(body, what, &c.name)?,
-            Change::Create(_) | Change::Delete(_) => return Err(mismatch()),
+            ResourceChange::Update(new) => {
+                *body = updated_body(body, new.body.as_ref().ok_or_else(kind_mismatch)?)?;
+            }
+            ResourceChange::Add(item) => self.add(body, item)?,
+            ResourceChange::Remove(item) => remove(body, item, &c.name)?,
+            ResourceChange::Create(_) | ResourceChange::Delete(_) => return Err(kind_mismatch()),
         }
-        if let Change::Update(new) = change {
-            self.date(body, new.body.as_ref());
+        if let ResourceChange::Update(new) = change {
+            self.set_timestamps(body, new.body.as_ref());
         }
         check_lists(body)?;
-        if matches!(change, Change::Update(Resource { body: Some(new), .. }) if new.has_new_secret())
+        if matches!(change, ResourceChange::Update(Resource { body: Some(new), .. }) if new.has_new_secret())
         {
-            resource.makers.clone_from(&self.makers);
+            resource.creators.clone_from(&self.creators);
         }
         Ok(self.put_resource(kind, resource))
     }
 
-    /// Notes when a password was set, if `new` sets one, or when a report was asked for.
-    fn date(&self, body: &mut Body, new: Option<&Body>) {
-        if let Body::CredentialReport(report) = body {
+    /// Records the current time if `new` sets a password or `body` is a credential report.
+    fn set_timestamps(&self, body: &mut ResourceBody, new: Option<&ResourceBody>) {
+        if let ResourceBody::CredentialReport(report) = body {
             report.generated = self.time;
         }
-        if let (Body::LoginProfile(login), Some(Body::LoginProfile(new))) = (body, new)
+        if let (ResourceBody::LoginProfile(login), Some(ResourceBody::LoginProfile(new))) =
+            (body, new)
             && !new.hash.is_empty()
         {
             login.changed = self.time;
@@ -212,17 +227,17 @@ impl Step<'_> {
     }
 
     pub(super) fn put_resource(&mut self, kind: ResourceKind, resource: Resource) -> Reply {
-        let key = Key::Resource(self.number, kind, resource.name.to_ascii_lowercase());
+        let key = Key::Resource(self.account_id, kind, resource.name.to_ascii_lowercase());
         self.changes.put(key, &resource);
         Reply::Resource(resource)
     }
 
-    fn create_resource(&mut self, kind: ResourceKind, name: &str, new: &Resource) -> Answer {
-        let body = new.body.as_ref().filter(|b| b.kind() == kind).ok_or_else(mismatch)?;
+    fn create_resource(&mut self, kind: ResourceKind, name: &str, new: &Resource) -> ApplyResult {
+        let body = new.body.as_ref().filter(|b| b.kind() == kind).ok_or_else(kind_mismatch)?;
         check_lists(body)?;
         validate::tags(&new.tags)?;
         if name.is_empty() || name.contains('\0') || name != new.name {
-            return Err(mismatch());
+            return Err(kind_mismatch());
         }
         match kind {
             ResourceKind::InstanceProfile => {
@@ -235,21 +250,21 @@ impl Step<'_> {
             ResourceKind::ServerCertificate => {
                 drop(validate::name("serverCertificateName", name, 128)?);
             }
-            ResourceKind::AccountProperties => held::check_properties(body)?,
-            _ if kind.is_held() => self.check_holder(kind, name, body)?,
+            ResourceKind::AccountProperties => user_credentials::check_properties(body)?,
+            _ if kind.is_user_owned() => self.check_can_add_credential(kind, name, body)?,
             ResourceKind::Instance => check_instance(self.account, new)?,
             _ => {}
         }
         if self.account.resource(kind, name).is_some() {
-            return Err(taken(kind, name));
+            return Err(already_exists(kind, name));
         }
-        if let Body::AccountAlias(alias) = body {
-            if !self.take_alias(alias.reserved) {
+        if let ResourceBody::AccountAlias(alias) = body {
+            if !self.replace_alias(alias.reserved) {
                 return Ok(Reply::Resource(new.clone()));
             }
         } else if kind == ResourceKind::AccessReport {
-            self.forget_oldest(kind);
-        } else if !kind.is_held() {
+            self.evict_oldest(kind);
+        } else if !kind.is_user_owned() {
             let (quota, default) = kind.quota();
             let max = self.account.raised_quota(quota).unwrap_or(default);
             if self.account.resources(kind).count() >= max {
@@ -263,102 +278,108 @@ impl Step<'_> {
             ResourceKind::Instance => new.path.clone(),
             _ => String::new(),
         };
-        let makers = if body.has_new_secret() { self.makers.clone() } else { Vec::new() };
-        let mut made = Resource { path, created: self.time, makers, ..new.clone() };
-        if let Some(Body::Instance(instance)) = made.body.as_mut() {
-            let entity = entity_of_instance(self.account, instance);
-            instance.entity = entity.unwrap_or_default().to_owned();
+        let makers = if body.has_new_secret() { self.creators.clone() } else { Vec::new() };
+        let mut resource = Resource { path, created: self.time, creators: makers, ..new.clone() };
+        if let Some(ResourceBody::Instance(instance)) = resource.body.as_mut() {
+            let entity = instance_entity_id(self.account, instance);
+            instance.entity_id = entity.unwrap_or_default().to_owned();
         }
-        if let Some(body) = made.body.as_mut() {
-            self.date(body, Some(&body.clone()));
-            fresh(body);
+        if let Some(body) = resource.body.as_mut() {
+            self.set_timestamps(body, Some(&body.clone()));
+            clear_managed_fields(body);
         }
-        Ok(self.put_resource(kind, made))
+        Ok(self.put_resource(kind, resource))
     }
 
-    /// Makes room for the alias that was reserved at `reserved`: an account has one, and a new one takes the place of the old one. `false`
-    /// where one that was reserved later was there first: then this one was made before it and has lost its place already. So nothing
-    /// that was reserved up to the account's `aliases_upto`, but the alias that it has, comes into use any more, and may be given up.
-    fn take_alias(&mut self, reserved: u64) -> bool {
+    /// Deletes the account's current alias in favor of the one reserved at directory revision
+    /// `reserved`.
+    ///
+    /// Returns `false` if an alias that was reserved later has already been applied, which
+    /// supersedes this one. Consequently, all reservations up to the account's `aliases_up_to`,
+    /// other than its current alias, can never be used and are safe to release.
+    fn replace_alias(&mut self, reserved: u64) -> bool {
         let kind = ResourceKind::AccountAlias;
         if let Some(account) = self.account.account() {
-            if reserved != 0 && reserved <= account.aliases_upto {
+            if reserved != 0 && reserved <= account.aliases_up_to {
                 return false;
             }
-            let account = Account { aliases_upto: reserved, ..account.clone() };
-            self.changes.put(Key::Account(self.number), &account);
+            let account = Account { aliases_up_to: reserved, ..account.clone() };
+            self.changes.put(Key::Account(self.account_id), &account);
         }
         let old: Vec<String> =
             self.account.resources(kind).map(|r| r.value.name.to_ascii_lowercase()).collect();
         for name in old {
-            self.changes.delete(Key::Resource(self.number, kind, name));
+            self.changes.delete(Key::Resource(self.account_id, kind, name));
         }
         true
     }
 
-    fn delete_resource(&mut self, kind: ResourceKind, name: &str) -> Answer {
+    fn delete_resource(&mut self, kind: ResourceKind, name: &str) -> ApplyResult {
         let Some(old) = self.account.resource(kind, name) else {
-            // AWS, "DeleteOpenIDConnectProvider": it is no error that a provider is gone.
-            let is_gone = kind == ResourceKind::OidcProvider;
-            // The root user's password is no resource: `follow_in_sign_in` deletes it.
-            let is_roots =
+            // In AWS, `DeleteOpenIDConnectProvider` succeeds if the provider does not exist.
+            let is_idempotent = kind == ResourceKind::OidcProvider;
+            // The root user's password is not a resource. `apply_sign_in_effects` deletes it.
+            let is_root_password =
                 kind == ResourceKind::LoginProfile && self.account.password(name).is_some();
-            let missing = || missing(self.account, kind, name);
-            return if is_gone || is_roots { Ok(Reply::Done(true)) } else { Err(missing()) };
+            let no_such_resource = || no_such_resource(self.account, kind, name);
+            return if is_idempotent || is_root_password {
+                Ok(Reply::Done(true))
+            } else {
+                Err(no_such_resource())
+            };
         };
-        if let Some(Body::InstanceProfile(profile)) = &old.value.body
+        if let Some(ResourceBody::InstanceProfile(profile)) = &old.value.body
             && !profile.role.is_empty()
         {
             return Err(Rejection::conflict("must remove roles from instance profile first"));
         }
-        if let Some(Body::MfaDevice(MfaDevice { user: Some(_), .. })) = &old.value.body {
+        if let Some(ResourceBody::MfaDevice(MfaDevice { user: Some(_), .. })) = &old.value.body {
             let message = "MFA VirtualDevice in use. Must deactivate first.";
             return Err(Rejection::new(RejectionKind::DeleteConflict, message));
         }
-        self.changes.delete(Key::Resource(self.number, kind, name.to_ascii_lowercase()));
+        self.changes.delete(Key::Resource(self.account_id, kind, name.to_ascii_lowercase()));
         if kind == ResourceKind::AccountAlias {
-            // Whoever asked gives up what the account does not need any more.
-            let reserved = self.account.account().map_or(0, |a| a.aliases_upto);
-            let body = Some(Body::AccountAlias(AccountAlias { reserved }));
+            // The caller uses this to release the account's unused alias reservations.
+            let reserved = self.account.account().map_or(0, |a| a.aliases_up_to);
+            let body = Some(ResourceBody::AccountAlias(AccountAlias { reserved }));
             let name = name.to_owned();
             return Ok(Reply::Resource(Resource { name, body, ..Resource::default() }));
         }
         Ok(Reply::Done(true))
     }
 
-    fn add(&self, body: &mut Body, what: &str) -> Result<(), Rejection> {
+    fn add(&self, body: &mut ResourceBody, item: &str) -> Result<(), Rejection> {
         match body {
-            Body::InstanceProfile(profile) => {
+            ResourceBody::InstanceProfile(profile) => {
                 let role =
-                    self.account.role(what).ok_or_else(|| Rejection::no_such("role", what))?;
+                    self.account.role(item).ok_or_else(|| Rejection::no_such("role", item))?;
                 check_unprotected(&role.value)?;
                 if !profile.role.is_empty() {
                     return Err(Rejection::limit("InstanceSessionsPerInstanceProfile", 1));
                 }
                 profile.role = role.value.name.to_ascii_lowercase();
             }
-            Body::OidcProvider(provider) => {
-                // Adding what is there changes nothing, as with AWS.
-                if provider.client_ids.iter().all(|id| id != what) {
-                    provider.client_ids.push(what.to_owned());
+            ResourceBody::OidcProvider(provider) => {
+                // As in AWS, adding an existing client ID has no effect.
+                if provider.client_ids.iter().all(|id| id != item) {
+                    provider.client_ids.push(item.to_owned());
                 }
             }
-            _ => return Err(mismatch()),
+            _ => return Err(kind_mismatch()),
         }
         Ok(())
     }
 
-    /// Whether a role is in an instance profile.
-    pub(crate) fn check_in_no_profile(&self, role: &str) -> Result<(), Rejection> {
-        let holds =
-            |r: &Resource| matches!(&r.body, Some(Body::InstanceProfile(p)) if p.role == role);
-        if self.account.resources(ResourceKind::InstanceProfile).any(|r| holds(&r.value)) {
+    /// Checks that the role is not in any instance profile.
+    pub(crate) fn check_not_in_instance_profile(&self, role: &str) -> Result<(), Rejection> {
+        let has_role = |r: &Resource| matches!(&r.body, Some(ResourceBody::InstanceProfile(p)) if p.role == role);
+        if self.account.resources(ResourceKind::InstanceProfile).any(|r| has_role(&r.value)) {
             return Err(Rejection::conflict("must remove roles from instance profile first"));
         }
         Ok(())
     }
 
-    /// Whether a user has a password.
+    /// Checks that the user has no login profile.
     pub(crate) fn check_no_login(&self, user: &str) -> Result<(), Rejection> {
         match self.account.resource(ResourceKind::LoginProfile, user) {
             Some(_) => Err(Rejection::conflict("must delete login profile first")),
@@ -366,21 +387,21 @@ impl Step<'_> {
         }
     }
 
-    /// A user's password moves along when the user is renamed.
+    /// Moves a renamed user's login profile to the new name.
     pub(crate) fn move_login(&mut self, from: &str, to: &str, name: &str) {
         let kind = ResourceKind::LoginProfile;
         let Some(login) = self.account.resource(kind, from) else { return };
         let moved = Resource { name: name.to_owned(), ..login.value.clone() };
-        self.changes.delete(Key::Resource(self.number, kind, from.to_owned()));
-        self.changes.put(Key::Resource(self.number, kind, to.to_owned()), &moved);
+        self.changes.delete(Key::Resource(self.account_id, kind, from.to_owned()));
+        self.changes.put(Key::Resource(self.account_id, kind, to.to_owned()), &moved);
     }
 }
 
-/// What is only ever said by its own commands is not there in a resource that was just made.
-fn fresh(body: &mut Body) {
+/// Clears the fields of a new resource that only dedicated commands may set.
+fn clear_managed_fields(body: &mut ResourceBody) {
     match body {
-        Body::LoginProfile(login) => login.previous.clear(),
-        Body::MfaDevice(device) => {
+        ResourceBody::LoginProfile(login) => login.previous.clear(),
+        ResourceBody::MfaDevice(device) => {
             let sealed_seed = core::mem::take(&mut device.sealed_seed);
             *device = MfaDevice { sealed_seed, ..MfaDevice::default() };
         }
@@ -388,17 +409,17 @@ fn fresh(body: &mut Body) {
     }
 }
 
-fn remove(body: &mut Body, what: &str, name: &str) -> Result<(), Rejection> {
+fn remove(body: &mut ResourceBody, item: &str, name: &str) -> Result<(), Rejection> {
     match body {
-        Body::InstanceProfile(profile) if profile.role.eq_ignore_ascii_case(what) => {
+        ResourceBody::InstanceProfile(profile) if profile.role.eq_ignore_ascii_case(item) => {
             profile.role.clear();
         }
-        Body::InstanceProfile(_) => {
-            let message = format!("Role {what} in Instance Profile {name} cannot be found.");
+        ResourceBody::InstanceProfile(_) => {
+            let message = format!("Role {item} in Instance Profile {name} cannot be found.");
             return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
         }
-        Body::OidcProvider(provider) => provider.client_ids.retain(|id| id != what),
-        _ => return Err(mismatch()),
+        ResourceBody::OidcProvider(provider) => provider.client_ids.retain(|id| id != item),
+        _ => return Err(kind_mismatch()),
     }
     Ok(())
 }

@@ -1,29 +1,29 @@
-//! What sessions, and whoever is not the root user, may not do whatever their policies say.
+//! Restrictions on sessions and non-root callers that apply regardless of policies.
 
 use tidegate_policy::PrincipalKind;
 
 use crate::{
-    Command, Resolved,
+    Command, ResolvedCaller,
     command::{CallerRef, caller_kind},
     rejection::{Rejection, RejectionKind},
-    sign_in::session_in,
+    sign_in::sign_in_session_name,
 };
 
-/// Refuses commands of IAM from sessions that may not call it: those of federated users, and those that act as a user who gave no code of an
-/// MFA device (AWS, "Comparing the AWS STS API operations").
+/// Rejects IAM commands from federated user sessions and from user sessions created without MFA
+/// (AWS, "Comparing the AWS STS API operations").
 pub(super) fn check_command(caller: &CallerRef, command: &Command) -> Result<(), Rejection> {
-    let of_iam = !matches!(
+    let is_iam_command = !matches!(
         command,
         Command::UseMfaCode(_) | Command::LiftQuarantine(_) | Command::SetQuota(_)
     );
-    let may = match caller.kind {
+    let can_call_iam = match caller.kind {
         caller_kind::FEDERATED_SESSION => false,
         caller_kind::USER_SESSION => {
-            caller.mfa_at.is_some() || session_in(&caller.lineage).is_some()
+            caller.mfa_at.is_some() || sign_in_session_name(&caller.lineage).is_some()
         }
         _ => true,
     };
-    if may || !of_iam {
+    if can_call_iam || !is_iam_command {
         return Ok(());
     }
     Err(Rejection::new(
@@ -32,8 +32,12 @@ pub(super) fn check_command(caller: &CallerRef, command: &Command) -> Result<(),
     ))
 }
 
-/// Refuses to let anybody but the root user itself change the root user's access keys and MFA devices: whoever could give it a key would be it.
-pub(super) fn check_root_alone(command: &Command, resolved: &Resolved) -> Result<(), Rejection> {
+/// Allows only the root user to change the root user's access keys and MFA devices. Otherwise a
+/// caller could become the root user by creating a key for it.
+pub(super) fn check_root_credentials_access(
+    command: &Command,
+    resolved: &ResolvedCaller,
+) -> Result<(), Rejection> {
     use crate::sign_in::{
         ChangeSignIn,
         SignInChange::{AddDevice, AddPasskey, RemovePasskey, SetRecoveryCodes, Unlock},
@@ -44,7 +48,7 @@ pub(super) fn check_root_alone(command: &Command, resolved: &Resolved) -> Result
         Command::EnableMfaDevice(c) => &c.user,
         Command::ResyncMfaDevice(c) => &c.user,
         Command::DeactivateMfaDevice(c) => &c.user,
-        // Whoever could unlock it could guess its password without end.
+        // A caller that could unlock the root user would have unlimited password guesses.
         Command::ChangeSignIn(ChangeSignIn {
             user,
             change:

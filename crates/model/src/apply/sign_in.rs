@@ -1,268 +1,429 @@
-//! Judges the steps of sign-in in the account's order. A secret that is good once is used up here.
+//! Applies sign-in changes made by authenticated callers, and ends the sign-in sessions that other
+//! commands invalidate.
 
-use super::{Answer, Step, resources::mismatch};
+use super::{
+    ApplyContext, ApplyResult,
+    resources::{already_exists, kind_mismatch},
+};
 use crate::{
-    Key, Rejection, RejectionKind, Reply, ResourceKind,
-    mfa::{ChangePassword, DeactivateMfaDevice},
-    region::ROOT_ENTITY,
-    resource::{Body, Resource, holder},
+    AccountState, CallerRef, Command, EntityKind, Rejection, RejectionKind, Reply, ResourceKind,
+    command::caller_kind,
+    mfa::{MFA_DEVICES_PER_USER_MAX, MfaDevice},
+    node_local::{Quarantine, QuarantineSubject, ROOT_ENTITY},
+    resource::{ChangeResource, Resource, ResourceBody, ResourceChange, split_owned_name},
     sign_in::{
-        Attempt, DAY_MILLIS, FRESH_MILLIS, Factor, Federated, Grant, Pending, Person, Recover,
-        Recovery, Session, SignIn, SignInStep, UsedAssertion,
+        ChangeSignIn, Lockout, NewDevice, NewProvider, Passkey, RevokeSignIns, SignInChange,
+        SignInRules, SignInSession, SignInState, sign_in_session_name,
     },
+    validate,
 };
 
-/// Sessions of one person. The same number bounds her unfinished sign-ins, known devices and recent assertions.
-const OF_PERSON_MAX: usize = 32;
-/// Expired records that one sign-in deletes.
-const SWEPT: usize = 64;
+/// Maximum number of creators that a password or MFA device inherits. The oldest are kept.
+const INHERITED_MAX: usize = 32;
 
-/// Every refusal reads the same.
-fn refused() -> Rejection {
-    Rejection::new(RejectionKind::AccessDenied, "The sign-in was refused.")
+/// Restricts root password and recovery changes to the root user's own keys and sign-in sessions.
+///
+/// This excludes `AssumeRoot` sessions, which count as the root user elsewhere.
+pub(super) fn check_caller_is_root(c: &ChangeSignIn, caller: &CallerRef) -> Result<(), Rejection> {
+    let is_root = caller.kind == caller_kind::ROOT
+        || caller.kind == caller_kind::USER_SESSION && caller.id.is_empty();
+    if !is_root
+        && matches!(
+            c.change,
+            Some(SignInChange::SetRootPassword(_) | SignInChange::CancelRecovery(_))
+        )
+    {
+        return Err(Rejection::new(
+            RejectionKind::AccessDenied,
+            "Only the root user itself may do this.",
+        ));
+    }
+    Ok(())
 }
 
-fn require(holds: bool) -> Result<(), Rejection> {
-    holds.then_some(()).ok_or_else(refused)
-}
-
-fn push_bounded<T>(list: &mut Vec<T>, item: T) {
-    list.push(item);
-    list.drain(..list.len().saturating_sub(OF_PERSON_MAX));
-}
-
-impl Step<'_> {
-    pub(super) fn put_body(&mut self, name: &str, body: Body) {
-        let kind = body.kind();
-        self.put_resource(
-            kind,
-            Resource { name: name.to_owned(), body: Some(body), ..Resource::default() },
-        );
-    }
-
-    pub(super) fn delete_named(&mut self, kind: ResourceKind, name: &str) {
-        self.changes.delete(Key::Resource(self.number, kind, name.to_ascii_lowercase()));
-    }
-
-    /// Ends the chosen sessions, and gives their number.
-    pub(super) fn end_sessions(&mut self, mut is_chosen: impl FnMut(&Session) -> bool) -> usize {
-        let names: Vec<_> =
-            self.account.sign_in_sessions().filter(|s| is_chosen(s)).map(Session::name).collect();
-        for name in &names {
-            self.delete_named(ResourceKind::SignInSession, name);
-        }
-        names.len()
-    }
-
-    /// Stores a session. It replaces all of its owner if `is_alone`, else the oldest where there are too many.
-    fn begin(&mut self, new: &Session, is_alone: bool) {
-        let (account, now) = (self.account, self.time);
-        let all = || account.sign_in_sessions().filter(|s| s.lasts(now));
-        let own = || all().filter(|s| s.has_owner_of(new));
-        let displaced = if own().count() >= OF_PERSON_MAX {
-            own().min_by_key(|s| s.authenticated)
-        } else if all().count() >= ResourceKind::SignInSession.quota().1 {
-            all().min_by_key(|s| s.authenticated)
-        } else {
-            None
-        };
-        let mut sweeps = 0..SWEPT;
-        self.end_sessions(|s| {
-            Some(s) == displaced
-                || is_alone && s.has_owner_of(new)
-                || !s.lasts(now) && sweeps.next().is_some()
-        });
-        self.put_body(&new.name(), Body::SignInSession(Box::new(new.clone())));
-    }
-
-    /// Replies `Done(false)` to a wrong try that was counted.
-    pub(super) fn sign_in(&mut self, c: &SignIn) -> Answer {
-        match c.step.as_ref().ok_or_else(mismatch)? {
-            SignInStep::Attempt(c) => return self.attempt(c),
-            SignInStep::Federated(c) => self.federated(c)?,
-            SignInStep::Authorize(c) => {
-                require(self.account.sign_in_session(&c.browser, self.time).is_some())?;
-                self.begin(&c.session, false);
+/// Requires a recent sign-in to change an authentication factor (PCI DSS 8.3.3). Applies to every
+/// API.
+pub(super) fn check_recent_sign_in(
+    account: &AccountState,
+    caller: &CallerRef,
+    command: &Command,
+    now: u64,
+) -> Result<(), Rejection> {
+    use SignInChange::{AddDevice, AddPasskey, RemovePasskey, SetRecoveryCodes, SetRootPassword};
+    let Some(session) =
+        sign_in_session_name(&caller.lineage).and_then(|name| account.sign_in_session(&name, now))
+    else {
+        return Ok(());
+    };
+    let is_own = |user| account.user_id(user) == Some(&session.entity);
+    let changes_factor = match command {
+        // Otherwise a stolen session could bypass the check by creating its own key or password.
+        Command::CreateAccessKey(c) => is_own(&c.user),
+        Command::UpdateAccessKey(c) => c.active && !c.delete && is_own(&c.user),
+        Command::ChangeResource(c) => match c.kind() {
+            Some(ResourceKind::LoginProfile) => is_own(&c.name),
+            Some(kind) if kind.is_user_owned() => {
+                !matches!(c.change, Some(ResourceChange::Delete(_)))
+                    && is_own(split_owned_name(&c.name).0)
             }
-            SignInStep::Rotate(c) => {
-                let old =
-                    self.account.sign_in_session(&c.session, self.time).ok_or_else(refused)?;
-                require(old.grant.as_ref().is_some_and(|grant| grant.current == c.from))?;
-                let grant = Some(Grant { rotated: self.time, ..c.grant.clone() });
+            _ => false,
+        },
+        Command::EnableMfaDevice(_) | Command::DeactivateMfaDevice(_) => true,
+        Command::ChangeSignIn(c) => matches!(
+            c.change,
+            Some(
+                AddDevice(_)
+                    | AddPasskey(_)
+                    | RemovePasskey(_)
+                    | SetRecoveryCodes(_)
+                    | SetRootPassword(_)
+            )
+        ),
+        _ => false,
+    };
+    if changes_factor && !session.is_fresh(now) {
+        let message = "This change needs a sign-in of the last five minutes. Sign in again.";
+        return Err(Rejection::new(RejectionKind::AccessDenied, message));
+    }
+    Ok(())
+}
+
+pub(super) fn ends_own_sessions(command: &Command) -> bool {
+    matches!(command, Command::ChangeSignIn(ChangeSignIn { change: Some(SignInChange::Revoke(request)), .. }) if request.is_own)
+}
+
+pub(super) fn clear_generated(c: &mut ChangeSignIn) {
+    match &mut c.change {
+        Some(SignInChange::SetRootPassword(hash)) => hash.clear(),
+        Some(SignInChange::PutProvider(new)) => {
+            new.id.clear();
+            new.provider.sealed_secret.clear();
+        }
+        _ => {}
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Adds the creators of the user's password and MFA devices to this step's creators, because
+    /// any of them could have signed in as the user.
+    pub(super) fn inherit_creators(&mut self, user: &str) {
+        let account = self.account;
+        let login = account.resource(ResourceKind::LoginProfile, user).map(|r| &r.value.creators);
+        let inherited = login
+            .into_iter()
+            .chain(account.sign_in_state(user).map(|person| &person.password_creators))
+            .chain(account.passkeys(user).iter().map(|passkey| &passkey.creators))
+            .chain(account.mfa_devices_of(user).map(|(device, _)| &device.creators));
+        let mut all = Vec::new();
+        for creator in inherited.flatten() {
+            if all.len() < INHERITED_MAX && !all.contains(creator) {
+                all.push(creator.clone());
+            }
+        }
+        self.creators.retain(|creator| !all.contains(creator));
+        self.creators.splice(..0, all);
+    }
+
+    /// Inherits creators if a signed-in user is changing their own sign-in credentials.
+    pub(super) fn prepare_sign_in(&mut self, command: &Command) {
+        let user = match command {
+            Command::ChangePassword(c) => &c.user,
+            Command::ChangeSignIn(c) => &c.user,
+            Command::EnableMfaDevice(c) => &c.user,
+            Command::ChangeResource(c) if c.kind() == Some(ResourceKind::LoginProfile) => &c.name,
+            _ => return,
+        };
+        let session = sign_in_session_name(&self.creators)
+            .and_then(|name| self.account.sign_in_session(&name, self.time));
+        if session.is_some_and(|session| self.account.user_id(user) == Some(&session.entity)) {
+            self.inherit_creators(user);
+        }
+    }
+
+    pub(super) fn change_sign_in(&mut self, c: &ChangeSignIn, access_key: &str) -> ApplyResult {
+        let account = self.account;
+        let entity = account.user_id(&c.user).ok_or_else(|| Rejection::no_such("user", &c.user))?;
+        let before = account.sign_in_state(&c.user).cloned().unwrap_or_default();
+        let mut person = before.clone();
+        match c.change.as_ref().ok_or_else(kind_mismatch)? {
+            SignInChange::AddPasskey(_) | SignInChange::AddDevice(_)
+                if account.factor_count(&c.user) >= MFA_DEVICES_PER_USER_MAX =>
+            {
+                return Err(Rejection::limit("MFADevicesPerUser", MFA_DEVICES_PER_USER_MAX));
+            }
+            SignInChange::AddPasskey(new) if person.passkeys.iter().any(|old| old.id == new.id) => {
+                return Err(Rejection::exists("Passkey", &new.label));
+            }
+            SignInChange::AddPasskey(new) => {
+                person.passkeys.push(Passkey {
+                    created: self.time,
+                    creators: self.creators.clone(),
+                    ..new.clone()
+                });
+            }
+            SignInChange::RemovePasskey(id) => {
+                let removed = person.passkeys.extract_if(.., |key| key.id == *id).next();
+                removed.ok_or_else(|| Rejection::no_such("passkey", id))?;
+                self.on_factor_removed(&c.user, &mut person, access_key);
+            }
+            SignInChange::AddDevice(new) => self.add_device(&c.user, new)?,
+            SignInChange::SetRecoveryCodes(_) if account.factor_count(&c.user) == 0 => {
+                return Err(Rejection::invalid(
+                    "Recovery codes stand in for a second factor. Add one first.",
+                ));
+            }
+            SignInChange::SetRecoveryCodes(codes) => {
+                person.recovery_codes.clone_from(&codes.hashes);
+            }
+            SignInChange::SetRootPassword(_) if entity != ROOT_ENTITY => {
+                return Err(kind_mismatch());
+            }
+            SignInChange::SetRootPassword(hash) => {
+                self.set_root_password(&mut person, hash);
+                self.untrust_other_devices(&mut person, access_key);
+                person.lockout = Lockout::default();
+                self.end_sessions(|session| session.entity == entity);
+            }
+            SignInChange::Unlock(_) => person.lockout = Lockout::default(),
+            SignInChange::Revoke(request) => {
+                self.revoke(entity, request, access_key)?;
+                // A pending sign-in could otherwise still complete and create a session.
+                if !request.is_own && request.id.is_empty() && request.role.is_empty() {
+                    person.pending.clear();
+                }
+            }
+            SignInChange::SetPci(is_pci) => {
                 self.put_body(
-                    &c.session,
-                    Body::SignInSession(Box::new(Session { grant, ..old.clone() })),
+                    account.id().as_str(),
+                    ResourceBody::SignInRules(SignInRules { is_pci: *is_pci }),
                 );
             }
-            SignInStep::End(name) => require(self.end_sessions(|s| s.name() == *name) > 0)?,
-            SignInStep::OrderRecovery(order) => {
-                let mut root = self.account.person("").cloned().unwrap_or_default();
-                require(order.ordered > root.recovery.ordered)?;
-                root.recovery = Recovery { due: self.time + DAY_MILLIS, ..order.clone() };
-                self.put_body(ROOT_ENTITY, Body::Person(Box::new(root)));
+            SignInChange::PutProvider(new) => self.put_provider(new)?,
+            SignInChange::DeleteProvider(name) => self.delete_provider(name)?,
+            SignInChange::CancelRecovery(_) if !person.recovery.is_open(self.time) => {
+                return Err(Rejection::invalid(
+                    "No order to recover this account's root user is open.",
+                ));
             }
-            SignInStep::Recover(c) => self.recover(c)?,
+            SignInChange::CancelRecovery(_) => person.recovery.code.clear(),
+        }
+        if person != before {
+            self.put_body(entity, ResourceBody::Person(Box::new(person)));
         }
         Ok(Reply::Done(true))
     }
 
-    fn attempt(&mut self, c: &Attempt) -> Answer {
-        let (account, now) = (self.account, self.time);
-        let user = account.name_of(&c.entity).ok_or_else(refused)?;
-        let password = &account.password(user).ok_or_else(refused)?.hash;
-        let mut person = account.person(user).cloned().unwrap_or_default();
-        let is_known = person.knows(&c.device);
-        let before = person.waiting(&c.ticket, now).map(|pending| pending.is_proven);
-        let by_passkey = matches!(&c.factor, Some(Factor::Passkey(used)) if used.is_user_verified);
-        let is_proven = by_passkey || before == Some(true);
-        // The lock hides the verdict, so tries that run side by side learn nothing more.
-        require(is_proven || !person.lockout.is_locked(is_known, now))?;
-        person.pending.retain(|p| p.ticket != c.ticket && now < p.time + FRESH_MILLIS);
-        require(c.is_wrong || is_proven || before.is_some() || c.password == *password)?;
-        if c.is_wrong || !self.use_factor(user, &mut person, c.factor.as_ref())? {
-            person.lockout.count(is_known, now);
-            self.put_body(&c.entity, Body::Person(Box::new(person)));
-            return Ok(Reply::Done(false));
+    fn add_device(&mut self, user: &str, new: &NewDevice) -> Result<(), Rejection> {
+        let kind = ResourceKind::MfaDevice;
+        super::resources::check_device_name(&new.name)?;
+        if self.account.resource(kind, &new.name).is_some() {
+            return Err(already_exists(kind, &new.name));
         }
-        if c.factor.is_some() {
-            person.lockout.forgive(by_passkey || !account.is_pci(), now);
-        }
-        let is_whole = is_proven || c.factor.is_some() || account.factors(user) == 0;
-        if let Some(pending) = &c.pending {
-            require(is_whole || !pending.is_proven)?;
-            // Somebody who has only the password must not push out the tickets of known devices.
-            let mut alike = person.pending.extract_if(.., |p| p.is_known == is_known).collect();
-            push_bounded(&mut alike, Pending { time: now, is_known, ..pending.clone() });
-            person.pending.extend(alike);
-        }
-        if let Some(session) = &c.session {
-            require(is_whole)?;
-            if !c.new_password.is_empty() {
-                self.choose_password(user, &mut person, c)?;
-            }
-            person.devices.retain(|known| *known != c.device);
-            push_bounded(&mut person.devices, c.device.clone());
-            person.signed_in = now;
-            self.begin(
-                &Session { device: c.device.clone(), ..session.clone() },
-                !c.new_password.is_empty(),
-            );
-        }
-        self.put_body(&c.entity, Body::Person(Box::new(person)));
-        Ok(Reply::Done(true))
-    }
-
-    /// Uses up a second factor. Gives false for a code that is not good any more.
-    fn use_factor(
-        &mut self,
-        user: &str,
-        person: &mut Person,
-        factor: Option<&Factor>,
-    ) -> Result<bool, Rejection> {
-        Ok(match factor {
-            None => true,
-            Some(Factor::Code(code)) => {
-                self.account.mfa_devices_of(user).any(|(device, _)| device.name == code.name)
-                    && self.use_mfa_code(code).is_ok()
-            }
-            Some(Factor::RecoveryCode(hash)) => {
-                person.recovery_codes.extract_if(.., |code| code == hash).count() > 0
-            }
-            Some(Factor::Passkey(used)) => {
-                let passkey =
-                    person.passkeys.iter_mut().find(|p| p.id == used.id).ok_or_else(refused)?;
-                require(used.challenged > passkey.challenged)?;
-                // A counter that goes back shows a copied key. Synced passkeys always say 0.
-                require(used.counter > passkey.counter || passkey.counter == 0)?;
-                (passkey.challenged, passkey.counter) = (used.challenged, used.counter);
-                true
-            }
-        })
-    }
-
-    fn choose_password(
-        &mut self,
-        user: &str,
-        person: &mut Person,
-        c: &Attempt,
-    ) -> Result<(), Rejection> {
-        person.pending.clear();
-        person.devices.clear();
-        self.makers = vec![c.entity.clone()];
-        self.inherit_makers(user);
-        if user.is_empty() {
-            self.set_root_password(person, &c.new_password);
-            return Ok(());
-        }
-        let old_hash =
-            self.account.password(user).map(|login| login.hash.clone()).unwrap_or_default();
-        self.change_password(&ChangePassword {
-            user: user.to_owned(),
-            old_hash,
-            hash: c.new_password.clone(),
-        })
-        .map(drop)
-    }
-
-    pub(super) fn set_root_password(&self, root: &mut Person, hash: &str) {
-        let login = root.root_password.get_or_insert_default();
-        login.remember();
-        (login.hash, login.changed) = (hash.to_owned(), self.time);
-        root.pending.clear();
-        root.password_makers.clone_from(&self.makers);
-    }
-
-    fn federated(&mut self, c: &Federated) -> Result<(), Rejection> {
-        let (account, now, kind) = (self.account, self.time, ResourceKind::UsedAssertion);
-        require(account.resource(ResourceKind::SignInProvider, &c.session.provider).is_some())?;
-        require(account.resource(kind, &c.assertion).is_none())?;
-        let lasts =
-            |r: &Resource| matches!(&r.body, Some(Body::UsedAssertion(used)) if now < used.expires);
-        let (quota, max) = kind.quota();
-        if account.held(kind, holder(&c.assertion).0).filter(|r| lasts(&r.value)).count()
-            >= OF_PERSON_MAX
-        {
-            return Err(Rejection::limit("AssertionsPerPerson", OF_PERSON_MAX));
-        }
-        if account.resources(kind).filter(|r| lasts(&r.value)).count() >= max {
-            return Err(Rejection::limit(quota, max));
-        }
-        for old in account.resources(kind).filter(|r| !lasts(&r.value)).take(SWEPT) {
-            self.delete_named(kind, &old.value.name);
-        }
-        // An answer is good for ten minutes at most; the rest is for clocks that differ.
-        self.put_body(
-            &c.assertion,
-            Body::UsedAssertion(UsedAssertion { expires: now + 4 * FRESH_MILLIS }),
+        self.check_resource_quota(kind)?;
+        let device = MfaDevice {
+            sealed_seed: new.sealed_seed.clone(),
+            user: Some(user.to_ascii_lowercase()),
+            enabled: self.time,
+            last_step: new.step,
+            drift: 0,
+        };
+        let (name, body) = (new.name.clone(), Some(ResourceBody::MfaDevice(device)));
+        self.put_resource(
+            kind,
+            Resource {
+                id: name.clone(),
+                name,
+                path: "/".to_owned(),
+                created: self.time,
+                creators: self.creators.clone(),
+                body,
+                ..Resource::default()
+            },
         );
-        self.begin(&c.session, false);
         Ok(())
     }
 
-    /// Leaves the root user with a new password and nothing else.
-    fn recover(&mut self, c: &Recover) -> Result<(), Rejection> {
+    fn check_resource_quota(&self, kind: ResourceKind) -> Result<(), Rejection> {
+        let (quota, max) = kind.quota();
+        if self.account.resources(kind).count() < max {
+            Ok(())
+        } else {
+            Err(Rejection::limit(quota, max))
+        }
+    }
+
+    fn put_provider(&mut self, new: &NewProvider) -> Result<(), Rejection> {
+        let kind = ResourceKind::SignInProvider;
+        let is_valid_char = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+        if !new.name.chars().all(is_valid_char) {
+            return Err(Rejection::invalid(
+                "A provider's name has small letters, digits and hyphens.",
+            ));
+        }
+        let name = validate::name("name", &new.name, 32)?;
+        if self.account.resource(kind, &name).is_none() {
+            self.check_resource_quota(kind)?;
+        }
+        let (arn, client) = (&new.provider.arn, &new.provider.client_id);
+        if self
+            .account
+            .sign_in_providers()
+            .any(|(r, old)| r.name == name && (&old.arn, &old.client_id) != (arn, client))
+        {
+            self.end_sessions(|session| session.provider == name);
+        }
+        let body = Some(ResourceBody::SignInProvider(Box::new(new.provider.clone())));
+        self.put_resource(
+            kind,
+            Resource { name, id: new.id.clone(), created: self.time, body, ..Resource::default() },
+        );
+        Ok(())
+    }
+
+    fn delete_provider(&mut self, name: &str) -> Result<(), Rejection> {
+        self.account
+            .resource(ResourceKind::SignInProvider, name)
+            .ok_or_else(|| Rejection::no_such("provider", name))?;
+        self.delete_named(ResourceKind::SignInProvider, name);
+        self.end_sessions(|session| session.provider.eq_ignore_ascii_case(name));
+        Ok(())
+    }
+
+    fn revoke(
+        &mut self,
+        user: &str,
+        request: &RevokeSignIns,
+        access_key: &str,
+    ) -> Result<(), Rejection> {
         let account = self.account;
-        let order = &account.person("").ok_or_else(refused)?.recovery;
-        require(order.is_open(self.time) && order.code == c.code && self.time >= order.due)?;
-        let recovery = Recovery { code: Vec::new(), ..order.clone() };
-        let recovered_keys = account.access_keys("").map(|key| key.id.clone()).collect();
-        let mut root =
-            Person { recovery, recovered_keys, recovered: self.time, ..Person::default() };
-        self.set_root_password(&mut root, &c.password);
-        self.put_body(ROOT_ENTITY, Body::Person(Box::new(root)));
-        self.end_sessions(|session| session.entity == ROOT_ENTITY);
-        for key in account.access_keys("") {
-            self.changes.delete(Key::AccessKey(self.number, key.id.clone()));
-        }
-        for certificate in account.held(ResourceKind::SigningCertificate, "") {
-            self.delete_named(ResourceKind::SigningCertificate, &certificate.value.name);
-        }
-        for (device, _) in account.mfa_devices_of("") {
-            self.deactivate_mfa_device(&DeactivateMfaDevice {
-                name: device.name.clone(),
-                user: String::new(),
-            })?;
+        let own = account.sign_in_sessions().find(|session| session.id == access_key);
+        let entity = match &*request.role {
+            "" => user,
+            name => &account.role(name).ok_or_else(|| Rejection::no_such("role", name))?.value.id,
+        };
+        let is_owned = |s: &SignInSession| {
+            if request.is_own {
+                own.is_some_and(|own| own.has_same_owner(s))
+            } else {
+                s.entity == entity
+            }
+        };
+        let ended = self.end_sessions(|s| {
+            is_owned(s) && (request.id.is_empty() || s.id == request.id || s.parent == request.id)
+        });
+        if ended == 0 && !request.id.is_empty() {
+            return Err(Rejection::no_such("session", &request.id));
         }
         Ok(())
+    }
+
+    /// Updates sign-in state and ends affected sessions after `command` has succeeded.
+    pub(super) fn apply_sign_in_effects(&mut self, command: &Command, access_key: &str) {
+        let account = self.account;
+        match command {
+            Command::ChangePassword(c) => self.on_password_changed(&c.user, |step, person| {
+                step.untrust_other_devices(person, access_key);
+            }),
+            Command::ChangeResource(c) if c.kind() == Some(ResourceKind::LoginProfile) => {
+                match &c.change {
+                    Some(ResourceChange::Update(Resource { body: Some(body), .. }))
+                        if !body.has_new_secret() => {}
+                    Some(ResourceChange::Delete(_)) => {
+                        self.on_password_changed(&c.name, |_, person| {
+                            person.devices.clear();
+                            person.recovery_codes.clear();
+                            (person.root_password, person.password_creators) = (None, Vec::new());
+                        });
+                    }
+                    // A password reset by an administrator unlocks the user.
+                    _ => self.on_password_changed(&c.name, |_, person| {
+                        person.lockout = Lockout::default();
+                    }),
+                }
+            }
+            Command::Delete(c) if c.kind() == Some(EntityKind::User.into()) => {
+                if let Some(entity) = account.sign_in_state(&c.name).and(account.user_id(&c.name)) {
+                    self.delete_named(ResourceKind::Person, entity);
+                }
+            }
+            Command::DeactivateMfaDevice(c) => {
+                if let Some((mut person, entity)) =
+                    account.sign_in_state(&c.user).cloned().zip(account.user_id(&c.user))
+                {
+                    self.on_factor_removed(&c.user, &mut person, access_key);
+                    self.put_body(entity, ResourceBody::Person(Box::new(person)));
+                }
+            }
+            Command::ChangeResource(c) if matches!(c.change, Some(ResourceChange::Delete(_))) => {
+                self.on_provider_deleted(c);
+            }
+            Command::ImportRegion(c) => self.end_quarantined_sessions(&c.quarantines),
+            // A lift can be committed before the quarantine is imported.
+            Command::LiftQuarantine(c) => self.end_quarantined_sessions(&c.quarantines),
+            _ => {}
+        }
+    }
+
+    /// Forgets all remembered devices except the calling session's. The others may belong to an
+    /// attacker who knew the old password.
+    fn untrust_other_devices(&self, person: &mut SignInState, access_key: &str) {
+        let current_session =
+            self.account.sign_in_sessions().find(|session| session.id == access_key);
+        person
+            .devices
+            .retain(|device| current_session.is_some_and(|session| session.device == *device));
+    }
+
+    /// Deletes the user's recovery codes and ends all sign-ins except the calling one. If an
+    /// attacker added the removed MFA device, they may also have those.
+    fn on_factor_removed(&mut self, user: &str, person: &mut SignInState, access_key: &str) {
+        let account = self.account;
+        person.recovery_codes.clear();
+        person.pending.clear();
+        self.end_sessions(|s| account.user_id(user) == Some(&s.entity) && s.id != access_key);
+    }
+
+    /// Ends the user's sign-ins and applies `change` to their sign-in state.
+    fn on_password_changed(&mut self, user: &str, change: impl FnOnce(&Self, &mut SignInState)) {
+        let account = self.account;
+        let Some((mut person, entity)) =
+            account.sign_in_state(user).cloned().zip(account.user_id(user))
+        else {
+            return;
+        };
+        person.pending.clear();
+        change(self, &mut person);
+        self.put_body(entity, ResourceBody::Person(Box::new(person)));
+        self.end_sessions(|session| session.entity == entity);
+    }
+
+    /// Removes sign-in through a deleted identity provider, so that a new provider with the same
+    /// name inherits nothing.
+    fn on_provider_deleted(&mut self, c: &ChangeResource) {
+        let account = self.account;
+        let Some(kind) = c.kind() else { return };
+        let arn = kind.arn(account, "", &c.name);
+        for (resource, _) in
+            account.sign_in_providers().filter(|(_, p)| p.arn.eq_ignore_ascii_case(&arn))
+        {
+            self.delete_named(ResourceKind::SignInProvider, &resource.name);
+            self.end_sessions(|session| session.provider == resource.name);
+        }
+    }
+
+    fn end_quarantined_sessions(&mut self, quarantines: &[Quarantine]) {
+        let (state, account) = (self.account, self.account_id);
+        self.end_sessions(|s| {
+            let subject = QuarantineSubject {
+                account,
+                is_root: s.entity == ROOT_ENTITY,
+                entity: &s.entity,
+                access_key: &s.id,
+                lineage: core::slice::from_ref(&s.parent),
+            };
+            quarantines.iter().any(|q| {
+                s.authenticated <= q.until && !state.has_lifted(&q.id) && q.covers(&subject)
+            })
+        });
     }
 }

@@ -1,16 +1,17 @@
-//! Tags on what is there already, and the renaming of groups.
+//! Commands that tag existing resources and rename groups.
 
 use crate::{
     EntityKind, Key, ObjectKind, Reply,
-    apply::{Answer, Step},
+    apply::{ApplyContext, ApplyResult},
     record::{Edge, Group, Role, Tag, User},
     rejection::{Rejection, RejectionKind},
     resource::{ChangeTags, Resource, UpdateGroup},
     validate,
 };
 
-/// The tags after a change: those of the same key, without regard to case, are replaced where they stand.
-fn changed(old: &[Tag], c: &ChangeTags) -> Result<Vec<Tag>, Rejection> {
+/// Returns the tags after applying `c`. Keys match case-insensitively, and existing tags keep their
+/// position.
+fn updated_tags(old: &[Tag], c: &ChangeTags) -> Result<Vec<Tag>, Rejection> {
     validate::tags(&c.put)?;
     let mut tags = old.to_vec();
     tags.retain(|t| !c.remove.iter().any(|key| key.eq_ignore_ascii_case(&t.key)));
@@ -24,8 +25,8 @@ fn changed(old: &[Tag], c: &ChangeTags) -> Result<Vec<Tag>, Rejection> {
     Ok(tags)
 }
 
-impl Step<'_> {
-    pub(crate) fn change_tags(&mut self, c: &ChangeTags) -> Answer {
+impl ApplyContext<'_> {
+    pub(crate) fn change_tags(&mut self, c: &ChangeTags) -> ApplyResult {
         let lower = c.name.to_ascii_lowercase();
         let not_found = || {
             let message = format!("The resource {} cannot be found.", c.name);
@@ -36,27 +37,28 @@ impl Step<'_> {
             ObjectKind::Entity(EntityKind::User) => {
                 let user =
                     self.account.user(&lower).ok_or_else(|| Rejection::no_such("user", &c.name))?;
-                let tags = changed(&user.value.tags, c)?;
+                let tags = updated_tags(&user.value.tags, c)?;
                 self.changes
-                    .put(Key::User(self.number, lower), &User { tags, ..user.value.clone() });
+                    .put(Key::User(self.account_id, lower), &User { tags, ..user.value.clone() });
             }
             ObjectKind::Entity(EntityKind::Role) => {
                 let role =
                     self.account.role(&lower).ok_or_else(|| Rejection::no_such("role", &c.name))?;
-                let tags = changed(&role.value.tags, c)?;
+                let tags = updated_tags(&role.value.tags, c)?;
                 self.changes
-                    .put(Key::Role(self.number, lower), &Role { tags, ..role.value.clone() });
+                    .put(Key::Role(self.account_id, lower), &Role { tags, ..role.value.clone() });
             }
             ObjectKind::Policy => {
                 let mut meta = self.policy(&c.name)?.meta.clone();
-                meta.tags = changed(&meta.tags, c)?;
-                self.changes.put(Key::Policy(self.number, meta.name.to_ascii_lowercase()), &meta);
+                meta.tags = updated_tags(&meta.tags, c)?;
+                self.changes
+                    .put(Key::Policy(self.account_id, meta.name.to_ascii_lowercase()), &meta);
             }
             ObjectKind::Resource(kind) => {
                 let old = self.account.resource(kind, &lower).ok_or_else(not_found)?;
-                let tags = changed(&old.value.tags, c)?;
+                let tags = updated_tags(&old.value.tags, c)?;
                 self.changes.put(
-                    Key::Resource(self.number, kind, lower),
+                    Key::Resource(self.account_id, kind, lower),
                     &Resource { tags, ..old.value.clone() },
                 );
             }
@@ -64,7 +66,7 @@ impl Step<'_> {
         Ok(Reply::Done(true))
     }
 
-    pub(crate) fn update_group(&mut self, c: &UpdateGroup) -> Answer {
+    pub(crate) fn update_group(&mut self, c: &UpdateGroup) -> ApplyResult {
         let old =
             self.account.group(&c.name).ok_or_else(|| Rejection::no_such("group", &c.name))?;
         let mut group: Group = old.value.clone();
@@ -73,7 +75,7 @@ impl Step<'_> {
             group.path = validate::path(&c.new_path)?;
         }
         if c.new_name.is_empty() {
-            self.changes.put(Key::Group(self.number, lower), &group);
+            self.changes.put(Key::Group(self.account_id, lower), &group);
             return Ok(Reply::Group(group));
         }
         let renamed = validate::name("newGroupName", &c.new_name, 128)?;
@@ -84,13 +86,13 @@ impl Step<'_> {
         if renamed != lower {
             self.move_group(&lower, &renamed);
         }
-        self.changes.put(Key::Group(self.number, renamed), &group);
+        self.changes.put(Key::Group(self.account_id, renamed), &group);
         Ok(Reply::Group(group))
     }
 
-    /// What hangs on a group hangs on its name: renaming moves it along.
+    /// Re-keys the group's memberships and policies, which are stored under the group name.
     fn move_group(&mut self, from: &str, to: &str) {
-        let (n, account, kind) = (self.number, self.account, EntityKind::Group);
+        let (n, account, kind) = (self.account_id, self.account, EntityKind::Group);
         let edge = Edge { created: self.time };
         self.changes.delete(Key::Group(n, from.to_owned()));
         for user in account.members_of(from) {

@@ -1,11 +1,12 @@
-//! Commands as data; and the invariant: the state after applying is the fold of its records.
+//! Test harness and basic tests for `apply`. The main invariant is that replaying the written
+//! records reproduces the state.
 
 mod administrator;
 mod lifecycle;
-mod needs;
+mod node_local;
+mod permissions;
 mod policies;
 mod quotas;
-mod region;
 mod secrets;
 mod trusted;
 mod version;
@@ -30,8 +31,8 @@ pub(super) const TRUST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":
 pub(super) struct World {
     pub(super) state: GroupState,
     index: u64,
-    /// What is added to the time of entries.
-    pub(super) later: u64,
+    /// Milliseconds added to the timestamp of each entry.
+    pub(super) time_offset: u64,
     records: Vec<Record>,
 }
 
@@ -44,14 +45,18 @@ pub(super) fn root() -> CallerRef {
     }
 }
 
-fn named(name: &str) -> String {
+fn owned(name: &str) -> String {
     name.to_owned()
 }
 
 impl World {
     pub(super) fn new() -> Self {
-        let mut world =
-            Self { state: GroupState::new(GroupId(1)), index: 0, later: 0, records: Vec::new() };
+        let mut world = Self {
+            state: GroupState::new(GroupId(1)),
+            index: 0,
+            time_offset: 0,
+            records: Vec::new(),
+        };
         let key = record::AccessKey { id: "ROOTKEY".into(), ..record::AccessKey::default() };
         let init = InitAccount {
             name: "test".into(),
@@ -69,7 +74,7 @@ impl World {
         caller: CallerRef,
         request_id: &str,
         command: Command,
-    ) -> Result<ReplyBox, Rejection> {
+    ) -> Result<VersionedReply, Rejection> {
         self.index += 1;
         let envelope = Envelope {
             request_id: request_id.into(),
@@ -80,7 +85,8 @@ impl World {
         };
         let envelope = Envelope::from_bytes(&envelope.to_bytes()).unwrap();
         let before = self.state.clone();
-        let applied = self.state.apply(self.index, self.later + 1_000 + self.index, &envelope);
+        let applied =
+            self.state.apply(self.index, self.time_offset + 1_000 + self.index, &envelope);
         if matches!(applied.outcome.result, Some(OutcomeResult::Rejection(_))) {
             assert!(applied.records.is_empty());
             assert_eq!(self.state, before, "a refusal changes nothing");
@@ -89,21 +95,21 @@ impl World {
         applied.outcome.into_result()
     }
 
-    pub(super) fn root(&mut self, command: Command) -> Result<ReplyBox, Rejection> {
+    pub(super) fn root(&mut self, command: Command) -> Result<VersionedReply, Rejection> {
         self.apply_as(root(), "", command)
     }
 
-    pub(super) fn check_fold(&self) {
-        // Voters absorb the records of an entry as they were made, read replicas by their keys.
+    pub(super) fn assert_replay_matches(&self) {
+        // Voters apply an entry's records in write order, and read replicas in key order.
         let mut by_key = self.records.clone();
         by_key.sort_by_key(|record| (record.dot.sequence, record.key.clone()));
         for records in [&self.records, &by_key] {
-            let mut folded = GroupState::new(GroupId(1));
+            let mut replayed = GroupState::new(GroupId(1));
             for record in records {
-                folded.absorb(record).unwrap();
+                replayed.apply_record(record).unwrap();
             }
-            folded.requests = self.state.requests.clone();
-            assert_eq!(folded, self.state);
+            replayed.requests = self.state.requests.clone();
+            assert_eq!(replayed, self.state);
         }
     }
 }
@@ -126,16 +132,16 @@ fn attach(name: &str, arn: &str, attached: bool) -> Command {
 
 const READ_ONLY: &str = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess";
 
-fn kind(result: Result<ReplyBox, Rejection>) -> RejectionKind {
+fn kind(result: Result<VersionedReply, Rejection>) -> RejectionKind {
     result.unwrap_err().kind()
 }
 
 #[test]
-fn names_are_unique_without_regard_to_case_and_kept_as_typed() {
+fn names_are_case_insensitive_and_case_preserving() {
     let mut world = World::new();
     world.root(create_user("Ada")).unwrap();
-    let refused = world.root(create_user("ADA")).unwrap_err();
-    assert_eq!(refused.message, "User with name Ada already exists.");
+    let rejection = world.root(create_user("ADA")).unwrap_err();
+    assert_eq!(rejection.message, "User with name Ada already exists.");
     assert_eq!(kind(world.root(create_user("a b"))), RejectionKind::ValidationError);
     assert_eq!(
         world
@@ -151,13 +157,13 @@ fn names_are_unique_without_regard_to_case_and_kept_as_typed() {
 }
 
 #[test]
-fn what_something_hangs_on_is_not_deleted() {
+fn rejects_deleting_user_with_dependents() {
     let mut world = World::new();
     world.root(create_user("ada")).unwrap();
     world.root(attach("ada", READ_ONLY, true)).unwrap();
     assert_eq!(kind(world.root(delete(EntityKind::User, "ada"))), RejectionKind::DeleteConflict);
     world.root(attach("ada", READ_ONLY, false)).unwrap();
-    let key = CreateAccessKey { user: named("ada"), id: named("AKIA1"), sealed_secret: vec![1] };
+    let key = CreateAccessKey { user: owned("ada"), id: owned("AKIA1"), sealed_secret: vec![1] };
     world.root(Command::CreateAccessKey(key)).unwrap();
     assert_eq!(kind(world.root(delete(EntityKind::User, "ada"))), RejectionKind::DeleteConflict);
     assert_eq!(
@@ -165,20 +171,20 @@ fn what_something_hangs_on_is_not_deleted() {
         RejectionKind::NoSuchEntity
     );
     assert_eq!(kind(world.root(delete(EntityKind::User, "bob"))), RejectionKind::NoSuchEntity);
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn five_versions_and_the_default_stays() {
+fn limits_policy_versions_and_protects_default() {
     let mut world = World::new();
     let policy =
-        CreatePolicy { name: named("p"), document: named(POLICY), ..CreatePolicy::default() };
+        CreatePolicy { name: owned("p"), document: owned(POLICY), ..CreatePolicy::default() };
     world.root(Command::CreatePolicy(policy)).unwrap();
     let arn = format!("arn:aws:iam::{ACCOUNT}:policy/p");
     let version = |d: &str| {
         Command::CreatePolicyVersion(CreatePolicyVersion {
             arn: arn.clone(),
-            document: named(d),
+            document: owned(d),
             set_default: true,
         })
     };
@@ -199,72 +205,72 @@ fn five_versions_and_the_default_stays() {
     let bad = world.root(version("{\"Statement\":[}")).unwrap_err();
     assert_eq!(bad.kind(), RejectionKind::MalformedPolicyDocument);
     assert!(bad.message.contains("Line 1, column 15"), "{}", bad.message);
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn a_user_may_what_its_policies_say_and_a_deleted_key_nothing() {
+fn enforces_user_policies_and_rejects_deleted_key() {
     let mut world = World::new();
     world.root(create_user("ada")).unwrap();
-    let key = CreateAccessKey { user: named("ada"), id: named("AKIA1"), sealed_secret: vec![1] };
+    let key = CreateAccessKey { user: owned("ada"), id: owned("AKIA1"), sealed_secret: vec![1] };
     world.root(Command::CreateAccessKey(key)).unwrap();
     let ada = CallerRef {
         kind: caller_kind::USER,
         account: ACCOUNT,
-        access_key: named("AKIA1"),
+        access_key: owned("AKIA1"),
         ..CallerRef::default()
     };
-    let refused = world.apply_as(ada.clone(), "", create_user("bob")).unwrap_err();
+    let rejection = world.apply_as(ada.clone(), "", create_user("bob")).unwrap_err();
     assert_eq!(
-        refused.message,
+        rejection.message,
         "User: arn:aws:iam::123456789012:user/ada is not authorized to perform: iam:CreateUser on resource: arn:aws:iam::123456789012:user/bob because no identity-based policy allows the iam:CreateUser action"
     );
-    let put = PutInline::new(EntityKind::User, named("ada"), named("all"), named(POLICY));
+    let put = PutInline::new(EntityKind::User, owned("ada"), owned("all"), owned(POLICY));
     world.root(Command::PutInline(put)).unwrap();
     world.apply_as(ada.clone(), "", create_user("bob")).unwrap();
-    let off = crate::command::UpdateAccessKey {
-        user: named("ada"),
-        id: named("AKIA1"),
+    let delete_key = crate::command::UpdateAccessKey {
+        user: owned("ada"),
+        id: owned("AKIA1"),
         active: false,
         delete: true,
     };
-    world.root(Command::UpdateAccessKey(off)).unwrap();
+    world.root(Command::UpdateAccessKey(delete_key)).unwrap();
     assert_eq!(
         kind(world.apply_as(ada, "", create_user("eve"))),
         RejectionKind::InvalidClientTokenId
     );
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn a_retry_gets_the_first_answer_and_another_request_under_its_id_is_refused() {
+fn replays_retry_and_rejects_reused_request_id() {
     let mut world = World::new();
     let first = world.apply_as(root(), "r1", create_user("ada")).unwrap();
-    let mut again =
-        CreateUser { name: named("ada"), id: named("AIDAother"), ..CreateUser::default() };
-    assert_eq!(world.apply_as(root(), "r1", Command::CreateUser(again.clone())).unwrap(), first);
-    again.name = named("bob");
+    let mut retry =
+        CreateUser { name: owned("ada"), id: owned("AIDAother"), ..CreateUser::default() };
+    assert_eq!(world.apply_as(root(), "r1", Command::CreateUser(retry.clone())).unwrap(), first);
+    retry.name = owned("bob");
     assert_eq!(
-        kind(world.apply_as(root(), "r1", Command::CreateUser(again))),
+        kind(world.apply_as(root(), "r1", Command::CreateUser(retry))),
         RejectionKind::IdempotencyMismatch
     );
     let mut restored = GroupState::new(GroupId(1));
-    world.records.iter().for_each(|r| restored.absorb(r).unwrap());
+    world.records.iter().for_each(|r| restored.apply_record(r).unwrap());
     world
         .state
         .local_rows()
-        .for_each(|r| restored.absorb_local(&r.key, r.value.as_deref()).unwrap());
+        .for_each(|r| restored.apply_local_row(&r.key, r.value.as_deref()).unwrap());
     assert_eq!(restored, world.state, "a snapshot carries what is remembered");
 }
 
 #[test]
-fn another_account_and_strangers_are_refused() {
+fn rejects_other_account_and_unknown_key() {
     let mut world = World::new();
     let other = CallerRef { account: 1, ..root() };
     assert_eq!(kind(world.apply_as(other, "", create_user("ada"))), RejectionKind::AccessDenied);
-    let nobody = CallerRef { access_key: named("NOKEY"), ..root() };
+    let unknown = CallerRef { access_key: owned("NOKEY"), ..root() };
     assert_eq!(
-        kind(world.apply_as(nobody, "", create_user("ada"))),
+        kind(world.apply_as(unknown, "", create_user("ada"))),
         RejectionKind::InvalidClientTokenId
     );
     let init = Command::InitAccount(InitAccount::default());
@@ -272,13 +278,13 @@ fn another_account_and_strangers_are_refused() {
 }
 
 #[test]
-fn an_etag_that_is_old_is_refused() {
+fn rejects_stale_etag() {
     let mut world = World::new();
     let created = world.root(create_user("ada")).unwrap();
     let update = |etag: String| {
         Command::UpdateUser(UpdateUser {
-            name: named("ada"),
-            new_path: named("/team/"),
+            name: owned("ada"),
+            new_path: owned("/team/"),
             etag,
             ..UpdateUser::default()
         })
@@ -295,12 +301,12 @@ fn any_command() -> impl Strategy<Value = Command> {
     let arn = prop::sample::select(vec![
         READ_ONLY.to_owned(),
         format!("arn:aws:iam::{ACCOUNT}:policy/a"),
-        named("x"),
+        owned("x"),
     ]);
-    let document = prop::sample::select(vec![named(POLICY), named("{}"), String::new()]);
+    let document = prop::sample::select(vec![owned(POLICY), owned("{}"), String::new()]);
     let kind = prop::sample::select(vec![EntityKind::User, EntityKind::Group, EntityKind::Role]);
     (0..11u8, name.clone(), name, arn, document, kind, any::<bool>()).prop_map(
-        |(n, name, other, arn, document, k, yes)| match n {
+        |(n, name, other, arn, document, k, flag)| match n {
             0 => Command::CreateUser(CreateUser {
                 id: format!("AIDA{name}"),
                 name,
@@ -310,17 +316,17 @@ fn any_command() -> impl Strategy<Value = Command> {
             2 => Command::CreateRole(CreateRole {
                 id: format!("AROA{name}"),
                 name,
-                trust_policy: named(TRUST),
+                trust_policy: owned(TRUST),
                 ..CreateRole::default()
             }),
             3 => Command::CreatePolicy(CreatePolicy { name, document, ..CreatePolicy::default() }),
             4 => Command::CreatePolicyVersion(CreatePolicyVersion {
                 arn,
                 document,
-                set_default: yes,
+                set_default: flag,
             }),
-            5 => Command::Attach(Attach::new(k, name, arn, yes)),
-            6 => Command::Membership(Membership { group: name, user: other, member: yes }),
+            5 => Command::Attach(Attach::new(k, name, arn, flag)),
+            6 => Command::Membership(Membership { group: name, user: other, member: flag }),
             7 => Command::PutInline(PutInline::new(k, name, other, document)),
             8 => Command::Delete(Delete::new(k, name)),
             9 => Command::Delete(Delete::new(ObjectKind::Policy, arn)),
@@ -331,22 +337,22 @@ fn any_command() -> impl Strategy<Value = Command> {
 
 proptest! {
     #[test]
-    fn the_state_is_the_fold_of_its_records(commands in prop::collection::vec(any_command(), 0..60)) {
+    fn replaying_records_reproduces_state(commands in prop::collection::vec(any_command(), 0..60)) {
         let mut world = World::new();
         for command in commands {
             let _ = world.root(command);
         }
-        world.check_fold();
+        world.assert_replay_matches();
     }
 }
 
-/// What is committed must fit into a row, or its group would stop at every voter.
+/// A committed record must fit in a row. Otherwise the Raft group would halt on every voter.
 #[test]
-fn an_entity_that_no_row_could_hold_is_refused() {
+fn rejects_entity_larger_than_row_limit() {
     let mut world = World::new();
     let tag = |n: usize| record::Tag { key: format!("k{n}"), value: "\u{1F600}".repeat(256) };
     let role = CreateRole {
-        name: named("wide"),
+        name: owned("wide"),
         id: "AROAWIDE".into(),
         trust_policy: TRUST.into(),
         tags: (0..50).map(tag).collect(),
@@ -355,21 +361,21 @@ fn an_entity_that_no_row_could_hold_is_refused() {
     world.root(Command::CreateRole(role)).unwrap();
     let padded = format!("{}{TRUST}", " ".repeat(38_000));
     let update = crate::command::UpdateRole {
-        name: named("wide"),
+        name: owned("wide"),
         trust_policy: padded,
         ..crate::command::UpdateRole::default()
     };
-    let refused = world.root(Command::UpdateRole(update)).unwrap_err();
-    assert_eq!(refused.kind, i32::from(RejectionKind::LimitExceeded));
-    assert!(refused.message.contains("EntityBytes"), "{refused}");
+    let rejection = world.root(Command::UpdateRole(update)).unwrap_err();
+    assert_eq!(rejection.kind, i32::from(RejectionKind::LimitExceeded));
+    assert!(rejection.message.contains("EntityBytes"), "{rejection}");
 }
 
 #[test]
-fn a_request_id_that_could_not_be_remembered_is_refused() {
+fn rejects_oversized_request_id() {
     let mut world = World::new();
-    let user = CreateUser { name: named("ada"), id: "AIDAX".into(), ..CreateUser::default() };
+    let user = CreateUser { name: owned("ada"), id: "AIDAX".into(), ..CreateUser::default() };
     let long = "x".repeat(REQUEST_ID_BYTES_MAX + 1);
-    let refused = world.apply_as(root(), &long, Command::CreateUser(user.clone())).unwrap_err();
-    assert_eq!(refused.kind, i32::from(RejectionKind::ValidationError));
+    let rejection = world.apply_as(root(), &long, Command::CreateUser(user.clone())).unwrap_err();
+    assert_eq!(rejection.kind, i32::from(RejectionKind::ValidationError));
     world.apply_as(root(), &long[1..], Command::CreateUser(user)).unwrap();
 }

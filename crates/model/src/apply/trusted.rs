@@ -1,41 +1,49 @@
-//! The principals of a trust policy that is written: each must be there, and is kept by its unique id.
+//! Binds the principals in a trust policy to their unique IDs when the policy is written.
 
 use tidegate_policy::PolicyDocument;
 
-use super::Step;
+use super::ApplyContext;
 use crate::{
     record::TrustedPrincipal,
     rejection::{Rejection, RejectionKind},
     trusted::{account_of, is_entity},
 };
 
-impl Step<'_> {
-    /// Whom a trust policy means. `found`: those of other accounts, as the serving node saw them; those of this one are looked up here.
+impl ApplyContext<'_> {
+    /// Resolves the principals named in a trust policy to unique IDs.
+    ///
+    /// Principals in this account are looked up here. `external` contains those in other accounts,
+    /// as resolved by the serving node.
     ///
     /// # Errors
-    /// One is not there. What the cluster itself plants may name somebody who is still to come: he is trusted by name.
-    pub(super) fn trusted(
+    ///
+    /// Fails if a principal does not exist. Seeded policies are exempt: they can name a principal
+    /// that is created later, which is then trusted by name.
+    pub(super) fn resolve_trusted_principals(
         &self,
         policy: &PolicyDocument,
-        found: &[TrustedPrincipal],
+        external: &[TrustedPrincipal],
     ) -> Result<Vec<TrustedPrincipal>, Rejection> {
-        let mut trusted: Vec<TrustedPrincipal> = Vec::new();
+        let mut resolve_trusted_principals: Vec<TrustedPrincipal> = Vec::new();
         for name in policy.aws_principals().filter(|name| is_entity(name)) {
-            if trusted.iter().any(|known| known.name == name) {
+            if resolve_trusted_principals.iter().any(|known| known.name == name) {
                 continue;
             }
-            let own = account_of(name) == Some(self.account.id());
-            let elsewhere = found.iter().find(|other| !own && other.name == name);
-            let elsewhere = || elsewhere.map(|other| other.id.clone()).filter(|id| is_entity(id));
-            match self.account.id_of_principal(name).or_else(elsewhere) {
-                Some(id) => trusted.push(TrustedPrincipal { name: name.to_owned(), id }),
-                None if self.is_planting => {}
+            let is_own_account = account_of(name) == Some(self.account.id());
+            let external_id = external.iter().find(|other| !is_own_account && other.name == name);
+            let external_id =
+                || external_id.map(|other| other.id.clone()).filter(|id| is_entity(id));
+            match self.account.id_of_principal(name).or_else(external_id) {
+                Some(id) => {
+                    resolve_trusted_principals.push(TrustedPrincipal { name: name.to_owned(), id });
+                }
+                None if self.is_seeding => {}
                 None => {
                     let message = format!("Invalid principal in policy: \"AWS\":\"{name}\"");
                     return Err(Rejection::new(RejectionKind::MalformedPolicyDocument, message));
                 }
             }
         }
-        Ok(trusted)
+        Ok(resolve_trusted_principals)
     }
 }

@@ -1,4 +1,4 @@
-//! Tells who can grant rights, for the alarm on changes of their policies.
+//! Identifies principals that can grant permissions, for the alarm on changes to their policies.
 
 use std::sync::{Arc, LazyLock};
 
@@ -6,8 +6,8 @@ use tidegate_policy::{Action, CompiledPolicy, Context, Principal, Request};
 
 use crate::{AccountState, EntityKind};
 
-/// Each of these actions lets its holder give any right to somebody.
-const GRANTING: [&str; 7] = [
+/// Actions that allow a principal to grant arbitrary permissions.
+const GRANTING_ACTIONS: [&str; 7] = [
     "iam:AttachUserPolicy",
     "iam:AttachGroupPolicy",
     "iam:AttachRolePolicy",
@@ -16,81 +16,88 @@ const GRANTING: [&str; 7] = [
     "iam:PutRolePolicy",
     "iam:CreatePolicyVersion",
 ];
-/// Holders of a managed policy that are looked at.
-const HOLDERS_MAX: usize = 64;
-/// So many granting policies are compared one by one.
-const FEW: usize = 8;
+/// Maximum number of attached entities to examine for a managed policy.
+const ATTACHED_ENTITIES_MAX: usize = 64;
+/// Largest set of granting policies that is searched with a linear scan.
+const LINEAR_SCAN_MAX: usize = 8;
 
-fn grants(policy: &Arc<CompiledPolicy>) -> bool {
-    static ASKED: LazyLock<(Principal, Vec<Action>, Context)> = LazyLock::new(|| {
-        let actions = GRANTING.into_iter().filter_map(|name| Action::parse(name).ok());
+fn allows_granting(policy: &Arc<CompiledPolicy>) -> bool {
+    static PROBE: LazyLock<(Principal, Vec<Action>, Context)> = LazyLock::new(|| {
+        let actions = GRANTING_ACTIONS.into_iter().filter_map(|name| Action::parse(name).ok());
         (Principal::anonymous(), actions.collect(), Context::default())
     });
-    let (anybody, actions, context) = &*ASKED;
-    policy.may_allow_in("iam")
+    let (anonymous, actions, context) = &*PROBE;
+    policy.may_allow_service("iam")
         && actions
             .iter()
-            .any(|action| policy.may_allow(&Request::new(anybody, action, "*", context)))
+            .any(|action| policy.may_allow(&Request::new(anonymous, action, "*", context)))
 }
 
 impl AccountState {
-    /// True if a policy of this user, group or role allows granting rights, whatever its resources,
-    /// conditions and denies are. For a managed policy: if it does so, or such an entity has it.
+    /// Returns `true` if the user, group or role has a policy that allows granting permissions,
+    /// ignoring resources, conditions and denies.
+    ///
+    /// For a managed policy, returns `true` if it allows granting permissions or is attached to an
+    /// entity that can grant them.
     pub fn is_administrator(&self, arn: &str) -> bool {
-        let (start, path) = arn.split_once('/').unwrap_or_default();
+        let (prefix, path) = arn.split_once('/').unwrap_or_default();
         let kinds = [
             (":user", EntityKind::User),
             (":group", EntityKind::Group),
             (":role", EntityKind::Role),
         ];
-        if let Some((_, kind)) = kinds.into_iter().find(|(word, _)| start.ends_with(word)) {
-            // Few can grant, so the whole ARN is seldom compared.
+        if let Some((_, kind)) = kinds.into_iter().find(|(suffix, _)| prefix.ends_with(suffix)) {
+            // Few entities can grant, so check that before comparing the full ARN.
             let name = path.rsplit('/').next().unwrap_or_default();
-            return self.can_grant(kind, name) && self.named(arn).is_some();
+            return self.can_grant(kind, name) && self.find_entity_by_arn(arn).is_some();
         }
-        self.grants_rights(arn)
+        self.policy_can_grant(arn)
             || self
                 .entities_for(arn)
-                .take(HOLDERS_MAX)
+                .take(ATTACHED_ENTITIES_MAX)
                 .any(|(kind, name)| self.can_grant(kind, name))
     }
 
-    /// True for a managed policy that allows granting rights.
-    pub fn grants_rights(&self, arn: &str) -> bool {
-        arn.contains(":policy/") && self.managed(arn).iter().any(grants)
+    /// Returns `true` if `arn` is a managed policy that allows granting permissions.
+    pub fn policy_can_grant(&self, arn: &str) -> bool {
+        arn.contains(":policy/") && self.managed(arn).iter().any(allows_granting)
     }
 
-    /// Keeps [`Self::granting`] in step with an inline policy; `None`: it is gone, or can't be read.
-    pub(crate) fn note_granting(
+    /// Updates `granting` after an inline policy changes. `policy` is `None` if it was deleted or
+    /// cannot be parsed.
+    pub(crate) fn update_granting_index(
         &mut self,
         key: &(EntityKind, Arc<str>, Arc<str>),
         policy: Option<&Arc<CompiledPolicy>>,
     ) {
-        if policy.is_some_and(grants) {
+        if policy.is_some_and(allows_granting) {
             self.granting.insert(key.clone());
         } else if self.granting.contains(key) {
             self.granting.remove(key);
         }
     }
 
-    /// True if an inline policy of the entity allows granting rights.
-    fn grants_inline(&self, kind: EntityKind, name: &str) -> bool {
-        let is_its = |(of, entity, _): &(EntityKind, Arc<str>, Arc<str>)| {
-            *of == kind && entity.eq_ignore_ascii_case(name)
+    /// Returns `true` if one of the entity's inline policies allows granting permissions.
+    fn inline_policy_can_grant(&self, kind: EntityKind, name: &str) -> bool {
+        let is_match = |(entity_kind, entity, _): &(EntityKind, Arc<str>, Arc<str>)| {
+            *entity_kind == kind && entity.eq_ignore_ascii_case(name)
         };
-        if self.granting.len() <= FEW {
-            return !self.granting.is_empty() && self.granting.iter().any(is_its);
+        if self.granting.len() <= LINEAR_SCAN_MAX {
+            return !self.granting.is_empty() && self.granting.iter().any(is_match);
         }
         let from = (kind, name.to_ascii_lowercase().into(), Arc::default());
-        self.granting.range(from..).next().is_some_and(is_its)
+        self.granting.range(from..).next().is_some_and(is_match)
     }
 
-    /// A search in an empty set has its price too, and every change of a policy asks twice.
+    /// Skips empty sets explicitly: searching them is not free, and this runs twice per policy
+    /// change.
     fn can_grant(&self, kind: EntityKind, name: &str) -> bool {
         let has_groups = kind == EntityKind::User && !self.memberships.is_empty();
-        self.grants_inline(kind, name)
+        self.inline_policy_can_grant(kind, name)
             || !self.attachments.is_empty()
-                && self.attached(kind, name).any(|arn| self.managed(arn).iter().any(grants))
+                && self
+                    .attached(kind, name)
+                    .any(|arn| self.managed(arn).iter().any(allows_granting))
             || has_groups
                 && self.groups_of(name).any(|group| self.can_grant(EntityKind::Group, group))
     }

@@ -1,4 +1,4 @@
-//! Sessions: whose policies a session has, and what it knows of how it was made.
+//! Resolves the policies, tags and condition keys of a session.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,46 +7,49 @@ use tidegate_policy::{
     UnixMillis, aws_managed,
 };
 
-use super::Resolved;
+use super::ResolvedCaller;
 use crate::{
     AccountState,
     command::{CallerRef, caller_kind},
+    node_local::ROOT_ENTITY,
     record::Tag,
-    region::ROOT_ENTITY,
 };
 
-/// Tags, keys as typed.
+/// Tags as key-value pairs, with the keys in their original case.
 type Tags = Arc<[(Arc<str>, Arc<str>)]>;
 
-/// The tags of a principal and its session: those of the session replace others of the same key, without regard to case.
-fn tags_together(own: &Tags, session: &[Tag]) -> Tags {
+/// Merges a principal's tags with its session tags. Session tags override tags with the same key,
+/// ignoring case.
+fn merge_tags(own: &Tags, session: &[Tag]) -> Tags {
     if session.is_empty() {
         return Arc::clone(own);
     }
     let replaced = |key: &str| session.iter().any(|t| t.key.eq_ignore_ascii_case(key));
-    let kept = own.iter().filter(|(key, _)| !replaced(key)).cloned();
-    kept.chain(session.iter().map(|t| (t.key.as_str().into(), t.value.as_str().into()))).collect()
+    let retained = own.iter().filter(|(key, _)| !replaced(key)).cloned();
+    retained
+        .chain(session.iter().map(|t| (t.key.as_str().into(), t.value.as_str().into())))
+        .collect()
 }
 
-/// What a session knows at `now`, in milliseconds since the Unix epoch.
+/// Returns the session's condition keys at `now`, in milliseconds since the Unix epoch.
 fn context(caller: &CallerRef, now: u64) -> SessionContext {
-    // AWS counts in seconds.
+    // AWS reports the issue time in whole seconds.
     let issued = caller.issued.saturating_sub(caller.issued_ahead);
     let mut context = SessionContext::new(UnixMillis(issued / 1000 * 1000));
-    if let Some(at) = caller.mfa_at {
-        context = context.with_mfa(Duration::from_millis(now.saturating_sub(at)));
+    if let Some(mfa_at) = caller.mfa_at {
+        context = context.with_mfa(Duration::from_millis(now.saturating_sub(mfa_at)));
     }
     if !caller.source_identity.is_empty() {
         context = context.with_source_identity(&caller.source_identity);
     }
     if let Some(federation) = &caller.federation {
-        context = federation.vouch(context);
+        context = federation.add_claims(context);
     }
     context
 }
 
-/// The session policies, compiled; `None` where one can't be read.
-fn compiled(caller: &CallerRef) -> Option<Vec<Arc<CompiledPolicy>>> {
+/// Compiles the session policies. Returns `None` if one cannot be parsed.
+fn compile_session_policies(caller: &CallerRef) -> Option<Vec<Arc<CompiledPolicy>>> {
     let compile = |(n, text): (usize, &String)| {
         if let Some(managed) = aws_managed::compiled(text) {
             return Some(managed);
@@ -57,7 +60,8 @@ fn compiled(caller: &CallerRef) -> Option<Vec<Arc<CompiledPolicy>>> {
     caller.session_policies.iter().enumerate().map(compile).collect()
 }
 
-/// What stands for the policies of the root user, who has none and needs none, where somebody else acts by its leave.
+/// Returns the identity policy of a federated session issued by the root user, which has no
+/// policies of its own.
 fn allow_everything() -> Option<Arc<CompiledPolicy>> {
     let text =
         r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
@@ -66,8 +70,9 @@ fn allow_everything() -> Option<Arc<CompiledPolicy>> {
 }
 
 impl AccountState {
-    /// A session as it stands at `now`; `None` where whoever it acts as is not there, or its policies can't be read.
-    pub(super) fn session(&self, caller: &CallerRef, now: u64) -> Option<Arc<Resolved>> {
+    /// Resolves a session at `now`. Returns `None` if its user or role does not exist, or if its
+    /// policies cannot be parsed.
+    pub(super) fn session(&self, caller: &CallerRef, now: u64) -> Option<Arc<ResolvedCaller>> {
         match caller.kind {
             caller_kind::USER_SESSION => self.user_session(caller, now),
             caller_kind::FEDERATED_SESSION => self.federated_session(caller, now),
@@ -76,50 +81,57 @@ impl AccountState {
         }
     }
 
-    /// The root user as the management account acts for it: never without the policies of its task.
-    fn assumed_root(&self, caller: &CallerRef, now: u64) -> Option<Arc<Resolved>> {
-        let session = context(caller, now).of_assumed_root();
+    /// Resolves an `AssumeRoot` session from the management account. It is valid only with a task
+    /// policy.
+    fn assumed_root(&self, caller: &CallerRef, now: u64) -> Option<Arc<ResolvedCaller>> {
+        let session = context(caller, now).with_assumed_root();
         let principal = Principal::root(self.id()).with_session(session);
-        let policies = PolicySet { session: Some(compiled(caller)?), ..PolicySet::default() };
-        caller.has_session_policies.then(|| Arc::new(Resolved::new(principal, policies)))
+        let policies =
+            PolicySet { session: Some(compile_session_policies(caller)?), ..PolicySet::default() };
+        caller.has_session_policies.then(|| Arc::new(ResolvedCaller::new(principal, policies)))
     }
 
-    fn role_session(&self, caller: &CallerRef, now: u64) -> Option<Arc<Resolved>> {
-        let role = self.role_resolved(&caller.id, &caller.session)?;
+    fn role_session(&self, caller: &CallerRef, now: u64) -> Option<Arc<ResolvedCaller>> {
+        let role = self.resolve_role_session(&caller.id, &caller.session)?;
         let mut principal = role.principal.clone().with_session(context(caller, now));
-        principal.tags = tags_together(&principal.tags, &caller.session_tags);
+        principal.tags = merge_tags(&principal.tags, &caller.session_tags);
         if !caller.has_session_policies {
-            return Some(Arc::new(role.acting_as(principal)));
+            return Some(Arc::new(role.with_principal(principal)));
         }
-        let policies = PolicySet { session: Some(compiled(caller)?), ..role.policies.clone() };
-        Some(Arc::new(Resolved::new(principal, policies)))
+        let policies =
+            PolicySet { session: Some(compile_session_policies(caller)?), ..role.policies.clone() };
+        Some(Arc::new(ResolvedCaller::new(principal, policies)))
     }
 
-    /// The user by its unique id; empty: the root user.
-    fn by_id(&self, id: &str) -> Option<Arc<Resolved>> {
-        if id.is_empty() { Some(self.root()) } else { self.user_resolved(self.user_ids.get(id)?) }
+    /// Resolves a user by unique ID. An empty ID means the root user.
+    fn resolve_user_by_id(&self, id: &str) -> Option<Arc<ResolvedCaller>> {
+        if id.is_empty() { Some(self.root()) } else { self.resolve_user(self.user_ids.get(id)?) }
     }
 
-    fn user_session(&self, caller: &CallerRef, now: u64) -> Option<Arc<Resolved>> {
-        let user = self.by_id(&caller.id)?;
+    fn user_session(&self, caller: &CallerRef, now: u64) -> Option<Arc<ResolvedCaller>> {
+        let user = self.resolve_user_by_id(&caller.id)?;
         let principal = user.principal.clone().with_session(context(caller, now));
-        Some(Arc::new(user.acting_as(principal)))
+        Some(Arc::new(user.with_principal(principal)))
     }
 
-    fn federated_session(&self, caller: &CallerRef, now: u64) -> Option<Arc<Resolved>> {
-        let user = self.by_id(&caller.id)?;
-        let behind = &user.principal;
+    fn federated_session(&self, caller: &CallerRef, now: u64) -> Option<Arc<ResolvedCaller>> {
+        let user = self.resolve_user_by_id(&caller.id)?;
+        let issuer = &user.principal;
         let mut principal =
             Principal::federated_user(self.id(), "/", "", &caller.id, &caller.session)
                 .in_partition(self.partition())
                 .with_session(context(caller, now));
-        principal.entity_arn = Arc::clone(&behind.arn);
-        principal.tags = tags_together(&behind.tags, &caller.session_tags);
+        principal.entity_arn = Arc::clone(&issuer.arn);
+        principal.tags = merge_tags(&issuer.tags, &caller.session_tags);
         let mut policies = user.policies.clone();
         if caller.id.is_empty() {
             policies.identity = vec![allow_everything()?];
         }
-        policies.session = if caller.has_session_policies { Some(compiled(caller)?) } else { None };
-        Some(Arc::new(Resolved::new(principal, policies)))
+        policies.session = if caller.has_session_policies {
+            Some(compile_session_policies(caller)?)
+        } else {
+            None
+        };
+        Some(Arc::new(ResolvedCaller::new(principal, policies)))
     }
 }

@@ -1,8 +1,8 @@
-//! Whether a clock runs, as `SetClock::run` numbers it.
+//! Run states of the virtual clock, as encoded in `SetClock::run`.
 
-/// As before.
-pub const AS_BEFORE: u32 = 0;
-/// It stands still.
+/// Keep the current run state.
+pub const UNCHANGED: u32 = 0;
+/// Stop the clock.
 pub const FROZEN: u32 = 1;
-/// It runs.
-pub const RUNS: u32 = 2;
+/// Let the clock run.
+pub const RUNNING: u32 = 2;

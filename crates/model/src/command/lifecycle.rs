@@ -1,48 +1,48 @@
-//! Commands for the end of an account, for access keys with chosen ids, and for several commands at once.
+//! Commands for closing accounts, reserving custom access key IDs and batching.
 
 use prost::Message;
 
 use super::Envelope;
 
-/// Reserves an access key id that does not say its account, so that no two accounts share one.
+/// Reserves an access key ID that does not encode its account, so that it is unique across
+/// accounts.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ReserveAccessKey {
-    /// The account.
     #[prost(uint64, tag = "1")]
     pub account: u64,
-    /// The id.
     #[prost(string, tag = "2")]
     pub id: String,
 }
 
-/// Closes an account: from here on nobody in it is known. [`EraseAccount`] and [`ForgetAccount`] follow.
+/// Closes an account, after which its credentials are no longer accepted. Followed by
+/// [`EraseAccount`] and [`ForgetAccount`].
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct CloseAccount {
-    /// The account.
     #[prost(uint64, tag = "1")]
     pub account: u64,
 }
 
-/// Deletes records of an account in its group, the account's own first. The reply says whether none is left.
+/// Deletes some of an account's records from its Raft group, starting with the account record. The
+/// reply is `Done(true)` once none are left.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct EraseAccount {
-    /// At most so many.
+    /// Maximum number of records to delete.
     #[prost(uint32, tag = "1")]
     pub records_max: u32,
 }
 
-/// Takes a closed account, which its group has erased, out of the directory with its e-mail address and its reserved key ids.
+/// Removes a closed and erased account from the directory, along with its email address and
+/// reserved access key IDs.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ForgetAccount {
-    /// The account.
     #[prost(uint64, tag = "1")]
     pub account: u64,
 }
 
-/// Several commands that take effect together or not at all. Only the cluster itself says so.
+/// Commands that are applied atomically. Only the cluster itself can propose a batch.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Batch {
-    /// The commands, in order. None of them is a batch.
+    /// The commands, in order. Batches cannot be nested.
     #[prost(message, repeated, tag = "1")]
     pub commands: Vec<Envelope>,
 }

@@ -5,7 +5,7 @@
 
 use prost::Message;
 
-use crate::{Command, EntityKind, ResourceKind, record::Tag, resource::Change};
+use crate::{Command, EntityKind, ResourceKind, record::Tag, resource::ResourceChange};
 
 /// The kind of an object in an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,13 +173,13 @@ pub struct ChangeResource {
     #[prost(string, tag = "2")]
     pub name: String,
     /// The change to make.
-    #[prost(oneof = "Change", tags = "16, 17, 18, 19, 20")]
-    pub change: Option<Change>,
+    #[prost(oneof = "ResourceChange", tags = "16, 17, 18, 19, 20")]
+    pub change: Option<ResourceChange>,
 }
 
 impl ChangeResource {
     /// Creates the command.
-    pub fn new(kind: ResourceKind, name: String, change: Change) -> Self {
+    pub fn new(kind: ResourceKind, name: String, change: ResourceChange) -> Self {
         Self { kind: kind as u32, name, change: Some(change) }
     }
 
@@ -253,9 +253,10 @@ mod tests {
     }
 
     #[test]
-    fn tags_on_a_resource_count_as_a_change_of_it() {
-        let kind = |of: ObjectKind| {
-            Command::ChangeTags(ChangeTags::new(of, String::new(), vec![], vec![])).resource_kind()
+    fn resource_kind_covers_tag_changes() {
+        let kind = |object: ObjectKind| {
+            Command::ChangeTags(ChangeTags::new(object, String::new(), vec![], vec![]))
+                .resource_kind()
         };
         let saml = ResourceKind::SamlProvider;
         assert_eq!(kind(saml.into()), Some(saml));

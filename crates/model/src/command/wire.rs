@@ -1,29 +1,30 @@
-//! Commands and outcomes as bytes of the log.
+//! Encoding of commands and outcomes for the Raft log.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 
-use super::{Envelope, Outcome, OutcomeResult, ReplyBox};
+use super::{Envelope, Outcome, OutcomeResult, VersionedReply};
 use crate::rejection::Rejection;
 
 impl Envelope {
-    /// The envelope as bytes.
+    /// Encodes the envelope.
     pub fn to_bytes(&self) -> Bytes {
         self.encode_to_vec().into()
     }
 
-    /// Reads an envelope from bytes of the log.
+    /// Decodes an envelope from a log entry.
     ///
     /// # Errors
-    /// These are no envelope: so every voter finds, whatever it looks for in it.
+    ///
+    /// Fails if `bytes` is not a valid envelope. Decoding is deterministic, so all voters agree.
     pub fn from_bytes(bytes: &Bytes) -> Result<Self, DecodeError> {
         Self::decode(bytes.clone())
     }
 }
 
 impl Outcome {
-    /// The outcome of a command.
-    pub fn new(result: Result<ReplyBox, Rejection>) -> Self {
+    /// Creates an outcome from the result of a command.
+    pub fn new(result: Result<VersionedReply, Rejection>) -> Self {
         let result = match result {
             Ok(reply) => OutcomeResult::Reply(reply),
             Err(rejection) => OutcomeResult::Rejection(rejection),
@@ -31,8 +32,8 @@ impl Outcome {
         Self { result: Some(result), is_replay: false }
     }
 
-    /// The reply or the refusal.
-    pub fn into_result(self) -> Result<ReplyBox, Rejection> {
+    /// Converts the outcome into a `Result`. An empty outcome becomes a rejection.
+    pub fn into_result(self) -> Result<VersionedReply, Rejection> {
         match self.result {
             Some(OutcomeResult::Reply(reply)) => Ok(reply),
             Some(OutcomeResult::Rejection(rejection)) => Err(rejection),

@@ -1,10 +1,11 @@
-//! The end of an account: closed, erased by its group, forgotten.
+//! Account closure. The directory closes the account, its Raft group erases it, and the directory
+//! then removes it.
 
 use super::DirectoryState;
 use crate::{Key, Reply, apply::Changes, record::AccountPlacement, rejection::Rejection};
 
 impl DirectoryState {
-    fn placed(&self, account: u64) -> Result<&AccountPlacement, Rejection> {
+    fn require_account(&self, account: u64) -> Result<&AccountPlacement, Rejection> {
         let found = self.accounts.get(&account);
         found.map(|a| &**a).ok_or_else(|| Rejection::no_such("account", &format!("{account:012}")))
     }
@@ -14,7 +15,7 @@ impl DirectoryState {
         account: u64,
         changes: &mut Changes,
     ) -> Result<Reply, Rejection> {
-        let placement = self.placed(account)?;
+        let placement = self.require_account(account)?;
         if self.cluster().is_some_and(|c| c.operator == account) {
             let message = "The operator's account can't be deleted: nobody could make another.";
             return Err(Rejection::invalid(message));
@@ -36,7 +37,7 @@ impl DirectoryState {
         account: u64,
         changes: &mut Changes,
     ) -> Result<Reply, Rejection> {
-        let placement = self.placed(account)?;
+        let placement = self.require_account(account)?;
         if !placement.closing {
             return Err(Rejection::conflict("must close the account first"));
         }
@@ -47,7 +48,8 @@ impl DirectoryState {
         for id in self.keys_of(account) {
             changes.delete(Key::ChosenKey(id.to_owned()));
         }
-        // Whoever held credentials of this account must never hold ones of another.
+        // Keep a marker so that the ID is never reused. Old credentials must not become valid in a
+        // new account.
         let closed = AccountPlacement {
             account,
             group: placement.group,

@@ -1,27 +1,28 @@
-//! Who belongs to the cluster and which group has which account, as the directory changes it.
+//! Directory commands for cluster membership and account migration.
 
 use std::collections::BTreeSet;
 
 use tidegate_policy::AccountId;
 
-use super::{DirectoryState, VOTERS};
+use super::{DirectoryState, VALID_VOTER_COUNTS};
 use crate::{
     Key, Reply,
     apply::Changes,
     command::{AnnounceNode, RegisterNode},
     membership::{
-        AccountMoved, AccountReleased, AddGroup, Change, ChangeMembership, DrainNode, MoveAccount,
-        ReadmitNode, RetireNode,
+        AccountMoved, AccountReleased, AddGroup, ChangeMembership, DrainNode, MembershipChange,
+        MoveAccount, ReadmitNode, RetireNode,
     },
-    record::{AccountPlacement, Departed, Node, Placement, node_state},
+    record::{AccountPlacement, DepartedNode, Node, Placement, node_state},
     rejection::{Rejection, RejectionKind},
     secrets::SEALING_KEYS_MAX,
 };
 
-/// Groups of accounts that a cluster may have: each costs every node some memory, and its voters some time.
+/// Maximum number of account Raft groups. Each one uses memory on every node and CPU time on its
+/// voters.
 const GROUPS_MAX: usize = 4_096;
 
-type Answer = Result<Reply, Rejection>;
+type CommandResult = Result<Reply, Rejection>;
 
 fn no_such_node(node: u64) -> Rejection {
     Rejection::no_such("node", &format!("n{node}"))
@@ -37,30 +38,31 @@ impl DirectoryState {
         time: u64,
         c: &ChangeMembership,
         changes: &mut Changes,
-    ) -> Answer {
+    ) -> CommandResult {
         match &c.change {
-            Some(Change::Drain(c)) => self.drain_node(c, changes),
-            Some(Change::Retire(c)) => self.retire_node(c, changes),
-            Some(Change::Evict(c)) => self.remove_node(time, c.node, true, changes),
-            Some(Change::Readmit(c)) => self.readmit_node(c, changes),
-            Some(Change::AddGroup(c)) => self.add_group(c, changes),
-            Some(Change::Move(c)) => self.move_account(c, changes),
-            Some(Change::Moved(c)) => self.account_moved(c, changes),
-            Some(Change::Released(c)) => self.account_released(time, c, changes),
+            Some(MembershipChange::Drain(c)) => self.drain_node(c, changes),
+            Some(MembershipChange::Retire(c)) => self.retire_node(c, changes),
+            Some(MembershipChange::Evict(c)) => self.remove_node(time, c.node, true, changes),
+            Some(MembershipChange::Readmit(c)) => self.readmit_node(c, changes),
+            Some(MembershipChange::AddGroup(c)) => self.add_group(c, changes),
+            Some(MembershipChange::Move(c)) => self.move_account(c, changes),
+            Some(MembershipChange::Moved(c)) => self.account_moved(c, changes),
+            Some(MembershipChange::Released(c)) => self.account_released(time, c, changes),
             None => Err(Rejection::invalid("This change is not known.")),
         }
     }
 
-    fn known_node(&self, node: u64) -> Result<&Node, Rejection> {
+    fn require_node(&self, node: u64) -> Result<&Node, Rejection> {
         self.node(node).ok_or_else(|| no_such_node(node))
     }
 
-    pub(super) fn register_node(&self, c: &RegisterNode, changes: &mut Changes) -> Answer {
+    pub(super) fn register_node(&self, c: &RegisterNode, changes: &mut Changes) -> CommandResult {
         let node = c.node.as_ref();
         let node = node.ok_or_else(|| Rejection::invalid("The node is not described."))?;
         let known = self.nodes.get(&node.id);
-        let moved = known.is_some_and(|n| n.region != node.region);
-        if node.id == 0 || node.region.is_empty() || node.peer_address.is_empty() || moved {
+        let region_changed = known.is_some_and(|n| n.region != node.region);
+        if node.id == 0 || node.region.is_empty() || node.peer_address.is_empty() || region_changed
+        {
             let message = "A node needs a number, its own region for ever, and an address.";
             return Err(Rejection::invalid(message));
         }
@@ -68,7 +70,7 @@ impl DirectoryState {
             let message = format!("n{} was taken out; its number is never given again.", node.id);
             return Err(Rejection::invalid(message));
         }
-        if known.is_some() && c.new {
+        if known.is_some() && c.must_be_new {
             return Err(Rejection::exists("Node", &format!("n{}", node.id)));
         }
         let state = known.map_or(node_state::ACTIVE, |n| n.state);
@@ -79,55 +81,56 @@ impl DirectoryState {
         Ok(Reply::Node(node))
     }
 
-    /// What a node says of itself.
-    pub(super) fn announce_node(&self, c: &AnnounceNode, changes: &mut Changes) -> Answer {
-        let node = self.known_node(c.node)?;
+    /// Records the apply version and sealing keys that a node reports.
+    pub(super) fn announce_node(&self, c: &AnnounceNode, changes: &mut Changes) -> CommandResult {
+        let node = self.require_node(c.node)?;
         if c.sealing_keys.len() > SEALING_KEYS_MAX {
             return Err(Rejection::limit("SealingKeysPerNode", SEALING_KEYS_MAX));
         }
         let (apply_version_max, sealing_keys) = (c.apply_version_max, c.sealing_keys.clone());
-        let said = Node { apply_version_max, sealing_keys, ..node.clone() };
-        if said != *node {
-            changes.put(Key::Node(c.node), &said);
+        let announced = Node { apply_version_max, sealing_keys, ..node.clone() };
+        if announced != *node {
+            changes.put(Key::Node(c.node), &announced);
         }
         Ok(Reply::Done(true))
     }
 
-    fn speaks(&self, node: u64) -> bool {
-        self.placements.values().any(|p| p.speakers().any(|n| n == node))
+    fn is_group_member(&self, node: u64) -> bool {
+        self.placements.values().any(|p| p.members().any(|n| n == node))
     }
 
-    /// Takes a node out that votes in nothing; for good, or so that it may come back.
+    /// Removes a node that is not a member of any Raft group. The removal is permanent unless
+    /// `can_rejoin` is set.
     pub(super) fn remove_node(
         &self,
         time: u64,
         node: u64,
-        may_return: bool,
+        can_rejoin: bool,
         changes: &mut Changes,
-    ) -> Answer {
-        if self.speaks(node) {
+    ) -> CommandResult {
+        if self.is_group_member(node) {
             return Err(Rejection::conflict("must take the node out of its groups first"));
         }
-        let gone = match (self.nodes.get(&node), self.departed.get(&node)) {
+        let departure = match (self.nodes.get(&node), self.departed.get(&node)) {
             (Some(known), _) => {
                 let node = Node { state: node_state::ACTIVE, ..(**known).clone() };
-                Departed { node: Some(node), at: time, may_return }
+                DepartedNode { node: Some(node), removed_at: time, can_rejoin }
             }
-            (None, Some(departed)) if departed.may_return => {
-                Departed { may_return, ..(**departed).clone() }
+            (None, Some(departed)) if departed.can_rejoin => {
+                DepartedNode { can_rejoin, ..(**departed).clone() }
             }
             (None, _) => return Err(no_such_node(node)),
         };
         changes.delete(Key::Node(node));
-        changes.put(Key::Departed(node), &gone);
+        changes.put(Key::Departed(node), &departure);
         Ok(Reply::Done(true))
     }
 
-    fn readmit_node(&self, c: &ReadmitNode, changes: &mut Changes) -> Answer {
-        let gone = self.departed.get(&c.node).filter(|gone| gone.may_return);
-        let Some(node) = gone.and_then(|gone| gone.node.as_ref()) else {
-            self.known_node(c.node)?;
-            // The request, come again.
+    fn readmit_node(&self, c: &ReadmitNode, changes: &mut Changes) -> CommandResult {
+        let departure = self.departed.get(&c.node).filter(|departure| departure.can_rejoin);
+        let Some(node) = departure.and_then(|departure| departure.node.as_ref()) else {
+            self.require_node(c.node)?;
+            // A retry: the node has already been readmitted.
             return Ok(Reply::Done(false));
         };
         changes.put(Key::Node(c.node), node);
@@ -135,37 +138,39 @@ impl DirectoryState {
         Ok(Reply::Done(true))
     }
 
-    fn drain_node(&self, c: &DrainNode, changes: &mut Changes) -> Answer {
-        let node = self.known_node(c.node)?;
+    fn drain_node(&self, c: &DrainNode, changes: &mut Changes) -> CommandResult {
+        let node = self.require_node(c.node)?;
         if node.state == node_state::LEAVING {
             return Err(conflict("The node is leaving."));
         }
-        let active =
+        let is_other_active =
             |n: &u64| *n != c.node && self.node(*n).is_some_and(|n| n.state == node_state::ACTIVE);
-        let last = self.placements.values().find(|p| {
-            p.voters.contains(&c.node) && p.voters.len() > 1 && !p.voters.iter().any(active)
+        let leaderless = self.placements.values().find(|p| {
+            p.voters.contains(&c.node)
+                && p.voters.len() > 1
+                && !p.voters.iter().any(is_other_active)
         });
-        if let Some(placement) = last.filter(|_| !c.end) {
+        if let Some(placement) = leaderless.filter(|_| !c.undrain) {
             return Err(conflict(format!(
                 "No other voter of g{} would be left to lead it.",
                 placement.group
             )));
         }
-        let state = if c.end { node_state::ACTIVE } else { node_state::DRAINING };
+        let state = if c.undrain { node_state::ACTIVE } else { node_state::DRAINING };
         let node = Node { state, ..node.clone() };
         changes.put(Key::Node(c.node), &node);
         Ok(Reply::Node(node))
     }
 
-    fn retire_node(&self, c: &RetireNode, changes: &mut Changes) -> Answer {
-        let node = self.known_node(c.node)?;
-        let votes: Vec<&Placement> = self
+    fn retire_node(&self, c: &RetireNode, changes: &mut Changes) -> CommandResult {
+        let node = self.require_node(c.node)?;
+        let voting_in: Vec<&Placement> = self
             .placements
             .values()
             .filter(|p| p.voters.contains(&c.node))
             .map(|placement| &**placement)
             .collect();
-        match (votes.first(), c.replacement) {
+        match (voting_in.first(), c.replacement) {
             (Some(placement), 0) => {
                 return Err(Rejection::invalid(format!(
                     "n{} votes in g{}: name the node that votes in its place.",
@@ -179,12 +184,12 @@ impl DirectoryState {
             }
             _ => {}
         }
-        for placement in votes {
-            let voter = self.known_node(c.replacement)?;
-            let apt = voter.state == node_state::ACTIVE
+        for placement in voting_in {
+            let voter = self.require_node(c.replacement)?;
+            let is_eligible = voter.state == node_state::ACTIVE
                 && voter.region == placement.region
-                && !placement.speakers().any(|n| n == c.replacement);
-            if !apt {
+                && !placement.members().any(|n| n == c.replacement);
+            if !is_eligible {
                 return Err(Rejection::invalid(format!(
                     "n{} can't vote in the place of n{} in g{}: it must be in its home region, {}, take part, and not vote there yet.",
                     c.replacement, c.node, placement.group, placement.region
@@ -203,9 +208,9 @@ impl DirectoryState {
         Ok(Reply::Node(node))
     }
 
-    fn add_group(&self, c: &AddGroup, changes: &mut Changes) -> Answer {
+    fn add_group(&self, c: &AddGroup, changes: &mut Changes) -> CommandResult {
         let voters: BTreeSet<u64> = c.voters.iter().copied().collect();
-        if voters.len() != c.voters.len() || !VOTERS.contains(&voters.len()) {
+        if voters.len() != c.voters.len() || !VALID_VOTER_COUNTS.contains(&voters.len()) {
             let message = "A group has three, five or seven voters, or one, each named once.";
             return Err(Rejection::invalid(message));
         }
@@ -213,7 +218,7 @@ impl DirectoryState {
             return Err(Rejection::limit("Groups", GROUPS_MAX));
         }
         let nodes: Vec<&Node> =
-            voters.iter().map(|n| self.known_node(*n)).collect::<Result<_, _>>()?;
+            voters.iter().map(|n| self.require_node(*n)).collect::<Result<_, _>>()?;
         let regions: BTreeSet<&str> = nodes.iter().map(|n| n.region.as_str()).collect();
         let [region] = regions.into_iter().collect::<Vec<_>>()[..] else {
             return Err(Rejection::invalid("The voters of a group must be in one home region."));
@@ -229,13 +234,13 @@ impl DirectoryState {
         Ok(Reply::Placement(placement))
     }
 
-    fn known_account(&self, account: u64) -> Result<&AccountPlacement, Rejection> {
+    fn require_placement(&self, account: u64) -> Result<&AccountPlacement, Rejection> {
         let known = AccountId::from_u64(account).ok().and_then(|id| self.account(id));
         known.ok_or_else(|| Rejection::no_such("account", &format!("{account:012}")))
     }
 
-    fn move_account(&self, c: &MoveAccount, changes: &mut Changes) -> Answer {
-        let placement = self.known_account(c.account)?;
+    fn move_account(&self, c: &MoveAccount, changes: &mut Changes) -> CommandResult {
+        let placement = self.require_placement(c.account)?;
         if c.group == 0 || !self.placements.contains_key(&c.group) {
             return Err(Rejection::no_such("group", &format!("g{}", c.group)));
         }
@@ -246,20 +251,20 @@ impl DirectoryState {
             let message = format!("The account is in g{} already.", c.group);
             return Err(Rejection::invalid(message));
         }
-        let moving = AccountPlacement {
+        let migrating = AccountPlacement {
             group: c.group,
             previous: placement.group,
             epoch: placement.epoch + 1,
             moved: false,
             ..placement.clone()
         };
-        changes.put(Key::AccountPlacement(c.account), &moving);
-        Ok(Reply::AccountPlacement(moving))
+        changes.put(Key::AccountPlacement(c.account), &migrating);
+        Ok(Reply::AccountPlacement(migrating))
     }
 
-    fn account_moved(&self, c: &AccountMoved, changes: &mut Changes) -> Answer {
-        let placement = self.known_account(c.account)?;
-        // A later move has its own end.
+    fn account_moved(&self, c: &AccountMoved, changes: &mut Changes) -> CommandResult {
+        let placement = self.require_placement(c.account)?;
+        // Ignore a report for an earlier migration. The later one is reported separately.
         if placement.epoch == c.epoch && placement.previous != 0 && !placement.moved {
             let moved = AccountPlacement { moved: true, ..placement.clone() };
             changes.put(Key::AccountPlacement(c.account), &moved);
@@ -267,18 +272,28 @@ impl DirectoryState {
         Ok(Reply::Done(true))
     }
 
-    fn account_released(&self, time: u64, c: &AccountReleased, changes: &mut Changes) -> Answer {
-        let placement = self.known_account(c.account)?;
+    fn account_released(
+        &self,
+        time: u64,
+        c: &AccountReleased,
+        changes: &mut Changes,
+    ) -> CommandResult {
+        let placement = self.require_placement(c.account)?;
         if placement.epoch == c.epoch && placement.moved {
-            let left =
+            let source =
                 self.placements.get(&placement.previous).map(|p| (**p).clone()).unwrap_or_default();
-            let former = Self::retired(
-                &[&placement.former[..], &left.former].concat(),
-                left.speakers(),
+            let former = Self::updated_former_voters(
+                &[&placement.former_voters[..], &source.former_voters].concat(),
+                source.members(),
                 time,
             );
-            let there = AccountPlacement { previous: 0, moved: false, former, ..placement.clone() };
-            changes.put(Key::AccountPlacement(c.account), &there);
+            let finished = AccountPlacement {
+                previous: 0,
+                moved: false,
+                former_voters: former,
+                ..placement.clone()
+            };
+            changes.put(Key::AccountPlacement(c.account), &finished);
         }
         Ok(Reply::Done(true))
     }

@@ -1,61 +1,62 @@
-//! Groups that go on in a new generation, as the directory says it.
+//! Disaster recovery in the directory: restarts Raft groups in a new generation.
 
 use std::collections::BTreeSet;
 
-use super::{DirectoryState, VOTERS};
+use super::{DirectoryState, VALID_VOTER_COUNTS};
 use crate::{
     Key, Reply,
     apply::Changes,
-    record::{Departed, Node, Placement, node_state},
-    recovery::{RecoverGroups, Recovered},
+    record::{DepartedNode, Node, Placement, node_state},
+    recovery::{RecoverGroups, RecoveredGroup},
     rejection::Rejection,
 };
 
 impl DirectoryState {
-    /// All of it or nothing: the new generations, their voters, and who is evicted.
+    /// Atomically starts the new generations, assigns their voters and evicts the lost nodes.
     pub(super) fn recover_groups(
         &self,
         time: u64,
         c: &RecoverGroups,
         changes: &mut Changes,
     ) -> Result<Reply, Rejection> {
-        let region = self.home_of(&c.voters, &c.lost)?;
-        for recovered in &c.groups {
-            if let Some(placement) = self.recovered(time, recovered, c, &region)? {
-                changes.put(Key::Placement(recovered.group), &placement);
+        let region = self.voter_region(&c.voters, &c.lost)?;
+        for recovered_placement in &c.groups {
+            if let Some(placement) =
+                self.recovered_placement(time, recovered_placement, c, &region)?
+            {
+                changes.put(Key::Placement(recovered_placement.group), &placement);
             }
         }
-        let ours: BTreeSet<u32> = c.groups.iter().map(|g| g.group).collect();
+        let recovering: BTreeSet<u32> = c.groups.iter().map(|g| g.group).collect();
         for lost in &c.lost {
-            let speaks = self
-                .placements
-                .values()
-                .find(|p| !ours.contains(&p.group) && p.speakers().any(|speaker| speaker == *lost));
-            if let Some(placement) = speaks {
+            let other_group = self.placements.values().find(|p| {
+                !recovering.contains(&p.group) && p.members().any(|speaker| speaker == *lost)
+            });
+            if let Some(placement) = other_group {
                 return Err(Rejection::invalid(format!(
                     "n{lost} votes in g{}, too, which is not recovered: give that other voters first.",
                     placement.group
                 )));
             }
-            // Come again, it is out already.
+            // On a retry, the node has already been evicted.
             let Some(node) = self.node(*lost) else { continue };
             let node = Node { state: node_state::ACTIVE, ..node.clone() };
-            let gone = Departed { node: Some(node), at: time, may_return: true };
+            let departure = DepartedNode { node: Some(node), removed_at: time, can_rejoin: true };
             changes.delete(Key::Node(*lost));
-            changes.put(Key::Departed(*lost), &gone);
+            changes.put(Key::Departed(*lost), &departure);
         }
         Ok(Reply::Done(true))
     }
 
-    /// The region of the new voters.
-    fn home_of(&self, voters: &[u64], lost: &[u64]) -> Result<String, Rejection> {
-        let named: BTreeSet<u64> = voters.iter().copied().collect();
-        if named.len() != voters.len() || !VOTERS.contains(&named.len()) {
+    /// Validates the new voters and returns their region.
+    fn voter_region(&self, voters: &[u64], lost: &[u64]) -> Result<String, Rejection> {
+        let distinct: BTreeSet<u64> = voters.iter().copied().collect();
+        if distinct.len() != voters.len() || !VALID_VOTER_COUNTS.contains(&distinct.len()) {
             let message = "A group has three, five or seven voters, or one, each named once.";
             return Err(Rejection::invalid(message));
         }
         let mut regions = BTreeSet::new();
-        for voter in &named {
+        for voter in &distinct {
             let node = self.node(*voter).filter(|n| n.state == node_state::ACTIVE);
             let node = node.filter(|_| !lost.contains(voter));
             let node = node.ok_or_else(|| {
@@ -69,20 +70,21 @@ impl DirectoryState {
         }
     }
 
-    /// The placement of a group in its new generation; `None`: the command has come again.
-    fn recovered(
+    /// Returns the Raft group's placement in its new generation, or `None` if this command has
+    /// already been applied.
+    fn recovered_placement(
         &self,
         time: u64,
-        recovered: &Recovered,
+        recovered_placement: &RecoveredGroup,
         c: &RecoverGroups,
         region: &str,
     ) -> Result<Option<Placement>, Rejection> {
-        let Recovered { group, generation, base, seed } = *recovered;
+        let RecoveredGroup { group, generation, base, seed } = *recovered_placement;
         let placement = self.placements.get(&group);
         let placement =
             placement.ok_or_else(|| Rejection::no_such("group", &format!("g{group}")))?;
         if placement.generation() == generation.saturating_add(1)
-            && placement.ended.last() == Some(&base)
+            && placement.generation_ends.last() == Some(&base)
         {
             return Ok(None);
         }
@@ -92,21 +94,25 @@ impl DirectoryState {
                 placement.generation()
             )));
         }
-        if placement.ended.last().is_some_and(|before| base < *before) {
+        if placement.generation_ends.last().is_some_and(|before| base < *before) {
             return Err(Rejection::invalid(format!("g{group} would end before it began.")));
         }
         if self.node(seed).is_none() || c.lost.contains(&seed) {
             return Err(Rejection::no_such("node", &format!("n{seed}")));
         }
-        let mut ended = placement.ended.clone();
+        let mut ended = placement.generation_ends.clone();
         ended.push(base);
         Ok(Some(Placement {
             region: region.to_owned(),
             voters: c.voters.iter().copied().collect::<BTreeSet<_>>().into_iter().collect(),
             leaving: if c.voters.contains(&seed) { Vec::new() } else { vec![seed] },
             changes: placement.changes + 1,
-            former: Self::retired(&placement.former, placement.speakers(), time),
-            ended,
+            former_voters: Self::updated_former_voters(
+                &placement.former_voters,
+                placement.members(),
+                time,
+            ),
+            generation_ends: ended,
             ..(**placement).clone()
         }))
     }

@@ -1,4 +1,5 @@
-//! Says whose word counts for an account: nodes' keys, voters past and present, and distrust.
+//! Determines which nodes are authoritative for an account, based on signing keys, current and
+//! former voters, and node revocations.
 
 use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
@@ -8,19 +9,20 @@ use crate::{
     Key, Reply,
     apply::Changes,
     membership::{AddSigningKey, SetIssuing},
+    node_local::{CLOCK_SKEW_MAX_MILLIS, SESSION_MILLIS_MAX},
     record::{FormerVoter, Placement, SigningKey},
-    region::{CLOCK_SKEW_MAX_MILLIS, SESSION_MILLIS_MAX},
     rejection::Rejection,
 };
 
-/// Bytes of a public key of Ed25519.
+/// Length of an Ed25519 public key.
 const SIGNING_KEY_BYTES: usize = 32;
-/// Keys that a node may have had: it gets another only when its store was lost.
-const SIGNING_KEYS_OF_NODE_MAX: u32 = 64;
+/// Maximum number of keys over a node's lifetime. A node needs a new key only after losing its
+/// store.
+const SIGNING_KEYS_PER_NODE_MAX: u32 = 64;
 
 impl FormerVoter {
-    /// The latest date of a session of this voter. Its clock may be ahead, and it dates sessions
-    /// behind a void time.
+    /// Returns the latest issue time that a session from this voter can have. Allows for clock
+    /// skew, and for issue times that were moved past a session revocation.
     fn last_issue(&self) -> u64 {
         self.until.saturating_add(2 * CLOCK_SKEW_MAX_MILLIS)
     }
@@ -31,50 +33,67 @@ impl FormerVoter {
 }
 
 impl DirectoryState {
-    /// True once an operator has said that the node was taken.
-    pub fn is_distrusted(&self, node: u64) -> bool {
-        self.signing_keys_of(node).any(|key| key.distrusted)
+    /// Returns `true` if an operator has revoked the node as compromised.
+    pub fn is_revoked(&self, node: u64) -> bool {
+        self.signing_keys_of(node).any(|key| key.revoked)
     }
 
-    /// True if any node is distrusted.
-    pub fn has_distrusted(&self) -> bool {
-        self.signing_keys.values().any(|key| key.distrusted)
+    /// Returns `true` if any node is revoked.
+    pub fn has_revoked_nodes(&self) -> bool {
+        self.signing_keys.values().any(|key| key.revoked)
     }
 
-    /// True if the node votes in the group or is leaving it, and is not distrusted.
-    pub fn votes(&self, node: u64, group: GroupId) -> bool {
-        self.placement(group).is_some_and(|p| p.speakers().any(|n| n == node))
-            && !self.is_distrusted(node)
+    /// Returns `true` if the node is a current or outgoing voter of the Raft group and is not
+    /// revoked.
+    pub fn is_trusted_voter(&self, node: u64, group: GroupId) -> bool {
+        self.placement(group).is_some_and(|p| p.members().any(|n| n == node))
+            && !self.is_revoked(node)
     }
 
-    /// The directory, the account's group, and during a move the previous one.
-    fn groups_over(&self, account: AccountId) -> [GroupId; 3] {
+    /// Returns the directory, the account's Raft group and, during a migration, the source Raft
+    /// group.
+    fn authoritative_groups(&self, account: AccountId) -> [GroupId; 3] {
         self.account(account).map_or([0; 3], |p| [0, p.group, p.previous]).map(GroupId)
     }
 
-    /// True if the node votes in the account's group or in the directory. Such a node could change the
-    /// account anyway, so all others believe it about the account's callers.
-    pub fn speaks_for(&self, node: u64, account: AccountId) -> bool {
-        self.groups_over(account).into_iter().any(|group| self.votes(node, group))
+    /// Returns `true` if the node is a voter of the account's Raft group or of the directory.
+    ///
+    /// Such a node can already modify the account, so other nodes trust its claims about the
+    /// account's callers.
+    pub fn is_authoritative_for(&self, node: u64, account: AccountId) -> bool {
+        self.authoritative_groups(account)
+            .into_iter()
+            .any(|group| self.is_trusted_voter(node, group))
     }
 
-    /// True if the account's sessions that the node begins now count at every node.
+    /// Returns `true` if every node accepts the sessions that this node currently issues for the
+    /// account.
     pub fn issues_everywhere(&self, node: u64, account: AccountId) -> bool {
-        self.speaks_for(node, account) || self.signing_keys_of(node).any(|key| key.everywhere)
+        self.is_authoritative_for(node, account)
+            || self.signing_keys_of(node).any(|key| key.everywhere)
     }
 
-    /// True if the node spoke for the account when it began a session of these times, in milliseconds
-    /// since the Unix epoch.
-    pub fn spoke_for(&self, node: u64, account: AccountId, issued: u64, expires: u64) -> bool {
-        let groups =
-            self.groups_over(account).into_iter().filter_map(|group| self.placement(group));
-        let moved = self.account(account).into_iter().flat_map(|p| &p.former);
-        let mut former = groups.flat_map(|p| &p.former).chain(moved);
+    /// Returns `true` if the node is a former voter that was authoritative for the account when it
+    /// issued a session with these times, in milliseconds since the Unix epoch.
+    pub fn was_authoritative_for(
+        &self,
+        node: u64,
+        account: AccountId,
+        issued: u64,
+        expires: u64,
+    ) -> bool {
+        let groups = self
+            .authoritative_groups(account)
+            .into_iter()
+            .filter_map(|group| self.placement(group));
+        let from_migrations = self.account(account).into_iter().flat_map(|p| &p.former_voters);
+        let mut former = groups.flat_map(|p| &p.former_voters).chain(from_migrations);
         former.any(|f| f.node == node && issued <= f.last_issue() && expires <= f.last_expiry())
     }
 
-    /// The former voters after `nodes` have stopped to vote at `time`.
-    pub(super) fn retired(
+    /// Adds `nodes` to the former voters as of `time`, and drops entries whose sessions have all
+    /// expired.
+    pub(super) fn updated_former_voters(
         before: &[FormerVoter],
         nodes: impl Iterator<Item = u64>,
         time: u64,
@@ -89,11 +108,11 @@ impl DirectoryState {
     pub(super) fn add_signing_key(
         &self,
         time: u64,
-        system: bool,
+        is_system: bool,
         c: &AddSigningKey,
         changes: &mut Changes,
     ) -> Result<Reply, Rejection> {
-        if !system {
+        if !is_system {
             return Err(Rejection::invalid("Only a node itself names its signing key."));
         }
         if !self.nodes.contains_key(&c.node) {
@@ -109,10 +128,10 @@ impl DirectoryState {
         }
         let last = self.signing_keys_of(c.node).last();
         let number = last.map_or(0, |key| key.number.saturating_add(1));
-        if number >= SIGNING_KEYS_OF_NODE_MAX {
-            return Err(Rejection::limit("SigningKeysPerNode", SIGNING_KEYS_OF_NODE_MAX as usize));
+        if number >= SIGNING_KEYS_PER_NODE_MAX {
+            return Err(Rejection::limit("SigningKeysPerNode", SIGNING_KEYS_PER_NODE_MAX as usize));
         }
-        // A new key gets round nothing that an operator said of the node.
+        // A new key inherits the restrictions that an operator set on the node.
         let key = SigningKey {
             node: c.node,
             number,
@@ -124,13 +143,13 @@ impl DirectoryState {
         Ok(Reply::Done(true))
     }
 
-    /// Refuses to distrust a voter without whom the directory has no quorum.
-    fn check_quorum_stays(&self, node: u64) -> Result<(), Rejection> {
-        let stays = |p: &Placement| {
-            let left = p.voters.iter().filter(|n| **n != node && !self.is_distrusted(**n));
-            2 * left.count() > p.voters.len()
+    /// Rejects revoking a voter that the directory needs for a quorum.
+    fn check_quorum_without(&self, node: u64) -> Result<(), Rejection> {
+        let keeps_quorum = |p: &Placement| {
+            let remaining = p.voters.iter().filter(|n| **n != node && !self.is_revoked(**n));
+            2 * remaining.count() > p.voters.len()
         };
-        if self.placement(GroupId::DIRECTORY).is_none_or(stays) {
+        if self.placement(GroupId::DIRECTORY).is_none_or(keeps_quorum) {
             return Ok(());
         }
         Err(Rejection::invalid(format!(
@@ -143,27 +162,27 @@ impl DirectoryState {
         c: &SetIssuing,
         changes: &mut Changes,
     ) -> Result<Reply, Rejection> {
-        let (everywhere, distrusted) = (c.everywhere, c.distrust);
+        let (everywhere, revoked) = (c.everywhere, c.revoke);
         let mut keys: Vec<_> = self.signing_keys_of(c.node).cloned().collect();
         if keys.is_empty() {
-            if !distrusted || (self.node(c.node).is_none() && self.departed(c.node).is_none()) {
+            if !revoked || (self.node(c.node).is_none() && self.departed(c.node).is_none()) {
                 return Err(Rejection::no_such("signing key of node", &format!("n{}", c.node)));
             }
-            // A node must not escape by naming no key.
+            // Add a placeholder, so that a node cannot avoid revocation by never registering a key.
             keys.push(SigningKey { node: c.node, ..SigningKey::default() });
         }
-        if distrusted {
-            self.check_quorum_stays(c.node)?;
-        } else if self.is_distrusted(c.node) {
+        if revoked {
+            self.check_quorum_without(c.node)?;
+        } else if self.is_revoked(c.node) {
             return Err(Rejection::invalid(format!(
                 "n{} is distrusted for good: join a new node under another number.",
                 c.node
             )));
         }
-        let barred = !c.allowed || distrusted;
+        let barred = !c.allowed || revoked;
         for key in &keys {
             let changed =
-                SigningKey { barred, everywhere: everywhere && !barred, distrusted, ..key.clone() };
+                SigningKey { barred, everywhere: everywhere && !barred, revoked, ..key.clone() };
             if changed != *key {
                 changes.put(Key::SigningKey(c.node, key.number), &changed);
             }

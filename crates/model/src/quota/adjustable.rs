@@ -1,50 +1,50 @@
-//! Quotas that the operator raises for one account.
+//! Quotas that an operator can raise for an account.
 
 use prost::Message;
 
 use crate::{
     AccountState, Key, Rejection, Reply,
-    apply::{Answer, Step},
+    apply::{ApplyContext, ApplyResult},
     record::RaisedQuota,
 };
 
-/// A row of AWS's table of adjustable quotas ("IAM and AWS STS quotas", 2026).
+/// An adjustable quota, from the AWS page "IAM and AWS STS quotas" (2026).
 ///
-/// `apply` reads these numbers: changing one needs a new apply version.
+/// `apply` depends on these values, so changing one requires a new apply version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quota {
-    /// The name that `LimitExceeded` shows.
+    /// The name shown in `LimitExceeded` errors.
     pub name: &'static str,
-    /// The value of a new account.
+    /// The value for a new account.
     pub default: usize,
-    /// The greatest value that the operator can set.
+    /// The largest value that an operator can set.
     pub max: usize,
 }
 
 impl Quota {
-    /// Users in an account. AWS does not raise it.
+    /// Users per account. Not adjustable in AWS.
     pub const USERS: Self = Self::new("UsersPerAccount", crate::USERS_MAX, 10_000);
-    /// Groups in an account. AWS raises it to 500.
+    /// IAM groups per account. AWS allows up to 500.
     pub const GROUPS: Self = Self::new("GroupsPerAccount", 300, 10_000);
-    /// Roles in an account.
+    /// Roles per account.
     pub const ROLES: Self = Self::new("RolesPerAccount", 1_000, 10_000);
-    /// Customer managed policies in an account.
+    /// Customer managed policies per account.
     pub const POLICIES: Self = Self::new("PoliciesPerAccount", 1_500, 10_000);
-    /// Instance profiles in an account.
+    /// Instance profiles per account.
     pub const INSTANCE_PROFILES: Self = Self::new("InstanceProfilesPerAccount", 1_000, 10_000);
-    /// OIDC providers in an account.
+    /// OIDC providers per account.
     pub const OIDC_PROVIDERS: Self = Self::new("OpenIdConnectProvidersPerAccount", 100, 700);
-    /// Server certificates in an account.
+    /// Server certificates per account.
     pub const SERVER_CERTIFICATES: Self = Self::new("ServerCertificatesPerAccount", 20, 1_000);
     /// Managed policies attached to one user.
     pub const POLICIES_PER_USER: Self = Self::new("PoliciesPerUser", 10, 20);
-    /// Managed policies attached to one group. AWS lists this quota but does not raise it.
+    /// Managed policies attached to one IAM group. AWS lists this quota but does not raise it.
     pub const POLICIES_PER_GROUP: Self = Self::new("PoliciesPerGroup", 10, 10);
     /// Managed policies attached to one role.
     pub const POLICIES_PER_ROLE: Self = Self::new("PoliciesPerRole", 10, 25);
-    /// Characters of a trust policy, white space not counted.
+    /// Size of a trust policy in characters, excluding whitespace.
     pub const TRUST_POLICY: Self = Self::new("ACLSizePerRole", 2_048, 8_192);
-    /// The whole table.
+    /// All adjustable quotas.
     pub const ALL: [Self; 11] = [
         Self::USERS,
         Self::GROUPS,
@@ -63,12 +63,12 @@ impl Quota {
         Self { name, default, max }
     }
 
-    /// The name and the default, as the table of resource kinds holds them.
-    pub(crate) const fn row(self) -> (&'static str, usize) {
+    /// Returns the name and default value, in the form used by the table of resource kinds.
+    pub(crate) const fn name_and_default(self) -> (&'static str, usize) {
         (self.name, self.default)
     }
 
-    fn named(name: &str) -> Result<Self, Rejection> {
+    fn from_name(name: &str) -> Result<Self, Rejection> {
         Self::ALL.into_iter().find(|quota| quota.name == name).ok_or_else(|| {
             let names = Self::ALL.map(|quota| quota.name).join(", ");
             Rejection::invalid(format!("The quota must be one of {names}."))
@@ -76,47 +76,48 @@ impl Quota {
     }
 }
 
-/// Sets one quota of an account. A lower value deletes nothing: it only refuses additions.
+/// Sets one quota of an account. Lowering a quota deletes nothing and only blocks further
+/// additions.
 ///
-/// An account's group does not know the operator's account. The leader that proposes this command
+/// An account's Raft group does not know which account is the operator's, so the proposing leader
 /// checks that the caller is an operator.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct SetQuota {
     /// A [`Quota::name`].
     #[prost(string, tag = "1")]
     pub name: String,
-    /// From [`Quota::default`] to [`Quota::max`].
+    /// A value from [`Quota::default`] to [`Quota::max`], inclusive.
     #[prost(uint32, tag = "2")]
     pub value: u32,
 }
 
 impl SetQuota {
-    /// The permission that the operator needs, on the account's root ARN.
+    /// The action that the operator must be allowed on the account's root ARN.
     pub const ACTION: &str = "tidegate:SetQuota";
 }
 
 impl AccountState {
-    /// The value of a quota in this account.
+    /// Returns the effective value of a quota for this account.
     pub fn quota(&self, quota: Quota) -> usize {
         self.raised_quota(quota.name).unwrap_or(quota.default)
     }
 
-    /// The value that the operator has set, if any.
+    /// Returns the value that an operator has set, if any.
     pub(crate) fn raised_quota(&self, name: &str) -> Option<usize> {
         let raised = self.account()?.quotas.iter().find(|raised| raised.name == name)?;
         Some(raised.value as usize)
     }
 
-    /// Refuses one more item if `used` items fill the quota.
-    pub(crate) fn check_room(&self, quota: Quota, used: usize) -> Result<(), Rejection> {
+    /// Returns `LimitExceeded` if `used` items leave no room for another.
+    pub(crate) fn check_quota(&self, quota: Quota, used: usize) -> Result<(), Rejection> {
         let max = self.quota(quota);
         if used < max { Ok(()) } else { Err(Rejection::limit(quota.name, max)) }
     }
 }
 
-impl Step<'_> {
-    pub(crate) fn set_quota(&mut self, c: &SetQuota) -> Answer {
-        let Quota { name, default, max } = Quota::named(&c.name)?;
+impl ApplyContext<'_> {
+    pub(crate) fn set_quota(&mut self, c: &SetQuota) -> ApplyResult {
+        let Quota { name, default, max } = Quota::from_name(&c.name)?;
         let value = c.value as usize;
         if !(default..=max).contains(&value) {
             let message = format!("The quota {name} must be between {default} and {max}.");
@@ -128,7 +129,7 @@ impl Step<'_> {
         if value > default {
             account.quotas.push(RaisedQuota { name: name.to_owned(), value: c.value });
         }
-        self.changes.put(Key::Account(self.number), &account);
+        self.changes.put(Key::Account(self.account_id), &account);
         Ok(Reply::Done(true))
     }
 }

@@ -1,23 +1,24 @@
-//! Instances: whose role a workload is given, and who may give it to one.
+//! Resolves the role of an instance and checks its trust policy.
 
 use std::sync::Arc;
 
 use tidegate_policy::{Action, Context, PolicySet, Principal, Request, authorize};
 
-use super::{Body, Instance, ResourceKind};
+use super::{Instance, ResourceBody, ResourceKind};
 use crate::{AccountState, EntityKind, record::Role, state::Entity};
 
-/// The service in whose name instances are given roles, as trust policies and `iam:PassedToService` have it.
+/// The service principal that assumes roles for instances, as used in trust policies and
+/// `iam:PassedToService`.
 pub const EC2: &str = "ec2.amazonaws.com";
 
-/// The ARN of an instance; `region` empty: of those of any region.
+/// Returns an instance's ARN. An empty `region` becomes a wildcard.
 pub(super) fn arn(account: &AccountState, region: &str, id: &str) -> String {
     let region = if region.is_empty() || region == "/" { "*" } else { region };
     format!("arn:{}:ec2:{region}:{}:instance/{id}", account.partition(), account.id())
 }
 
-/// The unique id of what an instance has its role from: the role itself, or its instance profile.
-pub(crate) fn entity_of_instance<'a>(
+/// Returns the unique ID of the role or instance profile that the instance names.
+pub(crate) fn instance_entity_id<'a>(
     account: &'a AccountState,
     instance: &Instance,
 ) -> Option<&'a str> {
@@ -28,14 +29,15 @@ pub(crate) fn entity_of_instance<'a>(
     profile.map(|profile| profile.value.id.as_str())
 }
 
-/// The role that an instance has at present: its own, or that of its instance profile. A role or
-/// profile that was made anew under the old one's name is not its own.
-pub fn role_of_instance<'a>(
+/// Returns an instance's current role, either directly or through its instance profile.
+///
+/// Returns `None` if that role or profile was deleted, even if it was recreated with the same name.
+pub fn instance_role<'a>(
     account: &'a AccountState,
     instance: &Instance,
 ) -> Option<&'a Arc<Entity<Role>>> {
-    let entity = entity_of_instance(account, instance)?;
-    if !instance.entity.is_empty() && instance.entity != entity {
+    let entity = instance_entity_id(account, instance)?;
+    if !instance.entity_id.is_empty() && instance.entity_id != entity {
         return None;
     }
     if !instance.role.is_empty() {
@@ -43,25 +45,26 @@ pub fn role_of_instance<'a>(
     }
     let profile = account.resource(ResourceKind::InstanceProfile, &instance.profile)?;
     match &profile.value.body {
-        Some(Body::InstanceProfile(profile)) => account.role(&profile.role),
+        Some(ResourceBody::InstanceProfile(profile)) => account.role(&profile.role),
         _ => None,
     }
 }
 
-/// Whether the trust policy of a role of this account lets a service assume it for `source`, the ARN of what the service acts for.
+/// Returns `true` if the role's trust policy allows `service` to assume it on behalf of the
+/// resource with the ARN `source`.
 ///
-/// `circumstances`: what else is known.
+/// `request_context` provides any additional condition keys.
 pub fn trusts_service(
     account: &AccountState,
     role: &Role,
     service: &str,
     source: &str,
-    circumstances: Context,
+    request_context: Context,
 ) -> bool {
     let Some(trust) = account.trust(&role.name) else { return false };
     let Ok(action) = Action::parse("sts:AssumeRole") else { return false };
     let policies = PolicySet { resource: Some(trust), ..PolicySet::default() };
-    let context = circumstances
+    let context = request_context
         .with("aws:SourceAccount", account.id().to_string())
         .with("aws:SourceArn", source);
     let principal = Principal::service(service);

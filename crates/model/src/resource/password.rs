@@ -1,25 +1,26 @@
-//! What a password must be like.
+//! Password requirements and expiry.
 
 use super::{PasswordPolicy, ResourceKind};
 use crate::{AccountState, sign_in::DAY_MILLIS};
 
-/// The commonest passwords in lower case, one in a line. `NOTICE` names the source.
-const COMMON: &str = include_str!("common-passwords.txt");
-/// A password of this length needs no mix of characters (OWASP ASVS 6.2.1 and 6.2.5).
-const PHRASE_CHARS: usize = 15;
-/// Characters of a password, as at AWS.
+/// The most common passwords in lowercase, one per line. See `NOTICE` for the source.
+const COMMON_PASSWORDS: &str = include_str!("common-passwords.txt");
+/// Length from which a password needs no mix of character classes (OWASP ASVS 6.2.1 and 6.2.5).
+const PASSPHRASE_CHARS: usize = 15;
+/// Maximum password length, as in AWS.
 const PASSWORD_CHARS_MAX: usize = 128;
 
 /// Characters that count as symbols, as AWS lists them.
 const SYMBOLS: &str = "!@#$%^&*()_+-=[]{}|'";
-/// Least length where the account says nothing.
+/// Minimum length if the account has no password policy.
 const LENGTH_DEFAULT: usize = 8;
-/// Kinds of characters, of four, where the account says nothing.
+/// Required number of the four character classes if the account has no password policy.
 const CLASSES_DEFAULT: usize = 3;
 
-/// Which of lower case, upper case, digits and symbols a password has.
-fn classes(password: &str) -> [bool; 4] {
-    let has = |of: fn(char) -> bool| password.chars().any(of);
+/// Returns whether the password contains lowercase letters, uppercase letters, digits and symbols,
+/// in that order.
+fn character_classes(password: &str) -> [bool; 4] {
+    let has = |predicate: fn(char) -> bool| password.chars().any(predicate);
     [
         has(|c| c.is_ascii_lowercase()),
         has(|c| c.is_ascii_uppercase()),
@@ -28,37 +29,42 @@ fn classes(password: &str) -> [bool; 4] {
     ]
 }
 
-/// What is wrong with a password under an account's policy, in AWS's words; `policy` is `None` where the account has none.
+/// Returns AWS's error message if the password violates `policy`, or the default rules if `policy`
+/// is `None`.
 fn violation(policy: Option<&PasswordPolicy>, password: &str) -> Option<String> {
     let length = password.chars().count();
-    let classes = classes(password);
-    let short = |min: usize| {
+    let character_classes = character_classes(password);
+    let too_short = |min: usize| {
         (length < min).then(|| format!("Password should have a minimum length of {min}"))
     };
     let Some(policy) = policy else {
-        let few = || {
+        let too_few_classes = || {
             let message = "Password should have at least three of: lowercase letters, uppercase letters, numbers, symbols";
-            (classes.into_iter().filter(|c| *c).count() < CLASSES_DEFAULT && length < PHRASE_CHARS)
+            (character_classes.into_iter().filter(|c| *c).count() < CLASSES_DEFAULT
+                && length < PASSPHRASE_CHARS)
                 .then(|| message.to_owned())
         };
-        return short(LENGTH_DEFAULT).or_else(few);
+        return too_short(LENGTH_DEFAULT).or_else(too_few_classes);
     };
-    let wanted = [policy.lowercase, policy.uppercase, policy.numbers, policy.symbols];
+    let required = [policy.lowercase, policy.uppercase, policy.numbers, policy.symbols];
     let names = ["lowercase letter", "uppercase letter", "number", "symbol"];
-    let lacking =
-        wanted.into_iter().zip(classes).zip(names).find(|((wants, has), _)| *wants && !has);
-    short(policy.length_min as usize)
-        .or_else(|| lacking.map(|(_, name)| format!("Password should have at least one {name}")))
+    let missing = required
+        .into_iter()
+        .zip(character_classes)
+        .zip(names)
+        .find(|((is_required, has), _)| *is_required && !has);
+    too_short(policy.length_min as usize)
+        .or_else(|| missing.map(|(_, name)| format!("Password should have at least one {name}")))
 }
 
-/// Says if a right password lets its user in.
+/// The result of signing in with a correct password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PasswordState {
-    /// It does.
+    /// The password can be used.
     Good,
-    /// The user must choose another one first.
+    /// The user must choose a new password first.
     MustChange,
-    /// An administrator must set another one.
+    /// An administrator must reset the password.
     Expired,
 }
 
@@ -68,7 +74,7 @@ impl AccountState {
         self.password_policy().filter(|_| !user.is_empty())
     }
 
-    /// The reason why a user can't have this password.
+    /// Returns the reason that `password` is not acceptable for the user, if any.
     pub fn password_violation(&self, user: &str, password: &str) -> Option<String> {
         let (length, lower) = (password.chars().count(), password.to_lowercase());
         let is_mixed =
@@ -79,7 +85,7 @@ impl AccountState {
             } else if self.is_pci() && (length < 12 || !is_mixed) {
                 // PCI DSS 8.3.6.
                 "Password should have at least 12 characters, with a letter and a number".to_owned()
-            } else if COMMON.lines().any(|common| common == lower) {
+            } else if COMMON_PASSWORDS.lines().any(|common| common == lower) {
                 "Password should not be one of the commonest passwords".to_owned()
             } else {
                 return None;
@@ -87,23 +93,24 @@ impl AccountState {
         })
     }
 
-    /// The number of last passwords that a user can't choose again (PCI DSS 8.3.7).
-    pub fn passwords_remembered(&self, user: &str) -> usize {
+    /// Returns the number of recent passwords that the user cannot reuse (PCI DSS 8.3.7).
+    pub fn password_history_len(&self, user: &str) -> usize {
         let own = self.policy_for(user).map_or(0, |policy| policy.reuse_prevention as usize);
         own.max(if self.is_pci() { 4 } else { 0 })
     }
 
-    /// The state of a user's password at `now`, in milliseconds since the Unix epoch.
+    /// Returns the state of a user's password at `now`, in milliseconds since the Unix epoch.
     pub fn password_state(&self, user: &str, now: u64) -> PasswordState {
         let Some(login) = self.password(user) else { return PasswordState::Expired };
         let is_older = |days: u32| days > 0 && now >= login.changed + u64::from(days) * DAY_MILLIS;
         let expired = self.policy_for(user).filter(|policy| is_older(policy.age_days_max));
-        let is_own = |maker: &String| self.entity_of(user) == Some(maker);
-        let is_given = self
+        let is_own = |creator: &String| self.user_id(user) == Some(creator);
+        let is_set_by_other = self
             .resource(ResourceKind::LoginProfile, user)
-            .is_some_and(|r| !r.value.makers.iter().any(is_own));
+            .is_some_and(|r| !r.value.creators.iter().any(is_own));
         // PCI DSS 8.3.5 and 8.3.9.
-        let breaks_pci = self.is_pci() && (is_given || is_older(90) && self.factors(user) == 0);
+        let breaks_pci =
+            self.is_pci() && (is_set_by_other || is_older(90) && self.factor_count(user) == 0);
         if expired.is_some_and(PasswordPolicy::hard_expiry) {
             PasswordState::Expired
         } else if expired.is_some() || login.reset_required() || breaks_pci {
@@ -119,10 +126,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_accounts_policy_or_else_awss_default_decides() {
-        let check = |policy: Option<&PasswordPolicy>, password: &str, wrong: Option<&str>| {
+    fn uses_account_policy_or_aws_default() {
+        let check = |policy: Option<&PasswordPolicy>, password: &str, expected: Option<&str>| {
             let found = violation(policy, password);
-            match (wrong, &found) {
+            match (expected, &found) {
                 (None, None) => {}
                 (Some(part), Some(message)) if message.contains(part) => {}
                 _ => panic!("{password}: {found:?}"),

@@ -1,150 +1,140 @@
-//! The commands of sign-in.
+//! Sign-in commands.
 
 use prost::{Message, Oneof};
 
-use super::{Grant, Passkey, Pending, Provider, Recovery, Session};
+use super::{CliGrant, Passkey, PendingSignIn, RootRecovery, SignInProvider, SignInSession};
 use crate::mfa::UseMfaCode;
 
 crate::resource::messages! {
-    /// A step of somebody who has no credentials yet. Only a voter's sign-in door brings it.
+    /// A sign-in step by an unauthenticated client. Only a voter's sign-in endpoint can propose it.
     SignIn {
-        /// The step.
         step: Option<SignInStep> = (oneof = "SignInStep", tags = "16, 17, 18, 19, 20, 21, 22");
     }
-    /// One try. The voter has checked the secrets, and the log decides if that counts.
-    Attempt {
-        /// The user's unique id, or `root`.
+    /// One sign-in attempt. The voter has already checked the secrets, and applying the command
+    /// decides whether the attempt is accepted.
+    SignInAttempt {
+        /// The user's unique ID, or `root`.
         entity: String = (string, tag = "1");
         /// The hash of the browser's device cookie.
         device: Vec<u8> = (bytes = "vec", tag = "2");
-        /// The hash of the ticket of the [`Pending`] sign-in that this goes on with.
+        /// Ticket hash of the [`PendingSignIn`] sign-in that this attempt continues.
         ticket: Vec<u8> = (bytes = "vec", tag = "3");
-        /// True if the password or code was wrong.
-        is_wrong: bool = (bool, tag = "4");
-        /// The stored hash that the password matched; empty: none was given.
+        /// `true` if the password or code was wrong.
+        is_failure: bool = (bool, tag = "4");
+        /// The stored hash that the password matched, or empty if no password was given.
         password: String = (string, tag = "5");
-        /// The hash of a new password, where the old one had to be changed.
+        /// Hash of the new password, if a change was required.
         new_password: String = (string, tag = "6");
-        /// The sign-in that waits for its next page, if the try is right.
-        pending: Option<Pending> = (message, optional, tag = "7");
-        /// The session that begins, if the try is right.
-        session: Option<Session> = (message, optional, tag = "8");
-        /// The second factor.
+        /// The pending sign-in to store if the attempt succeeds and another step is needed.
+        pending: Option<PendingSignIn> = (message, optional, tag = "7");
+        /// The session to create if the attempt succeeds.
+        session: Option<SignInSession> = (message, optional, tag = "8");
+        /// The second authentication factor, if any.
         factor: Option<Factor> = (oneof = "Factor", tags = "16, 17, 18");
     }
-    /// A verified answer of a passkey.
-    PasskeyUse {
+    /// A verified passkey assertion.
+    PasskeyAssertion {
         /// See [`Passkey::id`].
         id: String = (string, tag = "1");
-        /// The time of the challenge.
-        challenged: u64 = (uint64, tag = "2");
+        /// Time the challenge was issued, in milliseconds since the Unix epoch.
+        challenged_at: u64 = (uint64, tag = "2");
         /// The signature counter.
         counter: u32 = (uint32, tag = "3");
-        /// True if the authenticator asked for a finger, a face or a PIN.
+        /// `true` if the authenticator verified the user with biometrics or a PIN.
         is_user_verified: bool = (bool, tag = "4");
     }
-    /// Begins a session on the word of an identity provider.
-    Federated {
-        /// The name of the [`super::UsedAssertion`].
+    /// Creates a session from an identity provider's assertion.
+    FederatedSignIn {
+        /// Resource name of the [`super::UsedAssertion`].
         assertion: String = (string, tag = "1");
-        /// The session.
-        session: Session = (message, required, tag = "2");
+        session: SignInSession = (message, required, tag = "2");
     }
-    /// Begins a command line's session from a browser's.
-    Authorize {
-        /// The name of the browser's session.
+    /// Creates a CLI session from a browser session.
+    AuthorizeCli {
+        /// Resource name of the browser session.
         browser: String = (string, tag = "1");
-        /// The new session.
-        session: Session = (message, required, tag = "2");
+        session: SignInSession = (message, required, tag = "2");
     }
-    /// Replaces a code or refresh token, unless another call was first.
-    Rotate {
-        /// The session's name.
+    /// Replaces an authorization code or refresh token, unless a concurrent request already has.
+    RotateGrant {
+        /// Resource name of the session.
         session: String = (string, tag = "1");
-        /// The hash of the code or token that was shown.
+        /// Hash of the presented code or token.
         from: Vec<u8> = (bytes = "vec", tag = "2");
-        /// The grant from now on.
-        grant: Grant = (message, required, tag = "3");
+        /// The new grant.
+        grant: CliGrant = (message, required, tag = "3");
     }
     /// Completes the recovery of the root user.
-    Recover {
-        /// The hash of the order's code.
+    RecoverRoot {
+        /// Hash of the recovery code from the signed admin command.
         code: Vec<u8> = (bytes = "vec", tag = "1");
         /// The hash of the new password.
         password: String = (string, tag = "2");
     }
-    /// A change by a known caller.
+    /// A change to sign-in state by an authenticated caller.
     ChangeSignIn {
-        /// The user that it is about; empty: the root user, or the account.
+        /// Name of the affected user. Empty for the root user and for account-wide changes.
         user: String = (string, tag = "1");
-        /// The change.
         change: Option<SignInChange> = (oneof = "SignInChange", tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26");
     }
-    /// A virtual MFA device that is made and enabled in one step.
+    /// A virtual MFA device that is created and enabled in one step.
     NewDevice {
-        /// Its name.
         name: String = (string, tag = "1");
-        /// Its seed, sealed for its ARN.
+        /// The TOTP seed, sealed and bound to the device's ARN.
         sealed_seed: Vec<u8> = (bytes = "vec", tag = "2");
-        /// The time step of the code that the user showed.
+        /// Time step of the code that the user entered.
         step: u64 = (uint64, tag = "3");
     }
     /// New recovery codes.
     RecoveryCodes {
-        /// Their hashes.
+        /// Hashes of the codes.
         hashes: Vec<Vec<u8>> = (bytes = "vec", repeated, tag = "1");
     }
-    /// Chooses sessions to end.
-    Revoke {
-        /// The role that has them; empty: the command's user has.
+    /// Selects the sign-in sessions to end.
+    RevokeSignIns {
+        /// Name of the role whose sessions to end, or empty for those of the command's user.
         role: String = (string, tag = "1");
-        /// True if the caller has signed in and means its own. That needs no permission.
+        /// `true` if a signed-in caller is ending its own sessions, which requires no permission.
         is_own: bool = (bool, tag = "2");
-        /// The id of one session; empty: all of them.
+        /// ID of one session, or empty for all.
         id: String = (string, tag = "3");
     }
-    /// A provider to add or replace.
+    /// A sign-in provider to add or replace.
     NewProvider {
-        /// The name that people choose it by.
+        /// The name that users select at sign-in.
         name: String = (string, tag = "1");
-        /// The id that its secret is sealed for.
+        /// The ID that the client secret is bound to.
         id: String = (string, tag = "2");
-        /// Its settings.
-        provider: Provider = (message, required, tag = "3");
+        provider: SignInProvider = (message, required, tag = "3");
     }
 }
 
-/// See [`SignIn`].
+/// The payload of a [`SignIn`] command.
 #[expect(clippy::large_enum_variant, reason = "the whole command is boxed")]
 #[derive(Clone, PartialEq, Eq, Oneof)]
 pub enum SignInStep {
-    /// See [`Attempt`].
     #[prost(message, tag = "16")]
-    Attempt(Attempt),
-    /// See [`Federated`].
+    Attempt(SignInAttempt),
     #[prost(message, tag = "17")]
-    Federated(Federated),
-    /// See [`Authorize`].
+    Federated(FederatedSignIn),
     #[prost(message, tag = "18")]
-    Authorize(Authorize),
-    /// See [`Rotate`].
+    Authorize(AuthorizeCli),
     #[prost(message, tag = "19")]
-    Rotate(Rotate),
-    /// Ends the session of this name.
+    Rotate(RotateGrant),
+    /// Ends the session with this resource name.
     #[prost(string, tag = "20")]
     End(String),
-    /// Notes an order whose signature the voter has verified.
+    /// Starts root user recovery. The voter has verified the admin command's signature.
     #[prost(message, tag = "21")]
-    OrderRecovery(Recovery),
-    /// See [`Recover`].
+    OrderRecovery(RootRecovery),
     #[prost(message, tag = "22")]
-    Recover(Recover),
+    Recover(RecoverRoot),
 }
 
-/// A second factor that the voter found right.
+/// A second authentication factor that the voter has verified.
 #[derive(Clone, PartialEq, Eq, Oneof)]
 pub enum Factor {
-    /// A code of an MFA device.
+    /// A code from an MFA device.
     #[prost(message, tag = "16")]
     Code(UseMfaCode),
     /// The hash of a recovery code.
@@ -152,19 +142,18 @@ pub enum Factor {
     RecoveryCode(Vec<u8>),
     /// A passkey.
     #[prost(message, tag = "18")]
-    Passkey(PasskeyUse),
+    Passkey(PasskeyAssertion),
 }
 
-/// See [`ChangeSignIn`].
+/// The payload of a [`ChangeSignIn`] command.
 #[derive(Clone, PartialEq, Eq, Oneof)]
 pub enum SignInChange {
     /// Registers a passkey.
     #[prost(message, tag = "16")]
     AddPasskey(Passkey),
-    /// Removes the passkey with this id.
+    /// Removes the passkey with this ID.
     #[prost(string, tag = "17")]
     RemovePasskey(String),
-    /// See [`NewDevice`].
     #[prost(message, tag = "18")]
     AddDevice(NewDevice),
     /// Replaces all recovery codes.
@@ -173,22 +162,21 @@ pub enum SignInChange {
     /// Sets the hash of the root user's password.
     #[prost(string, tag = "20")]
     SetRootPassword(String),
-    /// Forgets all wrong tries.
+    /// Clears all failed attempts.
     #[prost(bool, tag = "21")]
     Unlock(bool),
     /// Ends sessions.
     #[prost(message, tag = "22")]
-    Revoke(Revoke),
-    /// Chooses the account's rules.
+    Revoke(RevokeSignIns),
+    /// Selects the `pci` sign-in rules if `true`, and the `modern` rules otherwise.
     #[prost(bool, tag = "23")]
     SetPci(bool),
-    /// See [`NewProvider`].
     #[prost(message, tag = "24")]
     PutProvider(NewProvider),
-    /// Deletes the provider of this name, and ends its sessions.
+    /// Deletes the named provider and ends its sessions.
     #[prost(string, tag = "25")]
     DeleteProvider(String),
-    /// Cancels the order to recover the root user.
+    /// Cancels root user recovery.
     #[prost(bool, tag = "26")]
     CancelRecovery(bool),
 }

@@ -1,69 +1,69 @@
-//! Counts wrong tries: at most ten in thirty minutes (PCI DSS 8.3.4).
+//! Sign-in lockout: at most ten failed attempts in 30 minutes (PCI DSS 8.3.4).
 //!
-//! Anybody can spend five of them. The other five are for devices that the person has signed in from,
-//! so a stranger can't lock her out.
+//! Any client can use five of the attempts. The other five are reserved for devices that the user
+//! has signed in from before, so an attacker cannot lock the user out.
 
 use prost::Message;
 
-/// Wrong tries of one pool.
-const POOL_TRIES_MAX: u32 = 5;
-/// A pool is empty again so many milliseconds after its last wrong try.
+/// Maximum number of failed attempts per pool.
+const POOL_ATTEMPTS_MAX: u32 = 5;
+/// Milliseconds after its last failed attempt at which a pool resets.
 pub const LOCK_MILLIS: u64 = 30 * 60_000;
 
 crate::resource::messages! {
-    /// The wrong tries of one person.
+    /// A user's failed sign-in attempts.
     Lockout {
-        /// The tries that anybody can spend.
-        shared: Pool = (message, required, tag = "1");
-        /// The tries of known devices.
-        reserved: Pool = (message, required, tag = "2");
+        /// Attempts available to any device.
+        shared: AttemptPool = (message, required, tag = "1");
+        /// Attempts reserved for known devices.
+        reserved: AttemptPool = (message, required, tag = "2");
     }
-    /// Some wrong tries.
-    Pool {
-        /// Their number.
+    /// A counter of failed attempts that expires.
+    AttemptPool {
         count: u32 = (uint32, tag = "1");
-        /// The time at which they are forgotten, in milliseconds since the Unix epoch.
+        /// Time at which the counter resets, in milliseconds since the Unix epoch.
         until: u64 = (uint64, tag = "2");
     }
 }
 
-impl Pool {
-    fn spent(&self, now: u64) -> u32 {
+impl AttemptPool {
+    fn used(&self, now: u64) -> u32 {
         if now < self.until { self.count } else { 0 }
     }
 
-    fn is_spent(&self, now: u64) -> bool {
-        self.spent(now) >= POOL_TRIES_MAX
+    fn is_exhausted(&self, now: u64) -> bool {
+        self.used(now) >= POOL_ATTEMPTS_MAX
     }
 }
 
 impl Lockout {
-    /// The wrong tries that count at `now`.
-    pub fn wrong_tries(&self, now: u64) -> u32 {
-        self.shared.spent(now) + self.reserved.spent(now)
+    /// Returns the number of unexpired failed attempts at `now`.
+    pub fn failed_attempts(&self, now: u64) -> u32 {
+        self.shared.used(now) + self.reserved.used(now)
     }
 
-    /// True if a device has no try left.
-    pub fn is_locked(&self, is_known: bool, now: u64) -> bool {
-        self.shared.is_spent(now) && (!is_known || self.reserved.is_spent(now))
+    /// Returns `true` if a device has no attempts left.
+    pub fn is_locked(&self, is_known_device: bool, now: u64) -> bool {
+        self.shared.is_exhausted(now) && (!is_known_device || self.reserved.is_exhausted(now))
     }
 
-    /// Counts a wrong try of a device that is not locked.
-    pub(crate) fn count(&mut self, is_known: bool, now: u64) {
+    /// Records a failed attempt from a device that is not locked out.
+    pub(crate) fn record_failure(&mut self, is_known_device: bool, now: u64) {
         let until = now.saturating_add(LOCK_MILLIS);
-        let is_reserved = is_known && !self.reserved.is_spent(now);
+        let is_reserved = is_known_device && !self.reserved.is_exhausted(now);
         let pool = if is_reserved { &mut self.reserved } else { &mut self.shared };
-        *pool = Pool { count: pool.spent(now) + 1, until };
+        *pool = AttemptPool { count: pool.used(now) + 1, until };
         if self.is_locked(true, now) {
             (self.shared.until, self.reserved.until) = (until, until);
         }
     }
 
-    /// Forgets the wrong tries after a sign-in with two factors. A lock stays unless `unlocks`.
-    pub(crate) fn forgive(&mut self, unlocks: bool, now: u64) {
+    /// Clears failed attempts after a successful MFA sign-in. An exhausted pool is cleared only if
+    /// `unlock` is set.
+    pub(crate) fn reset(&mut self, unlock: bool, now: u64) {
         for pool in [&mut self.shared, &mut self.reserved] {
-            if unlocks || !pool.is_spent(now) {
-                *pool = Pool::default();
+            if unlock || !pool.is_exhausted(now) {
+                *pool = AttemptPool::default();
             }
         }
     }
@@ -77,21 +77,21 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_half_hour_has_more_than_ten_tries_or_five_of_strangers(
-            tries in prop::collection::vec((any::<bool>(), 0..LOCK_MILLIS / 8), 0..200),
+        fn allows_ten_attempts_per_half_hour_and_five_from_unknown_devices(
+            attempts in prop::collection::vec((any::<bool>(), 0..LOCK_MILLIS / 8), 0..200),
         ) {
-            let (mut lockout, mut now, mut judged) = (Lockout::default(), 0, Vec::new());
-            for (is_known, pause) in tries {
+            let (mut lockout, mut now, mut accepted) = (Lockout::default(), 0, Vec::new());
+            for (is_known_device, pause) in attempts {
                 now += pause;
-                if !lockout.is_locked(is_known, now) {
-                    lockout.count(is_known, now);
-                    judged.push((is_known, now));
+                if !lockout.is_locked(is_known_device, now) {
+                    lockout.record_failure(is_known_device, now);
+                    accepted.push((is_known_device, now));
                     let is_locked = lockout.is_locked(true, now);
                     prop_assert_eq!(lockout.is_locked(true, now + LOCK_MILLIS - 1), is_locked);
                 }
-                judged.retain(|(_, time)| now - time < LOCK_MILLIS);
-                prop_assert!(judged.len() <= 10);
-                prop_assert!(judged.iter().filter(|(is_known, _)| !is_known).count() <= 5);
+                accepted.retain(|(_, time)| now - time < LOCK_MILLIS);
+                prop_assert!(accepted.len() <= 10);
+                prop_assert!(accepted.iter().filter(|(is_known_device, _)| !is_known_device).count() <= 5);
                 prop_assert!(!lockout.is_locked(false, now + LOCK_MILLIS));
             }
         }

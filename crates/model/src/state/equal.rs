@@ -1,10 +1,10 @@
-//! When two accounts are the same.
+//! Equality of account states.
 
 use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::{AccountState, Inline, PolicyState};
+use super::{AccountState, InlinePolicyState, PolicyState};
 
 impl PartialEq for AccountState {
     /// Compares the records, and the indexes that span several of them.
@@ -12,7 +12,7 @@ impl PartialEq for AccountState {
         let policy = |p: &OrdMap<Arc<str>, Arc<PolicyState>>| -> Vec<_> {
             p.values().map(|p| (p.meta.clone(), p.revision, p.versions.clone())).collect()
         };
-        let inline = |i: &OrdMap<_, Arc<Inline>>| -> Vec<_> {
+        let inline = |i: &OrdMap<_, Arc<InlinePolicyState>>| -> Vec<_> {
             i.values().map(|i| i.value.clone()).collect()
         };
         self.account == other.account
@@ -29,8 +29,8 @@ impl PartialEq for AccountState {
             && self.resources == other.resources
             && self.imported == other.imported
             && self.lifted == other.lifted
-            && self.void == other.void
-            && self.place == other.place
+            && self.revocations == other.revocations
+            && self.placement == other.placement
             && self.outbound == other.outbound
     }
 }

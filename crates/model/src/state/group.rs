@@ -1,4 +1,4 @@
-//! The accounts of one group, and the way of a record to its account.
+//! The state of an account Raft group, which routes each record to its account.
 
 use std::sync::Arc;
 
@@ -6,57 +6,63 @@ use imbl::{OrdMap, OrdSet};
 use tidegate_policy::AccountId;
 use tidegate_replica::{GroupId, Record};
 
-use super::{AccountState, BadRecord, LocalRow, Place, read};
-use crate::{Key, record::ApplyVersion, requests::Requests};
+use super::{AccountState, BadRecord, LocalPlacement, LocalRow, decode};
+use crate::{Key, idempotency::IdempotencyStore, record::ApplyVersion};
 
-/// All accounts of one group.
+/// The state machine of an account Raft group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupState {
     pub(crate) group: GroupId,
     pub(crate) accounts: OrdMap<u64, Arc<AccountState>>,
-    pub(crate) requests: Requests,
-    /// The accounts that have a fence.
+    pub(crate) requests: IdempotencyStore,
+    /// Accounts that are fenced for migration.
     pub(super) fenced: OrdSet<u64>,
     pub(crate) version: Option<u32>,
 }
 
 impl GroupState {
-    /// An empty group.
+    /// Creates an empty state.
     pub fn new(group: GroupId) -> Self {
         Self {
             group,
             accounts: OrdMap::new(),
-            requests: Requests::default(),
+            requests: IdempotencyStore::default(),
             fenced: OrdSet::new(),
             version: None,
         }
     }
 
-    /// The version that the group is applied by.
+    /// Returns the Raft group's apply version.
     pub fn version(&self) -> u32 {
         self.version.unwrap_or(1)
     }
 
-    /// An account of this group.
+    /// Returns an account, unless it is being erased or has not finished migrating here.
     pub fn account(&self, id: AccountId) -> Option<&Arc<AccountState>> {
-        self.accounts.get(&id.as_u64()).filter(|a| a.account.is_some() && a.place.is_installed())
+        self.accounts
+            .get(&id.as_u64())
+            .filter(|a| a.account.is_some() && a.placement.is_installed())
     }
 
-    /// All accounts, ordered by number.
+    /// Returns all accounts, ordered by ID.
     pub fn accounts(&self) -> impl Iterator<Item = &Arc<AccountState>> {
         self.accounts.values()
     }
 
-    /// Takes a record in: the only way in which this state changes.
-    pub fn absorb(&mut self, record: &Record) -> Result<(), BadRecord> {
+    /// Applies a record to the state. All changes to accounts go through this method.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the record cannot be decoded or belongs to the directory.
+    pub fn apply_record(&mut self, record: &Record) -> Result<(), BadRecord> {
         let (epoch, key) =
             Key::decode_at(&record.key).ok_or_else(|| BadRecord("an unknown key".to_owned()))?;
         if key == Key::ApplyVersion(self.group.0) {
-            let version = record.value.as_ref().map(read::<ApplyVersion>).transpose()?;
+            let version = record.value.as_ref().map(decode::<ApplyVersion>).transpose()?;
             self.version = version.map(|v| v.version);
             return Ok(());
         }
-        let number = match &key {
+        let account_id = match &key {
             Key::Account(a)
             | Key::User(a, _)
             | Key::Group(a, _)
@@ -76,35 +82,36 @@ impl GroupState {
             | Key::Outbound(a) => *a,
             _ => return Err(BadRecord("a key of the directory in a group of accounts".to_owned())),
         };
-        let id = AccountId::from_u64(number).map_err(|e| BadRecord(e.to_string()))?;
-        let mut account = match self.accounts.get(&number) {
-            // What is left of an earlier stay.
-            Some(account) if account.place.epoch > epoch => return Ok(()),
-            Some(account) if account.place.epoch == epoch => AccountState::clone(account),
-            _ => {
-                AccountState { place: Place { epoch, ..Place::default() }, ..AccountState::new(id) }
-            }
+        let id = AccountId::from_u64(account_id).map_err(|e| BadRecord(e.to_string()))?;
+        let mut account = match self.accounts.get(&account_id) {
+            // Ignore leftover records from an earlier placement epoch.
+            Some(account) if account.placement.epoch > epoch => return Ok(()),
+            Some(account) if account.placement.epoch == epoch => AccountState::clone(account),
+            _ => AccountState {
+                placement: LocalPlacement { epoch, ..LocalPlacement::default() },
+                ..AccountState::new(id)
+            },
         };
-        account.absorb(&key, record.value.as_ref(), record.stamp.revision)?;
-        if account.place.fence.is_some() {
-            self.fenced.insert(number);
+        account.apply_record(&key, record.value.as_ref(), record.stamp.revision)?;
+        if account.placement.fence.is_some() {
+            self.fenced.insert(account_id);
         } else {
-            self.fenced.remove(&number);
+            self.fenced.remove(&account_id);
         }
-        if record.value.is_none() && account.is_empty() && account.place.fence.is_none() {
-            self.accounts.remove(&number);
+        if record.value.is_none() && account.is_empty() && account.placement.fence.is_none() {
+            self.accounts.remove(&account_id);
         } else {
-            self.accounts.insert(number, Arc::new(account));
+            self.accounts.insert(account_id, Arc::new(account));
         }
         Ok(())
     }
 
-    /// Takes in a row that [`super::Applied::local`] gave before.
-    pub fn absorb_local(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
-        self.requests.absorb(key, value)
+    /// Restores a row that was previously returned in [`super::Applied::local`].
+    pub fn apply_local_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
+        self.requests.apply_row(key, value)
     }
 
-    /// The rows that the group keeps for itself.
+    /// Returns the Raft group's local rows, which contain its idempotency records.
     pub fn local_rows(&self) -> impl Iterator<Item = LocalRow> + '_ {
         self.requests.rows()
     }

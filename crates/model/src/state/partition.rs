@@ -1,25 +1,26 @@
-//! The partition of an account, and what AWS's own policies are called in it.
+//! An account's AWS partition, and the ARNs of AWS managed policies in that partition.
 
 use std::borrow::Cow;
 
 use crate::AccountState;
 
 impl AccountState {
-    /// The partition that its ARNs begin with.
+    /// Returns the partition used in the account's ARNs.
     pub fn partition(&self) -> &str {
         match self.account.as_ref().map_or("", |a| a.partition.as_str()) {
             partition @ ("aws-cn" | "aws-us-gov") => partition,
-            // Any other text could pass for the beginning of another account's ARN.
+            // An arbitrary string could be crafted to look like the start of another account's ARN.
             _ => "aws",
         }
     }
 
-    /// The ARN of its root user.
+    /// Returns the ARN of the root user.
     pub fn root_arn(&self) -> String {
         format!("arn:{}:iam::{}:root", self.partition(), self.id)
     }
 
-    /// The name under which a policy that AWS manages is known here, if `arn` is that of one in this account's partition.
+    /// If `arn` names an AWS managed policy in this account's partition, returns its ARN in the
+    /// `aws` partition.
     pub fn aws_managed<'a>(&self, arn: &'a str) -> Option<Cow<'a, str>> {
         let rest = arn.strip_prefix("arn:")?.strip_prefix(self.partition())?;
         let name = rest.strip_prefix(":iam::aws:")?;
@@ -29,7 +30,7 @@ impl AccountState {
         })
     }
 
-    /// What a policy that AWS manages, `arn:aws:iam::aws:…`, is called in this account's partition.
+    /// Converts the ARN of an AWS managed policy from the `aws` partition to this account's.
     pub fn aws_managed_arn(&self, arn: &str) -> String {
         match arn.strip_prefix("arn:aws:") {
             Some(rest) => format!("arn:{}:{rest}", self.partition()),

@@ -1,4 +1,4 @@
-//! Runs a model to its end: every state that can be reached is looked at.
+//! Runs the model checker over all reachable states.
 
 use std::{fmt::Debug, hash::Hash, io};
 
@@ -7,8 +7,9 @@ use stateright::{Checker, HasDiscoveries, Model, report::WriteReporter};
 /// Threads per search. The CI machine has two cores.
 const THREADS: usize = 2;
 
-/// Looks at every state; all properties must hold, and what must happen sometimes must happen. Gives the number of states.
-pub(crate) fn holds<M>(name: &str, model: M) -> usize
+/// Explores all states and asserts every `always` and `sometimes` property. Returns the number of
+/// states.
+pub(crate) fn assert_holds<M>(name: &str, model: M) -> usize
 where
     M: Model + Send + Sync + 'static,
     M::State: Debug + Hash + Clone + PartialEq + Send + Sync,
@@ -29,8 +30,8 @@ where
     states
 }
 
-/// A model with a bug: this property must break.
-pub(crate) fn breaks<M>(name: &str, model: M, property: &'static str)
+/// Asserts that a model with an injected bug violates `property`.
+pub(crate) fn assert_violates<M>(name: &str, model: M, property: &'static str)
 where
     M: Model + Send + Sync + 'static,
     M::State: Debug + Hash + Clone + PartialEq + Send + Sync,

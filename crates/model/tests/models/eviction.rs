@@ -1,14 +1,16 @@
-//! A node is away for so long that it is evicted, tombstones that it never saw are collected, and it comes back.
+//! Model of eviction: a node is offline long enough to be evicted, tombstones that it never saw are
+//! garbage collected, and it rejoins.
 //!
-//! Three nodes: the home, a replica, and the one that is away, which takes a write of its own while it is cut off. On its return it hands
-//! over what it alone holds, then wipes its store and takes a fresh incarnation. The machines, stores, the stable clock and the collection
-//! are real.
+//! There are three nodes: the home node, a replica, and the offline node, which accepts a local
+//! write while partitioned. When it returns, it uploads the records that only it has, wipes its
+//! store and starts a new incarnation. The replicas, stores, stable clock and garbage collection
+//! are production code.
 
 use stateright::{Model, Property};
 
 use crate::{
-    check::{breaks, holds},
-    machines::{Entry, Input, LOG, Node, Nodes, fold, own},
+    check::{assert_holds, assert_violates},
+    machines::{Entry, Input, LOG, Node, Nodes, fold, node_origin},
 };
 
 const HOME: u64 = 1;
@@ -17,31 +19,31 @@ const AWAY: u64 = 3;
 
 const WRITES: [Entry; 2] =
     [Entry { index: 1, key: "a", value: Some("1") }, Entry { index: 2, key: "a", value: None }];
-/// What the one that is away writes: a quarantine, say.
-const OWN: &str = "quarantine";
+/// Key of the offline node's local write, such as a quarantine.
+const LOCAL_KEY: &str = "quarantine";
 
-/// How often each asks each while something is under way.
-const ASKS: u8 = 1;
+/// Maximum number of pulls per pair of nodes while messages are in flight.
+const PULLS_MAX: u8 = 1;
 
-/// What is wrong on purpose.
+/// Injected bugs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     None,
-    /// It wipes its store before it has handed over what it alone holds.
+    /// The node wipes its store before uploading its local records.
     WipesFirst,
-    /// It goes on with what it had, and nobody says which tombstones are gone.
+    /// The node keeps its old state, and peers do not report which tombstones were collected.
     KeepsOld,
-    /// Tombstones go although a member has not been heard of.
+    /// Tombstones are collected before every member has acknowledged them.
     CollectsEarly,
 }
 
-/// How it stands with the one that is away.
+/// The status of the offline node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Standing {
+enum NodeStatus {
     Member,
     CutOff,
     Evicted,
-    /// It can be reached again, and still has its old store.
+    /// Reachable again, but still using its old store.
     Back,
     Anew,
 }
@@ -50,7 +52,7 @@ enum Standing {
 struct State {
     nodes: Nodes,
     written: u64,
-    standing: Standing,
+    status: NodeStatus,
     appended: bool,
 }
 
@@ -69,7 +71,7 @@ enum Step {
 
 struct Eviction(Bug);
 
-fn all() -> Input {
+fn all_members() -> Input {
     Input::Members(vec![(HOME, true), (REPLICA, false), (AWAY, false)])
 }
 
@@ -80,43 +82,45 @@ impl State {
 }
 
 impl Eviction {
-    fn asks(&self, state: &State, steps: &mut Vec<Step>) {
+    fn pull_steps(&self, state: &State, steps: &mut Vec<Step>) {
         let nodes = &state.nodes;
-        // Nodes never cease to say how far they are: where nothing is under way, whoever lacks something hears of it once more. Else a pull
-        // that goes to who is behind, since the one who is ahead was silent for long, would be the last.
-        let times = if nodes.net.is_empty() { u8::MAX } else { ASKS };
-        let mut may = |asks, source, origin| {
-            if nodes.may_ask(asks, source, origin, times) {
-                steps.push(Step::Ask(asks, source));
+        // Real nodes send digests forever, so allow unlimited pulls when nothing is in flight.
+        // Otherwise the last pull could go to a lagging peer because the up-to-date one had been
+        // silent.
+        let max_pulls = if nodes.net.is_empty() { u8::MAX } else { PULLS_MAX };
+        let mut try_pull = |puller, source, origin| {
+            if nodes.can_pull(puller, source, origin, max_pulls) {
+                steps.push(Step::Ask(puller, source));
             }
         };
         if nodes.net.is_empty() {
-            may(REPLICA, HOME, LOG);
-            may(REPLICA, HOME, own(AWAY, 1));
+            try_pull(REPLICA, HOME, LOG);
+            try_pull(REPLICA, HOME, node_origin(AWAY, 1));
         }
-        if matches!(state.standing, Standing::Back | Standing::Anew) {
-            may(HOME, AWAY, own(AWAY, 1));
+        if matches!(state.status, NodeStatus::Back | NodeStatus::Anew) {
+            try_pull(HOME, AWAY, node_origin(AWAY, 1));
         }
-        // What who is back has is older than the cluster may still know: he hands over, and does not ask.
-        if state.standing == Standing::Anew
-            || (state.standing == Standing::Back && self.0 == Bug::KeepsOld)
+        // The returning node's state may predate collected tombstones, so it only uploads and does
+        // not pull.
+        if state.status == NodeStatus::Anew
+            || (state.status == NodeStatus::Back && self.0 == Bug::KeepsOld)
         {
-            may(AWAY, HOME, LOG);
-            may(AWAY, REPLICA, LOG);
-            may(AWAY, HOME, own(AWAY, 1));
+            try_pull(AWAY, HOME, LOG);
+            try_pull(AWAY, REPLICA, LOG);
+            try_pull(AWAY, HOME, node_origin(AWAY, 1));
         }
     }
 
-    /// The home forgets a tombstone.
-    fn collects(&self, state: &State, steps: &mut Vec<Step>) {
+    /// Adds the step in which the home node collects a tombstone.
+    fn collect_steps(&self, state: &State, steps: &mut Vec<Step>) {
         let node = state.nodes.node(HOME);
-        let upto = match self.0 {
+        let up_to = match self.0 {
             Bug::CollectsEarly => node.published(LOG),
             _ => node.stable(),
         };
-        // Only where there is one to go.
-        if upto >= 2 && node.seen.collected < 2 && node.durable(LOG) >= 2 {
-            steps.push(Step::Collect(HOME, upto));
+        // Only if there is a tombstone to collect.
+        if up_to >= 2 && node.observed.collected < 2 && node.durable(LOG) >= 2 {
+            steps.push(Step::Collect(HOME, up_to));
         }
     }
 }
@@ -129,12 +133,12 @@ impl Model for Eviction {
         let floors = !matches!(self.0, Bug::KeepsOld | Bug::CollectsEarly);
         let nodes = [HOME, REPLICA, AWAY].map(|id| Node::new(id, 0, floors));
         let nodes = Nodes::new(nodes.into());
-        let mut state = State { nodes, written: 0, standing: Standing::Member, appended: false };
+        let mut state = State { nodes, written: 0, status: NodeStatus::Member, appended: false };
         for id in [HOME, REPLICA, AWAY] {
-            state.nodes.give(id, all());
-            state.nodes.give(id, Input::WriteAs(1));
+            state.nodes.send_input(id, all_members());
+            state.nodes.send_input(id, Input::WriteAs(1));
         }
-        state.nodes.give(HOME, Input::Own(true));
+        state.nodes.send_input(HOME, Input::Own(true));
         vec![state]
     }
 
@@ -142,20 +146,21 @@ impl Model for Eviction {
         if state.written < WRITES.len() as u64 {
             steps.push(Step::Write);
         }
-        if !state.appended && state.standing == Standing::CutOff {
+        if !state.appended && state.status == NodeStatus::CutOff {
             steps.push(Step::Append);
         }
-        steps.extend(state.nodes.arriving().cloned().map(Step::Arrive));
-        self.asks(state, steps);
-        self.collects(state, steps);
-        match state.standing {
-            Standing::Member if state.written == 1 => steps.push(Step::CutOff),
-            Standing::CutOff if state.written >= 2 => steps.push(Step::Evict),
-            Standing::Evicted => steps.push(Step::Return),
-            Standing::Back => {
-                let alone = state.nodes.node(AWAY).merged(own(AWAY, 1));
-                let handed = state.nodes.node(HOME).merged(own(AWAY, 1)) >= alone;
-                if (handed && self.0 != Bug::KeepsOld) || self.0 == Bug::WipesFirst {
+        steps.extend(state.nodes.deliverable().cloned().map(Step::Arrive));
+        self.pull_steps(state, steps);
+        self.collect_steps(state, steps);
+        match state.status {
+            NodeStatus::Member if state.written == 1 => steps.push(Step::CutOff),
+            NodeStatus::CutOff if state.written >= 2 => steps.push(Step::Evict),
+            NodeStatus::Evicted => steps.push(Step::Return),
+            NodeStatus::Back => {
+                let local_position = state.nodes.node(AWAY).merged(node_origin(AWAY, 1));
+                let is_uploaded =
+                    state.nodes.node(HOME).merged(node_origin(AWAY, 1)) >= local_position;
+                if (is_uploaded && self.0 != Bug::KeepsOld) || self.0 == Bug::WipesFirst {
                     steps.push(Step::Wipe);
                 }
             }
@@ -169,44 +174,44 @@ impl Model for Eviction {
             Step::Write => {
                 let entry = WRITES[usize::try_from(state.written).unwrap()];
                 state.written += 1;
-                state.nodes.give(HOME, Input::Lead(entry));
+                state.nodes.send_input(HOME, Input::Lead(entry));
             }
             Step::Append => {
                 state.appended = true;
-                state.nodes.give(AWAY, Input::Append(OWN, 1));
+                state.nodes.send_input(AWAY, Input::Append(LOCAL_KEY, 1));
             }
             Step::Arrive(message) => state.nodes.deliver(&message),
-            Step::Ask(asks, source) => state.nodes.ask(asks, source),
+            Step::Ask(puller, source) => state.nodes.pull(puller, source),
             Step::CutOff => {
-                state.standing = Standing::CutOff;
-                state.nodes.cut = Some(AWAY);
-                // What was under way to it is lost: so long does nothing travel.
+                state.status = NodeStatus::CutOff;
+                state.nodes.partitioned = Some(AWAY);
+                // Messages in flight do not survive such a long partition.
                 state.nodes.net.retain(|(from, to, _)| *from != AWAY && *to != AWAY);
             }
             Step::Evict => {
-                state.standing = Standing::Evicted;
+                state.status = NodeStatus::Evicted;
                 for id in [HOME, REPLICA] {
-                    let rest = Input::Members(vec![(HOME, true), (REPLICA, false)]);
-                    state.nodes.give(id, rest);
+                    let remaining = Input::Members(vec![(HOME, true), (REPLICA, false)]);
+                    state.nodes.send_input(id, remaining);
                 }
             }
             Step::Return => {
-                state.standing = Standing::Back;
-                state.nodes.cut = None;
+                state.status = NodeStatus::Back;
+                state.nodes.partitioned = None;
                 state.nodes.net.retain(|(from, to, _)| *from != AWAY && *to != AWAY);
                 for id in [HOME, REPLICA] {
-                    state.nodes.give(id, all());
+                    state.nodes.send_input(id, all_members());
                 }
             }
             Step::Wipe => {
-                state.standing = Standing::Anew;
+                state.status = NodeStatus::Anew;
                 state.nodes.net.retain(|(_, to, _)| *to != AWAY);
-                let place = state.nodes.all.iter().position(|n| n.me == AWAY)?;
-                state.nodes.all[place] = Node::new(AWAY, 1, true);
-                state.nodes.give(AWAY, all());
-                state.nodes.give(AWAY, Input::WriteAs(2));
+                let position = state.nodes.all.iter().position(|n| n.id == AWAY)?;
+                state.nodes.all[position] = Node::new(AWAY, 1, true);
+                state.nodes.send_input(AWAY, all_members());
+                state.nodes.send_input(AWAY, Input::WriteAs(2));
             }
-            Step::Collect(id, upto) => state.nodes.give(id, Input::Collect(upto)),
+            Step::Collect(id, up_to) => state.nodes.send_input(id, Input::Collect(up_to)),
         }
         Some(state)
     }
@@ -215,27 +220,31 @@ impl Model for Eviction {
         vec![
             Property::always("a view is the log up to its position", |_, s: &State| {
                 s.nodes.all.iter().all(|n| {
-                    let mut view = n.seen.view.clone();
-                    view.remove(OWN.as_bytes());
+                    let mut view = n.observed.view.clone();
+                    view.remove(LOCAL_KEY.as_bytes());
                     view == fold(s.log(), n.published(LOG))
                 })
             }),
             Property::always("at rest everybody has everything", |m: &Self, s: &State| {
                 let mut steps = Vec::new();
                 m.actions(s, &mut steps);
-                let all = |n: &Node| n.published(LOG) == s.written;
-                let kept = |n: &Node| !s.appended || n.seen.view.contains_key(OWN.as_bytes());
-                !steps.is_empty() || s.nodes.all.iter().all(|n| all(n) && kept(n))
+                let has_log = |n: &Node| n.published(LOG) == s.written;
+                let has_local_write =
+                    |n: &Node| !s.appended || n.observed.view.contains_key(LOCAL_KEY.as_bytes());
+                !steps.is_empty() || s.nodes.all.iter().all(|n| has_log(n) && has_local_write(n))
             }),
             Property::sometimes("a tombstone that it never saw is gone", |_, s: &State| {
                 let away = s.nodes.node(AWAY);
-                away.published(LOG) == 1 && s.nodes.node(HOME).seen.collected >= 2
+                away.published(LOG) == 1 && s.nodes.node(HOME).observed.collected >= 2
             }),
             Property::sometimes(
                 "what it wrote while it was cut off is everywhere",
                 |_, s: &State| {
-                    s.standing == Standing::Anew
-                        && s.nodes.all.iter().all(|n| n.seen.view.contains_key(OWN.as_bytes()))
+                    s.status == NodeStatus::Anew
+                        && s.nodes
+                            .all
+                            .iter()
+                            .all(|n| n.observed.view.contains_key(LOCAL_KEY.as_bytes()))
                 },
             ),
         ]
@@ -243,14 +252,15 @@ impl Model for Eviction {
 }
 
 #[test]
-fn who_was_evicted_comes_back_without_bringing_back_what_was_deleted() {
-    holds("eviction", Eviction(Bug::None));
+fn evicted_node_rejoins_without_resurrecting_deletes() {
+    assert_holds("eviction", Eviction(Bug::None));
 }
 
 #[test]
-fn it_finds_what_is_wrong_on_purpose() {
-    let (view, rest) = ("a view is the log up to its position", "at rest everybody has everything");
-    breaks("eviction, wiped first", Eviction(Bug::WipesFirst), rest);
-    breaks("eviction, old state kept", Eviction(Bug::KeepsOld), view);
-    breaks("eviction, collected early", Eviction(Bug::CollectsEarly), view);
+fn detects_injected_bugs() {
+    let (view, convergence) =
+        ("a view is the log up to its position", "at rest everybody has everything");
+    assert_violates("eviction, wiped first", Eviction(Bug::WipesFirst), convergence);
+    assert_violates("eviction, old state kept", Eviction(Bug::KeepsOld), view);
+    assert_violates("eviction, collected early", Eviction(Bug::CollectsEarly), view);
 }

@@ -1,9 +1,11 @@
-//! Real convergence machines on real stores as parts of a state.
+//! Production gossip replicas and stores, wrapped for use in a model state.
 //!
-//! A machine can't be copied, but it is a function of what it was given: so a state holds that, and each step makes the machine anew. Two
-//! states count as one only where their stores and views are the same, and all of the machines that convergence goes by: what is merged,
-//! durable and published, what is known of the peers, pulls under way, and frames that wait. Random numbers, counters, liveness and
-//! measurements are left out: no step of these models goes by them.
+//! A replica cannot be cloned, but it is deterministic. A model state therefore stores its inputs,
+//! and each step rebuilds the replica by replaying them.
+//!
+//! Two states are equal if their stores, their views and all convergence state are equal: merged,
+//! durable and published positions, peer state, pulls in flight and buffered frames. Random
+//! numbers, counters, liveness and metrics are excluded because no step depends on them.
 
 use core::hash::{Hash, Hasher};
 use std::{collections::BTreeMap, hash::DefaultHasher, sync::Arc, time::Duration};
@@ -13,17 +15,17 @@ use tidegate_replica::{
     Clock, Dot, Frame, GroupId, Header, Member, Message, NodeId, Origin, Output, RangePage, Record,
     Records, RegionName, Replica, ReplicaConfig, Stamp,
 };
-use tidegate_store::{Change, Committer, Engine, MemoryEngine, NodeStore};
+use tidegate_store::{Committer, Engine, MemoryEngine, NodeStore, RecordChange};
 
 pub(crate) const GROUP: GroupId = GroupId(1);
 pub(crate) const LOG: Origin = Origin::Group { group: GROUP, generation: 0 };
 
-/// What a node writes itself.
-pub(crate) fn own(node: u64, incarnation: u32) -> Origin {
+/// Returns the origin of a node's local writes.
+pub(crate) fn node_origin(node: u64, incarnation: u32) -> Origin {
     Origin::Node { node: NodeId(node), incarnation }
 }
 
-/// One write of the group.
+/// One write in the Raft group's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Entry {
     pub(crate) index: u64,
@@ -42,57 +44,59 @@ impl Entry {
     }
 }
 
-/// What a log says up to a position.
+/// Returns the key-value state after applying `log` up to `upto`.
 pub(crate) fn fold(log: &[Entry], upto: u64) -> BTreeMap<Bytes, Bytes> {
-    let mut all = BTreeMap::new();
+    let mut values = BTreeMap::new();
     for entry in log.iter().filter(|e| e.index <= upto) {
         match entry.value {
-            Some(value) => all.insert(entry.key.into(), value.into()),
-            None => all.remove(entry.key.as_bytes()),
+            Some(value) => values.insert(entry.key.into(), value.into()),
+            None => values.remove(entry.key.as_bytes()),
         };
     }
-    all
+    values
 }
 
-/// Positions, in their order.
+/// A clock as a sorted list of positions.
 pub(crate) type Positions = Vec<(Origin, u64)>;
 
 fn positions(clock: &Clock) -> Positions {
     clock.iter().collect()
 }
 
-fn at(positions: &Positions, origin: Origin) -> u64 {
+fn position_of(positions: &Positions, origin: Origin) -> u64 {
     positions.iter().find(|(o, _)| *o == origin).map_or(0, |(_, n)| *n)
 }
 
-/// What a node is given.
+/// An event that a node handles.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Input {
-    /// Who belongs to the cluster, and whether it votes in the group.
+    /// Sets the cluster members, each with a flag for whether it is a voter.
     Members(Vec<(u64, bool)>),
-    /// Whether the group is fed by its log here.
+    /// Sets whether this node receives the group's records from the Raft log.
     Own(bool),
-    /// Under which incarnation it writes.
+    /// Sets the incarnation for local writes.
     WriteAs(u32),
-    /// A message of a peer.
+    /// A message from a peer.
     Hear(u64, Bytes),
-    /// So much time that whoever owes an answer is asked no longer.
+    /// Enough time passes for outstanding requests to time out.
     Wait,
-    /// It leads the group, which has committed.
+    /// The node, as leader, commits an entry.
     Lead(Entry),
-    /// It votes in the group and applies an entry. `true`: it shows what its log says.
+    /// The node, as follower, applies an entry. If the flag is set, it also publishes the entry to
+    /// its view.
     Follow(Entry, bool),
-    /// What it had of the group goes, since the log will bring it.
+    /// The node discards its copy of the group's records, which the Raft log will restore.
     Forget,
-    /// It votes no more. `true`: it shows whatever comes from then on at once, a deliberate bug.
+    /// The node stops being a voter. The flag injects a bug: later records are published
+    /// immediately.
     Leave(bool),
-    /// It writes a record of its own.
+    /// The node writes a local record.
     Append(&'static str, u64),
-    /// Tombstones of the group go, up to here.
+    /// The node collects the group's tombstones up to this position.
     Collect(u64),
 }
 
-/// A store whose floors are not told: a deliberate bug.
+/// An injected bug: a store that does not report its garbage collection floors.
 struct WithoutFloors<'a>(&'a NodeStore);
 
 impl Records for WithoutFloors<'_> {
@@ -109,36 +113,45 @@ impl Records for WithoutFloors<'_> {
     }
 }
 
-/// A node at work.
+/// A running node.
 struct Machine {
-    me: u64,
+    id: u64,
     replica: Replica,
     store: NodeStore,
     view: BTreeMap<Bytes, Bytes>,
-    /// The view has more of the group than the store.
-    hollow: bool,
-    shows_all: bool,
+    /// The view contains more of the group's records than the store does.
+    view_ahead_of_store: bool,
+    publishes_all: bool,
     now: Duration,
-    floors: bool,
+    reports_floors: bool,
 }
 
-/// Each node has a region of its own: so nobody passes a push on, and fewer things are under way.
+/// Gives each node its own region, so that pushes are not relayed and fewer messages are in flight.
 fn region(node: u64) -> RegionName {
     RegionName::new(&format!("r{node}")).unwrap()
 }
 
 impl Machine {
-    fn new(me: u64, life: u64, floors: bool) -> Self {
+    fn new(id: u64, seed: u64, reports_floors: bool) -> Self {
         let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
         let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap();
-        let config = ReplicaConfig::new(NodeId(me), region(me));
-        let replica = Replica::new(config, Clock::default(), 100 * life + me);
+        let config = ReplicaConfig::new(NodeId(id), region(id));
+        let replica = Replica::new(config, Clock::default(), 100 * seed + id);
         let (view, now) = (BTreeMap::new(), Duration::ZERO);
-        Self { me, replica, store, view, hollow: false, shows_all: false, now, floors }
+        Self {
+            id,
+            replica,
+            store,
+            view,
+            view_ahead_of_store: false,
+            publishes_all: false,
+            now,
+            reports_floors,
+        }
     }
 
-    fn show(&mut self, changes: Vec<Change>) {
-        for Change { new, .. } in changes {
+    fn publish(&mut self, changes: Vec<RecordChange>) {
+        for RecordChange { new, .. } in changes {
             match new.value {
                 Some(value) => self.view.insert(new.key, value),
                 None => self.view.remove(&new.key),
@@ -146,8 +159,8 @@ impl Machine {
         }
     }
 
-    /// What a voter's log has brought, all of it.
-    fn show_stored(&mut self) {
+    /// Rebuilds the view from all stored records.
+    fn rebuild_view(&mut self) {
         self.view.clear();
         let mut live = BTreeMap::new();
         let stored = self.store.for_each_record(|r| drop(r.value.map(|v| live.insert(r.key, v))));
@@ -155,34 +168,36 @@ impl Machine {
         self.view = live;
     }
 
-    fn store(&mut self, records: &[Record], clock: &Clock) -> Vec<Change> {
+    fn store(&mut self, records: &[Record], clock: &Clock) -> Vec<RecordChange> {
         let (batch, changes) = self.store.merge(records, clock, None).unwrap();
         self.store.engine().apply(&batch).unwrap();
         changes
     }
 
-    fn hear(&mut self, from: u64, message: Message) {
+    fn receive(&mut self, from: u64, message: Message) {
         let from = NodeId(from);
-        if self.floors {
+        if self.reports_floors {
             self.replica.receive(self.now, from, message, &self.store);
         } else {
             self.replica.receive(self.now, from, message, &WithoutFloors(&self.store));
         }
     }
 
-    fn take(&mut self, input: &Input) -> Vec<(u64, Message)> {
+    fn handle(&mut self, input: &Input) -> Vec<(u64, Message)> {
         match input {
             Input::Members(members) => {
-                let member = |(node, votes): &(u64, bool)| Member {
+                let member = |(node, is_voter): &(u64, bool)| Member {
                     node: NodeId(*node),
                     region: region(*node),
-                    voter_of: votes.then_some(GROUP).into_iter().collect(),
+                    voter_of: is_voter.then_some(GROUP).into_iter().collect(),
                 };
                 self.replica.set_members(members.iter().map(member));
             }
-            Input::Own(votes) => self.replica.set_own_groups(votes.then_some(GROUP)),
-            Input::WriteAs(incarnation) => self.replica.write_as(*incarnation),
-            Input::Hear(from, bytes) => self.hear(*from, Message::decode(bytes.clone()).unwrap()),
+            Input::Own(is_voter) => self.replica.set_own_groups(is_voter.then_some(GROUP)),
+            Input::WriteAs(incarnation) => self.replica.set_incarnation(*incarnation),
+            Input::Hear(from, bytes) => {
+                self.receive(*from, Message::decode(bytes.clone()).unwrap());
+            }
             Input::Wait => {
                 self.now += Duration::from_secs(2);
                 self.replica.tick(self.now, &self.store);
@@ -191,7 +206,7 @@ impl Machine {
                 let frame = entry.frame();
                 let reached = Clock::from_iter([(LOG, frame.upto)]);
                 self.store(&frame.records, &reached);
-                self.show_stored();
+                self.rebuild_view();
                 self.replica.committed(self.now, frame, matches!(input, Input::Lead(_)));
                 self.replica.published(&reached, &[]);
             }
@@ -200,24 +215,25 @@ impl Machine {
                 self.store(&frame.records, &Clock::from_iter([(LOG, frame.upto)]));
             }
             Input::Forget => {
-                let batch = self.store.forget(LOG).unwrap();
+                let batch = self.store.remove_origin(LOG).unwrap();
                 self.store.engine().apply(&batch).unwrap();
             }
-            Input::Leave(shows_all) => {
-                self.shows_all = *shows_all;
+            Input::Leave(publishes_all) => {
+                self.publishes_all = *publishes_all;
                 self.replica.set_own_groups([]);
-                let stands = self.store.position(LOG).unwrap();
-                self.hollow = stands < self.replica.published_clock().get(LOG);
-                self.replica.lost(LOG, stands);
+                let stored_position = self.store.position(LOG).unwrap();
+                self.view_ahead_of_store =
+                    stored_position < self.replica.published_clock().get(LOG);
+                self.replica.rewind(LOG, stored_position);
             }
             Input::Append(key, sequence) => {
-                let origin = own(self.me, 1);
+                let origin = node_origin(self.id, 1);
                 let dot = Dot { origin, sequence: *sequence };
                 let stamp = Stamp { epoch: 0, revision: *sequence };
                 let record = Record { key: (*key).into(), value: Some("1".into()), stamp, dot };
                 let reached = Clock::from_iter([(origin, *sequence)]);
                 let changes = self.store(core::slice::from_ref(&record), &reached);
-                self.show(changes);
+                self.publish(changes);
                 let (after, upto) = (*sequence - 1, *sequence);
                 let frame =
                     Frame { origin, after, upto, records: vec![record], trace: None, proof: None };
@@ -230,11 +246,12 @@ impl Machine {
                 self.store.engine().apply(&batch).unwrap();
             }
         }
-        self.carry_out()
+        self.drain_outputs()
     }
 
-    /// As the driver does: stored and durable, then in the view, then told.
-    fn carry_out(&mut self) -> Vec<(u64, Message)> {
+    /// Handles the replica's outputs in the same order as the real driver: persist, publish, then
+    /// notify.
+    fn drain_outputs(&mut self) -> Vec<(u64, Message)> {
         let mut sent = Vec::new();
         while let Some(output) = self.replica.poll() {
             match output {
@@ -246,35 +263,35 @@ impl Machine {
                         .unwrap();
                     self.store.engine().apply(&batch).unwrap();
                     self.replica.persisted(self.now, merge.id);
-                    if merge.publish && core::mem::take(&mut self.hollow) {
-                        self.show_stored();
-                    } else if merge.publish || self.shows_all {
-                        self.show(changes);
+                    if merge.publish && core::mem::take(&mut self.view_ahead_of_store) {
+                        self.rebuild_view();
+                    } else if merge.publish || self.publishes_all {
+                        self.publish(changes);
                     }
                     self.replica.published(&merge.clock, &[]);
                 }
-                Output::Answer(answer) => self.replica.answer_on(answer, &self.store),
+                Output::Answer(answer) => self.replica.send_next_page(answer, &self.store),
                 Output::Check(state) => panic!("nobody vouches for anything here: {state:?}"),
-                Output::Alarm(alarm) => panic!("n{}: {alarm}", self.me),
+                Output::Alarm(alarm) => panic!("n{}: {alarm}", self.id),
                 Output::Confirm { .. } | Output::Propagated(_) => {}
             }
         }
         sent
     }
 
-    fn seen(&self) -> Seen {
+    fn observed(&self) -> ObservedState {
         let mut stored = Vec::new();
         self.store.for_each_record(|r| stored.push((r.key, r.value, r.dot))).unwrap();
-        let mut inner = DefaultHasher::new();
-        let all = format!("{:?}", self.replica);
-        let (from, to) = (all.find(", own: ").unwrap(), all.find(", liveness: ").unwrap());
+        let mut hasher = DefaultHasher::new();
+        let debug = format!("{:?}", self.replica);
+        let (from, to) = (debug.find(", own: ").unwrap(), debug.find(", liveness: ").unwrap());
         assert!(
             [", merged: ", ", peers: ", ", pulls: ", ", early: "]
                 .iter()
-                .all(|f| all[from..to].contains(f))
+                .all(|f| debug[from..to].contains(f))
         );
-        all[from..to].hash(&mut inner);
-        Seen {
+        debug[from..to].hash(&mut hasher);
+        ObservedState {
             merged: positions(self.replica.merged_clock()),
             published: positions(self.replica.published_clock()),
             stable: positions(&self.replica.stable_clock()),
@@ -282,168 +299,172 @@ impl Machine {
             stored,
             durable: positions(&self.store.clock().unwrap()),
             collected: self.store.collected(LOG).unwrap(),
-            inner: inner.finish(),
+            replica_hash: hasher.finish(),
         }
     }
 }
 
-/// All that there is to see of a node.
+/// The observable state of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Seen {
+pub(crate) struct ObservedState {
     merged: Positions,
     published: Positions,
     stable: Positions,
-    /// What it decides on.
+    /// The state that the node serves requests from.
     pub(crate) view: BTreeMap<Bytes, Bytes>,
     stored: Vec<(Bytes, Option<Bytes>, Dot)>,
     durable: Positions,
-    /// Up to where its tombstones are gone.
+    /// Position up to which tombstones have been collected.
     pub(crate) collected: u64,
-    /// A sum over what convergence goes by in the machine.
-    inner: u64,
+    /// A hash of the replica's convergence state.
+    replica_hash: u64,
 }
 
-/// A node as part of a state.
+/// A node in a model state.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
-    pub(crate) me: u64,
-    life: u64,
-    floors: bool,
+    pub(crate) id: u64,
+    seed: u64,
+    reports_floors: bool,
     inputs: Vec<Input>,
-    pub(crate) seen: Arc<Seen>,
+    pub(crate) observed: Arc<ObservedState>,
 }
 
 impl PartialEq for Node {
     fn eq(&self, other: &Self) -> bool {
-        (self.me, &self.seen) == (other.me, &other.seen)
+        (self.id, &self.observed) == (other.id, &other.observed)
     }
 }
 
 impl Hash for Node {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.me, &self.seen).hash(state);
+        (self.id, &self.observed).hash(state);
     }
 }
 
 impl Node {
-    /// A node with an empty store. `life` tells its random numbers from those of an earlier one; `floors`: whether it says which tombstones
-    /// it has collected.
-    pub(crate) fn new(me: u64, life: u64, floors: bool) -> Self {
-        let seen = Arc::new(Machine::new(me, life, floors).seen());
-        Self { me, life, floors, inputs: Vec::new(), seen }
+    /// Creates a node with an empty store. `seed` gives a restarted node different random numbers.
+    /// If `reports_floors` is set, the node reports which tombstones it has collected.
+    pub(crate) fn new(id: u64, seed: u64, reports_floors: bool) -> Self {
+        let observed = Arc::new(Machine::new(id, seed, reports_floors).observed());
+        Self { id, seed, reports_floors, inputs: Vec::new(), observed }
     }
 
-    /// Takes an input; gives what it sends.
-    pub(crate) fn take(&mut self, input: Input) -> Vec<(u64, Message)> {
-        let mut machine = Machine::new(self.me, self.life, self.floors);
+    /// Handles an input and returns the messages to send.
+    pub(crate) fn handle(&mut self, input: Input) -> Vec<(u64, Message)> {
+        let mut machine = Machine::new(self.id, self.seed, self.reports_floors);
         for before in &self.inputs {
-            let _sent_then = machine.take(before);
+            let _already_sent = machine.handle(before);
         }
-        let sent = machine.take(&input);
+        let sent = machine.handle(&input);
         self.inputs.push(input);
-        self.seen = Arc::new(machine.seen());
+        self.observed = Arc::new(machine.observed());
         sent
     }
 
-    /// Up to where it has merged an origin.
+    /// Returns the merged position of an origin.
     pub(crate) fn merged(&self, origin: Origin) -> u64 {
-        at(&self.seen.merged, origin)
+        position_of(&self.observed.merged, origin)
     }
 
-    /// Up to where it decides on an origin.
+    /// Returns the published position of an origin.
     pub(crate) fn published(&self, origin: Origin) -> u64 {
-        at(&self.seen.published, origin)
+        position_of(&self.observed.published, origin)
     }
 
-    /// Up to where its store says that it has an origin.
+    /// Returns the durable position of an origin.
     pub(crate) fn durable(&self, origin: Origin) -> u64 {
-        at(&self.seen.durable, origin)
+        position_of(&self.observed.durable, origin)
     }
 
-    /// Up to where all members decide on the group, as far as it has heard.
+    /// Returns the group position that all members are known to have published.
     pub(crate) fn stable(&self) -> u64 {
-        at(&self.seen.stable, LOG)
+        position_of(&self.observed.stable, LOG)
     }
 
-    /// What a restart would show of the group.
+    /// Returns the group's state as it would be after a restart.
     pub(crate) fn stored(&self) -> BTreeMap<Bytes, Bytes> {
-        let of_log = self.seen.stored.iter().filter(|(_, _, dot)| dot.origin == LOG);
-        of_log.filter_map(|(key, value, _)| Some((key.clone(), value.clone()?))).collect()
+        let log_records = self.observed.stored.iter().filter(|(_, _, dot)| dot.origin == LOG);
+        log_records.filter_map(|(key, value, _)| Some((key.clone(), value.clone()?))).collect()
     }
 
-    /// How far it is, as it tells its peers.
+    /// Returns the digest that the node sends to its peers.
     fn digest(&self) -> Message {
-        let merged = self.seen.merged.iter().copied().collect();
-        let published = self.seen.published.iter().copied().collect();
+        let merged = self.observed.merged.iter().copied().collect();
+        let published = self.observed.published.iter().copied().collect();
         Message::Digest { merged, published, digests: Vec::new() }
     }
 }
 
-/// Nodes, and the records that are under way between them: each may come at any time, in any order.
+/// A set of nodes and the records in flight between them, which can arrive at any time and in any
+/// order.
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(crate) struct Nodes {
     pub(crate) all: Vec<Node>,
     pub(crate) net: std::collections::BTreeSet<(u64, u64, Bytes)>,
-    /// How often each asked each.
-    asked: BTreeMap<(u64, u64), u8>,
-    /// Who hears nobody and is not heard.
-    pub(crate) cut: Option<u64>,
+    /// Number of pulls per pair of nodes.
+    pulls: BTreeMap<(u64, u64), u8>,
+    /// The node that is partitioned from all others, if any.
+    pub(crate) partitioned: Option<u64>,
 }
 
 impl Nodes {
     pub(crate) fn new(nodes: Vec<Node>) -> Self {
-        Self { all: nodes, net: [].into(), asked: BTreeMap::new(), cut: None }
+        Self { all: nodes, net: [].into(), pulls: BTreeMap::new(), partitioned: None }
     }
 
     pub(crate) fn node(&self, id: u64) -> &Node {
-        self.all.iter().find(|n| n.me == id).unwrap()
+        self.all.iter().find(|n| n.id == id).unwrap()
     }
 
-    pub(crate) fn open(&self, a: u64, b: u64) -> bool {
-        self.cut != Some(a) && self.cut != Some(b)
+    pub(crate) fn is_connected(&self, a: u64, b: u64) -> bool {
+        self.partitioned != Some(a) && self.partitioned != Some(b)
     }
 
-    /// Gives a node an input. Questions and acknowledgements arrive at once, records when the model says so.
-    pub(crate) fn give(&mut self, id: u64, input: Input) {
-        let place = self.all.iter().position(|n| n.me == id).unwrap();
-        let sent = self.all[place].take(input);
+    /// Passes an input to a node. Pulls and acknowledgments are delivered immediately, and records
+    /// when the model chooses.
+    pub(crate) fn send_input(&mut self, id: u64, input: Input) {
+        let position = self.all.iter().position(|n| n.id == id).unwrap();
+        let sent = self.all[position].handle(input);
         for (to, message) in sent {
             match message {
                 Message::Push { .. } | Message::PullReply { .. } => {
                     self.net.insert((id, to, message.encode()));
                 }
-                Message::Pull { .. } | Message::Ack { .. } if self.open(id, to) => {
-                    self.give(to, Input::Hear(id, message.encode()));
+                Message::Pull { .. } | Message::Ack { .. } if self.is_connected(id, to) => {
+                    self.send_input(to, Input::Hear(id, message.encode()));
                 }
                 _ => {}
             }
         }
     }
 
-    /// What may arrive now.
-    pub(crate) fn arriving(&self) -> impl Iterator<Item = &(u64, u64, Bytes)> {
-        self.net.iter().filter(|(from, to, _)| self.open(*from, *to))
+    /// Returns the messages that can be delivered now.
+    pub(crate) fn deliverable(&self) -> impl Iterator<Item = &(u64, u64, Bytes)> {
+        self.net.iter().filter(|(from, to, _)| self.is_connected(*from, *to))
     }
 
     pub(crate) fn deliver(&mut self, (from, to, bytes): &(u64, u64, Bytes)) {
         self.net.remove(&(*from, *to, bytes.clone()));
-        self.give(*to, Input::Hear(*from, bytes.clone()));
+        self.send_input(*to, Input::Hear(*from, bytes.clone()));
     }
 
-    /// Whether a node would ask another for more of an origin, and has not done so too often; not while an answer is under way.
-    pub(crate) fn may_ask(&self, asks: u64, source: u64, origin: Origin, times: u8) -> bool {
-        let lacks = self.node(source).merged(origin) > self.node(asks).merged(origin);
-        let answered = self.net.iter().any(|(from, to, _)| (*from, *to) == (source, asks));
-        let asked = self.asked.get(&(asks, source)).copied().unwrap_or(0);
-        lacks && !answered && asked < times && self.open(asks, source)
+    /// Returns `true` if `puller` is behind `source` for an origin, can reach it, has pulls left
+    /// and has no reply in flight.
+    pub(crate) fn can_pull(&self, puller: u64, source: u64, origin: Origin, max_pulls: u8) -> bool {
+        let is_behind = self.node(source).merged(origin) > self.node(puller).merged(origin);
+        let has_reply_in_flight =
+            self.net.iter().any(|(from, to, _)| (*from, *to) == (source, puller));
+        let pulls = self.pulls.get(&(puller, source)).copied().unwrap_or(0);
+        is_behind && !has_reply_in_flight && pulls < max_pulls && self.is_connected(puller, source)
     }
 
-    /// A node hears how far another is, long after it had heard anything.
-    pub(crate) fn ask(&mut self, asks: u64, source: u64) {
-        let asked = self.asked.entry((asks, source)).or_default();
-        *asked = asked.saturating_add(1);
-        self.give(asks, Input::Wait);
+    /// Triggers a pull by timing out `puller` and then sending it the digest of `source`.
+    pub(crate) fn pull(&mut self, puller: u64, source: u64) {
+        let pulls = self.pulls.entry((puller, source)).or_default();
+        *pulls = pulls.saturating_add(1);
+        self.send_input(puller, Input::Wait);
         let digest = self.node(source).digest().encode();
-        self.give(asks, Input::Hear(source, digest));
+        self.send_input(puller, Input::Hear(source, digest));
     }
 }

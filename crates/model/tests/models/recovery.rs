@@ -1,7 +1,9 @@
-//! A group's voters are lost, and it is recovered from what other nodes have: in a new generation, which names where the old one ends.
+//! Model of recovering a Raft group whose voters are lost. A new generation records where the old
+//! one ends.
 //!
-//! The home writes, two nodes have heard more or less of it; the home goes down, and what can be reached is harvested. Whoever comes back
-//! with more than the new generation's base drops it. Clocks, origins, stamps and the lattice of records are the real ones.
+//! The home node writes, and two replicas receive part of its log. The home node fails, and
+//! recovery collects records from the reachable nodes. A node that returns with records after the
+//! new base discards them. Clocks, origins, stamps and the record lattice are production code.
 
 use std::collections::BTreeMap;
 
@@ -11,38 +13,38 @@ use tidegate_replica::{
     lattice::{Lattice, LwwRecord},
 };
 
-use crate::check::{breaks, holds};
+use crate::check::{assert_holds, assert_violates};
 
 const GROUP: GroupId = GroupId(1);
 const FIRST: Origin = Origin::Group { group: GROUP, generation: 0 };
 const SECOND: Origin = Origin::Group { group: GROUP, generation: 1 };
 
-/// The home that is lost, the node that recovers, and one more.
+/// The lost home node, the recovering node, and one other replica.
 const HOME: usize = 0;
 const RECOVERS: usize = 1;
 const OTHER: usize = 2;
 const NODES: usize = 3;
-/// Writes of each generation, to one key: a later one stands in the place of an earlier. The second generation begins with an entry that
-/// names the base.
+/// Writes per generation, all to one key. The second generation starts with an entry that names the
+/// base.
 const WRITES: u64 = 3;
-const AGAIN: u64 = 2;
+const WRITES_AFTER_RECOVERY: u64 = 2;
 
-/// What is wrong on purpose.
+/// Injected bugs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     None,
-    /// The base is what the recovering node has by itself.
+    /// Recovery uses only the recovering node's own records.
     NoHarvest,
-    /// Who has more than the base keeps it.
+    /// A node keeps records after the base.
     KeepsAbove,
-    /// A token counts by its number, whatever generation it is of.
+    /// Tokens are compared by index, ignoring the generation.
     TokensByNumber,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 struct Node {
     clock: Clock,
-    /// The one key, as it is stored.
+    /// The stored value of the single key.
     record: Option<LwwRecord>,
 }
 
@@ -51,16 +53,16 @@ struct State {
     nodes: Vec<Node>,
     written: u64,
     lost: bool,
-    /// The other node can't be reached.
-    cut: bool,
-    /// Where the old generation ends.
+    /// The other replica is unreachable.
+    partitioned: bool,
+    /// The end of the old generation.
     base: Option<u64>,
-    /// What could be reached when the group was recovered had come to here.
+    /// The highest position among the nodes reachable during recovery.
     reached: u64,
     again: u64,
     back: bool,
-    /// A node's position in one generation went back otherwise than by a recovery.
-    went_back: bool,
+    /// A node's position decreased for a reason other than recovery.
+    regressed: bool,
 }
 
 impl core::hash::Hash for State {
@@ -69,7 +71,7 @@ impl core::hash::Hash for State {
             (node.clock.get(FIRST), node.clock.get(SECOND)).hash(state);
             node.record.as_ref().map(|r| (r.value().cloned(), r.stamp())).hash(state);
         }
-        let facts = (self.lost, self.cut, self.back, self.went_back);
+        let facts = (self.lost, self.partitioned, self.back, self.regressed);
         (self.written, facts, self.base, self.reached, self.again).hash(state);
     }
 }
@@ -77,7 +79,7 @@ impl core::hash::Hash for State {
 #[derive(Clone, Debug, PartialEq)]
 enum Step {
     Write,
-    /// The second hears the first.
+    /// Replicates from the first node to the second.
     Tell(usize, usize),
     Cut,
     Lose,
@@ -89,24 +91,24 @@ enum Step {
 
 struct Recovery(Bug);
 
-/// What a token says once it is asked for.
+/// The result of checking a consistency token.
 #[derive(Debug, PartialEq, Eq)]
-enum Answer {
+enum TokenStatus {
     Covered,
     NotYet,
-    /// It is of a range that was dropped.
+    /// The token's write was discarded by recovery.
     Dropped,
 }
 
-/// The write with which a generation's position was reached.
+/// Returns the write at a position of a generation.
 fn record(generation: u64, at: u64, base: u64) -> LwwRecord {
     let value = format!("{generation}:{at}");
-    // Revisions go on behind the base.
+    // Revisions continue after the base.
     let revision = if generation == 0 { at } else { base + at };
     LwwRecord::new(Some(value.into()), Stamp { epoch: 0, revision })
 }
 
-/// The newest write up to these positions, where the first generation counts up to the base.
+/// Returns the newest write up to these positions. The first generation ends at the base.
 fn newest(first: u64, second: u64, base: u64) -> Option<LwwRecord> {
     match (first, second) {
         (0, 0 | 1) => None,
@@ -120,34 +122,34 @@ impl State {
         node != HOME || !self.lost || self.back
     }
 
-    fn talk(&self, a: usize, b: usize) -> bool {
-        let cut = self.cut && (a == OTHER || b == OTHER);
-        self.up(a) && self.up(b) && !cut
+    fn can_reach(&self, a: usize, b: usize) -> bool {
+        let partitioned = self.partitioned && (a == OTHER || b == OTHER);
+        self.up(a) && self.up(b) && !partitioned
     }
 
     fn base(&self) -> u64 {
         self.base.unwrap_or(u64::MAX)
     }
 
-    /// Whether a node knows of the new generation.
+    /// Returns `true` if the node has seen the new generation.
     fn knows(&self, node: usize) -> bool {
-        self.nodes[node].clock.of_group(GROUP).is_some_and(|(origin, _)| origin == SECOND)
+        self.nodes[node].clock.latest_of_group(GROUP).is_some_and(|(origin, _)| origin == SECOND)
     }
 }
 
 impl Recovery {
-    /// A node hears another: what it has of the newest generation, whole where something must be dropped.
-    fn hear(&self, state: &mut State, from: usize, to: usize) {
+    /// Replicates the newest generation, with a full state transfer if records must be discarded.
+    fn replicate(&self, state: &mut State, from: usize, to: usize) {
         let (base, knows) = (state.base(), state.knows(from));
         let source = state.nodes[from].clone();
         let node = &mut state.nodes[to];
         if knows && node.clock.get(FIRST) > base && self.0 != Bug::KeepsAbove {
-            // A whole state: what was there is void.
+            // A full state transfer replaces everything.
             *node = source;
             return;
         }
         if !knows && node.clock.get(SECOND) > 0 {
-            // The word of a generation that has ended.
+            // Ignore records from an ended generation.
             return;
         }
         node.clock.join(&source.clock);
@@ -158,18 +160,18 @@ impl Recovery {
         }
     }
 
-    /// Whether a node covers the token of a write of the first generation.
-    fn ask(&self, state: &State, node: usize, token: u64) -> Answer {
+    /// Checks a token for a write of the first generation on a node.
+    fn token_status(&self, state: &State, node: usize, token: u64) -> TokenStatus {
         let clock = &state.nodes[node].clock;
         if state.knows(node) && token > state.base() && self.0 != Bug::TokensByNumber {
-            return Answer::Dropped;
+            return TokenStatus::Dropped;
         }
-        let far = if self.0 == Bug::TokensByNumber {
+        let position = if self.0 == Bug::TokensByNumber {
             clock.get(FIRST) + clock.get(SECOND)
         } else {
             clock.get(FIRST)
         };
-        if far >= token { Answer::Covered } else { Answer::NotYet }
+        if position >= token { TokenStatus::Covered } else { TokenStatus::NotYet }
     }
 }
 
@@ -183,12 +185,12 @@ impl Model for Recovery {
             nodes: vec![node; NODES],
             written: 0,
             lost: false,
-            cut: false,
+            partitioned: false,
             base: None,
             reached: 0,
             again: 0,
             back: false,
-            went_back: false,
+            regressed: false,
         }]
     }
 
@@ -197,15 +199,15 @@ impl Model for Recovery {
             steps.push(Step::Write);
         }
         for from in 0..NODES {
-            for to in (0..NODES).filter(|to| *to != from && state.talk(from, *to)) {
-                let mut told = state.clone();
-                self.hear(&mut told, from, to);
-                if told.nodes[to] != state.nodes[to] {
+            for to in (0..NODES).filter(|to| *to != from && state.can_reach(from, *to)) {
+                let mut updated = state.clone();
+                self.replicate(&mut updated, from, to);
+                if updated.nodes[to] != state.nodes[to] {
                     steps.push(Step::Tell(from, to));
                 }
             }
         }
-        if !state.cut && state.base.is_none() {
+        if !state.partitioned && state.base.is_none() {
             steps.push(Step::Cut);
         }
         if !state.lost && state.written > 0 {
@@ -214,10 +216,10 @@ impl Model for Recovery {
         if state.lost && state.base.is_none() {
             steps.push(Step::Recover);
         }
-        if state.base.is_some() && state.again < AGAIN {
+        if state.base.is_some() && state.again < WRITES_AFTER_RECOVERY {
             steps.push(Step::WriteAgain);
         }
-        if state.cut && state.base.is_some() {
+        if state.partitioned && state.base.is_some() {
             steps.push(Step::Heal);
         }
         if state.lost && state.base.is_some() && !state.back {
@@ -234,17 +236,18 @@ impl Model for Recovery {
                 node.clock.advance(FIRST, state.written);
                 node.record = Some(record(0, state.written, 0));
             }
-            Step::Tell(from, to) => self.hear(&mut state, from, to),
-            Step::Cut => state.cut = true,
+            Step::Tell(from, to) => self.replicate(&mut state, from, to),
+            Step::Cut => state.partitioned = true,
             Step::Lose => state.lost = true,
             Step::Recover => {
-                let reached = (0..NODES).filter(|n| state.talk(RECOVERS, *n) || *n == RECOVERS);
+                let reached =
+                    (0..NODES).filter(|n| state.can_reach(RECOVERS, *n) || *n == RECOVERS);
                 let reached: Vec<usize> = reached.collect();
-                let far = |n: &usize| state.nodes[*n].clock.get(FIRST);
-                state.reached = reached.iter().map(far).max()?;
+                let position = |n: &usize| state.nodes[*n].clock.get(FIRST);
+                state.reached = reached.iter().map(position).max()?;
                 if self.0 != Bug::NoHarvest {
                     for from in reached.iter().filter(|n| **n != RECOVERS) {
-                        self.hear(&mut state, *from, RECOVERS);
+                        self.replicate(&mut state, *from, RECOVERS);
                     }
                 }
                 state.base = Some(state.nodes[RECOVERS].clock.get(FIRST));
@@ -261,13 +264,13 @@ impl Model for Recovery {
                     None => node.record = Some(written),
                 }
             }
-            Step::Heal => state.cut = false,
+            Step::Heal => state.partitioned = false,
             Step::Return => state.back = true,
         }
         for (before, after) in last.nodes.iter().zip(&state.nodes) {
             let forgets = after.clock.get(SECOND) > 0 && before.clock.get(SECOND) == 0;
             let first = after.clock.get(FIRST) < before.clock.get(FIRST) && !forgets;
-            state.went_back |= first || after.clock.get(SECOND) < before.clock.get(SECOND);
+            state.regressed |= first || after.clock.get(SECOND) < before.clock.get(SECOND);
         }
         Some(state)
     }
@@ -277,8 +280,8 @@ impl Model for Recovery {
             Property::always("a view is one generation after the other", |_, s: &State| {
                 s.nodes.iter().all(|n| {
                     let (first, second) = (n.clock.get(FIRST), n.clock.get(SECOND));
-                    let whole = second == 0 || first == s.base();
-                    whole && n.record == newest(first, second, s.base.unwrap_or(0))
+                    let is_complete = second == 0 || first == s.base();
+                    is_complete && n.record == newest(first, second, s.base.unwrap_or(0))
                 })
             }),
             Property::always("what could be reached is not lost", |_, s: &State| {
@@ -292,21 +295,24 @@ impl Model for Recovery {
                     dropped.into_iter().all(|token| {
                         (0..NODES)
                             .filter(|n| s.knows(*n))
-                            .all(|n| m.ask(s, n, token) == Answer::Dropped)
+                            .all(|n| m.token_status(s, n, token) == TokenStatus::Dropped)
                     })
                 },
             ),
             Property::always(
                 "a token of what was kept is covered by who has it",
                 |m: &Self, s: &State| {
-                    let kept = (1..=s.written).filter(|at| s.base.is_none_or(|base| *at <= base));
-                    kept.into_iter().all(|token| {
+                    let retained =
+                        (1..=s.written).filter(|at| s.base.is_none_or(|base| *at <= base));
+                    retained.into_iter().all(|token| {
                         let knowing = (0..NODES).filter(|n| s.knows(*n));
-                        knowing.into_iter().all(|n| m.ask(s, n, token) == Answer::Covered)
+                        knowing
+                            .into_iter()
+                            .all(|n| m.token_status(s, n, token) == TokenStatus::Covered)
                     })
                 },
             ),
-            Property::always("positions go back by a recovery alone", |_, s: &State| !s.went_back),
+            Property::always("positions go back by a recovery alone", |_, s: &State| !s.regressed),
             Property::always(
                 "at rest all have the new generation, and it alone",
                 |m: &Self, s: &State| {
@@ -321,28 +327,31 @@ impl Model for Recovery {
             }),
             Property::sometimes("the harvest brings more than the node has", |_, s: &State| {
                 let own = s.nodes[RECOVERS].clock.get(FIRST);
-                let theirs = s.nodes[OTHER].clock.get(FIRST);
-                s.lost && s.base.is_none() && !s.cut && theirs > own
+                let other_position = s.nodes[OTHER].clock.get(FIRST);
+                s.lost && s.base.is_none() && !s.partitioned && other_position > own
             }),
         ]
     }
 }
 
-/// Tells apart what a value stands for, for whoever reads a path.
 #[test]
-fn a_recovery_drops_what_lies_above_its_base_and_nothing_else() {
+fn recovery_drops_only_writes_after_base() {
     let values: BTreeMap<_, _> = [(0, record(0, 2, 1)), (1, record(1, 1, 1))].into();
-    // A write that is dropped and the one that takes its place have one revision: only the drop keeps them apart.
+    // A discarded write and its replacement share a revision, so only discarding keeps them apart.
     assert_eq!(values[&0].stamp(), values[&1].stamp());
     assert!(values[&0].conflicts(&values[&1]));
-    holds("recovery", Recovery(Bug::None));
+    assert_holds("recovery", Recovery(Bug::None));
 }
 
 #[test]
-fn it_finds_what_is_wrong_on_purpose() {
+fn detects_injected_bugs() {
     let view = "a view is one generation after the other";
-    breaks("recovery, no harvest", Recovery(Bug::NoHarvest), "what could be reached is not lost");
-    breaks("recovery, what lies above is kept", Recovery(Bug::KeepsAbove), view);
+    assert_violates(
+        "recovery, no harvest",
+        Recovery(Bug::NoHarvest),
+        "what could be reached is not lost",
+    );
+    assert_violates("recovery, what lies above is kept", Recovery(Bug::KeepsAbove), view);
     let tokens = "a token of what was dropped is never covered";
-    breaks("recovery, tokens by number", Recovery(Bug::TokensByNumber), tokens);
+    assert_violates("recovery, tokens by number", Recovery(Bug::TokensByNumber), tokens);
 }

@@ -1,8 +1,10 @@
-//! Quarantines are taken, lifted and forgotten at three nodes: revoke, lift, collect.
+//! Model of issuing, lifting and garbage collecting quarantines on three nodes.
 //!
-//! One node is the home of the account and leads its group; the second takes a quarantine, and so does the third, of the same target. Their
-//! records travel in any order; the home imports what it has heard of and lifts the first by name, also before it has heard of it; time
-//! passes, and everybody forgets what is over, by a clock that may be slow. What merges, applies, decides and forgets is the code of `model`.
+//! The first node leads the account's Raft group. The other two each quarantine the same target,
+//! and their records arrive in any order. The leader imports what it has received and lifts the
+//! first quarantine by ID, possibly before receiving it. Time passes and every node collects
+//! obsolete records, one of them with a slow clock. Merging, applying, evaluation and collection
+//! are production code.
 
 use core::hash::{Hash, Hasher};
 
@@ -10,27 +12,28 @@ use prost::Message as _;
 use stateright::{Model, Property};
 use tidegate_model::{
     CallerRef, Command, Envelope, GroupState,
-    command::{ImportRegion, InitAccount, LiftQuarantine, caller_kind},
-    record::AccessKey,
-    region::{
-        ABSENCE_MILLIS_MAX, CLOCK_SKEW_MAX_MILLIS, Quarantine, RegionKey, RegionState, Subject,
-        Target, quarantined, target_kind,
+    command::{ImportLocalRecords, InitAccount, LiftQuarantine, caller_kind},
+    node_local::{
+        ABSENCE_MILLIS_MAX, CLOCK_SKEW_MAX_MILLIS, NodeLocalKey, NodeLocalState, Quarantine,
+        QuarantineSubject, Target, find_quarantine, target_kind,
     },
+    record::AccessKey,
 };
 use tidegate_policy::AccountId;
 use tidegate_replica::{Dot, GroupId, NodeId, Origin, Record, Stamp};
 
-use crate::check::{breaks, holds};
+use crate::check::{assert_holds, assert_violates};
 
 const ACCOUNT: u64 = 123_456_789_012;
 const TARGET: &str = "AIDAADA";
-/// The nodes; the first is the home.
+/// Number of nodes. The first is the home node.
 const NODES: usize = 3;
-/// The one whose clock is slow, and by how much: less than clocks may be apart.
+/// The node with a slow clock and its lag, which is within the allowed skew.
 const SLOW: (usize, u64) = (2, CLOCK_SKEW_MAX_MILLIS - 1_000);
 const ISSUED: u64 = 1_000;
 const UNTIL: u64 = 1_000_000;
-/// Moments of true time: both stand; past the deadline by good clocks, which go on for the skew; past the skew by all; over by all.
+/// Points in real time: both active; expired but within the skew; past the skew on every clock;
+/// obsolete on every clock.
 const TIMES: [u64; 4] = [
     ISSUED,
     UNTIL + 10_000,
@@ -38,30 +41,29 @@ const TIMES: [u64; 4] = [
     UNTIL + 2 * CLOCK_SKEW_MAX_MILLIS + ABSENCE_MILLIS_MAX + 1,
 ];
 
-/// What is wrong on purpose.
+/// Injected bugs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     None,
-    /// What has ended is forgotten at once, and not when everybody has been back.
+    /// Expired records are collected without waiting for offline nodes.
     ForgetsAtOnce,
-    /// A lift is of the target, whatever quarantines of it there are.
+    /// A lift applies to all quarantines of the target.
     LiftsAll,
-    /// A lift only takes away what has been imported, and leaves nothing.
+    /// A lift deletes the import without leaving a lift record.
     LiftLeavesNothing,
 }
 
-/// What a node has.
 #[derive(Clone, Debug, PartialEq)]
 struct Node {
-    region: RegionState,
+    region: NodeLocalState,
     group: GroupState,
-    /// What its store has of nodes' records, each with the place of its writer.
+    /// Stored node-local records, each with its writer's index.
     stored: Vec<(usize, Record)>,
-    /// Whether it has merged what each node wrote.
-    heard: [bool; NODES],
-    /// How much of the group's log it has.
+    /// For each writer, `true` once its record has been merged.
+    received: [bool; NODES],
+    /// Number of log entries applied.
     applied: usize,
-    /// It decided with the lift once.
+    /// The node has applied the lift at some point.
     saw_lift: bool,
 }
 
@@ -74,16 +76,16 @@ struct State {
     issued: [bool; NODES],
     lifted: bool,
     tidied: usize,
-    /// A node that had seen the lift denied by it again.
-    came_back: bool,
+    /// A lifted quarantine became active again on a node that had seen the lift.
+    resurrected: bool,
 }
 
 impl Hash for State {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        // What else a node holds follows from these.
-        (self.time, self.issued, self.lifted, self.tidied, self.came_back).hash(state);
+        // The rest of the state is derived from these fields.
+        (self.time, self.issued, self.lifted, self.tidied, self.resurrected).hash(state);
         for node in &self.nodes {
-            (node.heard, node.applied, node.saw_lift).hash(state);
+            (node.received, node.applied, node.saw_lift).hash(state);
             format!("{:?}{:?}", node.region, node.stored).hash(state);
         }
         format!("{:?}", self.log).hash(state);
@@ -92,15 +94,15 @@ impl Hash for State {
 
 #[derive(Clone, Debug, PartialEq)]
 enum Step {
-    /// A node takes a quarantine of its own.
+    /// A node issues a quarantine.
     Take(usize),
-    /// The first tells the second what the third wrote.
+    /// The first node sends the third node's record to the second.
     Tell(usize, usize, usize),
     Import,
     Lift,
-    /// The home's group applies a command that changes nothing but forgets what is over.
+    /// The Raft group applies an empty import, which deletes obsolete records.
     Tidy,
-    /// A node hears the rest of the group's log.
+    /// A node applies the rest of the log.
     Apply(usize),
     Sweep(usize),
     Pass,
@@ -112,7 +114,7 @@ fn origin(node: usize) -> Origin {
     Origin::Node { node: NodeId(node as u64 + 1), incarnation: 1 }
 }
 
-/// What a node writes: the second and third quarantine the same target.
+/// Returns the quarantine that a node writes. All have the same target.
 fn quarantine(node: usize) -> Quarantine {
     let target = Target { kind: target_kind::PRINCIPAL, id: TARGET.into(), arn: "*".into() };
     Quarantine {
@@ -129,7 +131,7 @@ fn quarantine(node: usize) -> Quarantine {
 
 fn record(node: usize) -> Record {
     let quarantine = quarantine(node);
-    let key = RegionKey::Quarantine(ACCOUNT, quarantine.id.clone());
+    let key = NodeLocalKey::Quarantine(ACCOUNT, quarantine.id.clone());
     Record {
         key: key.encode(origin(node)).unwrap(),
         value: Some(quarantine.encode_to_vec().into()),
@@ -155,21 +157,32 @@ impl State {
         TIMES[self.time] - if node == SLOW.0 { SLOW.1.min(TIMES[self.time]) } else { 0 }
     }
 
-    /// Whether a node denies because of the quarantine that this one took, or of any.
+    /// Returns `true` if a node denies the target because of the given writer's quarantine, or of
+    /// any if `None`.
     fn denies(&self, node: usize, because_of: Option<usize>) -> bool {
         let Node { region, group, .. } = &self.nodes[node];
         let Some(account) = group.account(account()) else { return false };
-        let subject =
-            Subject { account: ACCOUNT, root: false, entity: TARGET, access_key: "", lineage: &[] };
-        let standing =
-            tidegate_model::region::standing(Some(region), account, self.clock(node), &|_| true);
-        let named = |of: usize| standing.iter().any(|q| q.id == quarantine(of).id);
+        let subject = QuarantineSubject {
+            account: ACCOUNT,
+            is_root: false,
+            entity: TARGET,
+            access_key: "",
+            lineage: &[],
+        };
+        let active_quarantines = tidegate_model::node_local::active_quarantines(
+            Some(region),
+            account,
+            self.clock(node),
+            &|_| true,
+        );
+        let named =
+            |writer: usize| active_quarantines.iter().any(|q| q.id == quarantine(writer).id);
         let any =
-            quarantined(Some(region), account, &subject, self.clock(node), &|_| true).is_some();
-        because_of.map_or(any, |of| any && named(of))
+            find_quarantine(Some(region), account, &subject, self.clock(node), &|_| true).is_some();
+        because_of.map_or(any, |writer| any && named(writer))
     }
 
-    /// The home's group applies a command: what its log says everybody else will hear.
+    /// Applies a command on the home node and appends its records to the log.
     fn apply(&mut self, by: CallerRef, command: Command) {
         let envelope = Envelope {
             account: ACCOUNT,
@@ -186,13 +199,13 @@ impl State {
         self.nodes[0].applied = self.log.len();
     }
 
-    /// What the home's group has not imported yet.
-    fn to_import(&self) -> Option<ImportRegion> {
+    /// Returns the outstanding import, if any.
+    fn to_import(&self) -> Option<ImportLocalRecords> {
         let home = &self.nodes[0];
-        home.group.account(account())?.to_import(&home.region, self.clock(0), 50, &|_| true)
+        home.group.account(account())?.pending_import(&home.region, self.clock(0), 50, &|_| true)
     }
 
-    /// Whether the lift stands in as much of the log as a node has.
+    /// Returns `true` if the node's prefix of the log contains the lift.
     fn has_lift(&self, node: usize) -> bool {
         let lifted = quarantine(1).id;
         let entries = self.log.iter().take(self.nodes[node].applied).flatten();
@@ -200,15 +213,15 @@ impl State {
         entries.filter(|r| r.key == lift).any(|r| r.value.is_some())
     }
 
-    /// Nothing that was written is unknown anywhere.
-    fn all_have_all(&self) -> bool {
-        self.nodes.iter().all(|n| n.heard == self.issued && n.applied == self.log.len())
+    /// Returns `true` if every node has every record.
+    fn is_converged(&self) -> bool {
+        self.nodes.iter().all(|n| n.received == self.issued && n.applied == self.log.len())
     }
 }
 
 impl Revoking {
-    /// The clock by which what is over is forgotten.
-    fn over_at(&self, state: &State, node: usize) -> u64 {
+    /// Returns the time that garbage collection uses.
+    fn collection_time(&self, state: &State, node: usize) -> u64 {
         state.clock(node) + if self.0 == Bug::ForgetsAtOnce { ABSENCE_MILLIS_MAX } else { 0 }
     }
 
@@ -218,10 +231,10 @@ impl Revoking {
         let known: Vec<_> =
             named.into_iter().filter(|n| state.issued[*n]).map(quarantine).collect();
         if self.0 == Bug::LiftLeavesNothing {
-            // The import is deleted, and that is all.
+            // Only delete the import.
             let key = tidegate_model::Key::Imported(ACCOUNT, quarantine(1).id);
             let index = state.log.len() as u64 + 1;
-            let gone = Record {
+            let tombstone = Record {
                 key: key.encode(),
                 value: None,
                 stamp: Stamp { epoch: 0, revision: index },
@@ -230,8 +243,8 @@ impl Revoking {
                     sequence: index,
                 },
             };
-            state.nodes[0].group.absorb(&gone).unwrap();
-            state.log.push(vec![gone]);
+            state.nodes[0].group.apply_record(&tombstone).unwrap();
+            state.log.push(vec![tombstone]);
             state.nodes[0].applied = state.log.len();
             state.nodes[0].saw_lift = true;
             return;
@@ -241,11 +254,11 @@ impl Revoking {
     }
 
     fn sweep(&self, state: &mut State, node: usize) {
-        let now = self.over_at(state, node);
-        let there = |_: u64, _: &str| true;
-        let place = &mut state.nodes[node];
-        place.region.forget_what_is_over(now, there);
-        place.stored.retain(|(_, record)| !RegionState::is_over(record, now, there));
+        let now = self.collection_time(state, node);
+        let exists = |_: u64, _: &str| true;
+        let node_state = &mut state.nodes[node];
+        node_state.region.remove_obsolete(now, exists);
+        node_state.stored.retain(|(_, record)| !NodeLocalState::is_obsolete(record, now, exists));
     }
 }
 
@@ -255,10 +268,10 @@ impl Model for Revoking {
 
     fn init_states(&self) -> Vec<State> {
         let node = Node {
-            region: RegionState::default(),
+            region: NodeLocalState::default(),
             group: GroupState::new(GroupId(1)),
             stored: Vec::new(),
-            heard: [false; NODES],
+            received: [false; NODES],
             applied: 0,
             saw_lift: false,
         };
@@ -269,7 +282,7 @@ impl Model for Revoking {
             issued: [false; NODES],
             lifted: false,
             tidied: 0,
-            came_back: false,
+            resurrected: false,
         };
         let key = AccessKey { id: "ROOTKEY".into(), ..AccessKey::default() };
         let init = InitAccount {
@@ -282,7 +295,7 @@ impl Model for Revoking {
         for node in 1..NODES {
             let entry = state.log[0].clone();
             for record in &entry {
-                state.nodes[node].group.absorb(record).unwrap();
+                state.nodes[node].group.apply_record(record).unwrap();
             }
             state.nodes[node].applied = 1;
         }
@@ -290,14 +303,14 @@ impl Model for Revoking {
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
-        // One after the other: which of two nodes that have not met is first makes no difference.
+        // Issue in a fixed order, because the two cases are symmetric.
         if let Some(node) = [1, 2].into_iter().find(|n| state.time == 0 && !state.issued[*n]) {
             steps.push(Step::Take(node));
         }
         for (from, to) in [(1, 0), (2, 0), (0, 1), (1, 2), (0, 2)] {
-            for of in [1, 2] {
-                if state.nodes[from].heard[of] && !state.nodes[to].heard[of] {
-                    steps.push(Step::Tell(from, to, of));
+            for writer in [1, 2] {
+                if state.nodes[from].received[writer] && !state.nodes[to].received[writer] {
+                    steps.push(Step::Tell(from, to, writer));
                 }
             }
         }
@@ -314,15 +327,15 @@ impl Model for Revoking {
         let behind = (1..NODES).filter(|n| state.nodes[*n].applied < state.log.len());
         steps.extend(behind.map(Step::Apply));
         for node in 0..NODES {
-            let now = self.over_at(state, node);
-            let over = |(_, r): &(usize, Record)| RegionState::is_over(r, now, |_, _| true);
+            let now = self.collection_time(state, node);
+            let over = |(_, r): &(usize, Record)| NodeLocalState::is_obsolete(r, now, |_, _| true);
             if state.nodes[node].stored.iter().any(over) {
                 steps.push(Step::Sweep(node));
             }
         }
-        // Nobody is away for longer than the longest absence: he is evicted then.
+        // No node is offline for longer than the maximum absence, or it would be evicted.
         let last = state.time + 2 == TIMES.len();
-        if state.time + 1 < TIMES.len() && (!last || state.all_have_all()) {
+        if state.time + 1 < TIMES.len() && (!last || state.is_converged()) {
             steps.push(Step::Pass);
         }
     }
@@ -332,17 +345,17 @@ impl Model for Revoking {
         match step {
             Step::Take(node) => {
                 state.issued[node] = true;
-                state.nodes[node].heard[node] = true;
-                state.nodes[node].region.absorb(&record(node)).unwrap();
+                state.nodes[node].received[node] = true;
+                state.nodes[node].region.apply_record(&record(node)).unwrap();
                 state.nodes[node].stored.push((node, record(node)));
             }
-            Step::Tell(from, to, of) => {
-                state.nodes[to].heard[of] = true;
-                let told = state.nodes[from].stored.iter().find(|(n, _)| *n == of).cloned();
-                if let Some((of, record)) = told {
-                    state.nodes[to].region.absorb(&record).unwrap();
-                    state.nodes[to].stored.push((of, record));
-                    state.nodes[to].stored.sort_by_key(|(of, _)| *of);
+            Step::Tell(from, to, writer) => {
+                state.nodes[to].received[writer] = true;
+                let found = state.nodes[from].stored.iter().find(|(n, _)| *n == writer).cloned();
+                if let Some((writer, record)) = found {
+                    state.nodes[to].region.apply_record(&record).unwrap();
+                    state.nodes[to].stored.push((writer, record));
+                    state.nodes[to].stored.sort_by_key(|(writer, _)| *writer);
                 }
             }
             Step::Import => {
@@ -352,9 +365,9 @@ impl Model for Revoking {
             Step::Lift => self.lift(&mut state),
             Step::Tidy => {
                 state.tidied = state.time;
-                let nothing = Command::ImportRegion(ImportRegion::default());
+                let nothing = Command::ImportRegion(ImportLocalRecords::default());
                 if self.0 == Bug::ForgetsAtOnce {
-                    // The same, by a clock that is ahead by the longest absence.
+                    // Apply it with a clock that is ahead by the maximum absence.
                     let time = core::mem::replace(&mut state.time, TIMES.len() - 1);
                     state.apply(system(), nothing);
                     state.time = time;
@@ -364,18 +377,18 @@ impl Model for Revoking {
             }
             Step::Apply(node) => {
                 let entries = state.log[state.nodes[node].applied..].to_vec();
-                let place = &mut state.nodes[node];
+                let node_state = &mut state.nodes[node];
                 for record in entries.iter().flatten() {
-                    place.group.absorb(record).unwrap();
+                    node_state.group.apply_record(record).unwrap();
                 }
-                place.applied += entries.len();
+                node_state.applied += entries.len();
             }
             Step::Sweep(node) => self.sweep(&mut state, node),
             Step::Pass => state.time += 1,
         }
         for node in 0..NODES {
             state.nodes[node].saw_lift |= state.has_lift(node);
-            state.came_back |= state.nodes[node].saw_lift && state.denies(node, Some(1));
+            state.resurrected |= state.nodes[node].saw_lift && state.denies(node, Some(1));
         }
         Some(state)
     }
@@ -383,27 +396,29 @@ impl Model for Revoking {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("what a node knows of and nobody lifted denies", |_, s: &State| {
-                let stands = TIMES[s.time] <= UNTIL;
-                let knows = |n: usize| s.nodes[n].heard[2];
-                !stands || (0..NODES).all(|n| !knows(n) || s.denies(n, Some(2)))
+                let active = TIMES[s.time] <= UNTIL;
+                let knows = |n: usize| s.nodes[n].received[2];
+                !active || (0..NODES).all(|n| !knows(n) || s.denies(n, Some(2)))
             }),
-            Property::always("what was lifted never denies again", |_, s: &State| !s.came_back),
+            Property::always("what was lifted never denies again", |_, s: &State| !s.resurrected),
             Property::always("nothing denies past its end and the skew", |_, s: &State| {
                 s.time < 2 || (0..NODES).all(|n| !s.denies(n, None))
             }),
             Property::always("at rest all decide alike, and nothing is kept", |m: &Self, s| {
                 let mut steps = Vec::new();
                 m.actions(s, &mut steps);
-                let empty = |n: &Node| n.region == RegionState::default() && n.stored.is_empty();
-                let alike = |n: &Node| n.group == s.nodes[0].group;
-                !steps.is_empty() || s.nodes.iter().all(|n| empty(n) && alike(n))
+                let empty = |n: &Node| n.region == NodeLocalState::default() && n.stored.is_empty();
+                let matches_home = |n: &Node| n.group == s.nodes[0].group;
+                !steps.is_empty() || s.nodes.iter().all(|n| empty(n) && matches_home(n))
             }),
             Property::sometimes("a lift comes before its quarantine", |_, s: &State| {
-                s.has_lift(0) && !s.nodes[0].heard[1]
+                s.has_lift(0) && !s.nodes[0].received[1]
             }),
             Property::sometimes(
                 "the lifted decides no more, and the other does",
-                |_, s: &State| s.denies(2, Some(2)) && !s.denies(2, Some(1)) && s.nodes[2].heard[1],
+                |_, s: &State| {
+                    s.denies(2, Some(2)) && !s.denies(2, Some(1)) && s.nodes[2].received[1]
+                },
             ),
             Property::sometimes("by a slow clock it lasts longer", |_, s: &State| {
                 s.time == 1 && s.denies(SLOW.0, None)
@@ -414,14 +429,14 @@ impl Model for Revoking {
 
 #[test]
 fn revoke_lift_and_collect_in_any_order() {
-    holds("revoking", Revoking(Bug::None));
+    assert_holds("revoking", Revoking(Bug::None));
 }
 
 #[test]
-fn it_finds_what_is_wrong_on_purpose() {
+fn detects_injected_bugs() {
     let back = "what was lifted never denies again";
-    breaks("revoking, forgotten at once", Revoking(Bug::ForgetsAtOnce), back);
-    breaks("revoking, a lift that leaves nothing", Revoking(Bug::LiftLeavesNothing), back);
-    let stands = "what a node knows of and nobody lifted denies";
-    breaks("revoking, all are lifted", Revoking(Bug::LiftsAll), stands);
+    assert_violates("revoking, forgotten at once", Revoking(Bug::ForgetsAtOnce), back);
+    assert_violates("revoking, a lift that leaves nothing", Revoking(Bug::LiftLeavesNothing), back);
+    let active = "what a node knows of and nobody lifted denies";
+    assert_violates("revoking, all are lifted", Revoking(Bug::LiftsAll), active);
 }

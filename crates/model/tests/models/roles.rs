@@ -1,17 +1,18 @@
-//! A read replica begins to vote in a group, and ends: its view comes from gossip, then from its log, then from gossip again.
+//! Model of a read replica that becomes a voter and then stops voting. Its view is fed by gossip,
+//! then by the Raft log, then by gossip again.
 //!
-//! Two nodes: the leader, and one that changes its role. The machines and stores are real; the driver's part in a change of
-//! roles is what `node` does when it opens and leaves a group.
+//! There are two nodes: the leader and the one that changes role. Replicas and stores are
+//! production code, and the driver mirrors what `node` does when it opens and leaves a Raft group.
 
 use stateright::{Model, Property};
 
 use crate::{
-    check::{breaks, holds},
+    check::{assert_holds, assert_violates},
     machines::{Entry, Input, LOG, Node, Nodes, fold},
 };
 
 const LEADER: u64 = 1;
-const CHANGES: u64 = 2;
+const CHANGING_NODE: u64 = 2;
 
 const WRITES: [Entry; 3] = [
     Entry { index: 1, key: "a", value: Some("1") },
@@ -19,17 +20,17 @@ const WRITES: [Entry; 3] = [
     Entry { index: 3, key: "b", value: Some("2") },
 ];
 
-/// What is wrong on purpose.
+/// Injected bugs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     None,
-    /// A voter shows what its log has brought, however little that is.
+    /// A new voter publishes its log before it has caught up with its gossiped view.
     LogAtOnce,
-    /// A voter's group is still fed by gossip, too.
+    /// A voter also accepts the group's records from gossip.
     FedTwice,
-    /// Who leaves before the log has brought what gossip had goes on as if it had.
+    /// A voter that leaves before catching up acts as if it had.
     LeavesHollow,
-    /// Who has left early shows what is brought again as it comes.
+    /// A voter that left early publishes refetched records as they arrive.
     ShowsAtOnce,
 }
 
@@ -39,11 +40,11 @@ struct State {
     written: u64,
     votes: bool,
     began: bool,
-    /// How far gossip had brought the group when it began to vote.
+    /// The gossiped position when the node became a voter.
     gossiped: u64,
     applied: u64,
-    went_back: bool,
-    /// It left before its log had brought what gossip had.
+    regressed: bool,
+    /// The node left before its log reached that position.
     left_early: bool,
 }
 
@@ -60,7 +61,7 @@ enum Step {
 struct Roles(Bug);
 
 fn members(votes: bool) -> Input {
-    Input::Members(vec![(LEADER, true), (CHANGES, votes)])
+    Input::Members(vec![(LEADER, true), (CHANGING_NODE, votes)])
 }
 
 impl State {
@@ -68,38 +69,38 @@ impl State {
         WRITES.split_at(usize::try_from(self.written).unwrap()).0
     }
 
-    fn tell_members(&mut self) {
-        for id in [LEADER, CHANGES] {
-            self.nodes.give(id, members(self.votes));
+    fn broadcast_members(&mut self) {
+        for id in [LEADER, CHANGING_NODE] {
+            self.nodes.send_input(id, members(self.votes));
         }
     }
 
     fn begin(&mut self, bug: Bug) {
         (self.votes, self.began, self.applied) = (true, true, 0);
-        self.gossiped = self.nodes.node(CHANGES).durable(LOG);
-        self.tell_members();
+        self.gossiped = self.nodes.node(CHANGING_NODE).durable(LOG);
+        self.broadcast_members();
         if bug != Bug::FedTwice {
-            self.nodes.give(CHANGES, Input::Own(true));
+            self.nodes.send_input(CHANGING_NODE, Input::Own(true));
         }
-        self.nodes.give(CHANGES, Input::Forget);
+        self.nodes.send_input(CHANGING_NODE, Input::Forget);
     }
 
     fn apply(&mut self, bug: Bug) {
         self.applied += 1;
         let entry = WRITES[usize::try_from(self.applied).unwrap() - 1];
-        let shows = self.applied >= self.gossiped || bug == Bug::LogAtOnce;
-        self.nodes.give(CHANGES, Input::Follow(entry, shows));
+        let publishes = self.applied >= self.gossiped || bug == Bug::LogAtOnce;
+        self.nodes.send_input(CHANGING_NODE, Input::Follow(entry, publishes));
     }
 
     fn leave(&mut self, bug: Bug) {
         self.left_early |= self.applied < self.gossiped;
         self.votes = false;
-        self.tell_members();
+        self.broadcast_members();
         let input = match bug {
             Bug::LeavesHollow => Input::Own(false),
             bug => Input::Leave(bug == Bug::ShowsAtOnce),
         };
-        self.nodes.give(CHANGES, input);
+        self.nodes.send_input(CHANGING_NODE, input);
     }
 }
 
@@ -108,7 +109,7 @@ impl Model for Roles {
     type Action = Step;
 
     fn init_states(&self) -> Vec<State> {
-        let nodes = [LEADER, CHANGES].map(|id| Node::new(id, 0, true));
+        let nodes = [LEADER, CHANGING_NODE].map(|id| Node::new(id, 0, true));
         let mut state = State {
             nodes: Nodes::new(nodes.into()),
             written: 0,
@@ -116,11 +117,11 @@ impl Model for Roles {
             began: false,
             gossiped: 0,
             applied: 0,
-            went_back: false,
+            regressed: false,
             left_early: false,
         };
-        state.tell_members();
-        state.nodes.give(LEADER, Input::Own(true));
+        state.broadcast_members();
+        state.nodes.send_input(LEADER, Input::Own(true));
         vec![state]
     }
 
@@ -128,11 +129,11 @@ impl Model for Roles {
         if state.written < WRITES.len() as u64 {
             steps.push(Step::Write);
         }
-        steps.extend(state.nodes.arriving().cloned().map(Step::Arrive));
-        // While nothing is under way as often as it must, else once.
+        steps.extend(state.nodes.deliverable().cloned().map(Step::Arrive));
+        // Allow several pulls when nothing is in flight, and otherwise one.
         let times = if state.nodes.net.is_empty() { 5 } else { 1 };
-        if !state.votes && state.nodes.may_ask(CHANGES, LEADER, LOG, times) {
-            steps.push(Step::Ask(CHANGES, LEADER));
+        if !state.votes && state.nodes.can_pull(CHANGING_NODE, LEADER, LOG, times) {
+            steps.push(Step::Ask(CHANGING_NODE, LEADER));
         }
         if !state.began {
             steps.push(Step::Begin);
@@ -151,17 +152,17 @@ impl Model for Roles {
             Step::Write => {
                 let entry = WRITES[usize::try_from(state.written).unwrap()];
                 state.written += 1;
-                state.nodes.give(LEADER, Input::Lead(entry));
+                state.nodes.send_input(LEADER, Input::Lead(entry));
             }
             Step::Arrive(message) => state.nodes.deliver(&message),
-            Step::Ask(asks, source) => state.nodes.ask(asks, source),
+            Step::Ask(puller, source) => state.nodes.pull(puller, source),
             Step::Begin => state.begin(self.0),
             Step::Apply => state.apply(self.0),
             Step::Leave => state.leave(self.0),
         }
-        state.went_back |= last.nodes.all.iter().zip(&state.nodes.all).any(|(before, after)| {
+        state.regressed |= last.nodes.all.iter().zip(&state.nodes.all).any(|(before, after)| {
             let (pb, pa) = (before.published(LOG), after.published(LOG));
-            pa < pb || (pa == pb && before.seen.view != after.seen.view)
+            pa < pb || (pa == pb && before.observed.view != after.observed.view)
         });
         Some(state)
     }
@@ -169,9 +170,9 @@ impl Model for Roles {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("a view is the log up to its position", |_, s: &State| {
-                s.nodes.all.iter().all(|n| n.seen.view == fold(s.log(), n.published(LOG)))
+                s.nodes.all.iter().all(|n| n.observed.view == fold(s.log(), n.published(LOG)))
             }),
-            Property::always("a view never goes back", |_, s: &State| !s.went_back),
+            Property::always("a view never goes back", |_, s: &State| !s.regressed),
             Property::always("a restart shows the log up to the stored clock", |_, s: &State| {
                 s.nodes.all.iter().all(|n| n.stored() == fold(s.log(), n.durable(LOG)))
             }),
@@ -188,31 +189,35 @@ impl Model for Roles {
                 s.left_early
             }),
             Property::sometimes("an answer arrives when it votes already", |_, s: &State| {
-                s.votes && s.nodes.net.iter().any(|(_, to, _)| *to == CHANGES)
+                s.votes && s.nodes.net.iter().any(|(_, to, _)| *to == CHANGING_NODE)
             }),
         ]
     }
 }
 
 #[test]
-fn a_change_of_roles_takes_nothing_back() {
-    holds("roles", Roles(Bug::None));
+fn role_change_never_regresses_view() {
+    assert_holds("roles", Roles(Bug::None));
 }
 
 #[test]
-fn it_finds_what_is_wrong_on_purpose() {
-    breaks("roles, its log shown at once", Roles(Bug::LogAtOnce), "a view never goes back");
-    breaks(
+fn detects_injected_bugs() {
+    assert_violates(
+        "roles, its log shown at once",
+        Roles(Bug::LogAtOnce),
+        "a view never goes back",
+    );
+    assert_violates(
         "roles, fed twice",
         Roles(Bug::FedTwice),
         "a restart shows the log up to the stored clock",
     );
-    breaks(
+    assert_violates(
         "roles, shown as it comes",
         Roles(Bug::ShowsAtOnce),
         "a view is the log up to its position",
     );
-    breaks(
+    assert_violates(
         "roles, left hollow",
         Roles(Bug::LeavesHollow),
         "a restart shows the log up to the stored clock",

@@ -16,7 +16,7 @@ use tokio::sync::{OnceCell, Semaphore};
 use tokio_rustls::TlsConnector;
 
 use super::{
-    address::{Reach, is_loopback, reach},
+    address::{AddressClass, classify, is_loopback},
     trust::ProviderVerifier,
 };
 use crate::{
@@ -24,57 +24,56 @@ use crate::{
     tls::TlsError,
 };
 
-/// How long a document may take, from its name to its last byte.
-const FETCH_MAX: Duration = Duration::from_secs(5);
-/// Bytes of a document. The key sets of large providers have about ten thousand.
+/// Time limit for a fetch, from name resolution to the last byte.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum document size. The key sets of large providers are about 10 KB.
 const DOCUMENT_BYTES_MAX: usize = 256 << 10;
-/// Fetches under way at once at one node.
+/// Maximum concurrent fetches per node.
 const FETCHES_MAX: usize = 32;
 
-/// A document that could not be had.
+/// An error fetching a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchError {
-    /// Not a URL that is asked: not https, or with a user in it.
+    /// The URL is malformed, is not HTTPS, or contains user information.
     #[error("the address is not one of https")]
     Url,
-    /// Its host has no address, or none that may be asked.
+    /// The host does not resolve to a permitted address.
     #[error("the host has no address that may be asked")]
     Address,
-    /// Nobody there, or too slow.
+    /// The connection failed or timed out.
     #[error("the identity provider can't be reached")]
     Unreachable,
-    /// It is somebody else.
+    /// The server's certificate failed verification.
     #[error(
         "the certificate is neither that of a trusted authority nor has it a registered thumbprint"
     )]
     Certificate,
-    /// It answered, but not with the document.
+    /// The response status is not 200.
     #[error("the identity provider answered with another status than 200")]
     Status,
-    /// Not the document that it should be, or too long.
+    /// The document is malformed or too large.
     #[error("the document is not what it should be")]
     Content,
-    /// It was asked just now.
+    /// The fetch was rate limited.
     #[error("the identity provider was asked a moment ago")]
     Soon,
 }
 
-/// Fetches documents.
+/// An HTTP client for hosts outside the cluster.
 pub struct Fetcher {
     platform: Arc<dyn Platform>,
-    /// Whether private networks may be asked.
-    private: bool,
-    /// Authorities that are trusted besides those of the system.
-    authorities: Vec<CertificateDer<'static>>,
+    allow_private: bool,
+    /// CAs that are trusted in addition to the system's.
+    extra_cas: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
-    /// Made when it is first needed: reading the authorities of a system takes a while.
-    public: OnceCell<Option<Arc<WebPkiServerVerifier>>>,
-    places: Semaphore,
+    /// Built lazily, because loading the system's CAs is slow.
+    ca_verifier: OnceCell<Option<Arc<WebPkiServerVerifier>>>,
+    permits: Semaphore,
 }
 
 impl core::fmt::Debug for Fetcher {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("Fetcher").field("private", &self.private).finish_non_exhaustive()
+        f.debug_struct("Fetcher").field("private", &self.allow_private).finish_non_exhaustive()
     }
 }
 
@@ -93,15 +92,14 @@ impl core::fmt::Debug for Post {
     }
 }
 
-/// Where a URL leads.
-struct Place {
+struct Destination {
     host: String,
     port: u16,
     tls: bool,
     target: String,
 }
 
-fn place(url: &str, development: bool) -> Result<Place, FetchError> {
+fn parse_destination(url: &str, development: bool) -> Result<Destination, FetchError> {
     let uri: Uri = url.parse().map_err(|_| FetchError::Url)?;
     let authority = uri.authority().filter(|a| !a.as_str().contains('@')).ok_or(FetchError::Url)?;
     let host = authority.host().to_owned();
@@ -112,42 +110,44 @@ fn place(url: &str, development: bool) -> Result<Place, FetchError> {
     };
     let port = authority.port_u16().unwrap_or(if tls { 443 } else { 80 });
     let target = uri.path_and_query().map_or("/", |t| t.as_str()).to_owned();
-    Ok(Place { host, port, tls, target })
+    Ok(Destination { host, port, tls, target })
 }
 
 impl Fetcher {
-    /// A fetcher that also trusts the authorities of a PEM file. `private`: it may dial private networks.
-    pub fn trusting(
+    /// Creates a fetcher that trusts the system's CAs and those in the PEM file `ca`. It connects
+    /// to private networks only if `allow_private` is set.
+    pub fn new(
         ca: Option<&std::path::Path>,
-        private: bool,
+        allow_private: bool,
         platform: Arc<dyn Platform>,
     ) -> Result<Self, TlsError> {
-        let authorities = match ca {
+        let extra_cas = match ca {
             Some(path) => crate::tls::certificates(path)?,
             None => Vec::new(),
         };
         Ok(Self {
             platform,
-            private,
-            authorities,
+            allow_private,
+            extra_cas,
             provider: Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
-            public: OnceCell::new(),
-            places: Semaphore::new(FETCHES_MAX),
+            ca_verifier: OnceCell::new(),
+            permits: Semaphore::new(FETCHES_MAX),
         })
     }
 
-    /// Connects to a sink, with TLS unless its URL says `http`. The error is a sentence for its owner.
+    /// Connects to a sink, using TLS unless the URL scheme is `http`. The error message is shown to
+    /// the sink's owner.
     pub async fn dial(&self, url: &Uri) -> Result<BoxedIo, String> {
         let tls = url.scheme_str() != Some("http");
         let port = url.port_u16().unwrap_or(if tls { 443 } else { 80 });
-        let place = Place {
+        let destination = Destination {
             host: url.host().unwrap_or_default().to_owned(),
             port,
             tls,
             target: String::new(),
         };
         let mut connected = Err("its host has no address that may be dialled".to_owned());
-        for address in self.addresses(&place, false).await {
+        for address in self.permitted_addresses(&destination, false).await {
             connected = self
                 .platform
                 .connect(&address.to_string())
@@ -160,7 +160,7 @@ impl Fetcher {
         if !tls {
             return connected;
         }
-        self.greeted(connected?, &place, &[]).await.map_err(|error| match error {
+        self.connect_tls(connected?, &destination, &[]).await.map_err(|error| match error {
             FetchError::Certificate => {
                 "no trusted authority has signed a certificate for its name".to_owned()
             }
@@ -179,7 +179,7 @@ impl Fetcher {
         let (mut sender, connection) = http1::handshake(TokioIo::new(self.dial(url).await?))
             .await
             .map_err(|e| e.to_string())?;
-        // The connection ends with this call.
+        // Dropping the set closes the connection when this function returns.
         let mut driver = tokio::task::JoinSet::new();
         driver.spawn(connection);
         let status = sender.send_request(request).await.map_err(|e| e.to_string())?.status();
@@ -204,50 +204,57 @@ impl Fetcher {
         thumbprints: &[String],
         development: bool,
     ) -> Result<Vec<u8>, FetchError> {
-        let place = place(url, development)?;
-        let Ok(_place) = self.places.try_acquire() else { return Err(FetchError::Soon) };
-        let got = self.get_from(&place, post, thumbprints, development);
-        tokio::time::timeout(FETCH_MAX, got).await.unwrap_or(Err(FetchError::Unreachable))
+        let destination = parse_destination(url, development)?;
+        let Ok(_permit) = self.permits.try_acquire() else { return Err(FetchError::Soon) };
+        let fetch = self.get_from(&destination, post, thumbprints, development);
+        tokio::time::timeout(FETCH_TIMEOUT, fetch).await.unwrap_or(Err(FetchError::Unreachable))
     }
 
-    /// The addresses of a host that may be asked. These are dialled: who answers for a name can't say one thing here and
-    /// another later.
-    async fn addresses(&self, place: &Place, development: bool) -> Vec<SocketAddr> {
-        let host = place.host.trim_start_matches('[').trim_end_matches(']');
-        let all = self.platform.resolve(host, place.port).await.unwrap_or_default();
-        let may = |address: &SocketAddr| match reach(address.ip()) {
-            Reach::Public => true,
-            Reach::Private => {
-                self.private || (development && address.ip().to_canonical().is_loopback())
+    /// Resolves the host to its permitted addresses. Callers connect to these rather than to the
+    /// name, which prevents DNS rebinding.
+    async fn permitted_addresses(
+        &self,
+        destination: &Destination,
+        development: bool,
+    ) -> Vec<SocketAddr> {
+        let host = destination.host.trim_start_matches('[').trim_end_matches(']');
+        let all = self.platform.resolve(host, destination.port).await.unwrap_or_default();
+        let is_permitted = |address: &SocketAddr| match classify(address.ip()) {
+            AddressClass::Public => true,
+            AddressClass::Private => {
+                self.allow_private || (development && address.ip().to_canonical().is_loopback())
             }
-            Reach::Never => false,
+            AddressClass::Never => false,
         };
-        all.into_iter().filter(may).collect()
+        all.into_iter().filter(is_permitted).collect()
     }
 
     async fn get_from(
         &self,
-        place: &Place,
+        destination: &Destination,
         post: Option<Post>,
         thumbprints: &[String],
         development: bool,
     ) -> Result<Vec<u8>, FetchError> {
-        let address =
-            *self.addresses(place, development).await.first().ok_or(FetchError::Address)?;
+        let address = *self
+            .permitted_addresses(destination, development)
+            .await
+            .first()
+            .ok_or(FetchError::Address)?;
         let io = self.platform.connect(&address.to_string()).await;
         let mut io: BoxedIo = io.map_err(|_| FetchError::Unreachable)?;
-        if place.tls {
-            io = self.greeted(io, place, thumbprints).await?;
+        if destination.tls {
+            io = self.connect_tls(io, destination, thumbprints).await?;
         }
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(io)).await.map_err(|_| FetchError::Unreachable)?;
-        // It ends with the sender and the body.
+        // The task ends when the sender and the body are dropped.
         tokio::spawn(connection);
-        let host = match (place.tls, place.port) {
-            (true, 443) | (false, 80) => place.host.clone(),
-            (_, port) => format!("{}:{port}", place.host),
+        let host = match (destination.tls, destination.port) {
+            (true, 443) | (false, 80) => destination.host.clone(),
+            (_, port) => format!("{}:{port}", destination.host),
         };
-        let mut request = Request::get(&place.target);
+        let mut request = Request::get(&destination.target);
         if let Some(post) = &post {
             request = request
                 .method("POST")
@@ -262,11 +269,11 @@ impl Fetcher {
             .header(header::USER_AGENT, concat!("tidegate/", env!("CARGO_PKG_VERSION")))
             .body(Full::<bytes::Bytes>::from(post.map(|post| post.form).unwrap_or_default()))
             .map_err(|_| FetchError::Url)?;
-        let answer = sender.send_request(request).await.map_err(|_| FetchError::Unreachable)?;
-        if answer.status() != StatusCode::OK {
+        let response = sender.send_request(request).await.map_err(|_| FetchError::Unreachable)?;
+        if response.status() != StatusCode::OK {
             return Err(FetchError::Status);
         }
-        let body = Limited::new(answer.into_body(), DOCUMENT_BYTES_MAX).collect().await;
+        let body = Limited::new(response.into_body(), DOCUMENT_BYTES_MAX).collect().await;
         match body {
             Ok(body) => Ok(body.to_bytes().to_vec()),
             Err(e) if e.is::<http_body_util::LengthLimitError>() => Err(FetchError::Content),
@@ -274,16 +281,17 @@ impl Fetcher {
         }
     }
 
-    async fn greeted(
+    async fn connect_tls(
         &self,
         io: BoxedIo,
-        place: &Place,
+        destination: &Destination,
         thumbprints: &[String],
     ) -> Result<BoxedIo, FetchError> {
-        let public = self.public.get_or_init(|| async { self.public_verifier() }).await.clone();
+        let ca_verifier =
+            self.ca_verifier.get_or_init(|| async { self.build_ca_verifier() }).await.clone();
         let verifier = ProviderVerifier {
             provider: Arc::clone(&self.provider),
-            public,
+            ca_verifier,
             thumbprints: thumbprints.iter().map(|t| t.to_ascii_lowercase()).collect(),
         };
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
@@ -293,7 +301,7 @@ impl Fetcher {
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_no_client_auth();
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        let bare = place.host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        let bare = destination.host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let name = ServerName::try_from(bare).map_err(|_| FetchError::Url)?;
         match TlsConnector::from(Arc::new(config)).connect(name, io).await {
             Ok(stream) => Ok(Box::new(stream)),
@@ -307,15 +315,15 @@ impl Fetcher {
         }
     }
 
-    /// The verifier by trusted authorities: those of the system, and those of the settings.
-    fn public_verifier(&self) -> Option<Arc<WebPkiServerVerifier>> {
+    /// Builds the verifier for the system's CAs and the configured ones.
+    fn build_ca_verifier(&self) -> Option<Arc<WebPkiServerVerifier>> {
         let mut roots = RootCertStore::empty();
         let system = rustls_native_certs::load_native_certs();
         for error in &system.errors {
             tracing::warn!(%error, "authorities of the system can't be read");
         }
         roots.add_parsable_certificates(system.certs);
-        roots.add_parsable_certificates(self.authorities.iter().cloned());
+        roots.add_parsable_certificates(self.extra_cas.iter().cloned());
         WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&self.provider))
             .build()
             .ok()

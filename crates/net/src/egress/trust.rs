@@ -16,17 +16,17 @@ use rustls::{
 use tidegate_authn::certificate_thumbprint;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Verifies what a provider's server shows.
+/// Verifies an identity provider's server certificate.
 #[derive(Debug)]
 pub(super) struct ProviderVerifier {
     pub(super) provider: Arc<CryptoProvider>,
-    /// By the trusted authorities; `None` where there are none.
-    pub(super) public: Option<Arc<WebPkiServerVerifier>>,
-    /// SHA-1 of certificates, in hexadecimal and lower case.
+    /// Verifier for the trusted CAs, or `None` if there are none.
+    pub(super) ca_verifier: Option<Arc<WebPkiServerVerifier>>,
+    /// SHA-1 certificate thumbprints in lowercase hex.
     pub(super) thumbprints: Vec<String>,
 }
 
-fn unknown() -> Error {
+fn unknown_issuer() -> Error {
     Error::InvalidCertificate(CertificateError::UnknownIssuer)
 }
 
@@ -36,28 +36,28 @@ impl ProviderVerifier {
         self.thumbprints.contains(&thumbprint)
     }
 
-    /// By an authority of the chain that the account has registered.
-    fn by_authority(
+    /// Verifies the chain against a CA whose thumbprint the account has registered.
+    fn verify_with_pinned_ca(
         &self,
-        authority: &CertificateDer<'_>,
+        ca: &CertificateDer<'_>,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let mut roots = RootCertStore::empty();
-        roots.add(authority.clone().into_owned())?;
+        roots.add(ca.clone().into_owned())?;
         let verifier = WebPkiServerVerifier::builder_with_provider(
             Arc::new(roots),
             Arc::clone(&self.provider),
         )
         .build()
-        .map_err(|_| unknown())?;
+        .map_err(|_| unknown_issuer())?;
         verifier.verify_server_cert(end_entity, intermediates, name, &[], now)
     }
 
-    /// By the server's own certificate: it must have the name and be within its time.
-    fn by_itself(
+    /// Checks the name and validity period of a leaf certificate whose thumbprint is registered.
+    fn verify_pinned_leaf(
         end_entity: &CertificateDer<'_>,
         name: &ServerName<'_>,
         now: UnixTime,
@@ -83,15 +83,15 @@ impl ServerCertVerifier for ProviderVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let public = self.public.as_ref().ok_or_else(unknown).and_then(|verifier| {
+        let result = self.ca_verifier.as_ref().ok_or_else(unknown_issuer).and_then(|verifier| {
             verifier.verify_server_cert(end_entity, intermediates, name, ocsp, now)
         });
-        let Err(error) = public else { return public };
+        let Err(error) = result else { return result };
         if self.is_registered(end_entity) {
-            return Self::by_itself(end_entity, name, now);
+            return Self::verify_pinned_leaf(end_entity, name, now);
         }
         match intermediates.iter().find(|c| self.is_registered(c)) {
-            Some(authority) => self.by_authority(authority, end_entity, intermediates, name, now),
+            Some(ca) => self.verify_with_pinned_ca(ca, end_entity, intermediates, name, now),
             None => Err(error),
         }
     }

@@ -14,14 +14,15 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use crate::fault_injection::{LinkModel, Verdict};
+use crate::fault_injection::{LinkModel, LinkVerdict};
 
-/// Messages that may wait in one shaper. Past it the newest are lost, as on a full link; repair brings them again.
-const WAITING_MAX: usize = 65_536;
+/// Maximum messages queued in one shaper. Further messages are dropped, as on a congested link, and
+/// recovered by anti-entropy repair.
+const QUEUED_MAX: usize = 65_536;
 
 /// The two ends of a link.
 #[derive(Clone, Debug)]
-pub struct Ends {
+pub struct LinkEnds {
     /// The sending region.
     pub from: RegionName,
     /// The receiving region.
@@ -29,65 +30,65 @@ pub struct Ends {
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Waiting {
+struct DelayedMessage {
     due: Instant,
-    place: u64,
+    sequence: u64,
     message: Bytes,
 }
 
 #[derive(Debug)]
 struct Shaper {
     model: Arc<LinkModel>,
-    ends: Ends,
-    waiting: BinaryHeap<Reverse<Waiting>>,
-    held: VecDeque<Bytes>,
-    place: u64,
+    ends: LinkEnds,
+    delayed: BinaryHeap<Reverse<DelayedMessage>>,
+    frozen: VecDeque<Bytes>,
+    sequence: u64,
     last_due: Option<Instant>,
 }
 
 impl Shaper {
-    fn take(&mut self, message: Bytes) {
-        if self.waiting.len() + self.held.len() >= WAITING_MAX {
-            tracing::warn!(to = %self.ends.to, "a link holds {WAITING_MAX} messages; one was dropped");
+    fn accept(&mut self, message: Bytes) {
+        if self.delayed.len() + self.frozen.len() >= QUEUED_MAX {
+            tracing::warn!(to = %self.ends.to, "a link holds {QUEUED_MAX} messages; one was dropped");
             return;
         }
         match self.model.verdict(&self.ends.from, &self.ends.to) {
-            Verdict::Lost => {}
-            Verdict::Held => self.held.push_back(message),
-            Verdict::Deliver { after, ordered } => {
+            LinkVerdict::Lost => {}
+            LinkVerdict::Held => self.frozen.push_back(message),
+            LinkVerdict::Deliver { delays: after, ordered } => {
                 for delay in after {
-                    self.wait(message.clone(), delay, ordered);
+                    self.schedule(message.clone(), delay, ordered);
                 }
             }
         }
     }
 
-    fn wait(&mut self, message: Bytes, delay: Duration, ordered: bool) {
+    fn schedule(&mut self, message: Bytes, delay: Duration, ordered: bool) {
         let mut due = Instant::now() + delay;
         if ordered {
             due = self.last_due.map_or(due, |last| last.max(due));
             self.last_due = Some(due);
         }
-        self.place += 1;
-        self.waiting.push(Reverse(Waiting { due, place: self.place, message }));
+        self.sequence += 1;
+        self.delayed.push(Reverse(DelayedMessage { due, sequence: self.sequence, message }));
     }
 
-    fn thaw(&mut self) {
-        for message in core::mem::take(&mut self.held) {
-            self.take(message);
+    fn retry_frozen(&mut self) {
+        for message in core::mem::take(&mut self.frozen) {
+            self.accept(message);
         }
     }
 
     fn pop_due(&mut self, now: Instant) -> Option<Bytes> {
-        let due = self.waiting.peek().is_some_and(|Reverse(w)| w.due <= now);
-        if due { self.waiting.pop().map(|Reverse(w)| w.message) } else { None }
+        let due = self.delayed.peek().is_some_and(|Reverse(w)| w.due <= now);
+        if due { self.delayed.pop().map(|Reverse(w)| w.message) } else { None }
     }
 }
 
-/// Carries messages from `input` to `output`, each when its time has come, until `input` closes.
+/// Forwards messages from `input` to `output`, applying the link's faults, until `input` closes.
 pub async fn shape(
     model: Arc<LinkModel>,
-    ends: Ends,
+    ends: LinkEnds,
     mut input: mpsc::Receiver<Bytes>,
     output: mpsc::Sender<Bytes>,
 ) {
@@ -95,9 +96,9 @@ pub async fn shape(
     let mut shaper = Shaper {
         model,
         ends,
-        waiting: BinaryHeap::new(),
-        held: VecDeque::new(),
-        place: 0,
+        delayed: BinaryHeap::new(),
+        frozen: VecDeque::new(),
+        sequence: 0,
         last_due: None,
     };
     loop {
@@ -106,7 +107,7 @@ pub async fn shape(
                 return;
             }
         }
-        let next = shaper.waiting.peek().map(|Reverse(w)| w.due);
+        let next = shaper.delayed.peek().map(|Reverse(w)| w.due);
         let wake = async {
             match next {
                 Some(due) => sleep_until(due).await,
@@ -116,32 +117,32 @@ pub async fn shape(
         tokio::select! {
             biased;
             message = input.recv() => match message {
-                Some(message) => shaper.take(message),
+                Some(message) => shaper.accept(message),
                 None => return,
             },
             changed = changes.changed() => {
                 if changed.is_err() { return; }
-                shaper.thaw();
+                shaper.retry_frozen();
             }
             () = wake => {}
         }
     }
 }
 
-/// Waits as long as one message of a unary call is under way; `false` when it is lost.
-pub async fn travel(model: &LinkModel, ends: &Ends) -> bool {
+/// Sleeps for the delay of one unary RPC message. Returns `false` if the message is lost.
+pub async fn delay_unary(model: &LinkModel, ends: &LinkEnds) -> bool {
     let mut changes = model.changes();
     loop {
         match model.verdict(&ends.from, &ends.to) {
-            Verdict::Lost => return false,
-            Verdict::Deliver { after, .. } => {
+            LinkVerdict::Lost => return false,
+            LinkVerdict::Deliver { delays: after, .. } => {
                 let delay = after.first().copied().unwrap_or_default();
                 if !delay.is_zero() {
                     tokio::time::sleep(delay).await;
                 }
                 return true;
             }
-            Verdict::Held => {
+            LinkVerdict::Held => {
                 if changes.changed().await.is_err() {
                     return false;
                 }
@@ -155,12 +156,12 @@ mod tests {
     use super::*;
     use crate::fault_injection::Link;
 
-    fn ends() -> Ends {
-        Ends { from: RegionName::new("a").unwrap(), to: RegionName::new("b").unwrap() }
+    fn ends() -> LinkEnds {
+        LinkEnds { from: RegionName::new("a").unwrap(), to: RegionName::new("b").unwrap() }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_delayed_link_keeps_order_and_time() {
+    async fn delayed_link_preserves_order() {
         let model = Arc::new(LinkModel::new(1));
         model.set(ends().from, ends().to, Link::delayed(Duration::from_millis(80))).unwrap();
         let (input, rx) = mpsc::channel(8);
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_frozen_link_gives_everything_when_thawed_and_a_partitioned_one_nothing() {
+    async fn frozen_link_buffers_and_partitioned_link_drops() {
         let model = Arc::new(LinkModel::new(1));
         model.set(ends().from, ends().to, Link { frozen: true, ..Link::default() }).unwrap();
         let (input, rx) = mpsc::channel(8);

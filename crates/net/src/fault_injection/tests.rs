@@ -6,7 +6,7 @@ fn region(name: &str) -> RegionName {
     RegionName::new(name).unwrap()
 }
 
-fn wild() -> Link {
+fn unreliable_link() -> Link {
     Link {
         delay: Delay::LogNormal { median: Duration::from_millis(40), sigma: 0.5 },
         loss: 0.2,
@@ -16,40 +16,44 @@ fn wild() -> Link {
     }
 }
 
-fn fates(seed: u64) -> Vec<Verdict> {
+fn verdicts(seed: u64) -> Vec<LinkVerdict> {
     let model = LinkModel::new(seed);
-    model.set(region("a"), region("b"), wild()).unwrap();
+    model.set(region("a"), region("b"), unreliable_link()).unwrap();
     (0..200).map(|_| model.verdict(&region("a"), &region("b"))).collect()
 }
 
 #[test]
-fn one_seed_gives_one_sequence_of_fates() {
-    assert_eq!(fates(7), fates(7));
-    assert_ne!(fates(7), fates(8));
+fn verdicts_are_deterministic() {
+    assert_eq!(verdicts(7), verdicts(7));
+    assert_ne!(verdicts(7), verdicts(8));
 }
 
 #[test]
-fn every_fate_occurs() {
-    let fates = fates(7);
-    assert!(fates.contains(&Verdict::Lost));
-    assert!(fates.iter().any(|v| matches!(v, Verdict::Deliver { after, .. } if after.len() == 2)));
-    assert!(fates.iter().any(|v| matches!(v, Verdict::Deliver { ordered: false, .. })));
+fn produces_loss_duplication_and_reordering() {
+    let verdicts = verdicts(7);
+    assert!(verdicts.contains(&LinkVerdict::Lost));
+    assert!(
+        verdicts
+            .iter()
+            .any(|v| matches!(v, LinkVerdict::Deliver { delays: after, .. } if after.len() == 2))
+    );
+    assert!(verdicts.iter().any(|v| matches!(v, LinkVerdict::Deliver { ordered: false, .. })));
 }
 
 #[test]
-fn a_partition_loses_and_a_freeze_holds_only_their_own_direction() {
+fn partition_and_freeze_are_directional() {
     let model = LinkModel::new(1);
     model.set(region("a"), region("b"), Link { partitioned: true, ..Link::default() }).unwrap();
     model.set(region("b"), region("a"), Link { frozen: true, ..Link::default() }).unwrap();
-    assert_eq!(model.verdict(&region("a"), &region("b")), Verdict::Lost);
-    assert_eq!(model.verdict(&region("b"), &region("a")), Verdict::Held);
-    assert!(matches!(model.verdict(&region("a"), &region("c")), Verdict::Deliver { .. }));
+    assert_eq!(model.verdict(&region("a"), &region("b")), LinkVerdict::Lost);
+    assert_eq!(model.verdict(&region("b"), &region("a")), LinkVerdict::Held);
+    assert!(matches!(model.verdict(&region("a"), &region("c")), LinkVerdict::Deliver { .. }));
     model.clear();
-    assert!(matches!(model.verdict(&region("a"), &region("b")), Verdict::Deliver { .. }));
+    assert!(matches!(model.verdict(&region("a"), &region("b")), LinkVerdict::Deliver { .. }));
 }
 
 #[test]
-fn bad_numbers_are_refused_and_change_nothing() {
+fn rejects_invalid_parameters() {
     let model = LinkModel::new(1);
     for bad in [
         Link { loss: 1.5, ..Link::default() },

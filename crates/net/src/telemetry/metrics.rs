@@ -30,21 +30,21 @@ pub struct CertificateLabel {
     pub certificate: &'static str,
 }
 
-/// A group.
+/// A Raft group.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct GroupLabel {
-    /// The Raft group's id.
+    /// The Raft group's ID.
     pub group: u32,
 }
 
 /// Another node.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct NodeLabel {
-    /// The node's id.
+    /// The node's ID.
     pub node: String,
 }
 
-/// Where a change came from and where it has arrived.
+/// The source and destination regions of a change.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct RouteLabel {
     /// The region in which the change was made.
@@ -55,14 +55,14 @@ pub struct RouteLabel {
     pub bound: &'static str,
 }
 
-/// What a refused request was refused for.
+/// The reason a request was rejected.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct ReasonLabel {
     /// The error's name.
     pub reason: String,
 }
 
-/// A rule of the audit trail's alarms.
+/// An audit alarm rule.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct RuleLabel {
     /// The rule's name.
@@ -83,20 +83,20 @@ pub struct ControllerLabel {
     pub controller: &'static str,
 }
 
-fn latencies() -> Histogram {
+fn latency_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.001, 1.6, 24))
 }
 
-fn decisions() -> Histogram {
+fn decision_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.000_000_5, 2.0, 24))
 }
 
-/// Everything that this node counts.
+/// All metrics of a node.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
     /// Authorization decisions, by effect.
-    pub decisions: Family<EffectLabel, Counter>,
+    pub decision_histogram: Family<EffectLabel, Counter>,
     /// Time to evaluate a decision, excluding the network.
     pub decision_duration: Histogram,
     /// Staleness bounds reported with decisions.
@@ -105,18 +105,18 @@ pub struct Metrics {
     pub propagation: Family<RouteLabel, Histogram>,
     /// Time from a node-local write until another node has published it.
     pub region_ack: Family<RouteLabel, Histogram>,
-    /// Position of the published view in each group.
+    /// Position of the published view in each Raft group.
     pub applied: Family<GroupLabel, Gauge>,
     /// Tombstones that have not been collected.
     pub tombstones: Gauge,
-    /// Staleness bound of each group.
+    /// Staleness bound of each Raft group.
     pub staleness: Family<GroupLabel, Seconds>,
     /// Time since each peer's last message.
     pub peer_last_heard: Family<NodeLabel, Seconds>,
     /// Rejected requests, by reason.
-    pub refused: Family<ReasonLabel, Counter>,
+    pub rejected_requests: Family<ReasonLabel, Counter>,
     /// Expiry of each certificate, in Unix seconds.
-    pub certificate_ends: Family<CertificateLabel, Gauge>,
+    pub certificate_expiration: Family<CertificateLabel, Gauge>,
     /// Time of the last complete backup, in Unix seconds; 0 if there was none.
     pub last_backup: Gauge,
     /// Conditions that need an operator's attention.
@@ -125,7 +125,7 @@ pub struct Metrics {
     pub digest_mismatches: Counter,
     /// Records merged from gossip.
     pub merged_records: Counter,
-    /// Records committed by this node's groups.
+    /// Records committed by this node's Raft groups.
     pub committed_records: Counter,
     /// Audit records written.
     pub audit_records: Counter,
@@ -144,21 +144,21 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// All metrics at zero.
+    /// Creates and registers all metrics.
     pub fn new() -> Self {
         let mut metrics = Self {
             registry: Registry::default(),
-            decisions: Family::default(),
-            decision_duration: decisions(),
-            decision_lag: latencies(),
-            propagation: Family::new_with_constructor(latencies as fn() -> Histogram),
-            region_ack: Family::new_with_constructor(latencies as fn() -> Histogram),
+            decision_histogram: Family::default(),
+            decision_duration: decision_histogram(),
+            decision_lag: latency_histogram(),
+            propagation: Family::new_with_constructor(latency_histogram as fn() -> Histogram),
+            region_ack: Family::new_with_constructor(latency_histogram as fn() -> Histogram),
             applied: Family::default(),
             tombstones: Gauge::default(),
             staleness: Family::default(),
             peer_last_heard: Family::default(),
-            refused: Family::default(),
-            certificate_ends: Family::default(),
+            rejected_requests: Family::default(),
+            certificate_expiration: Family::default(),
             last_backup: Gauge::default(),
             alarms: Counter::default(),
             digest_mismatches: Counter::default(),
@@ -180,7 +180,7 @@ impl Metrics {
 
     fn register(&mut self) {
         let r = self.registry.sub_registry_with_prefix("tidegate");
-        r.register("decisions", "Decisions made, by effect", self.decisions.clone());
+        r.register("decisions", "Decisions made, by effect", self.decision_histogram.clone());
         r.register(
             "decision_duration_seconds",
             "Time to decide, without the wire",
@@ -213,11 +213,15 @@ impl Metrics {
             "Time since each peer was heard",
             self.peer_last_heard.clone(),
         );
-        r.register("refused_requests", "Requests refused, by reason", self.refused.clone());
+        r.register(
+            "refused_requests",
+            "Requests refused, by reason",
+            self.rejected_requests.clone(),
+        );
         r.register(
             "certificate_expiration_timestamp_seconds",
             "When the node's certificate and its authority end",
-            self.certificate_ends.clone(),
+            self.certificate_expiration.clone(),
         );
         r.register(
             "last_backup_timestamp_seconds",
@@ -271,17 +275,17 @@ impl Metrics {
             "1 while a sink of the operator fails",
             self.audit_sink_failing.clone(),
         );
-        // A counter that appears at 1 shows no increase.
+        // Export zeros: Prometheus sees no increase in a counter that first appears at 1.
         for rule in tidegate_audit::alarms::Rule::ALL {
             self.audit_alarms.get_or_create(&RuleLabel { rule: format!("{rule:?}") }).inc_by(0);
         }
     }
 
-    /// The metrics as Prometheus reads them.
-    pub fn text(&self) -> String {
-        let mut text = String::new();
-        match encode(&mut text, &self.registry) {
-            Ok(()) => text,
+    /// Encodes the metrics in Prometheus text format.
+    pub fn encode_text(&self) -> String {
+        let mut encode_text = String::new();
+        match encode(&mut encode_text, &self.registry) {
+            Ok(()) => encode_text,
             Err(_) => String::new(),
         }
     }

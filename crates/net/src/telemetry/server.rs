@@ -40,12 +40,12 @@ pub async fn serve(mut listener: Box<dyn Listener>, metrics: Arc<Metrics>, ready
             }
         };
         while connections.try_join_next().is_some() {}
-        let Some(slot) = slots.take(address) else { continue };
+        let Some(slot) = slots.try_acquire(address) else { continue };
         let connection = serve_connection(io, Arc::clone(&metrics), Arc::clone(&ready));
         connections.spawn(async move {
             tokio::select! {
                 () = connection => {}
-                () = slot.gone() => {}
+                () = slot.evicted() => {}
                 () = tokio::time::sleep(CONNECTION_TIMEOUT) => {}
             }
         });
@@ -69,7 +69,7 @@ async fn serve_connection(io: BoxedIo, metrics: Arc<Metrics>, ready: Readiness) 
 
 fn respond(path: &str, metrics: &Metrics, ready: &Readiness) -> Response<Full<Bytes>> {
     let (status, body) = match path {
-        "/metrics" => (StatusCode::OK, metrics.text().into()),
+        "/metrics" => (StatusCode::OK, metrics.encode_text().into()),
         "/livez" => (StatusCode::OK, "alive\n".into()),
         "/readyz" if ready() => (StatusCode::OK, "ready\n".into()),
         "/readyz" => (StatusCode::SERVICE_UNAVAILABLE, "no view yet\n".into()),
@@ -91,12 +91,12 @@ mod tests {
     };
 
     use super::*;
-    use crate::platform::Accepting;
+    use crate::platform::AcceptFuture;
 
     struct MemoryListener(mpsc::UnboundedReceiver<DuplexStream>);
 
     impl Listener for MemoryListener {
-        fn accept(&mut self) -> Accepting<'_> {
+        fn accept(&mut self) -> AcceptFuture<'_> {
             Box::pin(async {
                 let Some(io) = self.0.recv().await else { return core::future::pending().await };
                 Ok((Box::new(io) as BoxedIo, [127, 0, 0, 1].into()))

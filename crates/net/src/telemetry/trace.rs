@@ -17,7 +17,7 @@ use tracing_subscriber::{
 
 const TRACEPARENT: &str = "traceparent";
 
-/// Reads and writes the one header that this module knows.
+/// A propagation carrier for the `traceparent` header only.
 #[derive(Debug, Default)]
 struct Traceparent(Option<String>);
 
@@ -39,15 +39,15 @@ impl Extractor for Traceparent {
     }
 }
 
-/// The W3C `traceparent` of `span`, to be carried to another node. `None` while nothing is traced.
+/// Returns the W3C `traceparent` of `span` to send to another node, or `None` if tracing is off.
 pub fn traceparent(span: &Span) -> Option<String> {
     let mut carrier = Traceparent::default();
     TraceContextPropagator::new().inject_context(&span.context(), &mut carrier);
     carrier.0
 }
 
-/// Makes `span` a child of the span that another node named. A name that can't be read is ignored.
-pub fn follow(span: &Span, traceparent: Option<&str>) {
+/// Makes `span` a child of the remote span in `traceparent`. A malformed value is ignored.
+pub fn set_remote_parent(span: &Span, traceparent: Option<&str>) {
     if let Some(text) = traceparent {
         let carrier = Traceparent(Some(text.to_owned()));
         let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &carrier);
@@ -61,7 +61,7 @@ pub fn follow(span: &Span, traceparent: Option<&str>) {
 const SPAN_FILTER: &str = "off,tidegate_net=info,tidegate_cluster=info,tidegate_audit_log=info,\
     tidegate_controllers=info,tidegate_api=info,tidegate_frontend=info,tidegate_node=info";
 
-/// Keeps traces flowing; dropping it sends what is left.
+/// A guard that flushes pending traces on drop.
 #[derive(Debug)]
 pub struct Telemetry {
     provider: Option<SdkTracerProvider>,
@@ -77,14 +77,16 @@ impl Drop for Telemetry {
     }
 }
 
-/// Installs logging to standard error, one JSON object a line or for people, and traces to `otlp_endpoint` when there is one.
-/// `filter` is in the words of `RUST_LOG`. A process installs once; later calls change nothing.
+/// Installs logging to standard error, as JSON lines or plain text, and exports traces to
+/// `otlp_endpoint` unless it is empty.
+///
+/// `filter` uses `RUST_LOG` syntax. Only the first call in a process has an effect.
 pub fn install(filter: &str, json: bool, otlp_endpoint: &str, service: &str) -> Telemetry {
-    // Spans have a filter of their own: a log that is quiet must not make the traces empty.
+    // Spans have their own filter, so that a high log level does not suppress traces.
     let spans = || EnvFilter::new(SPAN_FILTER);
     let filter = || EnvFilter::try_new(filter).unwrap_or_else(|_| EnvFilter::new("info"));
-    let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(colours);
+    let use_color = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+    let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(use_color);
     let log: Box<dyn Layer<Registry> + Send + Sync> = if json {
         log.json().with_filter(filter()).boxed()
     } else {
@@ -127,18 +129,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trace_goes_on_at_the_other_side() {
+    fn propagates_trace_context() {
         let provider = SdkTracerProvider::builder().build();
         let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));
         let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
         let write = tracing::info_span!("write");
-        let carried = traceparent(&write).unwrap();
+        let header = traceparent(&write).unwrap();
         let merge = tracing::info_span!("merge");
-        follow(&merge, Some(&carried));
+        set_remote_parent(&merge, Some(&header));
         let trace = |span: &Span| span.context().span().span_context().trace_id();
         assert_eq!(trace(&write), trace(&merge));
         let other = tracing::info_span!("other");
-        follow(&other, Some("not a traceparent"));
+        set_remote_parent(&other, Some("not a traceparent"));
         assert_ne!(trace(&write), trace(&other));
     }
 }

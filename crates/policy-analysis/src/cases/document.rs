@@ -1,21 +1,21 @@
-//! Policies as cases write them: JSON in a text, the same elements as YAML, or a reference.
+//! Resolves the policies in a test case: JSON strings, inline YAML and references.
 
 use core::fmt::Write as _;
 use std::sync::Arc;
 
 use serde_yaml_ng::Value as Yaml;
 
-use super::schema::{KindSpec, Named};
+use super::schema::{KindSpec, OrderedMap};
 use tidegate_policy::{
     Arn, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Principal, aws_managed,
 };
 
-/// Fetches what a file of cases refers to, by the name that stands there. The error says why it can't, for people.
+/// Returns the contents of a file that a test refers to, or a human-readable error.
 pub type Loader<'a> = &'a dyn Fn(&str) -> Result<String, String>;
 
-/// Where AWS's own policies are.
+/// ARN prefix of AWS managed policies.
 const AWS_MANAGED: &str = "arn:aws:iam::aws:policy/";
-/// Deepest nesting of a policy that is printed as JSON; the parser refuses more than this anyway.
+/// Maximum nesting when converting YAML to JSON. The policy parser rejects anything deeper.
 const DEPTH_MAX: usize = 32;
 
 impl KindSpec {
@@ -32,39 +32,39 @@ impl KindSpec {
     }
 }
 
-/// A policy found: what it is called and its JSON.
-pub(crate) struct Written {
+/// A resolved policy's name and JSON text.
+pub(crate) struct PolicyText {
     pub(crate) name: String,
     pub(crate) text: String,
 }
 
-/// Finds the policy that stands in a field. `unnamed` is what it is called where it has no name.
-pub(crate) fn find(
-    policies: &Named<Yaml>,
+/// Resolves the value of a policy field. Inline policies are called `default_name`.
+pub(crate) fn resolve(
+    policies: &OrderedMap<Yaml>,
     value: &Yaml,
-    unnamed: &str,
+    default_name: &str,
     loader: Loader<'_>,
-) -> Result<Written, String> {
+) -> Result<PolicyText, String> {
     let Yaml::String(text) = value else {
         let file = value.get("file").and_then(Yaml::as_str);
-        return whole(value, file.unwrap_or(unnamed), loader);
+        return resolve_inline(value, file.unwrap_or(default_name), loader);
     };
     if text.trim_start().starts_with('{') {
-        return Ok(Written { name: unnamed.to_owned(), text: text.clone() });
+        return Ok(PolicyText { name: default_name.to_owned(), text: text.clone() });
     }
     if text.starts_with(AWS_MANAGED) {
         let found =
             aws_managed::find(text).ok_or_else(|| format!("AWS publishes no policy `{text}`"))?;
-        return Ok(Written { name: text.clone(), text: found.document.to_string() });
+        return Ok(PolicyText { name: text.clone(), text: found.document.to_string() });
     }
     match policies.get(text) {
-        Some(named) => whole(named, text, loader),
+        Some(named) => resolve_inline(named, text, loader),
         None => Err(format!("no policy is called `{text}`")),
     }
 }
 
-/// A policy that is no name: JSON, YAML or `{file: …}`.
-fn whole(value: &Yaml, name: &str, loader: Loader<'_>) -> Result<Written, String> {
+/// Resolves a JSON string, a YAML mapping or `{file: ...}`.
+fn resolve_inline(value: &Yaml, name: &str, loader: Loader<'_>) -> Result<PolicyText, String> {
     let mut value = value.clone();
     value.apply_merge().map_err(|e| e.to_string())?;
     let text = match &value {
@@ -75,16 +75,19 @@ fn whole(value: &Yaml, name: &str, loader: Loader<'_>) -> Result<Written, String
             };
             policy_text(&loader(file)?)?
         }
-        Yaml::Mapping(_) => json(&value)?,
+        Yaml::Mapping(_) => to_json(&value)?,
         _ => return Err("a policy is a name, a mapping, or JSON in a text".to_owned()),
     };
-    Ok(Written { name: name.to_owned(), text })
+    Ok(PolicyText { name: name.to_owned(), text })
 }
 
-/// The JSON of a policy that a file holds, as JSON or as YAML.
+/// Converts the contents of a JSON or YAML policy file to JSON.
+///
+/// JSON is returned unchanged and unvalidated, so that policy errors refer to the original lines.
 ///
 /// # Errors
-/// Where it is neither. What is JSON comes back as it is, whatever it says, so that an error of the policy names its own lines.
+///
+/// Fails if the text is neither JSON nor a YAML mapping.
 pub fn policy_text(file: &str) -> Result<String, String> {
     if file.trim_start().starts_with(['{', '[', '"']) {
         return Ok(file.to_owned());
@@ -92,23 +95,24 @@ pub fn policy_text(file: &str) -> Result<String, String> {
     let mut value: Yaml = serde_yaml_ng::from_str(file).map_err(|e| e.to_string())?;
     value.apply_merge().map_err(|e| e.to_string())?;
     match value {
-        Yaml::Mapping(_) => json(&value),
+        Yaml::Mapping(_) => to_json(&value),
         _ => Err("it is neither JSON nor YAML of a policy".to_owned()),
     }
 }
 
-/// Parses and compiles. The error names the policy.
+/// Parses and compiles a policy. Errors include its name.
 pub(crate) fn compile(
-    written: &Written,
+    policy: &PolicyText,
     kind: PolicyKind,
     source: PolicySource,
 ) -> Result<Arc<CompiledPolicy>, String> {
-    let document = PolicyDocument::parse(&written.text, kind)
-        .map_err(|e| format!("policy `{}` can't be read: {e}", written.name))?;
+    let document = PolicyDocument::parse(&policy.text, kind)
+        .map_err(|e| format!("policy `{}` can't be read: {e}", policy.name))?;
     Ok(Arc::new(CompiledPolicy::compile(source, &document)))
 }
 
-/// What an identity's own policy is called: by its ARN, or inline in whoever has it.
+/// Returns the source of an identity policy: managed if `name` is an ARN, otherwise inline in the
+/// principal.
 pub(crate) fn identity_source(name: &str, principal: &Principal) -> PolicySource {
     if let Ok(arn) = Arn::parse(name) {
         return PolicySource::Managed(arn);
@@ -122,7 +126,7 @@ pub(crate) fn identity_source(name: &str, principal: &Principal) -> PolicySource
     }
 }
 
-/// The ARN under which a policy of a file stands as a boundary.
+/// Returns the source of a permissions boundary, synthesizing an ARN if `name` is not one.
 pub(crate) fn boundary_source(name: &str, principal: &Principal) -> Result<PolicySource, String> {
     let account = principal.account.map(|a| a.to_string()).unwrap_or_default();
     let text = if name.starts_with("arn:") {
@@ -133,8 +137,8 @@ pub(crate) fn boundary_source(name: &str, principal: &Principal) -> Result<Polic
     Arn::parse(&text).map(PolicySource::Boundary).map_err(|e| e.to_string())
 }
 
-/// YAML as JSON on one line, members in their order.
-pub(crate) fn json(value: &Yaml) -> Result<String, String> {
+/// Converts YAML to single-line JSON, preserving key order.
+pub(crate) fn to_json(value: &Yaml) -> Result<String, String> {
     let mut out = String::new();
     write_json(&mut out, value, 0)?;
     Ok(out)
@@ -148,7 +152,7 @@ fn write_json(out: &mut String, value: &Yaml, depth: usize) -> Result<(), String
         Yaml::Null => out.push_str("null"),
         Yaml::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
         Yaml::Number(number) => out.push_str(&number.to_string()),
-        Yaml::String(text) => write_text(out, text),
+        Yaml::String(text) => write_string(out, text),
         Yaml::Sequence(items) => {
             out.push('[');
             for (n, item) in items.iter().enumerate() {
@@ -164,7 +168,7 @@ fn write_json(out: &mut String, value: &Yaml, depth: usize) -> Result<(), String
                 let Yaml::String(key) = key else {
                     return Err("a member of a policy must be named by a text".to_owned());
                 };
-                write_text(out, key);
+                write_string(out, key);
                 out.push_str(": ");
                 write_json(out, item, depth + 1)?;
             }
@@ -175,7 +179,7 @@ fn write_json(out: &mut String, value: &Yaml, depth: usize) -> Result<(), String
     Ok(())
 }
 
-fn write_text(out: &mut String, text: &str) {
+fn write_string(out: &mut String, text: &str) {
     out.push('"');
     for c in text.chars() {
         match c {
@@ -184,7 +188,7 @@ fn write_text(out: &mut String, text: &str) {
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
             c if c < ' ' => {
-                // Writing into a text can't fail.
+                // Writing to a `String` cannot fail.
                 let _ = write!(out, "\\u{:04x}", u32::from(c));
             }
             c => out.push(c),
@@ -193,7 +197,7 @@ fn write_text(out: &mut String, text: &str) {
     out.push('"');
 }
 
-/// A scalar of a condition key as text.
+/// Converts a scalar condition value to a string.
 pub(crate) fn scalar(value: &Yaml) -> Option<String> {
     match value {
         Yaml::Bool(value) => Some(value.to_string()),

@@ -1,20 +1,21 @@
-//! Reports as `JUnit` XML, which every runner of continuous integration reads.
+//! `JUnit` XML output for CI systems.
 
 use core::fmt::Write as _;
 
 use super::report::{CaseResult, Report, Verdict};
 
-/// The reports as one document of `JUnit`: a suite a file, a test case a case. Known failures are skipped tests.
+/// Renders reports as one `JUnit` document with a suite per file. Known failures are reported as
+/// skipped.
 ///
-/// There are no times in it: running is pure and reads no clock.
+/// Durations are omitted because running cases does not read the clock.
 pub fn junit(reports: &[Report]) -> String {
     let mut out = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
-    let count = |what: fn(&Report) -> usize| reports.iter().map(what).sum::<usize>();
+    let count = |metric: fn(&Report) -> usize| reports.iter().map(metric).sum::<usize>();
     let (tests, failures) = (count(|r| r.results.len()), count(|r| r.failed().count()));
     line(&mut out, format_args!("<testsuites tests=\"{tests}\" failures=\"{failures}\">"));
     for report in reports {
         let (tests, failures) = (report.results.len(), report.failed().count());
-        let (skipped, name) = (report.known().count(), escaped(&report.file));
+        let (skipped, name) = (report.known().count(), escape(&report.file));
         line(
             &mut out,
             format_args!(
@@ -22,7 +23,7 @@ pub fn junit(reports: &[Report]) -> String {
             ),
         );
         for result in &report.results {
-            test_case(&mut out, &report.file, result);
+            write_test_case(&mut out, &report.file, result);
         }
         out.push_str("  </testsuite>\n");
     }
@@ -30,15 +31,15 @@ pub fn junit(reports: &[Report]) -> String {
     out
 }
 
-fn test_case(out: &mut String, file: &str, result: &CaseResult) {
-    // What stands behind a dot is taken for a type of file, and dots separate packages.
+fn write_test_case(out: &mut String, file: &str, result: &CaseResult) {
+    // `JUnit` treats dots as package separators, so drop the file extension.
     let class = file.trim_end_matches(".yaml").trim_end_matches(".yml").replace('/', ".");
-    let (class, name) = (escaped(&class), escaped(&result.name));
+    let (class, name) = (escape(&class), escape(&result.name));
     let start = format!("    <testcase classname=\"{class}\" name=\"{name}\"");
     match &result.verdict {
         Verdict::Passed => line(out, format_args!("{start}/>")),
         Verdict::Known { reason, .. } => {
-            let reason = escaped(reason);
+            let reason = escape(reason);
             line(
                 out,
                 format_args!("{start}>\n      <skipped message=\"{reason}\"/>\n    </testcase>"),
@@ -48,8 +49,8 @@ fn test_case(out: &mut String, file: &str, result: &CaseResult) {
             let message = mismatches
                 .first()
                 .map(|m| format!("{}: expected {}, actual {}", m.about, m.expected, m.actual));
-            let message = escaped(&message.unwrap_or_default());
-            let text = escaped(&result.to_string());
+            let message = escape(&message.unwrap_or_default());
+            let text = escape(&result.to_string());
             line(
                 out,
                 format_args!(
@@ -61,13 +62,13 @@ fn test_case(out: &mut String, file: &str, result: &CaseResult) {
 }
 
 fn line(out: &mut String, text: core::fmt::Arguments<'_>) {
-    // Writing into a text can't fail.
+    // Writing to a `String` cannot fail.
     let _ = writeln!(out, "{text}");
 }
 
-/// Text as it may stand in an element or in a quoted attribute. XML 1.0 knows no other control characters than these three, not
-/// even escaped.
-fn escaped(text: &str) -> String {
+/// Escapes text for an element or a quoted attribute. Control characters that XML 1.0 forbids
+/// become U+FFFD.
+fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
@@ -76,7 +77,7 @@ fn escaped(text: &str) -> String {
             '>' => out.push_str("&gt;"),
             '"' => out.push_str("&quot;"),
             '\'' => out.push_str("&apos;"),
-            // Attributes turn them into spaces unless they are escaped.
+            // Attribute normalization would turn these into spaces.
             '\t' => out.push_str("&#9;"),
             '\n' => out.push_str("&#10;"),
             '\r' => out.push_str("&#13;"),

@@ -1,79 +1,70 @@
-//! What came of a file of cases.
+//! Results of running a test file.
 
 use core::fmt;
 
 use serde::Serialize;
 
-/// The cases of one file in their order.
+/// The results of one test file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// The file.
+    /// The file name.
     pub file: String,
-    /// Its cases.
+    /// Results in file order.
     pub results: Vec<CaseResult>,
 }
 
-/// One case.
+/// The result of one case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CaseResult {
-    /// Its name.
     pub name: String,
-    /// Its line in the file, from 1; 0 where it was not found.
+    /// The 1-based line in the file, or 0 if unknown.
     pub line: usize,
-    /// The page that the case is written from.
+    /// The documentation page that the case is based on.
     pub source: Option<String>,
-    /// The entries of a checklist that it is about.
+    /// The checklist entries that the case covers.
     pub covers: Vec<String>,
-    /// What came out.
     #[serde(flatten)]
     pub verdict: Verdict,
 }
 
-/// What came out.
+/// The outcome of a case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "verdict", rename_all = "camelCase")]
 pub enum Verdict {
-    /// What was expected.
     Passed,
-    /// Something else.
     Failed {
-        /// What.
         mismatches: Vec<Mismatch>,
     },
-    /// Something else, as was known.
+    /// The case failed, but is marked as a known failure.
     Known {
-        /// Why.
         reason: String,
-        /// What.
         mismatches: Vec<Mismatch>,
     },
 }
 
-/// What was expected of one request or document, and what came.
+/// A difference between the expected and actual result for one request or document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Mismatch {
-    /// The request or the document.
+    /// Identifies the request or document.
     pub about: String,
-    /// What was expected.
     pub expected: String,
-    /// What came.
     pub actual: String,
-    /// Why it came; empty where there is nothing to say.
+    /// An explanation of the actual decision. May be empty.
     pub explanation: String,
 }
 
 impl Report {
-    /// Whether no case failed, known failures aside.
+    /// Returns `true` if no case failed, ignoring known failures.
     pub fn passed(&self) -> bool {
         self.failed().next().is_none()
     }
 
-    /// The cases that failed.
+    /// Returns the failed cases.
     pub fn failed(&self) -> impl Iterator<Item = &CaseResult> {
         self.results.iter().filter(|result| matches!(result.verdict, Verdict::Failed { .. }))
     }
 
-    /// The cases that are known to fail, and did.
+    /// Returns the cases that failed as expected.
     pub fn known(&self) -> impl Iterator<Item = &CaseResult> {
         self.results.iter().filter(|result| matches!(result.verdict, Verdict::Known { .. }))
     }
@@ -89,7 +80,7 @@ impl fmt::Display for Mismatch {
 }
 
 impl fmt::Display for CaseResult {
-    /// The case with what went wrong; one line where nothing did.
+    /// Formats a failure in detail and any other result on one line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mismatches = match &self.verdict {
             Verdict::Passed => return writeln!(f, "passed: {}", self.name),

@@ -1,4 +1,4 @@
-//! What a file of cases holds, field by field. A field that is not listed here is an error.
+//! The schema of a test file. Unknown fields are errors.
 
 use core::{fmt, marker::PhantomData};
 use std::sync::Arc;
@@ -12,125 +12,126 @@ use serde_yaml_ng::Value as Yaml;
 use super::principal::PrincipalSpec;
 use tidegate_policy::Organization;
 
-/// A file.
+/// The top level of a test file.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FileSpec {
-    /// The page that the cases are written from, where a case names none.
+    /// The default `source` for all cases.
     #[serde(default)]
     pub(crate) source: Option<String>,
-    /// Whatever the file wants to anchor (`&name`) and use again (`*name`, `<<: *name`). Not read otherwise.
+    /// Ignored. A location for YAML anchors (`&name`) that are used elsewhere (`*name`,
+    /// `<<: *name`).
     #[serde(default, rename = "fragments")]
     _fragments: Option<IgnoredAny>,
     /// Policies by name.
     #[serde(default)]
-    pub(crate) policies: Named<Yaml>,
-    /// Callers by name.
+    pub(crate) policies: OrderedMap<Yaml>,
+    /// Principals by name.
     #[serde(default)]
-    pub(crate) principals: Named<PrincipalSpec>,
-    /// Condition keys and their values, by name.
+    pub(crate) principals: OrderedMap<PrincipalSpec>,
+    /// Request contexts by name.
     #[serde(default)]
-    pub(crate) contexts: Named<Named<Yaml>>,
-    /// What a case has where it does not say otherwise.
+    pub(crate) contexts: OrderedMap<OrderedMap<Yaml>>,
+    /// Default field values for all cases.
     #[serde(default)]
     pub(crate) defaults: CaseSpec,
-    /// The cases.
     pub(crate) cases: Vec<CaseSpec>,
 }
 
-/// A case, or the defaults of all.
+/// A test case, or the file's defaults.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CaseSpec {
-    /// Its name, once in the file.
+    /// Must be unique in the file.
     #[serde(default)]
     pub(crate) name: Option<String>,
-    /// The page that says so.
+    /// The documentation page that the case is based on.
     #[serde(default)]
     pub(crate) source: Option<String>,
-    /// Entries of a checklist that this case is about.
+    /// The checklist entries that the case covers.
     #[serde(default)]
     pub(crate) covers: Option<OneOrMany<String>>,
-    /// Why the case is known to fail. It is then reported apart, and fails when it passes.
+    /// Marks a known failure and explains it. The case is reported separately, and fails if it
+    /// starts to pass.
     #[serde(default)]
     pub(crate) known: Option<String>,
 
-    /// Who asks.
     #[serde(default)]
     pub(crate) principal: Option<PrincipalRef>,
     /// Policies of the user or role.
     #[serde(default)]
     pub(crate) identity: Option<OneOrMany<Yaml>>,
-    /// Policies of the user's groups, by the group's name.
+    /// Policies of the user's groups, by group name.
     #[serde(default)]
-    pub(crate) groups: Option<Named<OneOrMany<Yaml>>>,
+    pub(crate) groups: Option<OrderedMap<OneOrMany<Yaml>>>,
     /// The permissions boundary.
     #[serde(default)]
     pub(crate) boundary: Option<Yaml>,
-    /// Session policies; an empty list is a session made with none.
+    /// Session policies. An empty list differs from omitting the field.
     #[serde(default)]
     pub(crate) session_policies: Option<OneOrMany<Yaml>>,
-    /// The resource's own policy.
+    /// The resource-based policy.
     #[serde(default)]
     pub(crate) resource_policy: Option<Yaml>,
-    /// The trust policy of the role that is to be assumed.
+    /// The trust policy of the role being assumed.
     #[serde(default)]
     pub(crate) trust_policy: Option<Yaml>,
-    /// Service control policies of the caller's account: one list a level, from the root to the account.
+    /// Service control policies of the principal's account, one list per level from the root to the
+    /// account.
     #[serde(default)]
     pub(crate) scp: Option<Vec<OneOrMany<Yaml>>>,
-    /// The policy of the VPC endpoint that the request comes by.
+    /// The policy of the VPC endpoint that the request goes through.
     #[serde(default)]
     pub(crate) endpoint_policy: Option<Yaml>,
-    /// Resource control policies of the resource's account: one list a level, from the root to the account.
+    /// Resource control policies of the resource's account, one list per level from the root to the
+    /// account.
     #[serde(default)]
     pub(crate) rcp: Option<Vec<OneOrMany<Yaml>>>,
 
-    /// What is to be done; each action of a list with each resource.
+    /// Each action is evaluated against each resource.
     #[serde(default)]
     pub(crate) action: Option<OneOrMany<String>>,
-    /// To what; `*` by default.
+    /// Defaults to `*`.
     #[serde(default)]
     pub(crate) resource: Option<OneOrMany<String>>,
-    /// The account that the resource belongs to; the caller's by default.
+    /// The account that owns the resource. Defaults to the principal's.
     #[serde(default)]
     pub(crate) resource_account: Option<String>,
-    /// The resource's tags.
     #[serde(default)]
-    pub(crate) resource_tags: Option<Named<String>>,
+    pub(crate) resource_tags: Option<OrderedMap<String>>,
     /// The organization of the resource's account.
     #[serde(default)]
     pub(crate) resource_org: Option<OrgSpec>,
-    /// Whether the resource's policy must allow whatever others do, as that of a KMS key must.
+    /// Requires an allow in the resource policy, as for a KMS key.
     #[serde(default)]
     pub(crate) resource_policy_must_allow: Option<bool>,
-    /// Condition keys of the request: a mapping, the name of a context, or a list of both, later ones first.
+    /// Request condition keys: a mapping, a context name or a list of either. Later entries take
+    /// precedence.
     #[serde(default)]
     pub(crate) context: Option<OneOrMany<Yaml>>,
 
-    /// What comes out.
     #[serde(default)]
     pub(crate) expect: Option<Expected>,
-    /// The type of policy that denies or does not allow.
+    /// The policy type that denies the request or fails to allow it.
     #[serde(default)]
     pub(crate) decided_by: Option<DecidedBy>,
-    /// The `Sid`s of the statements that decide, in any order.
+    /// The `Sid`s of the deciding statements, in any order.
     #[serde(default)]
     pub(crate) sids: Option<OneOrMany<String>>,
 
-    /// A policy to be read, in place of a request.
+    /// A policy to parse and lint instead of evaluating a request.
     #[serde(default)]
     pub(crate) document: Option<Yaml>,
-    /// What kind of policy `document` is.
+    /// The policy type of `document`.
     #[serde(default)]
     pub(crate) kind: Option<KindSpec>,
-    /// Where and why `document` must be refused.
+    /// The parse error that `document` must produce.
     #[serde(default)]
     pub(crate) error: Option<ErrorSpec>,
-    /// Codes that must be among the findings on `document`.
+    /// Lint codes that must be reported for `document`.
     #[serde(default)]
     pub(crate) finds: Option<OneOrMany<String>>,
-    /// Codes that must not be among them.
+    /// Lint codes that must not be reported for `document`.
     #[serde(default)]
     pub(crate) does_not_find: Option<OneOrMany<String>>,
 }
@@ -141,7 +142,7 @@ pub(crate) struct CaseSpec {
 pub(crate) struct OrgSpec {
     /// `o-…`.
     pub(crate) id: String,
-    /// The account's place in it, from the root down: `o-…/r-…/ou-…/`.
+    /// The account's path from the root: `o-…/r-…/ou-…/`.
     #[serde(default)]
     pub(crate) path: String,
 }
@@ -152,7 +153,7 @@ impl OrgSpec {
     }
 }
 
-/// The place and the words of an error. What is left out may be anything.
+/// An expected parse error. Omitted fields match anything.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ErrorSpec {
@@ -160,25 +161,25 @@ pub(crate) struct ErrorSpec {
     pub(crate) line: Option<usize>,
     #[serde(default)]
     pub(crate) column: Option<usize>,
-    /// A part of its text.
+    /// A substring of the message.
     #[serde(default)]
     pub(crate) text: Option<String>,
 }
 
-/// The outcome, in the words of AWS's policy simulator.
+/// The expected outcome. Decisions are named as in the IAM policy simulator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Expected {
     Allowed,
     ImplicitDeny,
     ExplicitDeny,
-    /// A document that is refused.
+    /// The document fails to parse.
     Malformed,
-    /// A document that is read.
+    /// The document parses.
     WellFormed,
 }
 
-/// A type of policy.
+/// The policy type that determined a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum DecidedBy {
@@ -192,7 +193,7 @@ pub(crate) enum DecidedBy {
     Endpoint,
 }
 
-/// A kind of document.
+/// The policy type of a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum KindSpec {
@@ -205,7 +206,7 @@ pub(crate) enum KindSpec {
     Rcp,
 }
 
-/// The name of a caller of the file, or a caller.
+/// A principal, by name or inline.
 #[derive(Clone, Debug)]
 pub(crate) enum PrincipalRef {
     Text(String),
@@ -223,7 +224,7 @@ impl<'de> Deserialize<'de> for PrincipalRef {
             fn visit_str<E>(self, text: &str) -> Result<PrincipalRef, E> {
                 Ok(PrincipalRef::Text(text.to_owned()))
             }
-            // Not an untagged enum: that would lose the line of a mistake.
+            // An untagged enum would lose the line numbers of errors.
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<PrincipalRef, A::Error> {
                 PrincipalSpec::deserialize(MapAccessDeserializer::new(map))
                     .map(|spec| PrincipalRef::Whole(Box::new(spec)))
@@ -233,7 +234,7 @@ impl<'de> Deserialize<'de> for PrincipalRef {
     }
 }
 
-/// A list, or its only item.
+/// A list that may be written as a single item.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OneOrMany<T>(pub(crate) Vec<T>);
 
@@ -263,41 +264,41 @@ impl<'de> Deserialize<'de> for OneOrMany<String> {
     }
 }
 
-/// A mapping in the order in which it is written, each name once.
+/// A mapping with unique keys that preserves their order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Named<T>(pub(crate) Vec<(String, T)>);
+pub(crate) struct OrderedMap<T>(pub(crate) Vec<(String, T)>);
 
-impl<T> Default for Named<T> {
+impl<T> Default for OrderedMap<T> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
-impl<T> Named<T> {
+impl<T> OrderedMap<T> {
     pub(crate) fn get(&self, name: &str) -> Option<&T> {
-        self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value)
+        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value)
     }
 }
 
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Named<T> {
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for OrderedMap<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Reader<T>(PhantomData<T>);
         impl<'de, T: Deserialize<'de>> Visitor<'de> for Reader<T> {
-            type Value = Named<T>;
+            type Value = OrderedMap<T>;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a mapping of names")
             }
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Named<T>, A::Error> {
-                let mut all = Named(Vec::new());
+            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<OrderedMap<T>, A::Error> {
+                let mut entries = OrderedMap(Vec::new());
                 while let Some(name) = map.next_key::<String>()? {
-                    if all.get(&name).is_some() {
-                        let twice = format!("`{name}` stands here twice");
-                        return Err(serde::de::Error::custom(twice));
+                    if entries.get(&name).is_some() {
+                        let message = format!("`{name}` stands here twice");
+                        return Err(serde::de::Error::custom(message));
                     }
                     let value = map.next_value()?;
-                    all.0.push((name, value));
+                    entries.0.push((name, value));
                 }
-                Ok(all)
+                Ok(entries)
             }
         }
         deserializer.deserialize_map(Reader(PhantomData))

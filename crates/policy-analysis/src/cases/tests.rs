@@ -1,67 +1,68 @@
-//! Reading, running and reporting cases.
+//! Tests for parsing, running and reporting cases.
 
 use std::collections::BTreeMap;
 
 use super::*;
 
-/// A loader of files by name.
-fn library(files: &[(&str, &str)]) -> impl Fn(&str) -> Result<String, String> {
+/// Returns a loader that serves the given files.
+fn fake_loader(files: &[(&str, &str)]) -> impl Fn(&str) -> Result<String, String> {
     let files: BTreeMap<String, String> =
         files.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
     move |name| files.get(name).cloned().ok_or_else(|| format!("`{name}` is not here"))
 }
 
 fn run_one(text: &str) -> CaseResult {
-    run("f.yaml", text, &library(&[])).unwrap().results.remove(0)
+    run("f.yaml", text, &fake_loader(&[])).unwrap().results.remove(0)
 }
 
-fn refused(text: &str) -> String {
-    run("f.yaml", text, &library(&[])).unwrap_err().to_string()
+fn parse_error(text: &str) -> String {
+    run("f.yaml", text, &fake_loader(&[])).unwrap_err().to_string()
 }
 
-/// What went wrong in the first case: each mismatch without its explanation.
+/// Returns the mismatches of the first case, without explanations.
 fn mismatches(text: &str) -> Vec<String> {
     let Verdict::Failed { mismatches } = run_one(text).verdict else { return Vec::new() };
-    let words = |m: &Mismatch| format!("{} | {} | {}", m.about, m.expected, m.actual);
-    mismatches.iter().map(words).collect()
+    let summarize = |m: &Mismatch| format!("{} | {} | {}", m.about, m.expected, m.actual);
+    mismatches.iter().map(summarize).collect()
 }
 
 const ADA: &str = "principal: arn:aws:iam::111122223333:user/ada";
 
-/// A file with one case of these lines.
-fn one(lines: &str) -> String {
+/// Builds a file with one case from `lines`.
+fn single_case(lines: &str) -> String {
     let lines: Vec<&str> = lines.lines().map(str::trim).collect();
     format!("cases:\n  - name: it\n    {ADA}\n    {}\n", lines.join("\n    "))
 }
 
 #[test]
-fn a_field_that_there_is_not_is_named_with_file_line_and_case() {
-    let in_case =
-        refused("cases:\n  - name: first\n    expect: allowed\n  - name: second\n    acton: a:b\n");
+fn unknown_field_error_has_location() {
+    let in_case = parse_error(
+        "cases:\n  - name: first\n    expect: allowed\n  - name: second\n    acton: a:b\n",
+    );
     assert!(
         in_case
             .starts_with("f.yaml:5: case `second`: unknown field `acton`, expected one of `name`"),
         "{in_case}"
     );
-    let in_principal = refused(
+    let in_principal = parse_error(
         "cases:\n  - name: first\n    principal:\n      arn: anonymous\n      tag: {}\n    expect: allowed\n",
     );
     assert!(
         in_principal.starts_with("f.yaml:5: case `first`: unknown field `tag`"),
         "{in_principal}"
     );
-    let in_error = refused("cases:\n  - name: first\n    error: {lin: 1}\n");
+    let in_error = parse_error("cases:\n  - name: first\n    error: {lin: 1}\n");
     assert!(in_error.starts_with("f.yaml:3: case `first`: unknown field `lin`"), "{in_error}");
-    let in_file = refused("polices: {}\ncases: []\n");
+    let in_file = parse_error("polices: {}\ncases: []\n");
     assert!(in_file.starts_with("f.yaml:1: unknown field `polices`"), "{in_file}");
-    let in_defaults = refused("defaults:\n  acton: a:b\ncases: []\n");
+    let in_defaults = parse_error("defaults:\n  acton: a:b\ncases: []\n");
     assert!(in_defaults.starts_with("f.yaml:2: defaults: unknown field `acton`"), "{in_defaults}");
-    let without_name = refused("cases:\n  - {expect: allowed, nmae: x}\n");
+    let without_name = parse_error("cases:\n  - {expect: allowed, nmae: x}\n");
     assert!(without_name.starts_with("f.yaml:2: case `1`: unknown field `nmae`"), "{without_name}");
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn rejects_invalid_files() {
     for (text, expected) in [
         ("cases:\n  - expect: allowed\n", "f.yaml: case 1 has no name"),
         ("cases:\n  - name: a\n", "f.yaml:2: case `a`: it says not what to `expect`"),
@@ -94,13 +95,13 @@ fn what_makes_no_sense_is_refused() {
         ("policies: {a: {}, a: {}}\ncases: []\n", "f.yaml:1: policies: `a` stands here twice"),
         ("cases: [", "f.yaml:2:"),
     ] {
-        let found = refused(text);
+        let found = parse_error(text);
         assert!(found.starts_with(expected), "{text}\n{found}");
     }
 }
 
 #[test]
-fn policies_are_found_wherever_they_are_written() {
+fn resolves_every_policy_form() {
     let text = r#"
 fragments: [&read {Effect: Allow, Action: "s3:Get*", Resource: "*"}]
 policies:
@@ -117,7 +118,7 @@ cases:
   - {name: f, identity: "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess", action: s3:GetObject}
   - {name: g, groups: {readers: as-yaml, others: [as-json]}}
 "#;
-    let loader = library(&[
+    let loader = fake_loader(&[
         (
             "reads.json",
             r#"{"Statement": {"Sid": "File", "Effect": "Allow", "Action": "s3:Get*", "Resource": "*"}}"#,
@@ -134,7 +135,7 @@ cases:
 }
 
 #[test]
-fn a_policy_that_is_not_found_or_not_read_fails_its_case_only() {
+fn invalid_policy_fails_only_its_case() {
     for (identity, expected) in [
         ("nobody", "no policy is called `nobody`"),
         ("{file: gone.json}", "`gone.json` is not here"),
@@ -150,15 +151,16 @@ fn a_policy_that_is_not_found_or_not_read_fails_its_case_only() {
             "policy `identity-1` can't be read: Syntax errors in policy. Line 1, column 15: expected at least one statement",
         ),
     ] {
-        let found =
-            mismatches(&one(&format!("identity: {identity}\naction: a:b\nexpect: implicitDeny")));
+        let found = mismatches(&single_case(&format!(
+            "identity: {identity}\naction: a:b\nexpect: implicitDeny"
+        )));
         let expected = format!("the case | implicitDeny | it can't be decided: {expected}");
         assert!(found.len() == 1 && found[0].starts_with(&expected), "{identity}: {found:?}");
     }
 }
 
 #[test]
-fn what_a_case_lacks_fails_it() {
+fn incomplete_case_fails() {
     for (lines, expected) in [
         ("expect: allowed", "the case has no `action`"),
         ("action: get\nexpect: allowed", "`get` is not an action"),
@@ -172,14 +174,14 @@ fn what_a_case_lacks_fails_it() {
             "a resource has either a `resource_policy` or a `trust_policy`",
         ),
     ] {
-        let found = mismatches(&one(lines));
+        let found = mismatches(&single_case(lines));
         assert!(found.len() == 1 && found[0].contains(expected), "{lines}: {found:?}");
     }
 }
 
 #[test]
-fn every_action_is_asked_with_every_resource() {
-    let text = one(
+fn evaluates_each_action_and_resource_pair() {
+    let text = single_case(
         "identity: {Statement: {Effect: Allow, Action: \"s3:Get*\", Resource: \"arn:aws:s3:::a\"}}\n\
                     action: [s3:GetA, s3:PutA]\nresource: [\"arn:aws:s3:::a\", \"arn:aws:s3:::b\"]\nexpect: allowed",
     );
@@ -194,9 +196,9 @@ fn every_action_is_asked_with_every_resource() {
 }
 
 #[test]
-fn who_decided_and_through_what_is_compared_where_it_is_asked() {
+fn compares_decided_by_and_sids() {
     let case = |expected: &str| {
-        mismatches(&one(&format!(
+        mismatches(&single_case(&format!(
             "identity: {{Statement: {{Sid: All, Effect: Allow, Action: \"*\", Resource: \"*\"}}}}\n\
              boundary: {{Statement: {{Sid: Ec2, Effect: Allow, Action: \"ec2:*\", Resource: \"*\"}}}}\n{expected}"
         )))
@@ -220,17 +222,17 @@ fn who_decided_and_through_what_is_compared_where_it_is_asked() {
 }
 
 #[test]
-fn a_known_failure_is_told_apart_and_must_fail() {
-    let result = run_one(&one("action: a:b\nexpect: allowed\nknown: not yet"));
+fn known_failure_must_fail() {
+    let result = run_one(&single_case("action: a:b\nexpect: allowed\nknown: not yet"));
     assert!(matches!(result.verdict, Verdict::Known { ref reason, .. } if reason == "not yet"));
     assert_eq!(
-        mismatches(&one("action: a:b\nexpect: implicitDeny\nknown: not yet")),
+        mismatches(&single_case("action: a:b\nexpect: implicitDeny\nknown: not yet")),
         ["the case | to fail, as is known: not yet | it passed: take `known` out"]
     );
 }
 
 #[test]
-fn the_place_and_words_of_an_error_are_compared() {
+fn compares_error_position_and_text() {
     let case = |expected: &str| {
         mismatches(&format!(
             "cases:\n  - name: it\n    document: |\n      {{\"Statement\":\n        {{\"Effect\": \"allow\"}}}}\n    {expected}\n"
@@ -240,8 +242,8 @@ fn the_place_and_words_of_an_error_are_compared() {
     assert!(
         case("expect: malformed\n    error: {line: 2, column: 14, text: found `allow`}").is_empty()
     );
-    let place = "Line 2, column 14: expected `Allow` or `Deny`, found `allow`";
-    let actual = format!("The policy failed legacy parsing {place}");
+    let detail = "Line 2, column 14: expected `Allow` or `Deny`, found `allow`";
+    let actual = format!("The policy failed legacy parsing {detail}");
     for (error, expected) in [
         ("{line: 1}", "line 1, column any: ……"),
         ("{column: 1}", "line any, column 1: ……"),
@@ -259,7 +261,7 @@ fn the_place_and_words_of_an_error_are_compared() {
 }
 
 #[test]
-fn a_document_is_read_as_its_kind_and_may_be_advised_on() {
+fn parses_and_lints_document_by_kind() {
     let case = |lines: &str| {
         mismatches(&format!(
             "cases:\n  - {{name: it, document: {{Statement: {{Effect: Allow, Principal: \"*\", Action: \"*\", Resource: \"*\"}}}}, {lines}}}\n"
@@ -279,40 +281,40 @@ fn a_document_is_read_as_its_kind_and_may_be_advised_on() {
 }
 
 #[test]
-fn defaults_are_for_cases_that_say_nothing_and_not_for_documents() {
+fn request_defaults_skip_documents() {
     let text = format!(
         "defaults:\n  {ADA}\n  action: s3:GetA\n  expect: implicitDeny\n  known: never\n\
          cases:\n  - name: it\n  - name: read\n    document: {{}}\n    expect: malformed\n"
     );
-    let report = run("f.yaml", &text, &library(&[])).unwrap();
+    let report = run("f.yaml", &text, &fake_loader(&[])).unwrap();
     let verdicts: Vec<bool> =
         report.results.iter().map(|r| matches!(r.verdict, Verdict::Failed { .. })).collect();
     assert_eq!(verdicts, [true, true], "both pass, though `known` says that they fail");
 }
 
 #[test]
-fn later_contexts_go_before_earlier_ones_and_the_session_before_all() {
+fn context_precedence() {
     let text = "contexts:\n  base: {k: one, l: [a, b]}\ncases:\n  - name: it\n    principal:\n      arn: arn:aws:iam::111122223333:user/ada\n      session: {aws:SourceIdentity: ada}\n    context: [base, {K: two, aws:SourceIdentity: mallory}]\n    action: a:b\n    expect: implicitDeny\n";
-    let file = CaseFile::read("f.yaml", text).unwrap();
-    let loader = library(&[]);
-    let (name, situation) = file.situations(&loader).next().unwrap();
-    let situation = situation.unwrap();
-    let values = |key: &str| situation.context.get(key).map(|v| v.as_slice().to_vec());
+    let file = CaseFile::parse("f.yaml", text).unwrap();
+    let loader = fake_loader(&[]);
+    let (name, resolved) = file.resolved_cases(&loader).next().unwrap();
+    let resolved = resolved.unwrap();
+    let values = |key: &str| resolved.context.get(key).map(|v| v.as_slice().to_vec());
     assert_eq!(name, "it");
     assert_eq!(values("k"), Some(vec!["two".to_owned()]));
     assert_eq!(values("l"), Some(vec!["a".to_owned(), "b".to_owned()]));
-    let session = situation.principal.session.unwrap();
+    let session = resolved.principal.session.unwrap();
     assert_eq!(
         session.get("aws:sourceidentity").map(tidegate_policy::Value::as_slice),
         Some(&["ada".to_owned()][..])
     );
-    let wrong = text.replace("session: {aws:SourceIdentity: ada}", "session: {s3:prefix: x}");
+    let invalid = text.replace("session: {aws:SourceIdentity: ada}", "session: {s3:prefix: x}");
     let expected = "no session has a key `s3:prefix`: it belongs to the context";
-    assert!(mismatches(&wrong)[0].contains(expected), "{:?}", mismatches(&wrong));
+    assert!(mismatches(&invalid)[0].contains(expected), "{:?}", mismatches(&invalid));
 }
 
 #[test]
-fn callers_are_made_from_their_names() {
+fn builds_principals_from_specs() {
     for (spec, arn, principal_arn, user_id) in [
         (
             "{arn: 'arn:aws:iam::111122223333:root'}",
@@ -360,7 +362,7 @@ fn callers_are_made_from_their_names() {
 }
 
 #[test]
-fn who_can_ask_nothing_is_refused() {
+fn rejects_invalid_principals() {
     for spec in [
         "{}",
         "{arn: a, provider: b}",
@@ -376,21 +378,21 @@ fn who_can_ask_nothing_is_refused() {
         "{arn: 'arn:aws:sts::111122223333:assumed-role/r/s', role: 'arn:aws:iam::111122223333:role/other'}",
         "{arn: 'arn:aws:sts::111122223333:federated-user/g', user: 'arn:aws:iam::444455556666:user/ada'}",
     ] {
-        let read: PrincipalSpec = serde_yaml_ng::from_str(spec).unwrap();
-        assert!(read.principal().is_err(), "{spec}");
+        let parsed: PrincipalSpec = serde_yaml_ng::from_str(spec).unwrap();
+        assert!(parsed.principal().is_err(), "{spec}");
     }
 }
 
 #[test]
-fn yaml_becomes_the_json_that_it_stands_for() {
+fn converts_yaml_to_json() {
     let yaml = "Version: 2012-10-17\nStatement: {Sid: \"a\\\"b\\\\c\\n\\t\\u0007é\", n: [1, 1.5, true, null]}";
     let json = policy_text(yaml).unwrap();
     assert_eq!(
         json,
         "{\"Version\": \"2012-10-17\", \"Statement\": {\"Sid\": \"a\\\"b\\\\c\\n\\t\\u0007é\", \"n\": [1, 1.5, true, null]}}"
     );
-    let read: serde_json::Value = serde_json::from_str(&json).unwrap();
-    assert_eq!(read["Statement"]["Sid"], "a\"b\\c\n\t\u{7}é");
+    let parsed: serde_json::Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(parsed["Statement"]["Sid"], "a\"b\\c\n\t\u{7}é");
     assert_eq!(
         policy_text(" {not json").unwrap(),
         " {not json",
@@ -401,7 +403,7 @@ fn yaml_becomes_the_json_that_it_stands_for() {
 }
 
 #[test]
-fn a_failure_says_what_was_expected_what_came_and_why() {
+fn failure_output_includes_explanation() {
     let text = format!(
         "source: The Page\ncases:\n  - name: it\n    {ADA}\n    identity: {{Statement: {{Sid: Gets, Effect: Allow, Action: \"s3:Get*\", Resource: \"arn:aws:s3:::b\"}}}}\n    action: s3:GetA\n    resource: arn:aws:s3:::a\n    expect: allowed\n"
     );
@@ -431,7 +433,7 @@ fn a_failure_says_what_was_expected_what_came_and_why() {
 }
 
 #[test]
-fn junit_is_well_formed_whatever_stands_in_a_name() {
+fn junit_escapes_special_characters() {
     let result = |name: &str, verdict| CaseResult {
         name: name.to_owned(),
         line: 0,

@@ -1,70 +1,76 @@
-//! Statements that let in more than is usually meant.
+//! Lints for overly permissive statements.
 
 use super::{
-    Fix, LintCode, Notes, has_condition, reaches,
-    view::{Text, View},
+    Diagnostics, Fix, LintCode, has_condition, matches_action,
+    view::{SpannedStr, StatementView},
 };
 use tidegate_policy::{
     ActionBlock, PolicyKind, PrincipalBlock, ResourceBlock,
     internals::{Comparison, Qualifier},
 };
 
-/// Keys that say on whose behalf a service calls (AWS, "The confused deputy problem").
-const ON_BEHALF: [&str; 4] =
+/// Keys that identify on whose behalf a service acts (AWS, "The confused deputy problem").
+const SOURCE_KEYS: [&str; 4] =
     ["aws:sourcearn", "aws:sourceaccount", "aws:sourceorgid", "aws:sourceorgpaths"];
 
-/// A key of private addresses, and the keys of which one says in which VPC they are.
-const PAIRED: [(&str, &[&str]); 2] = [
+/// Private address keys, each with the keys that identify the address's VPC.
+const PAIRED_KEYS: [(&str, &[&str]); 2] = [
     ("aws:vpcsourceip", &["aws:sourcevpc", "aws:sourcevpce", "aws:sourcevpcarn"]),
     ("aws:ec2instancesourceprivateipv4", &["aws:ec2instancesourcevpc"]),
 ];
 
-pub(super) fn check(view: &View<'_>, notes: &mut Notes) {
+pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     if !view.allows() {
-        without_mfa(view, notes);
+        check_mfa_deny(view, diagnostics);
     }
-    // An organization's policies let nobody in: they only limit what others allow.
+    // Organization policies only restrict access. They never grant it.
     let grants = !matches!(view.kind, PolicyKind::ServiceControl | PolicyKind::ResourceControl);
     if grants && view.allows() {
-        negated_elements(view, notes);
-        roles(view, notes);
-        principals(view, notes);
-        pairs(view, notes);
+        check_negated_elements(view, diagnostics);
+        check_role_actions(view, diagnostics);
+        check_principals(view, diagnostics);
+        check_paired_keys(view, diagnostics);
     }
 }
 
-/// Who has no second factor is to be denied, and so must be who can't have one.
-fn without_mfa(view: &View<'_>, notes: &mut Notes) {
+/// A deny without MFA needs `BoolIfExists`, or it misses requests that lack the key.
+fn check_mfa_deny(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for condition in &view.conditions {
         let operator = condition.entry.operator;
         let is_mfa = condition.key.text.eq_ignore_ascii_case("aws:MultiFactorAuthPresent");
         let is_false = condition.values.iter().all(|v| v.text.eq_ignore_ascii_case("false"));
         let plain = operator.comparison == Comparison::Bool && !operator.if_exists;
         if is_mfa && is_false && plain && operator.qualifier == Qualifier::None {
-            let fix = condition.own_operator.map(|span| Fix::text(span, "BoolIfExists"));
-            let at = condition.key;
-            notes.add_with(LintCode::MfaConditionWithoutIfExists, at.span, at.text, fix);
+            let fix =
+                condition.sole_operator_span.map(|span| Fix::replace_string(span, "BoolIfExists"));
+            let key_text = condition.key;
+            diagnostics.add_with_fix(
+                LintCode::MfaConditionWithoutIfExists,
+                key_text.span,
+                key_text.text,
+                fix,
+            );
         }
     }
 }
 
-fn negated_elements(view: &View<'_>, notes: &mut Notes) {
+fn check_negated_elements(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     if matches!(view.statement.principals, PrincipalBlock::NotPrincipal(_)) {
-        notes.add(LintCode::AllowWithNotPrincipal, view.element("NotPrincipal"), "");
+        diagnostics.add(LintCode::AllowWithNotPrincipal, view.element_span("NotPrincipal"), "");
     }
     if matches!(view.statement.resources, ResourceBlock::NotResource(_)) {
-        notes.add(LintCode::AllowWithNotResource, view.element("NotResource"), "");
+        diagnostics.add(LintCode::AllowWithNotResource, view.element_span("NotResource"), "");
     }
-    if matches!(view.statement.actions, ActionBlock::NotAction(_)) && view.on_everything() {
-        notes.add(LintCode::AllowWithNotAction, view.element("NotAction"), "");
+    if matches!(view.statement.actions, ActionBlock::NotAction(_)) && view.has_wildcard_resource() {
+        diagnostics.add(LintCode::AllowWithNotAction, view.element_span("NotAction"), "");
     }
 }
 
-/// Roles that may be given to any service, or be made for any.
-fn roles(view: &View<'_>, notes: &mut Notes) {
+/// Flags passing any role to any service, and creating any service-linked role.
+fn check_role_actions(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     let Some(actions) = view.positive_actions() else { return };
-    // Who may do everything needs no role to be passed.
-    if !view.on_everything() || actions.iter().any(|action| action.text == "*") {
+    // A principal that is allowed `*` gains nothing by passing a role.
+    if !view.has_wildcard_resource() || actions.iter().any(|action| action.text == "*") {
         return;
     }
     for (name, key, code) in [
@@ -75,51 +81,56 @@ fn roles(view: &View<'_>, notes: &mut Notes) {
             LintCode::CreateSlrWithStarInResource,
         ),
     ] {
-        let reaching = actions.iter().find(|action| reaches(action.text, name));
-        if let Some(Text { text, span }) = reaching
+        let matching = actions.iter().find(|action| matches_action(action.text, name));
+        if let Some(SpannedStr { text, span }) = matching
             && !requires(view, key)
         {
-            notes.add(code, *span, text);
+            diagnostics.add(code, *span, text);
         }
     }
 }
 
 /// True if the statement has a condition on `key` that `IfExists` does not make optional.
-fn requires(view: &View<'_>, key: &str) -> bool {
+fn requires(view: &StatementView<'_>, key: &str) -> bool {
     view.conditions.iter().any(|condition| {
         condition.key.text.eq_ignore_ascii_case(key) && !condition.entry.operator.if_exists
     })
 }
 
-fn principals(view: &View<'_>, notes: &mut Notes) {
+fn check_principals(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     if !matches!(view.statement.principals, PrincipalBlock::Principal(_)) {
         return;
     }
     for principal in &view.principals {
-        let Text { text, span } = principal.value;
+        let SpannedStr { text, span } = principal.value;
         match (principal.kind, text) {
             ("*", _) | ("AWS", "*") if view.conditions.is_empty() => {
-                notes.add(LintCode::AnyonePrincipalWithoutCondition, span, text);
+                diagnostics.add(LintCode::AnyonePrincipalWithoutCondition, span, text);
             }
-            // A role is assumed by the service itself: there is no source to name.
+            // Skip trust policies: the service assumes the role itself, so there is no source to
+            // restrict.
             ("Service", service)
                 if !matches!(view.statement.resources, ResourceBlock::None)
-                    && !has_condition(view.statement, &ON_BEHALF) =>
+                    && !has_condition(view.statement, &SOURCE_KEYS) =>
             {
-                notes.add(LintCode::RestrictAccessToServicePrincipal, span, service);
+                diagnostics.add(LintCode::RestrictAccessToServicePrincipal, span, service);
             }
             _ => {}
         }
     }
 }
 
-fn pairs(view: &View<'_>, notes: &mut Notes) {
+fn check_paired_keys(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for condition in &view.conditions {
-        let pair = PAIRED.iter().find(|(key, _)| condition.key.text.eq_ignore_ascii_case(key));
+        let pair = PAIRED_KEYS.iter().find(|(key, _)| condition.key.text.eq_ignore_ascii_case(key));
         if let Some((_, others)) = pair
             && !has_condition(view.statement, others)
         {
-            notes.add(LintCode::MissingPairedConditionKeys, condition.key.span, condition.key.text);
+            diagnostics.add(
+                LintCode::MissingPairedConditionKeys,
+                condition.key.span,
+                condition.key.text,
+            );
         }
     }
 }

@@ -1,96 +1,104 @@
-//! Actions that do not exist, and actions that the statement's resources are not for.
+//! Lints for unknown actions and for actions that do not apply to the statement's resources.
 
 use std::collections::BTreeMap;
 
 use super::{
-    Fix, LintCode, Notes,
-    similar::nearest,
-    view::{Text, View, is_star},
+    Diagnostics, Fix, LintCode,
+    suggest::nearest,
+    view::{SpannedStr, StatementView, is_star},
 };
 use tidegate_policy::{
     ResourceBlock,
-    catalogue::{self, AccessLevel, ArnPattern, CatalogueAction, ResourceType},
+    catalog::{self, AccessLevel, ArnPattern, CatalogAction, ResourceType},
     wildcard_matches,
 };
 
-pub(super) fn check(view: &View<'_>, notes: &mut Notes) {
-    for (action, covered) in view.actions.iter().zip(&view.covered) {
+pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
+    for (action, covered) in view.actions.iter().zip(&view.expanded_actions) {
         if covered.is_empty() {
-            unknown(*action, notes);
+            report_unknown_action(*action, diagnostics);
         }
     }
     if let (Some(actions), ResourceBlock::Resource(resources)) =
         (view.positive_actions(), &view.statement.resources)
         && !resources.is_empty()
     {
-        fit(view, actions, notes);
+        check_resource_match(view, actions, diagnostics);
     }
 }
 
-/// Says of an action that covers nothing of the catalogue what is likely wrong with it.
-fn unknown(action: Text<'_>, notes: &mut Notes) {
-    let Text { text, span } = action;
+/// Reports an action that matches nothing in the catalog, with a fix if it looks like a typo.
+fn report_unknown_action(action: SpannedStr<'_>, diagnostics: &mut Diagnostics) {
+    let SpannedStr { text, span } = action;
     let Some((prefix, name)) = text.split_once(':') else { return };
     if prefix.contains(['*', '?']) || text.contains("${") {
         return;
     }
-    let Some(service) = catalogue::service(prefix) else {
-        let known = catalogue::services().iter().map(|service| service.prefix);
-        let Some(near) = nearest(prefix, known) else {
-            return notes.add(LintCode::UnknownService, span, text);
+    let Some(service) = catalog::service(prefix) else {
+        let known = catalog::services().iter().map(|service| service.prefix);
+        let Some(suggestion) = nearest(prefix, known) else {
+            return diagnostics.add(LintCode::UnknownService, span, text);
         };
-        let fix = Fix::text(span, &format!("{near}:{name}"));
-        return notes.add_with(LintCode::InvalidServiceInAction, span, text, Some(fix));
+        let fix = Fix::replace_string(span, &format!("{suggestion}:{name}"));
+        return diagnostics.add_with_fix(LintCode::InvalidServiceInAction, span, text, Some(fix));
     };
     match nearest(name, service.actions().iter().map(|action| action.name)) {
-        Some(near) => {
-            let fix = Fix::text(span, &format!("{prefix}:{near}"));
-            notes.add_with(LintCode::InvalidAction, span, text, Some(fix));
+        Some(suggestion) => {
+            let fix = Fix::replace_string(span, &format!("{prefix}:{suggestion}"));
+            diagnostics.add_with_fix(LintCode::InvalidAction, span, text, Some(fix));
         }
-        None => notes.add(LintCode::UnknownAction, span, text),
+        None => diagnostics.add(LintCode::UnknownAction, span, text),
     }
 }
 
 /// Resource types by service and name.
-type Types = BTreeMap<(&'static str, &'static str), &'static ResourceType>;
+type ResourceTypeMap = BTreeMap<(&'static str, &'static str), &'static ResourceType>;
 
-/// The types that a resource can be, among those of some services.
-fn types_of(resource: &str, services: &[&'static str]) -> Types {
-    let pattern = ArnPattern::of_policy(resource);
-    let known = services.iter().filter_map(|prefix| catalogue::service(prefix));
-    let types = known.flat_map(catalogue::Service::resource_types);
+/// Returns the resource types of `services` that `resource` can match.
+fn matching_types(resource: &str, services: &[&'static str]) -> ResourceTypeMap {
+    let pattern = ArnPattern::from_policy(resource);
+    let known = services.iter().filter_map(|prefix| catalog::service(prefix));
+    let types = known.flat_map(catalog::Service::resource_types);
     types
-        .filter(|of| of.pattern().overlaps(&pattern))
-        .map(|of| ((of.service, of.name), of))
+        .filter(|resource_type| resource_type.pattern().overlaps(&pattern))
+        .map(|resource_type| ((resource_type.service, resource_type.name), resource_type))
         .collect()
 }
 
-/// Services of which there are two, under one name. AWS's reference lists their actions with the
-/// resource types of one alone.
-const DOUBLE: [&str; 4] = ["apigateway", "elasticloadbalancing", "greengrass", "lex"];
+/// Prefixes shared by two services. AWS's reference lists the resource types of only one of them.
+const SHARED_PREFIXES: [&str; 4] = ["apigateway", "elasticloadbalancing", "greengrass", "lex"];
 
-fn works_on(action: &CatalogueAction, types: &Types) -> bool {
-    let is_double = DOUBLE.contains(&action.service);
-    // The reference gives many writes no resource although their service checks one, often the
-    // one that they create.
+fn applies_to(action: &CatalogAction, types: &ResourceTypeMap) -> bool {
+    let is_shared_prefix = SHARED_PREFIXES.contains(&action.service);
+    // The reference lists no resource type for many write actions that do check one, often the
+    // resource being created.
     let is_unlisted = action.resource_types.is_empty() && action.access_level > AccessLevel::Read;
-    // The reference gives this action no resource, and AWS's own policies give it groups.
+    // The reference lists no resource type for this action, but AWS managed policies use it with
+    // log groups.
     let on_groups = (action.service, action.name) == ("logs", "DescribeLogGroups");
-    action.resource_types.iter().any(|of| types.contains_key(&(action.service, of.name)))
-        || (is_double || is_unlisted) && types.keys().any(|(service, _)| *service == action.service)
+    action
+        .resource_types
+        .iter()
+        .any(|resource_type| types.contains_key(&(action.service, resource_type.name)))
+        || (is_shared_prefix || is_unlisted)
+            && types.keys().any(|(service, _)| *service == action.service)
         || on_groups && types.contains_key(&("logs", "log-group"))
 }
 
-/// An action must have a resource that it can be used with, and a resource an action.
-fn fit(view: &View<'_>, actions: &[Text<'_>], notes: &mut Notes) {
+/// Checks that each action applies to some resource and each resource to some action.
+fn check_resource_match(
+    view: &StatementView<'_>,
+    actions: &[SpannedStr<'_>],
+    diagnostics: &mut Diagnostics,
+) {
     let resources = &view.resources;
     if resources.iter().any(|resource| is_star(resource.text)) {
         return;
     }
-    // What is not known fits everything; so do all actions of all services together.
-    let known: Vec<(&Text<'_>, &Vec<&CatalogueAction>)> = actions
+    // Assume that unknown actions and service wildcards apply to every resource.
+    let known: Vec<(&SpannedStr<'_>, &Vec<&CatalogAction>)> = actions
         .iter()
-        .zip(&view.covered)
+        .zip(&view.expanded_actions)
         .filter(|(action, covered)| {
             let prefix = action.text.split_once(':').map_or("*", |(prefix, _)| prefix);
             !covered.is_empty() && !prefix.contains('*')
@@ -100,10 +108,10 @@ fn fit(view: &View<'_>, actions: &[Text<'_>], notes: &mut Notes) {
         known.iter().flat_map(|(_, actions)| actions.iter().map(|action| action.service)).collect();
     services.sort_unstable();
     services.dedup();
-    let types: Vec<Types> = resources.iter().map(|r| types_of(r.text, &services)).collect();
-    // A resource that nobody knows may be just what an action of its service is for.
-    // So may a resource that stands for everything of its service.
-    let riddles: Vec<&str> = resources
+    let types: Vec<ResourceTypeMap> =
+        resources.iter().map(|r| matching_types(r.text, &services)).collect();
+    // Assume that an unknown or service-wide resource suits every action of its service.
+    let unconstrained_services: Vec<&str> = resources
         .iter()
         .zip(&types)
         .filter(|(resource, types)| {
@@ -112,21 +120,21 @@ fn fit(view: &View<'_>, actions: &[Text<'_>], notes: &mut Notes) {
         .map(|(resource, _)| resource.text.split(':').nth(2).unwrap_or_default())
         .collect();
     for (action, expanded) in &known {
-        let fits = |action: &&CatalogueAction| {
-            riddles.iter().any(|service| wildcard_matches(service, action.service))
-                || types.iter().any(|types| works_on(action, types))
+        let is_match = |action: &&CatalogAction| {
+            unconstrained_services.iter().any(|service| wildcard_matches(service, action.service))
+                || types.iter().any(|types| applies_to(action, types))
         };
-        if !expanded.iter().any(fits) {
-            notes.add(LintCode::ResourceMismatch, action.span, action.text);
+        if !expanded.iter().any(is_match) {
+            diagnostics.add(LintCode::ResourceMismatch, action.span, action.text);
         }
     }
     if known.len() < actions.len() {
         return;
     }
     for (resource, types) in resources.iter().zip(&types).filter(|(_, types)| !types.is_empty()) {
-        let fits = known.iter().flat_map(|(_, covered)| *covered).any(|a| works_on(a, types));
-        if !fits {
-            notes.add(LintCode::ResourceWithoutAction, resource.span, resource.text);
+        let is_match = known.iter().flat_map(|(_, covered)| *covered).any(|a| applies_to(a, types));
+        if !is_match {
+            diagnostics.add(LintCode::ResourceWithoutAction, resource.span, resource.text);
         }
     }
 }

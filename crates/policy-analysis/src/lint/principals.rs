@@ -1,12 +1,12 @@
-//! Principals that were deleted, that can't make the call, or that everyone can be.
+//! Lints for principals that were deleted, cannot call the action or can be anyone.
 
 use super::{
-    LintCode, Notes, reaches,
-    view::{PrincipalText, Text, View},
+    Diagnostics, LintCode, matches_action,
+    view::{SpannedPrincipal, SpannedStr, StatementView},
 };
 use tidegate_policy::{AccountId, Arn, PolicyKind, PrincipalBlock};
 
-/// The actions that a trust policy can decide on.
+/// The actions that a trust policy governs.
 const TRUST_ACTIONS: [&str; 6] = [
     ASSUME,
     WITH_SAML,
@@ -19,9 +19,9 @@ const ASSUME: &str = "sts:AssumeRole";
 const WITH_SAML: &str = "sts:AssumeRoleWithSAML";
 const WITH_WEB_IDENTITY: &str = "sts:AssumeRoleWithWebIdentity";
 
-/// Providers that need no ARN, and that everyone can have an identity of, each with the ends of the keys of which one tells whose.
-/// (AWS, "Identity-provider controls for shared OIDC providers".)
-const SHARED: [(&str, &[&str]); 6] = [
+/// Public identity providers, each with the suffixes of the condition keys that restrict the
+/// identity (AWS, "Identity-provider controls for shared OIDC providers").
+const SHARED_PROVIDERS: [(&str, &[&str]); 6] = [
     ("token.actions.githubusercontent.com", &[":sub"]),
     ("accounts.google.com", &[":aud", ":sub", ":oaud"]),
     ("cognito-identity.amazonaws.com", &[":aud", ":sub"]),
@@ -30,42 +30,42 @@ const SHARED: [(&str, &[&str]); 6] = [
     ("oidc.vercel.com", &[":aud", ":sub"]),
 ];
 
-/// Of those, the ones that a policy names by their domain alone.
-const BY_DOMAIN: [&str; 4] = [
+/// Providers that a policy names by domain instead of by ARN.
+const BUILT_IN_PROVIDERS: [&str; 4] = [
     "accounts.google.com",
     "cognito-identity.amazonaws.com",
     "graph.facebook.com",
     "www.amazon.com",
 ];
 
-pub(super) fn check(view: &View<'_>, notes: &mut Notes) {
+pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for principal in view.principals.iter().filter(|principal| principal.kind == "AWS") {
-        let Text { text, span } = principal.value;
+        let SpannedStr { text, span } = principal.value;
         if text.starts_with("AROA") {
-            notes.add(LintCode::InvalidRoleReference, span, text);
+            diagnostics.add(LintCode::InvalidRoleReference, span, text);
         } else if text.starts_with("AIDA") {
-            notes.add(LintCode::InvalidUserReference, span, text);
+            diagnostics.add(LintCode::InvalidUserReference, span, text);
         }
     }
     if !view.allows() && matches!(view.statement.principals, PrincipalBlock::NotPrincipal(_)) {
-        spared(view, notes);
+        check_not_principal(view, diagnostics);
     }
     if view.kind == PolicyKind::Trust {
         for principal in view.principals.iter().filter(|p| p.kind == "Service") {
-            let Text { text, span } = principal.value;
+            let SpannedStr { text, span } = principal.value;
             if text == "*" {
                 let code = LintCode::RoleTrustPolicyUnsupportedWildcardInPrincipal;
-                notes.add(code, span, text);
+                diagnostics.add(code, span, text);
             }
         }
-        trust_actions(view, notes);
-        federated(view, notes);
+        check_trust_actions(view, diagnostics);
+        check_federated(view, diagnostics);
     }
 }
 
-/// Whoever is to be spared must be listed by all its names: those of its account, its role and its session
-/// (AWS, "`NotPrincipal` with `Deny`").
-fn spared(view: &View<'_>, notes: &mut Notes) {
+/// Checks that an exempted principal is listed with its account and, for a session, its role (AWS,
+/// "`NotPrincipal` with `Deny`").
+fn check_not_principal(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     let listed: Vec<&str> = view.principals.iter().map(|principal| principal.value.text).collect();
     let arns: Vec<Arn> = listed.iter().filter_map(|text| Arn::parse(text).ok()).collect();
     let account_is_listed = |account: AccountId| {
@@ -73,53 +73,53 @@ fn spared(view: &View<'_>, notes: &mut Notes) {
             || arns.iter().any(|arn| arn.root_account() == Some(account))
     };
     for principal in &view.principals {
-        let Text { text, span } = principal.value;
+        let SpannedStr { text, span } = principal.value;
         let Ok(arn) = Arn::parse(text) else { continue };
         let Some(account) = arn.account_id() else { continue };
         let mut session = arn.resource().split('/');
         let role = session.next().filter(|kind| *kind == "assumed-role").and(session.next());
-        // A session's ARN has lost its role's path.
+        // A session ARN omits the role's path.
         let role_is_listed = role.is_none_or(|role| {
             let is_role = |a: &&Arn| a.account_id() == Some(account) && a.service() == "iam";
             let name = |a: &Arn| a.resource().rsplit('/').next() == Some(role);
             arns.iter().filter(is_role).any(name)
         });
         if !account_is_listed(account) || !role_is_listed {
-            notes.add(LintCode::NotPrincipalWithoutAccount, span, text);
+            diagnostics.add(LintCode::NotPrincipalWithoutAccount, span, text);
         }
     }
 }
 
-fn trust_actions(view: &View<'_>, notes: &mut Notes) {
+fn check_trust_actions(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for action in view.positive_actions().unwrap_or_default() {
-        if !TRUST_ACTIONS.iter().any(|known| reaches(action.text, known)) {
-            notes.add(LintCode::MismatchedActionForTrustPolicy, action.span, action.text);
+        if !TRUST_ACTIONS.iter().any(|known| matches_action(action.text, known)) {
+            diagnostics.add(LintCode::MismatchedActionForTrustPolicy, action.span, action.text);
         }
     }
 }
 
-fn federated(view: &View<'_>, notes: &mut Notes) {
+fn check_federated(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     let PrincipalBlock::Principal(_) = view.statement.principals else { return };
     for principal in &view.principals {
-        let Text { text, span } = principal.value;
-        if principal.kind == "Federated" && ways(principal).is_none() {
+        let SpannedStr { text, span } = principal.value;
+        if principal.kind == "Federated" && assume_actions(principal).is_none() {
             let code = LintCode::InvalidFederatedPrincipalSyntaxInRoleTrustPolicy;
-            notes.add(code, span, text);
+            diagnostics.add(code, span, text);
             continue;
         }
-        makes_the_call(view, principal, notes);
+        check_assume_action(view, principal, diagnostics);
         if view.allows() && principal.kind == "Federated" {
-            whose_identity(view, principal.value, notes);
+            check_shared_provider(view, principal.value, diagnostics);
         }
     }
 }
 
-/// The ways in which a principal can assume a role; `None` for a provider that can't be one.
-fn ways(principal: &PrincipalText<'_>) -> Option<&'static [&'static str]> {
+/// Returns the actions with which a principal can assume a role, or `None` for an invalid provider.
+fn assume_actions(principal: &SpannedPrincipal<'_>) -> Option<&'static [&'static str]> {
     let provider = principal.value.text;
     let resource = || provider.splitn(6, ':').nth(5).unwrap_or_default();
     match principal.kind {
-        "Federated" if BY_DOMAIN.contains(&provider) => Some(&[WITH_WEB_IDENTITY]),
+        "Federated" if BUILT_IN_PROVIDERS.contains(&provider) => Some(&[WITH_WEB_IDENTITY]),
         "Federated" if provider.starts_with("arn:") => {
             if resource().starts_with("oidc-provider/") {
                 Some(&[WITH_WEB_IDENTITY])
@@ -135,36 +135,54 @@ fn ways(principal: &PrincipalText<'_>) -> Option<&'static [&'static str]> {
     }
 }
 
-/// Each action that assumes a role must be one that the principal can call.
-fn makes_the_call(view: &View<'_>, principal: &PrincipalText<'_>, notes: &mut Notes) {
-    let ways = ways(principal).unwrap_or_default();
-    // Anyone may be anybody, and a list for several kinds of principals has actions for each.
+/// Checks that the principal can call each listed assume-role action.
+fn check_assume_action(
+    view: &StatementView<'_>,
+    principal: &SpannedPrincipal<'_>,
+    diagnostics: &mut Diagnostics,
+) {
+    let allowed = assume_actions(principal).unwrap_or_default();
+    // A wildcard can call any of them, and a mix of principal types needs actions for each.
     if principal.value.text == "*" || view.principals.iter().any(|p| p.kind != principal.kind) {
         return;
     }
     let all = [ASSUME, WITH_SAML, WITH_WEB_IDENTITY];
     for action in view.positive_actions().unwrap_or_default() {
-        let mut assumes = all.into_iter().filter(|way| reaches(action.text, way)).peekable();
-        if assumes.peek().is_some() && !assumes.any(|way| ways.contains(&way)) {
-            notes.add(LintCode::MismatchedActionForPrincipal, action.span, action.text);
+        let mut assumes = all
+            .into_iter()
+            .filter(|assume_action| matches_action(action.text, assume_action))
+            .peekable();
+        if assumes.peek().is_some()
+            && !assumes.any(|assume_action| allowed.contains(&assume_action))
+        {
+            diagnostics.add(LintCode::MismatchedActionForPrincipal, action.span, action.text);
         }
     }
 }
 
-/// A shared provider must be asked whose identity it is, and the answer must not be anyone's.
-fn whose_identity(view: &View<'_>, provider: Text<'_>, notes: &mut Notes) {
-    let shared = SHARED.iter().find(|(domain, _)| {
+/// Checks that a condition restricts a shared provider to specific identities.
+fn check_shared_provider(
+    view: &StatementView<'_>,
+    provider: SpannedStr<'_>,
+    diagnostics: &mut Diagnostics,
+) {
+    let shared = SHARED_PROVIDERS.iter().find(|(domain, _)| {
         provider.text == *domain || provider.text.ends_with(&format!("/{domain}"))
     });
-    let Some((domain, ends)) = shared else { return };
-    let told = view.conditions.iter().any(|condition| {
+    let Some((domain, suffixes)) = shared else { return };
+    let is_restricted = view.conditions.iter().any(|condition| {
         let key = condition.key.text.to_ascii_lowercase();
-        let Some(end) = key.strip_prefix(domain) else { return false };
-        // `repo:*` is every repository there is.
-        let anyone = |value: &Text<'_>| value.text.starts_with('*') || value.text == "repo:*";
-        ends.contains(&end) && !condition.values.iter().any(anyone)
+        let Some(suffix) = key.strip_prefix(domain) else { return false };
+        // `repo:*` matches every repository.
+        let is_wildcard =
+            |value: &SpannedStr<'_>| value.text.starts_with('*') || value.text == "repo:*";
+        suffixes.contains(&suffix) && !condition.values.iter().any(is_wildcard)
     });
-    if !told {
-        notes.add(LintCode::MissingConditionKeyForOidcPrincipal, provider.span, provider.text);
+    if !is_restricted {
+        diagnostics.add(
+            LintCode::MissingConditionKeyForOidcPrincipal,
+            provider.span,
+            provider.text,
+        );
     }
 }

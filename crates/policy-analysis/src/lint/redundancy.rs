@@ -1,84 +1,107 @@
-//! What could be left out.
+//! Lints for redundant statements and values.
 
 use super::{
-    Fix, LintCode, Notes,
-    view::{Text, View},
+    Diagnostics, Fix, LintCode,
+    view::{SpannedStr, StatementView},
 };
 use tidegate_policy::{Arn, Span, Statement, internals::wildcard_covers};
 
-/// More values than this in one list are not compared with each other: the work is the square of their number.
+/// Maximum list items compared, since the comparison is quadratic.
 const COMPARED_MAX: usize = 500;
 
-/// A statement that an earlier one makes superfluous.
-pub(super) fn statement(view: &View<'_>, earlier: &[Statement], notes: &mut Notes) {
-    let statement = view.statement;
-    // All but its name and its place.
+/// Flags a statement that duplicates an earlier one.
+pub(super) fn check_statement(
+    view: &StatementView<'_>,
+    earlier: &[Statement],
+    diagnostics: &mut Diagnostics,
+) {
+    let check_statement = view.statement;
+    // Compare everything except the `Sid` and the span.
     let same = |other: &Statement| {
-        statement.effect == other.effect
-            && statement.principals == other.principals
-            && statement.actions == other.actions
-            && statement.resources == other.resources
-            && statement.conditions == other.conditions
+        check_statement.effect == other.effect
+            && check_statement.principals == other.principals
+            && check_statement.actions == other.actions
+            && check_statement.resources == other.resources
+            && check_statement.conditions == other.conditions
     };
     if earlier.iter().take(COMPARED_MAX).any(same) {
-        let sid = statement.sid.as_deref().unwrap_or_default();
-        notes.add(LintCode::RedundantStatement, statement.span, sid);
+        let sid = check_statement.sid.as_deref().unwrap_or_default();
+        diagnostics.add(LintCode::RedundantStatement, check_statement.span, sid);
     }
 }
 
-/// Values that another one of their list makes superfluous.
-pub(super) fn lists(view: &View<'_>, notes: &mut Notes) {
+/// Flags values that another value in the same list subsumes.
+pub(super) fn check_lists(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     let lower: Vec<String> =
         view.actions.iter().map(|action| action.text.to_ascii_lowercase()).collect();
-    list(&view.actions, &lower, LintCode::RedundantAction, wildcard_covers, notes);
-    let written = |texts: &[Text<'_>]| texts.iter().map(|t| t.text.to_owned()).collect::<Vec<_>>();
-    let resources = written(&view.resources);
-    list(&view.resources, &resources, LintCode::RedundantResource, wildcard_covers, notes);
+    check_list(&view.actions, &lower, LintCode::RedundantAction, wildcard_covers, diagnostics);
+    let to_strings =
+        |texts: &[SpannedStr<'_>]| texts.iter().map(|t| t.text.to_owned()).collect::<Vec<_>>();
+    let resources = to_strings(&view.resources);
+    check_list(
+        &view.resources,
+        &resources,
+        LintCode::RedundantResource,
+        wildcard_covers,
+        diagnostics,
+    );
     for condition in &view.conditions {
-        let values = written(&condition.values);
+        let values = to_strings(&condition.values);
         let same = |a: &str, b: &str| a == b;
-        list(&condition.values, &values, LintCode::RedundantConditionValue, same, notes);
+        check_list(
+            &condition.values,
+            &values,
+            LintCode::RedundantConditionValue,
+            same,
+            diagnostics,
+        );
     }
-    principals(view, notes);
+    check_principals(view, diagnostics);
 }
 
-fn principals(view: &View<'_>, notes: &mut Notes) {
-    // Values of one kind are one list of the text; a kind stands in an object once.
+fn check_principals(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
+    // Each principal type appears once per object, so its values form one JSON list.
     for kind in ["AWS", "Service", "Federated", "CanonicalUser"] {
         let of_kind = view.principals.iter().filter(|principal| principal.kind == kind);
-        let values: Vec<Text<'_>> = of_kind.map(|principal| principal.value).collect();
-        let names: Vec<String> = values.iter().map(|value| principal_name(value.text)).collect();
+        let values: Vec<SpannedStr<'_>> = of_kind.map(|principal| principal.value).collect();
+        let names: Vec<String> =
+            values.iter().map(|value| canonical_principal(value.text)).collect();
         let covers = |a: &str, b: &str| a == "*" || a == b;
-        list(&values, &names, LintCode::RedundantPrincipal, covers, notes);
+        check_list(&values, &names, LintCode::RedundantPrincipal, covers, diagnostics);
     }
 }
 
-/// An account has two names: its number, and the ARN of its root.
-fn principal_name(text: &str) -> String {
+/// Normalizes an account's root ARN to its account ID.
+fn canonical_principal(text: &str) -> String {
     let root = Arn::parse(text).ok().and_then(|arn| arn.root_account());
     root.map_or_else(|| text.to_owned(), |account| account.to_string())
 }
 
-/// `compared` are the values in the form in which they are compared.
-fn list(
-    values: &[Text<'_>],
+/// Flags subsumed `values`, using their normalized forms in `compared`.
+fn check_list(
+    values: &[SpannedStr<'_>],
     compared: &[String],
     code: LintCode,
     covers: impl Fn(&str, &str) -> bool,
-    notes: &mut Notes,
+    diagnostics: &mut Diagnostics,
 ) {
-    let few = compared.get(..COMPARED_MAX).unwrap_or(compared);
-    for ((place, one), written) in few.iter().enumerate().zip(values) {
-        // Of two that cover each other the second is named.
-        let makes_superfluous = |(other_place, other): (usize, &String)| {
-            other_place != place
-                && (one == other || !one.contains("${"))
-                && covers(other, one)
-                && (other_place < place || !covers(one, other))
+    let limited = compared.get(..COMPARED_MAX).unwrap_or(compared);
+    for ((index, candidate), original) in limited.iter().enumerate().zip(values) {
+        // Of two equivalent values, report the second.
+        let subsumes = |(other_index, other): (usize, &String)| {
+            other_index != index
+                && (candidate == other || !candidate.contains("${"))
+                && covers(other, candidate)
+                && (other_index < index || !covers(candidate, other))
         };
-        if few.iter().enumerate().any(makes_superfluous) {
+        if limited.iter().enumerate().any(subsumes) {
             let spans: Vec<Span> = values.iter().map(|value| value.span).collect();
-            notes.add_with(code, written.span, written.text, Fix::without(&spans, place));
+            diagnostics.add_with_fix(
+                code,
+                original.span,
+                original.text,
+                Fix::remove_item(&spans, index),
+            );
         }
     }
 }

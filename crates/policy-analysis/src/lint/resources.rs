@@ -1,70 +1,74 @@
-//! Resources that no service has.
+//! Lints for resource ARNs that cannot match any resource.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use super::{
-    Fix, LintCode, Notes,
-    similar::nearest,
-    view::{Text, View, is_star},
+    Diagnostics, Fix, LintCode,
+    suggest::nearest,
+    view::{SpannedStr, StatementView, is_star},
 };
 use tidegate_policy::{
     AccountId,
-    catalogue::{self, ArnPattern, ResourceType},
+    catalog::{self, ArnPattern, ResourceType},
     internals::{PARTITIONS, without_variables},
     wildcard_matches,
 };
 
-type Types = BTreeMap<&'static str, Vec<&'static ResourceType>>;
+type TypesByService = BTreeMap<&'static str, Vec<&'static ResourceType>>;
 
-/// Resource types by the service that their ARNs name. A service without types has an empty list.
-static TYPES: LazyLock<Types> = LazyLock::new(|| {
-    let mut types = Types::new();
-    for service in catalogue::services() {
+/// Resource types by the service field of their ARNs. Services without types have an empty list.
+static TYPES: LazyLock<TypesByService> = LazyLock::new(|| {
+    let mut types = TypesByService::new();
+    for service in catalog::services() {
         types.entry(service.prefix).or_default();
-        for of in service.resource_types() {
-            // Recovery points are named after the service whose resource they keep, and sometimes after the one that keeps it.
-            let named = of.arn_service();
-            let named = if named.contains("${") { of.service } else { named };
-            types.entry(named).or_default().push(of);
+        for resource_type in service.resource_types() {
+            // Backup recovery point ARNs have a placeholder for the service. File them under the
+            // service that defines them.
+            let named = resource_type.arn_service();
+            let named = if named.contains("${") { resource_type.service } else { named };
+            types.entry(named).or_default().push(resource_type);
         }
     }
     types
 });
 
-pub(super) fn check(view: &View<'_>, notes: &mut Notes) {
+pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for resource in &view.resources {
         if !is_star(resource.text)
-            && let Some((code, fix)) = wrong(*resource)
+            && let Some((code, fix)) = first_problem(*resource)
         {
-            notes.add_with(code, resource.span, resource.text, fix);
+            diagnostics.add_with_fix(code, resource.span, resource.text, fix);
         }
     }
 }
 
-/// The first thing that is wrong with a resource.
-fn wrong(resource: Text<'_>) -> Option<(LintCode, Option<Fix>)> {
+/// Returns the first problem with a resource ARN, and its fix if there is one.
+fn first_problem(resource: SpannedStr<'_>) -> Option<(LintCode, Option<Fix>)> {
     let plain = without_variables(resource.text);
     let parts: Vec<&str> = plain.splitn(6, ':').collect();
-    // One of fewer parts ends in a star, which stands for all the others.
+    // A shorter ARN ends in a wildcard that covers the remaining fields.
     let [_, partition, service, region, account, path] = parts.as_slice() else { return None };
     if !PARTITIONS.iter().any(|known| wildcard_matches(partition, known)) {
         return Some((LintCode::InvalidPartition, None));
     }
     let lower = service.to_ascii_lowercase();
-    let Some(types) = types_under(&lower) else {
+    let Some(types) = types_for_service(&lower) else {
         return Some(unknown_service(resource, service));
     };
     if lower != *service {
         let fixed = resource.text.replacen(service, &lower, 1);
-        return Some((LintCode::InvalidArnServiceCase, Some(Fix::text(resource.span, &fixed))));
+        return Some((
+            LintCode::InvalidArnServiceCase,
+            Some(Fix::replace_string(resource.span, &fixed)),
+        ));
     }
-    if types.is_empty() || can_be(&types, [partition, service, region, account, path]) {
-        return places(region, account).map(|code| (code, None));
+    if types.is_empty() || matches_any_type(&types, [partition, service, region, account, path]) {
+        return check_region_and_account(region, account).map(|code| (code, None));
     }
-    let (meant, named) = meant(&types, path);
-    let code = if can_be(&meant, [partition, service, "*", account, path]) {
+    let (likely, named) = likely_types(&types, path);
+    let code = if matches_any_type(&likely, [partition, service, "*", account, path]) {
         if region.is_empty() { LintCode::MissingArnRegion } else { LintCode::ArnRegionNotAllowed }
-    } else if can_be(&meant, [partition, service, region, "*", path]) {
+    } else if matches_any_type(&likely, [partition, service, region, "*", path]) {
         if account.is_empty() {
             LintCode::MissingArnAccount
         } else {
@@ -78,41 +82,47 @@ fn wrong(resource: Text<'_>) -> Option<(LintCode, Option<Fix>)> {
     Some((code, None))
 }
 
-/// Whether an ARN of these parts can be one of these types.
-fn can_be(types: &[&ResourceType], parts: [&str; 5]) -> bool {
-    let pattern = ArnPattern::of_policy(&format!("arn:{}", parts.join(":")));
-    types.iter().any(|of| of.pattern().overlaps(&pattern))
+/// Returns `true` if an ARN with these fields can match one of `types`.
+fn matches_any_type(types: &[&ResourceType], parts: [&str; 5]) -> bool {
+    let pattern = ArnPattern::from_policy(&format!("arn:{}", parts.join(":")));
+    types.iter().any(|resource_type| resource_type.pattern().overlaps(&pattern))
 }
 
-/// The types that an ARN with this last part is likely to mean, and whether it names them.
-fn meant<'a>(types: &[&'a ResourceType], path: &str) -> (Vec<&'a ResourceType>, bool) {
-    let named: Vec<&ResourceType> = types.iter().filter(|of| is_named(of, path)).copied().collect();
+/// Returns the types that the resource field `path` most likely refers to, and `true` if it names
+/// them explicitly.
+fn likely_types<'a>(types: &[&'a ResourceType], path: &str) -> (Vec<&'a ResourceType>, bool) {
+    let named: Vec<&ResourceType> =
+        types.iter().filter(|resource_type| names_type(resource_type, path)).copied().collect();
     if !named.is_empty() {
         return (named, true);
     }
     if path.starts_with(['*', '?']) {
         return (types.to_vec(), false);
     }
-    // A type whose last part begins with a placeholder can be meant by anything. Several tell something where they agree.
-    let places = |of: &ResourceType| {
-        let mut parts = of.arn.split(':').skip(3).map(str::is_empty);
+    // A type whose resource field starts with a placeholder matches any path. Use such types only
+    // if they agree on having a region and an account.
+    let empty_fields = |resource_type: &ResourceType| {
+        let mut parts = resource_type.arn.split(':').skip(3).map(str::is_empty);
         (parts.next(), parts.next())
     };
-    let open = types.iter().filter(|of| last_part(of).starts_with("${")).copied();
+    let open = types
+        .iter()
+        .filter(|resource_type| resource_part(resource_type).starts_with("${"))
+        .copied();
     let open: Vec<&ResourceType> = open.collect();
     let agree = open.windows(2).all(|pair| match pair {
-        [one, two] => places(one) == places(two),
+        [one, two] => empty_fields(one) == empty_fields(two),
         _ => true,
     });
     (if agree { open } else { Vec::new() }, false)
 }
 
-fn last_part(of: &ResourceType) -> &'static str {
-    of.arn.splitn(6, ':').last().unwrap_or_default()
+fn resource_part(resource_type: &ResourceType) -> &'static str {
+    resource_type.arn.splitn(6, ':').last().unwrap_or_default()
 }
 
-/// The resource types whose ARNs name a service that a pattern matches; `None` where there is no such service.
-fn types_under(pattern: &str) -> Option<Vec<&'static ResourceType>> {
+/// Returns the resource types of the services that match `pattern`, or `None` if no service does.
+fn types_for_service(pattern: &str) -> Option<Vec<&'static ResourceType>> {
     if !pattern.contains(['*', '?']) {
         return TYPES.get(pattern).cloned();
     }
@@ -121,46 +131,46 @@ fn types_under(pattern: &str) -> Option<Vec<&'static ResourceType>> {
     Some(matching.flat_map(|(_, types)| types).copied().collect())
 }
 
-fn unknown_service(resource: Text<'_>, service: &str) -> (LintCode, Option<Fix>) {
+fn unknown_service(resource: SpannedStr<'_>, service: &str) -> (LintCode, Option<Fix>) {
     match nearest(service, TYPES.keys().copied()) {
-        Some(near) => {
-            let fixed = resource.text.replacen(service, near, 1);
-            (LintCode::InvalidService, Some(Fix::text(resource.span, &fixed)))
+        Some(suggestion) => {
+            let fixed = resource.text.replacen(service, suggestion, 1);
+            (LintCode::InvalidService, Some(Fix::replace_string(resource.span, &fixed)))
         }
         None => (LintCode::UnknownService, None),
     }
 }
 
-/// Whether the last part of an ARN begins with the word that resources of this type begin with, as in `table/`.
-fn is_named(of: &ResourceType, path: &str) -> bool {
+/// Returns `true` if `path` starts with the type's prefix, such as `table/`.
+fn names_type(resource_type: &ResourceType, path: &str) -> bool {
     let word = |part: &str| -> Option<String> {
         let end = part.find(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_')?;
         Some(part.get(..end)?.to_ascii_lowercase())
     };
-    word(last_part(of))
+    word(resource_part(resource_type))
         .is_some_and(|word_of_type| !word_of_type.is_empty() && word(path) == Some(word_of_type))
 }
 
-/// What is wrong with region and account by themselves.
-fn places(region: &str, account: &str) -> Option<LintCode> {
+/// Validates the format of the region and account fields.
+fn check_region_and_account(region: &str, account: &str) -> Option<LintCode> {
     if !region.is_empty() && !region.contains(['*', '?']) && !is_region(region) {
         return Some(LintCode::InvalidArnRegion);
     }
-    let whole = account.is_empty() || account.contains(['*', '?']);
-    // Some resources are AWS's own: those of `aws`, or of a word that stands in the reference.
+    let is_unconstrained = account.is_empty() || account.contains(['*', '?']);
+    // Resources owned by AWS use `aws` or another word as the account.
     let word = account.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
-    let is_account = whole || word || account.parse::<AccountId>().is_ok();
+    let is_account = is_unconstrained || word || account.parse::<AccountId>().is_ok();
     (!is_account).then_some(LintCode::InvalidArnAccount)
 }
 
-/// Whether a text has the form of a region: `eu-west-1`, `us-gov-east-1`, `us-isob-east-1`.
+/// Returns `true` if `text` looks like a region, such as `eu-west-1` or `us-gov-east-1`.
 fn is_region(text: &str) -> bool {
     let mut parts = text.rsplit('-');
     let number = parts.next().unwrap_or_default();
-    let words: Vec<&str> = parts.collect();
+    let segments: Vec<&str> = parts.collect();
     let is_word = |word: &&str| word.len() > 1 && word.bytes().all(|b| b.is_ascii_lowercase());
     !number.is_empty()
         && number.bytes().all(|b| b.is_ascii_digit())
-        && words.len() >= 2
-        && words.iter().all(is_word)
+        && segments.len() >= 2
+        && segments.iter().all(is_word)
 }

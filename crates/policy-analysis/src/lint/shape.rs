@@ -1,67 +1,69 @@
-//! Lists and objects of a statement that are written and hold nothing. The parsed statement has lost them, so the JSON is looked at.
+//! Lints for empty arrays and objects. Parsing discards them, so these checks read the JSON.
 
 use super::{
-    LintCode, Notes,
+    Diagnostics, LintCode,
     view::{member, members},
 };
 use tidegate_policy::internals::json::{Json, Located};
 
-pub(super) fn check(statement: Located<'_, '_>, notes: &mut Notes) {
+pub(super) fn check(statement: Located<'_, '_>, diagnostics: &mut Diagnostics) {
     for member in members(statement) {
         match member.key() {
-            "Action" | "NotAction" => array(member, LintCode::EmptyArrayAction, notes),
+            "Action" | "NotAction" => {
+                check_empty_array(member, LintCode::EmptyArrayAction, diagnostics);
+            }
             "Resource" | "NotResource" => {
-                array(member, LintCode::EmptyArrayResource, notes);
-                short_arns(member, notes);
+                check_empty_array(member, LintCode::EmptyArrayResource, diagnostics);
+                check_short_arns(member, diagnostics);
             }
             "Principal" | "NotPrincipal" => {
-                object(member, LintCode::EmptyObjectPrincipal, notes);
+                check_empty_object(member, LintCode::EmptyObjectPrincipal, diagnostics);
                 for kind in members(member) {
-                    array(kind, LintCode::EmptyArrayPrincipal, notes);
+                    check_empty_array(kind, LintCode::EmptyArrayPrincipal, diagnostics);
                 }
             }
-            "Condition" => conditions(member, notes),
+            "Condition" => check_conditions(member, diagnostics),
             _ => {}
         }
     }
     if let Some(sid) = member(statement, "Sid")
         && matches!(sid.value(), Json::String(text) if text.is_empty())
     {
-        notes.add(LintCode::EmptySidValue, sid.span(), "");
+        diagnostics.add(LintCode::EmptySidValue, sid.span(), "");
     }
 }
 
-/// ARNs that leave parts out, and have no star for them. The parser may have completed them.
-fn short_arns(resources: Located<'_, '_>, notes: &mut Notes) {
+/// Flags ARNs with missing fields and no trailing wildcard, which the parser may have padded.
+fn check_short_arns(resources: Located<'_, '_>, diagnostics: &mut Diagnostics) {
     for resource in resources.one_or_many() {
         if let Json::String(text) = resource.value()
             && text.starts_with("arn:")
             && text.matches(':').count() < 5
             && !text.ends_with('*')
         {
-            notes.add(LintCode::MissingArnField, resource.span(), text);
+            diagnostics.add(LintCode::MissingArnField, resource.span(), text);
         }
     }
 }
 
-fn conditions(condition: Located<'_, '_>, notes: &mut Notes) {
-    object(condition, LintCode::EmptyObjectCondition, notes);
+fn check_conditions(condition: Located<'_, '_>, diagnostics: &mut Diagnostics) {
+    check_empty_object(condition, LintCode::EmptyObjectCondition, diagnostics);
     for operator in members(condition) {
-        object(operator, LintCode::EmptyObjectCondition, notes);
+        check_empty_object(operator, LintCode::EmptyObjectCondition, diagnostics);
         for key in members(operator) {
-            array(key, LintCode::EmptyArrayCondition, notes);
+            check_empty_array(key, LintCode::EmptyArrayCondition, diagnostics);
         }
     }
 }
 
-fn array(member: Located<'_, '_>, code: LintCode, notes: &mut Notes) {
+fn check_empty_array(member: Located<'_, '_>, code: LintCode, diagnostics: &mut Diagnostics) {
     if matches!(member.value(), Json::Array) && member.children().next().is_none() {
-        notes.add(code, member.span(), member.key());
+        diagnostics.add(code, member.span(), member.key());
     }
 }
 
-fn object(member: Located<'_, '_>, code: LintCode, notes: &mut Notes) {
+fn check_empty_object(member: Located<'_, '_>, code: LintCode, diagnostics: &mut Diagnostics) {
     if matches!(member.value(), Json::Object) && member.children().next().is_none() {
-        notes.add(code, member.span(), member.key());
+        diagnostics.add(code, member.span(), member.key());
     }
 }

@@ -1,4 +1,5 @@
-//! Each code with a policy that has it and one that nearly has it; all policies of AWS; the document of the codes.
+//! Linter tests: a positive and a negative case per code, all AWS managed policies, and the
+//! reference page.
 
 use std::{collections::BTreeMap, collections::BTreeSet, fmt::Write as _};
 
@@ -8,7 +9,7 @@ mod cases;
 
 use cases::{CASES, LENGTHS};
 
-/// A whole policy, or the one that has a statement alone.
+/// Wraps a bare statement in a policy. Full policies are returned unchanged.
 fn policy(text: &str) -> String {
     if text.contains("\"Statement\"") {
         return text.to_owned();
@@ -16,8 +17,8 @@ fn policy(text: &str) -> String {
     format!(r#"{{"Version":"2012-10-17","Statement":{text}}}"#)
 }
 
-/// A policy for each code that has it.
-pub(super) fn raising() -> impl Iterator<Item = (PolicyKind, String)> {
+/// Returns a policy that triggers each code.
+pub(super) fn triggering_policies() -> impl Iterator<Item = (PolicyKind, String)> {
     CASES.iter().map(|case| (case.kind, policy(case.raises)))
 }
 
@@ -26,12 +27,12 @@ fn codes(findings: &[Finding]) -> Vec<LintCode> {
 }
 
 #[test]
-fn each_case_has_its_code_and_the_near_miss_has_none() {
+fn cases_trigger_and_near_misses_do_not() {
     for case in CASES {
         let (raises, near_miss) = (policy(case.raises), policy(case.near_miss));
         let found = codes(&lint_text(&raises, case.kind));
         let expected = match case.code {
-            // A policy of the old version is both.
+            // The old version triggers both codes.
             LintCode::VariableUnsupportedInVersion => vec![LintCode::MissingVersion, case.code],
             code => vec![code],
         };
@@ -41,22 +42,27 @@ fn each_case_has_its_code_and_the_near_miss_has_none() {
 }
 
 #[test]
-fn each_fix_ends_its_finding_and_brings_no_other() {
+fn fixes_resolve_findings_cleanly() {
     let mut fixed = BTreeSet::new();
     for case in CASES {
         let text = policy(case.raises);
         for finding in lint_text(&text, case.kind) {
             let Some(fix) = &finding.fix else { continue };
-            let mended = fix.apply(&text);
-            assert_eq!(codes(&lint_text(&mended, case.kind)), [], "{} {mended}", finding.code);
+            let fixed_text = fix.apply(&text);
+            assert_eq!(
+                codes(&lint_text(&fixed_text, case.kind)),
+                [],
+                "{} {fixed_text}",
+                finding.code
+            );
             fixed.insert(finding.code);
         }
     }
     assert_eq!(fixed.len(), 19, "codes whose finding suggests a change: {fixed:?}");
 }
 
-/// What the only finding of a policy with this condition would put into the text.
-fn suggested(condition: &str) -> Option<String> {
+/// Returns the replacement suggested by the only finding for this condition.
+fn suggested_fix(condition: &str) -> Option<String> {
     let text = policy(&format!(
         r#"{{"Effect":"Deny","Action":"*","Resource":"*","Condition":{condition}}}"#
     ));
@@ -66,7 +72,7 @@ fn suggested(condition: &str) -> Option<String> {
 }
 
 #[test]
-fn an_operator_is_changed_only_where_no_other_key_would_change_with_it() {
+fn operator_fix_requires_single_key() {
     for (condition, expected) in [
         (r#"{"StringEquals":{"aws:TagKeys":"a"}}"#, Some("ForAnyValue:StringEquals")),
         (r#"{"StringNotEquals":{"aws:TagKeys":"a"}}"#, Some("ForAllValues:StringNotEquals")),
@@ -78,19 +84,19 @@ fn an_operator_is_changed_only_where_no_other_key_would_change_with_it() {
         (r#"{"Bool":{"aws:MultiFactorAuthPresent":false}}"#, Some("BoolIfExists")),
     ] {
         let expected = expected.map(|operator| format!("\"{operator}\""));
-        assert_eq!(suggested(condition), expected, "{condition}");
+        assert_eq!(suggested_fix(condition), expected, "{condition}");
     }
 }
 
 #[test]
-fn a_block_of_addresses_is_written_as_it_is_read() {
+fn suggests_canonical_cidr() {
     let block = |text: &str| {
         let condition = format!(r#"{{"IpAddress":{{"aws:SourceIp":"{text}"}}}}"#);
         let text =
             format!(r#"{{"Effect":"Deny","Action":"*","Resource":"*","Condition":{condition}}}"#);
         let found = lint_text(&policy(&text), PolicyKind::Identity);
-        let suggested = found.first().and_then(|finding| finding.fix.as_ref());
-        (codes(&found), suggested.map(|fix| fix.replacement.to_string()))
+        let suggested_fix = found.first().and_then(|finding| finding.fix.as_ref());
+        (codes(&found), suggested_fix.map(|fix| fix.replacement.to_string()))
     };
     let improved = |fix: &str| (vec![LintCode::ImproveIpRange], Some(format!("\"{fix}\"")));
     assert_eq!(block("203.0.113.9/24"), improved("203.0.113.0/24"));
@@ -101,15 +107,15 @@ fn a_block_of_addresses_is_written_as_it_is_read() {
     assert_eq!(block("::ffff:203.0.113.9/64"), improved("::/64"));
 }
 
-/// Statements that AWS takes and that do what they say.
-const GOOD: [(PolicyKind, &str); 10] = [
-    // The reference gives these two actions no resource.
+/// Statements that AWS accepts and that work as intended.
+const VALID_STATEMENTS: [(PolicyKind, &str); 10] = [
+    // The reference lists no resource type for these two actions.
     (PolicyKind::Identity, r#""Action":"s3:ListAllMyBuckets","Resource":"arn:aws:s3:::*""#),
     (
         PolicyKind::Identity,
         r#""Action":"acm:RequestCertificate","Resource":"arn:aws:acm:*:*:certificate/*""#,
     ),
-    // The reference lists these verbs with the resources of version 2 alone.
+    // The reference lists only version 2 resources for these verbs.
     (
         PolicyKind::Identity,
         r#""Action":"apigateway:GET","Resource":"arn:aws:apigateway:eu-west-1::/restapis/*""#,
@@ -118,12 +124,12 @@ const GOOD: [(PolicyKind, &str); 10] = [
         PolicyKind::Identity,
         r#""Action":"logs:DescribeLogGroups","Resource":"arn:aws:logs:*:*:log-group:*""#,
     ),
-    // People run this IAM in private networks.
+    // Tidegate runs in private networks.
     (
         PolicyKind::Identity,
         r#""Action":"s3:*","Resource":"*","Condition":{"IpAddress":{"aws:SourceIp":"10.0.0.0/8"}}"#,
     ),
-    // Service control policies know the whole language since 2025.
+    // Service control policies have supported the full policy language since 2025.
     (PolicyKind::ServiceControl, r#""Action":"s3:GetObject","Resource":"arn:aws:s3:::b/*""#),
     (PolicyKind::ServiceControl, r#""Action":"iam:*Role","Resource":"*""#),
     (PolicyKind::ServiceControl, r#""NotAction":"s3:*","Resource":"arn:aws:s3:::b/*""#),
@@ -135,8 +141,8 @@ const GOOD: [(PolicyKind, &str); 10] = [
 ];
 
 #[test]
-fn good_statements_raise_no_alarm() {
-    for (kind, rest) in GOOD {
+fn valid_statements_have_no_warnings() {
+    for (kind, rest) in VALID_STATEMENTS {
         let found = lint_text(&policy(&format!(r#"{{"Effect":"Allow",{rest}}}"#)), kind);
         let alarms = [LintLevel::Error, LintLevel::Warning];
         let alarm = found.iter().find(|finding| alarms.contains(&finding.code.level()));
@@ -145,7 +151,7 @@ fn good_statements_raise_no_alarm() {
 }
 
 #[test]
-fn a_fix_leaves_a_text_alone_that_it_is_not_for() {
+fn fix_ignores_invalid_span() {
     let fix = Fix { span: Span { start: 2, end: 4 }, replacement: "x".into() };
     for (text, expected) in [("abcdef", "abxef"), ("abcd", "abx"), ("abc", "abc"), ("aéb", "aéb")]
     {
@@ -165,13 +171,12 @@ fn every_code_has_a_case() {
 }
 
 #[test]
-fn lengths_are_counted_as_each_quota_counts() {
-    for (code, kind, most) in LENGTHS {
+fn size_limits_follow_each_quota() {
+    for (code, kind, max) in LENGTHS {
         let organization = matches!(kind, PolicyKind::ServiceControl | PolicyKind::ResourceControl);
-        let all_counts = organization || *code == LintCode::DocumentTooLarge;
+        let counts_whitespace = organization || *code == LintCode::DocumentTooLarge;
         let text = |counted: usize, space: usize| {
-            let principal =
-                if kind.names_principals() { r#""Principal":{"AWS":"*"},"# } else { "" };
+            let principal = if kind.has_principals() { r#""Principal":{"AWS":"*"},"# } else { "" };
             let resource = if *kind == PolicyKind::Trust { "" } else { r#","Resource":"*""# };
             let start = r#"{"Version":"2012-10-17","Statement":{"Sid":""#;
             let action = if *kind == PolicyKind::Trust { "sts:AssumeRole" } else { "s3:*" };
@@ -179,19 +184,19 @@ fn lengths_are_counted_as_each_quota_counts() {
             let sid = "a".repeat(counted - start.len() - end.len());
             format!("{start}{sid}{}{}", end, " ".repeat(space))
         };
-        assert_eq!(codes(&lint_text(&text(*most, 0), *kind)), [], "{code}");
-        assert_eq!(codes(&lint_text(&text(*most + 1, 0), *kind)), [*code]);
-        let spaced = codes(&lint_text(&text(*most, 1), *kind));
+        assert_eq!(codes(&lint_text(&text(*max, 0), *kind)), [], "{code}");
+        assert_eq!(codes(&lint_text(&text(*max + 1, 0), *kind)), [*code]);
+        let spaced = codes(&lint_text(&text(*max, 1), *kind));
         assert_eq!(
             spaced,
-            if all_counts { vec![*code] } else { vec![] },
+            if counts_whitespace { vec![*code] } else { vec![] },
             "{code} with white space"
         );
     }
 }
 
 #[test]
-fn findings_stand_where_they_are() {
+fn findings_have_correct_positions() {
     let text = "{\n  \"Statement\": [\n    {\"Effect\": \"Allow\", \"Action\": \"s3:*\", \"Resource\": \"*\"},\n    {\n      \"Effect\": \"Allow\",\n      \"Action\": [\"iam:GetRole\", \"iam:PassRole\"],\n      \"Resource\": \"*\",\n      \"Condition\": {\"Bool\": {\"aws:SecureTransport\": [\"yes\"]}}\n    }\n  ]\n}";
     let found: Vec<String> =
         lint_text(text, PolicyKind::Identity).iter().map(ToString::to_string).collect();
@@ -203,21 +208,24 @@ fn findings_stand_where_they_are() {
             "line 8, column 54: warning TYPE_MISMATCH_BOOLEAN: `yes`",
         ]
     );
-    // Whatever is named stands there, in the cases of all codes.
+    // In every case, the span must contain the subject.
     for case in CASES {
         let text = policy(case.raises);
         for finding in lint_text(&text, case.kind) {
             let (start, end) = (finding.span.start, finding.span.end);
             assert_eq!((finding.line, finding.column), line_and_column(&text, start));
-            let there = text.get(start..end).unwrap_or_else(|| panic!("{finding}"));
-            let named = !finding.subject.is_empty() && there.starts_with('"');
-            assert!(!named || there == format!("\"{}\"", finding.subject), "{finding}: {there}");
+            let spanned = text.get(start..end).unwrap_or_else(|| panic!("{finding}"));
+            let has_subject = !finding.subject.is_empty() && spanned.starts_with('"');
+            assert!(
+                !has_subject || spanned == format!("\"{}\"", finding.subject),
+                "{finding}: {spanned}"
+            );
         }
     }
 }
 
 #[test]
-fn a_text_that_can_not_be_read_is_one_finding() {
+fn parse_error_is_single_finding() {
     let found = lint_text("{\"Statement\": [\n  {\"Effect\" \"Deny\"}]}", PolicyKind::Identity);
     let texts: Vec<String> = found.iter().map(ToString::to_string).collect();
     assert_eq!(texts, ["line 2, column 13: error JSON_SYNTAX_ERROR: `\\\"`"]);
@@ -225,10 +233,10 @@ fn a_text_that_can_not_be_read_is_one_finding() {
     assert_eq!(LintLevel::SecurityWarning.as_str(), "SECURITY_WARNING");
 }
 
-/// Texts that nobody wrote on purpose: each case with a stretch left out. Nothing panics, and all places lie in the text.
+/// Lints every case with a few bytes removed. Nothing may panic, and all spans must be valid.
 #[test]
-fn theorem_any_text_can_be_looked_at() {
-    let mut read = 0;
+fn mutated_text_never_panics() {
+    let mut parsed = 0;
     for (number, case) in CASES.iter().enumerate() {
         let text = policy(case.raises);
         for start in (number % 13..text.len()).step_by(13) {
@@ -236,29 +244,29 @@ fn theorem_any_text_can_be_looked_at() {
             let (Some(before), Some(after)) = (text.get(..start), text.get(end..)) else {
                 continue;
             };
-            let cut = format!("{before}{after}");
-            let findings = lint_text(&cut, case.kind);
-            read += usize::from(PolicyDocument::parse(&cut, case.kind).is_ok());
+            let mutated = format!("{before}{after}");
+            let findings = lint_text(&mutated, case.kind);
+            parsed += usize::from(PolicyDocument::parse(&mutated, case.kind).is_ok());
             for finding in &findings {
                 assert!(
-                    cut.get(finding.span.start..finding.span.end).is_some(),
-                    "{finding}: {cut}"
+                    mutated.get(finding.span.start..finding.span.end).is_some(),
+                    "{finding}: {mutated}"
                 );
                 assert_eq!(
                     (finding.line, finding.column),
-                    line_and_column(&cut, finding.span.start),
-                    "{cut}"
+                    line_and_column(&mutated, finding.span.start),
+                    "{mutated}"
                 );
             }
-            assert_eq!(findings, lint_text(&cut, case.kind), "twice the same: {cut}");
+            assert_eq!(findings, lint_text(&mutated, case.kind), "twice the same: {mutated}");
         }
     }
-    assert!(read > 100, "policies that can be read: {read}");
+    assert!(parsed > 100, "policies that can be read: {parsed}");
 }
 
-/// What the linter says of AWS's own policies. AWS's reference lags behind them, so what it does not list is common, and is never called
-/// an error.
-const OF_AWS: &[(LintCode, usize)] = &[
+/// Finding counts for all AWS managed policies. AWS's reference lags behind them, so unknown names
+/// are common and are never errors.
+const MANAGED_POLICY_COUNTS: &[(LintCode, usize)] = &[
     (LintCode::MissingArnAccount, 2),
     (LintCode::InvalidArnResource, 13),
     (LintCode::MissingQualifier, 3),
@@ -285,11 +293,11 @@ const OF_AWS: &[(LintCode, usize)] = &[
     (LintCode::RedundantResource, 179),
 ];
 
-/// The errors among them, looked at one by one.
-const ERRORS_OF_AWS: &[(LintCode, &str)] = &[
-    // Keys always have an account.
+/// The error-level findings among them, each verified by hand.
+const MANAGED_POLICY_ERRORS: &[(LintCode, &str)] = &[
+    // KMS key ARNs always have an account.
     (LintCode::MissingArnAccount, "arn:aws:kms:*::*"),
-    // A stack's name is followed by its id: without a star these match no stack.
+    // A stack's name is followed by its ID, so these match nothing without a wildcard.
     (
         LintCode::InvalidArnResource,
         "arn:aws:cloudformation:*:*:stack/ams-detective-controls-config-recorder",
@@ -302,24 +310,25 @@ const ERRORS_OF_AWS: &[(LintCode, &str)] = &[
         LintCode::InvalidArnResource,
         "arn:aws:cloudformation:*:*:stack/ams-detective-controls-infrastructure-cdk",
     ),
-    // A slash stands before its id.
+    // The ID follows a slash, not a colon.
     (LintCode::InvalidArnResource, "arn:aws:ec2:*:*:vpc-endpoint:*"),
-    // `app`, `net` or `gwy` stands before its name.
+    // The name follows `app`, `net` or `gwy`.
     (LintCode::InvalidArnResource, "arn:aws:elasticloadbalancing:*:*:listener/awseb-*"),
     (LintCode::InvalidArnResource, "arn:aws:elasticloadbalancing:*:*:listener/eb-*"),
-    // A slash stands before its id, says the reference.
+    // According to the reference, the ID follows a slash.
     (LintCode::InvalidArnResource, "arn:aws:pricingplanmanager::*:subscription:*"),
-    // `vpcConnection` and `stateMachine`; the case of resources matters.
+    // Resources are case-sensitive: `vpcConnection` and `stateMachine`.
     (LintCode::InvalidArnResource, "arn:aws:quicksight:*:*:vpcconnection/*"),
     (LintCode::InvalidArnResource, "arn:aws:states:*:*:statemachine:*sagemaker*"),
-    // Of several values, says the reference; the same statements use `ForAllValues` for its sister `events:source`.
+    // Multivalued according to the reference. The same statements use `ForAllValues` for
+    // `events:source`.
     (LintCode::MissingQualifier, "events:detail-type"),
-    // AWS documents variables behind the fifth colon only.
+    // AWS documents variables only after the fifth colon.
     (LintCode::VariableUnsupportedInElement, "arn:*:kms:*:${aws:PrincipalAccount}:key/*"),
 ];
 
 #[test]
-fn the_policies_of_aws_have_hardly_an_error() {
+fn managed_policy_findings_match_snapshot() {
     let mut counts: BTreeMap<LintCode, usize> = BTreeMap::new();
     let mut errors: BTreeSet<(LintCode, String)> = BTreeSet::new();
     for policy in tidegate_policy::aws_managed::all() {
@@ -331,13 +340,13 @@ fn the_policies_of_aws_have_hardly_an_error() {
         }
     }
     let counts: Vec<(LintCode, usize)> = counts.into_iter().collect();
-    assert_eq!(counts, OF_AWS);
+    assert_eq!(counts, MANAGED_POLICY_COUNTS);
     let errors: Vec<(LintCode, &str)> = errors.iter().map(|(c, s)| (*c, s.as_str())).collect();
-    assert_eq!(errors, ERRORS_OF_AWS);
+    assert_eq!(errors, MANAGED_POLICY_ERRORS);
 }
 
-/// The lists of codes in `docs/reference/lint.md`, one for each level.
-fn listed() -> String {
+/// Builds the tables expected in `docs/reference/lint.md`, one per level.
+fn expected_tables() -> String {
     let mut text = String::new();
     let mut level = None;
     for code in LintCode::ALL {
@@ -351,12 +360,12 @@ fn listed() -> String {
 }
 
 #[test]
-fn the_document_lists_the_codes() {
+fn reference_doc_lists_all_codes() {
     let document = include_str!("../../../../docs/reference/lint.md");
     let rows =
         document.lines().filter(|row| row.starts_with('|') && *row != "| code | what it means |");
     let rows: Vec<&str> = rows.collect();
-    assert_eq!(rows, listed().lines().collect::<Vec<_>>());
+    assert_eq!(rows, expected_tables().lines().collect::<Vec<_>>());
     let titles = ["Errors", "Security warnings", "Warnings", "Suggestions"];
     let found: Vec<&str> =
         document.lines().filter_map(|l| l.strip_prefix("## ")?.split(':').next()).collect();

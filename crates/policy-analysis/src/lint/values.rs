@@ -1,11 +1,11 @@
-//! Values of conditions that their operator can't read, or reads otherwise.
+//! Lints for condition values that their operator cannot parse or interprets unexpectedly.
 
 use core::net::IpAddr;
 use std::collections::BTreeSet;
 
 use super::{
-    Fix, LintCode, Notes,
-    view::{ConditionText, Text, View},
+    Diagnostics, Fix, LintCode,
+    view::{SpannedCondition, SpannedStr, StatementView},
 };
 use tidegate_policy::{
     Operator, Version,
@@ -13,33 +13,37 @@ use tidegate_policy::{
     parse_date,
 };
 
-pub(super) fn check(view: &View<'_>, notes: &mut Notes) {
+pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for condition in &view.conditions {
         for value in &condition.values {
-            // What a variable stands for is not known here.
+            // The values of variables are unknown here.
             if !value.text.contains("${") {
-                readable(condition, *value, notes);
+                check_parses(condition, *value, diagnostics);
             }
-            wildcard(condition, *value, notes);
+            check_literal_wildcard(condition, *value, diagnostics);
         }
-        booleans(condition, notes);
-        addresses(condition, notes);
-        unusual(condition, view, notes);
+        check_booleans(condition, diagnostics);
+        check_addresses(condition, diagnostics);
+        check_unusual(condition, view, diagnostics);
     }
     for resource in &view.resources {
         if Template::strict(resource.text, view.version == Version::V2012).is_some() {
-            notes.add(LintCode::UnusualComparison, resource.span, resource.text);
+            diagnostics.add(LintCode::UnusualComparison, resource.span, resource.text);
         }
     }
 }
 
-fn readable(condition: &ConditionText<'_>, value: Text<'_>, notes: &mut Notes) {
+fn check_parses(
+    condition: &SpannedCondition<'_>,
+    value: SpannedStr<'_>,
+    diagnostics: &mut Diagnostics,
+) {
     let text = value.text;
-    let (readable, code) = match condition.entry.operator.comparison {
+    let (is_valid, code) = match condition.entry.operator.comparison {
         Comparison::Numeric(_) => (is_number(text), LintCode::TypeMismatchNumber),
         Comparison::Date(_) => (parse_date(text).is_some(), LintCode::TypeMismatchDate),
         Comparison::Bool | Comparison::Null => {
-            (boolean(text).is_some(), LintCode::TypeMismatchBoolean)
+            (parse_bool(text).is_some(), LintCode::TypeMismatchBoolean)
         }
         Comparison::IpAddress => (Network::parse(text).is_some(), LintCode::TypeMismatchIpRange),
         Comparison::BinaryEquals => {
@@ -50,83 +54,100 @@ fn readable(condition: &ConditionText<'_>, value: Text<'_>, notes: &mut Notes) {
         | Comparison::StringLike
         | Comparison::ArnLike => return,
     };
-    if !readable {
-        notes.add(code, value.span, text);
+    if !is_valid {
+        diagnostics.add(code, value.span, text);
     }
 }
 
-/// As the engine reads numbers: neither `inf` nor `nan`.
+/// Matches the evaluator's number syntax, which excludes `inf` and `nan`.
 fn is_number(text: &str) -> bool {
     let plain = |b: u8| matches!(b, b'0'..=b'9' | b'.' | b'-' | b'+' | b'e' | b'E');
     text.bytes().all(plain) && text.parse::<f64>().is_ok()
 }
 
-fn boolean(text: &str) -> Option<bool> {
+fn parse_bool(text: &str) -> Option<bool> {
     let is = |word: &str| text.eq_ignore_ascii_case(word);
     if is("true") { Some(true) } else { is("false").then_some(false) }
 }
 
-fn wildcard(condition: &ConditionText<'_>, value: Text<'_>, notes: &mut Notes) {
+fn check_literal_wildcard(
+    condition: &SpannedCondition<'_>,
+    value: SpannedStr<'_>,
+    diagnostics: &mut Diagnostics,
+) {
     let operator = condition.entry.operator;
     let literal = matches!(
         operator.comparison,
         Comparison::StringEquals | Comparison::StringEqualsIgnoreCase
     );
-    // `${*}` is a star that is meant.
+    // `${*}` is an intentional literal asterisk.
     let mut outside = value.text.split("${").enumerate().map(|(number, part)| match number {
         0 => part,
         _ => part.split_once('}').map_or(part, |(_, after)| after),
     });
     if literal && outside.any(|part| part.contains(['*', '?'])) {
-        let name = like(operator);
-        let fix = condition.own_operator.zip(name).map(|(span, name)| Fix::text(span, &name));
-        notes.add_with(LintCode::WildcardWithoutLikeOperator, value.span, value.text, fix);
+        let name = like_operator(operator);
+        let fix = condition
+            .sole_operator_span
+            .zip(name)
+            .map(|(span, name)| Fix::replace_string(span, &name));
+        diagnostics.add_with_fix(
+            LintCode::WildcardWithoutLikeOperator,
+            value.span,
+            value.text,
+            fix,
+        );
     }
 }
 
-/// The operator that compares as this one does, with wildcards; none ignores case.
-fn like(operator: Operator) -> Option<String> {
-    let like = operator.to_string().replace("StringEquals", "StringLike");
-    let like = like.replace("StringNotEquals", "StringNotLike");
-    (operator.comparison == Comparison::StringEquals).then_some(like)
+/// Returns the `Like` form of an operator. There is none for the `Like` operators.
+fn like_operator(operator: Operator) -> Option<String> {
+    let name = operator.to_string().replace("StringEquals", "StringLike");
+    let name = name.replace("StringNotEquals", "StringNotLike");
+    (operator.comparison == Comparison::StringEquals).then_some(name)
 }
 
-/// Notes the values that AWS reads in a surprising way, and that no other code names.
-fn unusual(condition: &ConditionText<'_>, view: &View<'_>, notes: &mut Notes) {
+/// Flags values that AWS interprets in a surprising way and that no other code covers.
+fn check_unusual(
+    condition: &SpannedCondition<'_>,
+    view: &StatementView<'_>,
+    diagnostics: &mut Diagnostics,
+) {
     let operator = condition.entry.operator;
-    let variables = operator.takes_variables() && view.version == Version::V2012;
+    let variables = operator.supports_variables() && view.version == Version::V2012;
     for value in &condition.values {
         let short = operator.comparison == Comparison::ArnLike
             && Template::new(value.text, variables).is_short_arn();
         if short || Template::strict(value.text, variables).is_some() {
-            notes.add(LintCode::UnusualComparison, value.span, value.text);
+            diagnostics.add(LintCode::UnusualComparison, value.span, value.text);
         }
     }
 }
 
-fn booleans(condition: &ConditionText<'_>, notes: &mut Notes) {
+fn check_booleans(condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostics) {
     if condition.entry.operator.comparison != Comparison::Bool {
         return;
     }
-    let values: BTreeSet<bool> = condition.values.iter().filter_map(|v| boolean(v.text)).collect();
+    let values: BTreeSet<bool> =
+        condition.values.iter().filter_map(|v| parse_bool(v.text)).collect();
     if values.len() > 1 {
         let key = condition.key;
-        notes.add(LintCode::InvalidConditionMultipleBoolean, key.span, key.text);
+        diagnostics.add(LintCode::InvalidConditionMultipleBoolean, key.span, key.text);
     }
 }
 
-fn addresses(condition: &ConditionText<'_>, notes: &mut Notes) {
+fn check_addresses(condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostics) {
     if condition.entry.operator.comparison != Comparison::IpAddress {
         return;
     }
     for value in &condition.values {
         let base = value.text.split('/').next().unwrap_or_default().parse::<IpAddr>();
         let (Ok(base), Some(network)) = (base, Network::parse(value.text)) else { continue };
-        // `::ffff:203.0.113.7` is the IPv4 address in other clothes: no bit of it is ignored.
+        // `::ffff:203.0.113.7` is an IPv4-mapped address, so its prefix is not masked off.
         let base = if network.base().is_ipv4() { base.to_canonical() } else { base };
         if network.base() != base {
-            let fix = Fix::text(value.span, &network.to_string());
-            notes.add_with(LintCode::ImproveIpRange, value.span, value.text, Some(fix));
+            let fix = Fix::replace_string(value.span, &network.to_string());
+            diagnostics.add_with_fix(LintCode::ImproveIpRange, value.span, value.text, Some(fix));
         }
     }
 }

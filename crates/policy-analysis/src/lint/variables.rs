@@ -1,70 +1,79 @@
-//! Policy variables that are not replaced, or are replaced by something else than was meant.
+//! Lints for policy variables that are malformed or not substituted.
 
 use super::{
-    LintCode, Notes,
-    view::{Text, View, is_star},
+    Diagnostics, LintCode,
+    view::{SpannedStr, StatementView, is_star},
 };
-use tidegate_policy::{Version, catalogue};
+use tidegate_policy::{Version, catalog};
 
-/// Where a text stands, as far as variables go.
+/// Where a string appears, which determines whether variables are substituted.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
-    /// An element that knows no variables.
+enum VariableContext {
+    /// An element that does not support variables.
     Element,
-    /// A resource: behind the fifth colon only.
+    /// A resource, which supports variables only after the fifth colon.
     Resource,
-    /// A value of an operator that knows variables.
+    /// A value of an operator that supports variables.
     Value,
-    /// A value of an operator that does not.
+    /// A value of any other operator.
     PlainValue,
 }
 
-pub(super) fn check(view: &View<'_>, notes: &mut Notes) {
-    let mut check = |text: &Text<'_>, place| variables(*text, place, view.version, notes);
+pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
+    let mut check =
+        |text: &SpannedStr<'_>, context| check_text(*text, context, view.version, diagnostics);
     for action in &view.actions {
-        check(action, Place::Element);
+        check(action, VariableContext::Element);
     }
     for principal in &view.principals {
-        check(&principal.value, Place::Element);
+        check(&principal.value, VariableContext::Element);
     }
     for resource in view.resources.iter().filter(|resource| !is_star(resource.text)) {
-        check(resource, Place::Resource);
+        check(resource, VariableContext::Resource);
     }
     for condition in &view.conditions {
-        let known = condition.entry.operator.takes_variables();
+        let takes_variables = condition.entry.operator.supports_variables();
         for value in &condition.values {
-            check(value, if known { Place::Value } else { Place::PlainValue });
+            check(
+                value,
+                if takes_variables { VariableContext::Value } else { VariableContext::PlainValue },
+            );
         }
     }
 }
 
-/// Notes the first thing that is wrong with the variables of a text.
-fn variables(text: Text<'_>, place: Place, version: Version, notes: &mut Notes) {
+/// Reports the first problem with the variables in `text`.
+fn check_text(
+    text: SpannedStr<'_>,
+    context: VariableContext,
+    version: Version,
+    diagnostics: &mut Diagnostics,
+) {
     let mut colons = 0;
     let mut rest = text.text;
-    while let Some((before, behind)) = rest.split_once("${") {
+    while let Some((before, tail)) = rest.split_once("${") {
         colons += before.matches(':').count();
-        let (inner, after) = match behind.split_once('}') {
+        let (inner, after) = match tail.split_once('}') {
             Some((inner, after)) => (inner, Some(after)),
-            None => (behind, None),
+            None => (tail, None),
         };
-        let code = match place {
-            Place::Element => Some(LintCode::VariableUnsupportedInElement),
-            Place::Resource if colons < 5 => Some(LintCode::VariableUnsupportedInElement),
+        let code = match context {
+            VariableContext::Element => Some(LintCode::VariableUnsupportedInElement),
+            VariableContext::Resource if colons < 5 => Some(LintCode::VariableUnsupportedInElement),
             _ if version == Version::V2008 => Some(LintCode::VariableUnsupportedInVersion),
             _ if after.is_none() => Some(LintCode::MissingBraceInVariable),
-            Place::PlainValue => Some(LintCode::InvalidVariableForOperator),
-            Place::Resource | Place::Value => malformed(inner),
+            VariableContext::PlainValue => Some(LintCode::InvalidVariableForOperator),
+            VariableContext::Resource | VariableContext::Value => check_variable(inner),
         };
         if let Some(code) = code {
-            return notes.add(code, text.span, text.text);
+            return diagnostics.add(code, text.span, text.text);
         }
         rest = after.unwrap_or_default();
     }
 }
 
-/// What is wrong with the text between the braces.
-fn malformed(inner: &str) -> Option<LintCode> {
+/// Validates the text between `${` and `}`.
+fn check_variable(inner: &str) -> Option<LintCode> {
     if matches!(inner, "*" | "?" | "$") {
         return None;
     }
@@ -75,11 +84,11 @@ fn malformed(inner: &str) -> Option<LintCode> {
     if name.trim().is_empty() {
         return Some(LintCode::EmptyVariable);
     }
-    // Tag keys may hold spaces.
+    // Tag keys may contain spaces.
     if name.split('/').next().is_some_and(|name| name.contains(char::is_whitespace)) {
         return Some(LintCode::UnsupportedSpaceInVariable);
     }
-    match catalogue::condition_key(name) {
+    match catalog::condition_key(name) {
         Some(key) if key.multivalued => return Some(LintCode::MultivaluedKeyInVariable),
         None if name.to_ascii_lowercase().starts_with("aws:") => {
             return Some(LintCode::InvalidGlobalConditionKey);

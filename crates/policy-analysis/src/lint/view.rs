@@ -1,61 +1,62 @@
-//! A statement with the places of its values: what the checks look at.
+//! A statement with the source spans of its values, as the lints see it.
 
 use tidegate_policy::{
     ActionBlock, ConditionEntry, PolicyDocument, PolicyKind, PrincipalBlock, ResourceBlock, Span,
     Statement, StatementEffect, Version,
-    catalogue::{self, CatalogueAction},
+    catalog::{self, CatalogAction},
     internals::json::{Children, Json, Located},
 };
 
-/// A value and where it stands.
+/// A string value and its span.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Text<'a> {
+pub(super) struct SpannedStr<'a> {
     pub(super) text: &'a str,
     pub(super) span: Span,
 }
 
-/// A principal: its kind and its value.
+/// A principal's type and value.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct PrincipalText<'a> {
+pub(super) struct SpannedPrincipal<'a> {
     pub(super) kind: &'a str,
-    pub(super) value: Text<'a>,
+    pub(super) value: SpannedStr<'a>,
 }
 
 /// One operator with one key and its values.
 #[derive(Clone, Debug)]
-pub(super) struct ConditionText<'a> {
+pub(super) struct SpannedCondition<'a> {
     pub(super) entry: &'a ConditionEntry,
-    pub(super) key: Text<'a>,
-    pub(super) values: Vec<Text<'a>>,
-    /// The operator's name, where this key is its only one: then changing the operator changes nothing else.
-    pub(super) own_operator: Option<Span>,
+    pub(super) key: SpannedStr<'a>,
+    pub(super) values: Vec<SpannedStr<'a>>,
+    /// The operator's span if this is its only key, so that a fix to the operator affects nothing
+    /// else.
+    pub(super) sole_operator_span: Option<Span>,
 }
 
-/// A statement as the checks see it. The lists hold what is written in an element or in its `Not` form.
+/// A statement prepared for linting. Each list has the values of an element or of its `Not` form.
 #[derive(Clone, Debug)]
-pub(super) struct View<'a> {
+pub(super) struct StatementView<'a> {
     pub(super) kind: PolicyKind,
     pub(super) version: Version,
     pub(super) statement: &'a Statement,
-    pub(super) actions: Vec<Text<'a>>,
-    /// For each action what it covers in the catalogue: nothing where it is not listed.
-    pub(super) covered: Vec<Vec<&'static CatalogueAction>>,
-    pub(super) resources: Vec<Text<'a>>,
-    pub(super) principals: Vec<PrincipalText<'a>>,
-    pub(super) conditions: Vec<ConditionText<'a>>,
+    pub(super) actions: Vec<SpannedStr<'a>>,
+    /// The catalog actions that each action pattern matches. Empty for unknown actions.
+    pub(super) expanded_actions: Vec<Vec<&'static CatalogAction>>,
+    pub(super) resources: Vec<SpannedStr<'a>>,
+    pub(super) principals: Vec<SpannedPrincipal<'a>>,
+    pub(super) conditions: Vec<SpannedCondition<'a>>,
     located: Option<Located<'a, 'a>>,
 }
 
-impl<'a> View<'a> {
-    /// `located` is the statement's JSON: what the parser read it from, in the same order.
+impl<'a> StatementView<'a> {
+    /// `located` is the JSON that the statement was parsed from.
     pub(super) fn new(
         document: &PolicyDocument,
         statement: &'a Statement,
         located: Option<Located<'a, 'a>>,
     ) -> Self {
         let texts = |values: &'a [Box<str>], names: [&str; 2]| {
-            let at = located.and_then(|l| names.iter().find_map(|name| member(l, name)));
-            pair(values, at, statement.span)
+            let json = located.and_then(|l| names.iter().find_map(|name| member(l, name)));
+            with_spans(values, json, statement.span)
         };
         let (ActionBlock::Action(actions) | ActionBlock::NotAction(actions)) = &statement.actions;
         let resources: &[Box<str>] = match &statement.resources {
@@ -67,7 +68,7 @@ impl<'a> View<'a> {
             version: document.version(),
             statement,
             actions: texts(actions, ["Action", "NotAction"]),
-            covered: actions.iter().map(|action| catalogue::expand(action)).collect(),
+            expanded_actions: actions.iter().map(|action| catalog::expand(action)).collect(),
             resources: texts(resources, ["Resource", "NotResource"]),
             principals: principals(statement, located),
             conditions: conditions(statement, located),
@@ -75,24 +76,23 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Whether the statement allows.
     pub(super) fn allows(&self) -> bool {
         self.statement.effect == StatementEffect::Allow
     }
 
-    /// The actions of `Action`; `None` where `NotAction` is written.
-    pub(super) fn positive_actions(&self) -> Option<&[Text<'a>]> {
+    /// Returns the values of `Action`, or `None` if the statement uses `NotAction`.
+    pub(super) fn positive_actions(&self) -> Option<&[SpannedStr<'a>]> {
         matches!(self.statement.actions, ActionBlock::Action(_)).then_some(&self.actions)
     }
 
-    /// Where an element of the statement is named; the statement where it has none of that name.
-    pub(super) fn element(&self, name: &str) -> Span {
+    /// Returns the span of an element's key, or of the statement if the element is absent.
+    pub(super) fn element_span(&self, name: &str) -> Span {
         let found = self.located.and_then(|located| member(located, name));
         found.map_or(self.statement.span, Located::key_span)
     }
 
-    /// Whether the statement speaks of all resources.
-    pub(super) fn on_everything(&self) -> bool {
+    /// Returns `true` if the statement uses `Resource: *` or `NotResource`.
+    pub(super) fn has_wildcard_resource(&self) -> bool {
         match &self.statement.resources {
             ResourceBlock::Resource(resources) => resources.iter().any(|r| is_star(r)),
             ResourceBlock::NotResource(_) => true,
@@ -101,22 +101,22 @@ impl<'a> View<'a> {
     }
 }
 
-/// Whether a pattern of resources is nothing but stars.
+/// Returns `true` if the pattern consists only of `*`.
 pub(super) fn is_star(pattern: &str) -> bool {
     pattern.bytes().all(|byte| byte == b'*')
 }
 
-/// The statements of a policy's JSON.
+/// Returns the JSON of each statement in a policy.
 pub(super) fn statements<'d, 't>(root: Located<'d, 't>) -> Vec<Located<'d, 't>> {
     member(root, "Statement").map_or_else(Vec::new, |statement| statement.one_or_many().collect())
 }
 
-/// The member of an object with this name.
+/// Returns the object's member called `name`.
 pub(super) fn member<'d, 't>(object: Located<'d, 't>, name: &str) -> Option<Located<'d, 't>> {
     members(object).find(|member| member.key() == name)
 }
 
-/// The members of an object; none where it is no object.
+/// Returns an object's members, or nothing for other values.
 pub(super) fn members<'d, 't>(object: Located<'d, 't>) -> Children<'d, 't> {
     match object.value() {
         Json::Object => object.children(),
@@ -124,35 +124,39 @@ pub(super) fn members<'d, 't>(object: Located<'d, 't>) -> Children<'d, 't> {
     }
 }
 
-/// Values with their places: those of the items of an array, or of the one value.
-fn pair<'a>(values: &'a [Box<str>], at: Option<Located<'_, '_>>, fallback: Span) -> Vec<Text<'a>> {
-    // The parser passes over `null` in a list.
-    let items = at.into_iter().flat_map(Located::one_or_many);
+/// Pairs values with the spans of an array's items or of a single value.
+fn with_spans<'a>(
+    values: &'a [Box<str>],
+    json: Option<Located<'_, '_>>,
+    fallback: Span,
+) -> Vec<SpannedStr<'a>> {
+    // The parser skips `null` in lists.
+    let items = json.into_iter().flat_map(Located::one_or_many);
     let spans = items.filter(|item| !matches!(item.value(), Json::Null)).map(Located::span);
     let spans = spans.chain(core::iter::repeat(fallback));
-    values.iter().zip(spans).map(|(text, span)| Text { text, span }).collect()
+    values.iter().zip(spans).map(|(text, span)| SpannedStr { text, span }).collect()
 }
 
 fn principals<'a>(
     statement: &'a Statement,
     located: Option<Located<'_, '_>>,
-) -> Vec<PrincipalText<'a>> {
+) -> Vec<SpannedPrincipal<'a>> {
     let (PrincipalBlock::Principal(list) | PrincipalBlock::NotPrincipal(list)) =
         &statement.principals
     else {
         return Vec::new();
     };
-    let at = located.and_then(|l| member(l, "Principal").or_else(|| member(l, "NotPrincipal")));
-    let spans: Vec<Span> = match at {
-        Some(at) if matches!(at.value(), Json::Object) => {
-            at.children().flat_map(Located::one_or_many).map(Located::span).collect()
+    let json = located.and_then(|l| member(l, "Principal").or_else(|| member(l, "NotPrincipal")));
+    let spans: Vec<Span> = match json {
+        Some(json) if matches!(json.value(), Json::Object) => {
+            json.children().flat_map(Located::one_or_many).map(Located::span).collect()
         }
-        at => at.map(Located::span).into_iter().collect(),
+        json => json.map(Located::span).into_iter().collect(),
     };
     let spans = spans.into_iter().chain(core::iter::repeat(statement.span));
-    let principal = |((kind, text), span): (&'a (Box<str>, Box<str>), Span)| PrincipalText {
+    let principal = |((kind, text), span): (&'a (Box<str>, Box<str>), Span)| SpannedPrincipal {
         kind,
-        value: Text { text, span },
+        value: SpannedStr { text, span },
     };
     list.iter().zip(spans).map(principal).collect()
 }
@@ -160,22 +164,23 @@ fn principals<'a>(
 fn conditions<'a>(
     statement: &'a Statement,
     located: Option<Located<'_, '_>>,
-) -> Vec<ConditionText<'a>> {
+) -> Vec<SpannedCondition<'a>> {
     let blocks = located.and_then(|l| member(l, "Condition")).map(members).unwrap_or_default();
-    let places = blocks.flat_map(|block| {
+    let locations = blocks.flat_map(|block| {
         let keys = members(block);
-        let own = (keys.clone().count() == 1).then_some(block.key_span());
-        keys.map(move |key| (own, Some(key)))
+        let operator_span = (keys.clone().count() == 1).then_some(block.key_span());
+        keys.map(move |key| (operator_span, Some(key)))
     });
-    let places = places.chain(core::iter::repeat((None, None)));
-    let condition = |(entry, (own_operator, key)): (&'a ConditionEntry, (_, Option<Located>))| {
-        let span = key.map_or(statement.span, Located::key_span);
-        ConditionText {
-            entry,
-            key: Text { text: &entry.key, span },
-            values: pair(&entry.values, key, span),
-            own_operator,
-        }
-    };
-    statement.conditions.iter().zip(places).map(condition).collect()
+    let locations = locations.chain(core::iter::repeat((None, None)));
+    let condition =
+        |(entry, (sole_operator_span, key)): (&'a ConditionEntry, (_, Option<Located>))| {
+            let span = key.map_or(statement.span, Located::key_span);
+            SpannedCondition {
+                entry,
+                key: SpannedStr { text: &entry.key, span },
+                values: with_spans(&entry.values, key, span),
+                sole_operator_span,
+            }
+        };
+    statement.conditions.iter().zip(locations).map(condition).collect()
 }

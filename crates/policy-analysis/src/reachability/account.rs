@@ -1,4 +1,4 @@
-//! Everybody of an account with the policies that speak for and against them, ready to be asked about.
+//! An account's principals with their compiled policies.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,93 +14,87 @@ pub use details::{
     ManagedPolicyDetail, RoleDetail, Tag, UserDetail, VersionDetail,
 };
 
-/// Policies of an organization by level, as in [`PolicySet`].
-pub type Levels = Vec<Vec<Arc<CompiledPolicy>>>;
+/// Organization policies by level, as in [`PolicySet`].
+pub type PolicyLevels = Vec<Vec<Arc<CompiledPolicy>>>;
 
-/// A session's name that stands for any: no policy can name it, since `*` is none of the characters of such names.
+/// A placeholder for any session name. `*` is not valid in real session names, so no policy can
+/// name it.
 pub(crate) const ANY_SESSION: &str = "*";
 
-/// An account.
+/// An account prepared for analysis.
 #[derive(Clone, Debug)]
 pub struct Account {
-    /// Its id.
     pub id: AccountId,
-    /// Its root user, its users and its roles, in the order of the dump.
+    /// The root user, then the users and roles in input order.
     pub members: Vec<Member>,
-    /// Trust policies by the ARN of their role.
+    /// Trust policies by role ARN.
     pub trust: BTreeMap<String, Arc<CompiledPolicy>>,
-    /// Where it stands in its organization.
+    /// The account's organization and path.
     pub organization: Option<Arc<Organization>>,
-    /// Service control policies that bind it.
-    pub service_control: Levels,
-    /// Resource control policies that bind its resources.
-    pub resource_control: Levels,
+    /// Service control policies that apply to the account's principals.
+    pub service_control: PolicyLevels,
+    /// Resource control policies that apply to the account's resources.
+    pub resource_control: PolicyLevels,
 }
 
-/// The root user, a user, or a role with a session of any name.
+/// A principal of the account: the root user, a user, or a role with any session name.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// Its ARN: of a role the role's.
+    /// For a role, this is the role's ARN and not a session's.
     pub arn: Arc<str>,
-    /// As it asks.
+    /// The principal as it appears in requests.
     pub principal: Principal,
-    /// Its own policies and those of its groups.
+    /// Identity policies, including those of its groups.
     pub identity: Vec<Arc<CompiledPolicy>>,
-    /// Its boundary.
+    /// The permissions boundary.
     pub boundary: Option<Arc<CompiledPolicy>>,
 }
 
-/// Why a dump can't be used. Nothing was decided.
+/// Error for inconsistent or invalid account details.
 #[derive(Debug, thiserror::Error)]
 pub enum AccountError {
-    /// The dump names nobody and no account was named either.
+    /// No account ID was given, and there are no principals to infer it from.
     #[error("the account can't be told: nobody is in the dump")]
     NoAccount,
-    /// Somebody of another account, or an ARN of no user or role.
+    /// The ARN belongs to another account or is not a user or role.
     #[error("`{0}` is no user or role of the account")]
     Stranger(String),
-    /// A managed policy that is neither in the dump nor AWS's own.
+    /// An attached policy is neither in the account details nor managed by AWS.
     #[error(
         "`{arn}` is attached to `{to}`, and its document is neither in the dump nor among those of AWS"
     )]
     NoPolicy {
-        /// The policy.
+        /// The policy's ARN.
         arn: String,
-        /// To whom.
+        /// The user, group or role that it is attached to.
         to: String,
     },
-    /// A user's group that is not in the dump.
+    /// A user belongs to an unknown group.
     #[error("the group `{group}` of `{user}` is not in the dump")]
-    NoGroup {
-        /// The group.
-        group: String,
-        /// The user.
-        user: String,
-    },
-    /// What should be an ARN is none.
+    NoGroup { group: String, user: String },
+    /// An ARN is malformed.
     #[error(transparent)]
     Arn(#[from] ArnError),
-    /// A policy that can't be read.
+    /// A policy failed to parse.
     #[error("policy `{name}` can't be read: {source}")]
-    Policy {
-        /// Which.
-        name: String,
-        /// Why.
-        source: PolicyError,
-    },
+    Policy { name: String, source: PolicyError },
 }
 
 impl Account {
-    /// Compiles everything in a dump. `id`: the account; `None` takes it from the first ARN in the dump.
+    /// Compiles all policies in `details`. If `id` is `None`, it is taken from the first
+    /// principal's ARN.
     ///
     /// # Errors
-    /// Where a policy can't be read or is missing, or somebody belongs to another account.
+    ///
+    /// Fails if a policy is invalid, a policy or group is missing, or a principal belongs to
+    /// another account.
     pub fn new(details: &AccountDetails, id: Option<AccountId>) -> Result<Self, AccountError> {
         let arns = details.user_detail_list.iter().map(|user| &user.arn);
         let mut arns = arns.chain(details.role_detail_list.iter().map(|role| &role.arn));
         let first = || Arn::parse(arns.next()?).ok()?.account_id();
         let id = id.or_else(first).ok_or(AccountError::NoAccount)?;
-        let mut reader = Reader { details, id, managed: BTreeMap::new(), groups: BTreeMap::new() };
+        let mut reader =
+            AccountCompiler { details, id, managed: BTreeMap::new(), groups: BTreeMap::new() };
         reader.read_groups()?;
         let root = Principal::root(id);
         let mut members = vec![Member {
@@ -132,13 +126,13 @@ impl Account {
         })
     }
 
-    /// The same in an organization, with the policies that bind it.
+    /// Sets the account's organization and the organization policies that apply to it.
     #[must_use]
     pub fn in_organization(
         mut self,
         organization: Option<Arc<Organization>>,
-        service_control: Levels,
-        resource_control: Levels,
+        service_control: PolicyLevels,
+        resource_control: PolicyLevels,
     ) -> Self {
         for member in &mut self.members {
             member.principal.organization.clone_from(&organization);
@@ -146,7 +140,8 @@ impl Account {
         Self { organization, service_control, resource_control, ..self }
     }
 
-    /// The member with this ARN. Sessions of a role are found by the role's ARN and by their own, which names them.
+    /// Finds a member by ARN. A role also matches the ARN of any of its sessions, and then takes
+    /// that session's name.
     pub fn member(&self, arn: &str) -> Option<Member> {
         if let Some(member) = self.members.iter().find(|member| *member.arn == *arn) {
             return Some(member.clone());
@@ -154,11 +149,15 @@ impl Account {
         let (role, session) = arn.rsplit_once('/')?;
         let any = format!("{role}/{ANY_SESSION}");
         let member = self.members.iter().find(|member| *member.principal.arn == *any)?;
-        Some(member.named(session))
+        Some(member.with_session_name(session))
     }
 
-    /// What speaks for and against a member who asks for a resource of this account.
-    pub(crate) fn set(&self, member: &Member, resource: Option<&Arc<CompiledPolicy>>) -> PolicySet {
+    /// Returns the policies that apply when `member` accesses a resource in this account.
+    pub(crate) fn policy_set(
+        &self,
+        member: &Member,
+        resource: Option<&Arc<CompiledPolicy>>,
+    ) -> PolicySet {
         PolicySet {
             identity: member.identity.clone(),
             boundary: member.boundary.clone(),
@@ -171,23 +170,23 @@ impl Account {
 }
 
 impl Member {
-    /// Whether it is a role, of which any session is meant.
-    pub(crate) fn any_session(&self) -> bool {
+    /// Returns `true` for a role without a specific session name.
+    pub(crate) fn is_any_session(&self) -> bool {
         self.principal.arn.ends_with("/*")
     }
 
-    /// The role with a session of this name.
-    pub(crate) fn named(&self, session: &str) -> Self {
+    /// Returns a copy of a role member with a specific session name.
+    pub(crate) fn with_session_name(&self, session: &str) -> Self {
         let renamed = |text: &str| text.strip_suffix(ANY_SESSION).map(|t| format!("{t}{session}"));
-        let mut named = self.clone();
+        let mut member = self.clone();
         if let (Some(arn), Some(id)) =
             (renamed(&self.principal.arn), renamed(&self.principal.user_id))
         {
-            named.arn = arn.as_str().into();
-            named.principal.arn = arn.into();
-            named.principal.user_id = id.into();
+            member.arn = arn.as_str().into();
+            member.principal.arn = arn.into();
+            member.principal.user_id = id.into();
         }
-        named
+        member
     }
 }
 
@@ -197,20 +196,20 @@ fn compile(
     source: PolicySource,
 ) -> Result<Arc<CompiledPolicy>, AccountError> {
     let name = || source.to_string();
-    let read = PolicyDocument::parse(&document.0, kind)
+    let parsed = PolicyDocument::parse(&document.0, kind)
         .map_err(|error| AccountError::Policy { name: name(), source: error })?;
-    Ok(Arc::new(CompiledPolicy::compile(source, &read)))
+    Ok(Arc::new(CompiledPolicy::compile(source, &parsed)))
 }
 
-struct Reader<'a> {
+struct AccountCompiler<'a> {
     details: &'a AccountDetails,
     id: AccountId,
-    /// Compiled managed policies by kind and ARN: many have the same.
+    /// Cache of compiled managed policies, by policy type and ARN.
     managed: BTreeMap<(PolicyKind, String), Arc<CompiledPolicy>>,
     groups: BTreeMap<String, Vec<Arc<CompiledPolicy>>>,
 }
 
-impl Reader<'_> {
+impl AccountCompiler<'_> {
     fn read_groups(&mut self) -> Result<(), AccountError> {
         for group in &self.details.group_detail_list {
             let name: Arc<str> = group.group_name.as_str().into();
@@ -218,13 +217,13 @@ impl Reader<'_> {
                 group: Arc::clone(&name),
                 name: policy.into(),
             };
-            let policies = self.own(
+            let policies = self.identity_policies(
                 &group.group_policy_list,
                 &group.attached_managed_policies,
                 &name,
                 source,
             )?;
-            // Names of groups are unique whatever their case.
+            // Group names are case-insensitive.
             self.groups.insert(name.to_ascii_lowercase(), policies);
         }
         Ok(())
@@ -237,8 +236,12 @@ impl Reader<'_> {
             user: Arc::clone(&owner),
             name: policy.into(),
         };
-        let mut identity =
-            self.own(&user.user_policy_list, &user.attached_managed_policies, &user.arn, source)?;
+        let mut identity = self.identity_policies(
+            &user.user_policy_list,
+            &user.attached_managed_policies,
+            &user.arn,
+            source,
+        )?;
         for group in &user.group_list {
             let found = self.groups.get(&group.to_ascii_lowercase());
             let found = found.ok_or_else(|| AccountError::NoGroup {
@@ -263,8 +266,12 @@ impl Reader<'_> {
             role: Arc::clone(&owner),
             name: policy.into(),
         };
-        let identity =
-            self.own(&role.role_policy_list, &role.attached_managed_policies, &role.arn, source)?;
+        let identity = self.identity_policies(
+            &role.role_policy_list,
+            &role.attached_managed_policies,
+            &role.arn,
+            source,
+        )?;
         let principal = Principal::role_session(self.id, &path, &name, &role.role_id, ANY_SESSION);
         let member = Member {
             arn: role.arn.as_str().into(),
@@ -275,11 +282,11 @@ impl Reader<'_> {
         Ok((member, name))
     }
 
-    fn own(
+    fn identity_policies(
         &mut self,
         inline: &[InlinePolicy],
         attached: &[AttachedPolicy],
-        to: &str,
+        owner_name: &str,
         source: impl Fn(&str) -> PolicySource,
     ) -> Result<Vec<Arc<CompiledPolicy>>, AccountError> {
         let mut all = Vec::with_capacity(inline.len() + attached.len());
@@ -288,7 +295,7 @@ impl Reader<'_> {
             all.push(compile(&policy.policy_document, PolicyKind::Identity, source)?);
         }
         for policy in attached {
-            all.push(self.managed(&policy.policy_arn, PolicyKind::Identity, to)?);
+            all.push(self.managed(&policy.policy_arn, PolicyKind::Identity, owner_name)?);
         }
         Ok(all)
     }
@@ -296,21 +303,21 @@ impl Reader<'_> {
     fn boundary(
         &mut self,
         boundary: Option<&BoundaryDetail>,
-        to: &str,
+        owner_name: &str,
     ) -> Result<Option<Arc<CompiledPolicy>>, AccountError> {
         let arn = boundary.map(|boundary| boundary.permissions_boundary_arn.as_str());
-        arn.map(|arn| self.managed(arn, PolicyKind::Boundary, to)).transpose()
+        arn.map(|arn| self.managed(arn, PolicyKind::Boundary, owner_name)).transpose()
     }
 
     fn managed(
         &mut self,
         arn: &str,
         kind: PolicyKind,
-        to: &str,
+        owner_name: &str,
     ) -> Result<Arc<CompiledPolicy>, AccountError> {
         let key = (kind, arn.to_owned());
-        if let Some(known) = self.managed.get(&key) {
-            return Ok(Arc::clone(known));
+        if let Some(cached) = self.managed.get(&key) {
+            return Ok(Arc::clone(cached));
         }
         let dumped = self.details.policies.iter().find(|policy| policy.arn == arn);
         let version =
@@ -319,7 +326,10 @@ impl Reader<'_> {
             (Some(version), _) => version.document.clone(),
             (None, Some(published)) => Document(published.document.to_string()),
             (None, None) => {
-                return Err(AccountError::NoPolicy { arn: arn.to_owned(), to: to.to_owned() });
+                return Err(AccountError::NoPolicy {
+                    arn: arn.to_owned(),
+                    to: owner_name.to_owned(),
+                });
             }
         };
         let name = Arn::parse(arn)?;
@@ -333,15 +343,16 @@ impl Reader<'_> {
         Ok(policy)
     }
 
-    /// Path and name behind `user` or `role` in an ARN of this account.
+    /// Splits a `user` or `role` ARN of this account into path and name.
     fn path_and_name(&self, text: &str, kind: &str) -> Result<(String, String), AccountError> {
         let arn = Arn::parse(text)?;
-        let stranger = || AccountError::Stranger(text.to_owned());
-        let behind = arn.resource().strip_prefix(kind).filter(|rest| rest.starts_with('/'));
-        let behind = behind.filter(|_| arn.account_id() == Some(self.id)).ok_or_else(stranger)?;
-        let at = behind.rfind('/').map_or(0, |slash| slash + 1);
-        let (path, name) = behind.split_at_checked(at).ok_or_else(stranger)?;
-        if name.is_empty() { Err(stranger()) } else { Ok((path.to_owned(), name.to_owned())) }
+        let foreign = || AccountError::Stranger(text.to_owned());
+        let path_and_name = arn.resource().strip_prefix(kind).filter(|rest| rest.starts_with('/'));
+        let path_and_name =
+            path_and_name.filter(|_| arn.account_id() == Some(self.id)).ok_or_else(foreign)?;
+        let split = path_and_name.rfind('/').map_or(0, |slash| slash + 1);
+        let (path, name) = path_and_name.split_at_checked(split).ok_or_else(foreign)?;
+        if name.is_empty() { Err(foreign()) } else { Ok((path.to_owned(), name.to_owned())) }
     }
 }
 

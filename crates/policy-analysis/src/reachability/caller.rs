@@ -1,43 +1,43 @@
-//! Callers that stand for many: everybody whom a resource's policy names, or who could come besides.
+//! Representative callers, each of which stands in for a class of principals.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     account::{ANY_SESSION, Member},
-    known::Open,
+    known::Unknowns,
 };
 use crate::cases::PrincipalSpec;
 use tidegate_policy::{
     AccountId, Arn, CompiledPolicy, Principal, PrincipalBlock, PrincipalKind, PrincipalPair,
 };
 
-/// Whom a caller stands for.
+/// The class of principals that a [`Caller`] represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CallerKind {
     /// The root user of an account.
     Root,
-    /// A user.
+    /// An IAM user.
     User,
-    /// A role, in sessions of any name that is not named itself.
+    /// Any session of a role, except those that a policy names explicitly.
     Role,
-    /// A role in a session of this name.
+    /// A role session with a specific name.
     RoleSession,
-    /// The session of a federated user.
+    /// A federated user session.
     FederatedUser,
-    /// Whoever an account lets.
+    /// Any principal that a specific account authorizes.
     Account,
-    /// A service.
+    /// A service principal.
     Service,
-    /// Those for whom an identity provider speaks.
+    /// Any user of an identity provider.
     Provider,
-    /// Whoever any account lets.
+    /// Any principal that any account authorizes.
     AnyAccount,
-    /// Anybody, without credentials.
+    /// An unauthenticated caller.
     Anonymous,
 }
 
 impl CallerKind {
-    /// Its name in answers for programs.
+    /// Returns the name used in machine-readable output.
     pub fn name(self) -> &'static str {
         match self {
             Self::Root => "root",
@@ -54,102 +54,112 @@ impl CallerKind {
     }
 }
 
-/// Somebody who may come.
+/// A principal or class of principals to analyze.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// Whom it stands for.
     pub kind: CallerKind,
-    /// Its ARN, account, service or provider; `*`; or `anonymous`.
+    /// An ARN, account ID, service, provider, `*` or `anonymous`.
     pub name: Arc<str>,
-    /// As it asks; where it stands for many, one of them.
+    /// A concrete principal that represents the class.
     pub principal: Principal,
-    /// What of it is not known.
-    pub open: Open,
+    /// The attributes that stay symbolic.
+    pub open: Unknowns,
 }
 
 impl Caller {
-    /// A member of an account: its session is open, and of a role the session's name.
-    pub(crate) fn member(member: &Member) -> Self {
+    /// Creates the caller for an account member. Its session, and for a role the session name, stay
+    /// symbolic.
+    pub(crate) fn from_member(member: &Member) -> Self {
         let kind = match member.principal.kind {
             PrincipalKind::Root => CallerKind::Root,
-            PrincipalKind::AssumedRole if member.any_session() => CallerKind::Role,
+            PrincipalKind::AssumedRole if member.is_any_session() => CallerKind::Role,
             PrincipalKind::AssumedRole => CallerKind::RoleSession,
             _ => CallerKind::User,
         };
-        let open = if kind == CallerKind::Role { Open::SessionName } else { Open::Session };
+        let open = if kind == CallerKind::Role { Unknowns::SessionName } else { Unknowns::Session };
         Self { kind, name: Arc::clone(&member.arn), principal: member.principal.clone(), open }
     }
 
-    /// Somebody of an account.
-    pub(crate) fn someone_of(kind: CallerKind, name: &str, account: AccountId) -> Self {
+    /// Creates a caller that represents any principal of `account`.
+    pub(crate) fn any_in_account(kind: CallerKind, name: &str, account: AccountId) -> Self {
         let principal = Principal::user(account, "/", "somebody", "AIDASOMEBODY");
-        Self { kind, name: name.into(), principal, open: Open::Identity }
+        Self { kind, name: name.into(), principal, open: Unknowns::Identity }
     }
 
-    fn homeless(kind: CallerKind, principal: Principal) -> Self {
-        Self { kind, name: Arc::clone(&principal.arn), principal, open: Open::Session }
+    fn without_account(kind: CallerKind, principal: Principal) -> Self {
+        Self { kind, name: Arc::clone(&principal.arn), principal, open: Unknowns::Session }
     }
 
     pub(crate) fn anonymous() -> Self {
         Self {
             name: "anonymous".into(),
-            ..Self::homeless(CallerKind::Anonymous, Principal::anonymous())
+            ..Self::without_account(CallerKind::Anonymous, Principal::anonymous())
         }
     }
 
-    /// Those whom one pair of a `Principal` element names. `stranger`: an account that nobody names, of which somebody stands for
-    /// everybody. A unique id names nobody who could be told: it is what is left of somebody who was deleted.
-    pub(crate) fn named(pair: &PrincipalPair, stranger: AccountId) -> Vec<Self> {
+    /// Returns the callers that one `Principal` entry names. `outside_account` is an account that
+    /// no policy mentions, used to represent `*`. A unique ID yields no callers, because it refers
+    /// to a deleted principal.
+    pub(crate) fn from_principal_entry(
+        pair: &PrincipalPair,
+        outside_account: AccountId,
+    ) -> Vec<Self> {
         match (&*pair.0, &*pair.1) {
             ("*", _) | ("AWS", "*") => {
-                vec![Self::someone_of(CallerKind::AnyAccount, "*", stranger), Self::anonymous()]
+                vec![
+                    Self::any_in_account(CallerKind::AnyAccount, "*", outside_account),
+                    Self::anonymous(),
+                ]
             }
             ("Service", "*") => {
-                vec![Self::homeless(CallerKind::Service, Principal::service("any.amazonaws.com"))]
+                vec![Self::without_account(
+                    CallerKind::Service,
+                    Principal::service("any.amazonaws.com"),
+                )]
             }
             ("Service", name) => {
-                vec![Self::homeless(CallerKind::Service, Principal::service(name))]
+                vec![Self::without_account(CallerKind::Service, Principal::service(name))]
             }
             ("Federated", name) => {
-                vec![Self::homeless(CallerKind::Provider, Principal::federated(name))]
+                vec![Self::without_account(CallerKind::Provider, Principal::federated(name))]
             }
             ("CanonicalUser", id) => {
-                let mut caller = Self::someone_of(CallerKind::Account, id, stranger);
+                let mut caller = Self::any_in_account(CallerKind::Account, id, outside_account);
                 caller.principal.canonical_user_id = Some(id.into());
                 vec![caller]
             }
-            (_, text) => Self::by_arn(text).into_iter().collect(),
+            (_, text) => Self::from_arn(text).into_iter().collect(),
         }
     }
 
-    /// By an account, or the ARN of an account, a user, a role or a session.
-    pub(crate) fn by_arn(text: &str) -> Option<Self> {
+    /// Creates a caller from an account ID or the ARN of an account, user, role or session.
+    pub(crate) fn from_arn(text: &str) -> Option<Self> {
         let arn = Arn::parse(text).ok();
         let root = arn.as_ref().filter(|arn| arn.resource() == "root");
         let account = text.parse().ok().or_else(|| root?.account_id());
         if let Some(account) = account {
-            return Some(Self::someone_of(CallerKind::Account, text, account));
+            return Some(Self::any_in_account(CallerKind::Account, text, account));
         }
         let arn = arn?;
         let (kind, spec) = match arn.resource().split('/').next()? {
-            "user" => (CallerKind::User, PrincipalSpec::named(text)),
-            "assumed-role" => (CallerKind::RoleSession, PrincipalSpec::named(text)),
-            "federated-user" => (CallerKind::FederatedUser, PrincipalSpec::named(text)),
+            "user" => (CallerKind::User, PrincipalSpec::new(text)),
+            "assumed-role" => (CallerKind::RoleSession, PrincipalSpec::new(text)),
+            "federated-user" => (CallerKind::FederatedUser, PrincipalSpec::new(text)),
             "role" => {
                 let (account, name) = (arn.account(), arn.resource().rsplit('/').next()?);
                 let session = format!("arn:aws:sts::{account}:assumed-role/{name}/{ANY_SESSION}");
-                let spec = PrincipalSpec::named(&session).behind(Some(text.to_owned()));
+                let spec = PrincipalSpec::new(&session).with_issuer_arn(Some(text.to_owned()));
                 (CallerKind::Role, spec)
             }
             _ => return None,
         };
         let principal = spec.principal().ok()?;
-        Some(Self { kind, name: text.into(), principal, open: Open::Facts })
+        Some(Self { kind, name: text.into(), principal, open: Unknowns::Facts })
     }
 }
 
-/// The pairs of all `Principal` and `NotPrincipal` elements of policies, each once.
-pub(crate) fn pairs<'a>(
+/// Returns the distinct entries of all `Principal` and `NotPrincipal` elements.
+pub(crate) fn principal_entries<'a>(
     documents: impl IntoIterator<Item = &'a tidegate_policy::PolicyDocument>,
 ) -> BTreeSet<&'a PrincipalPair> {
     let statements = documents.into_iter().flat_map(tidegate_policy::PolicyDocument::statements);
@@ -161,22 +171,22 @@ pub(crate) fn pairs<'a>(
         .collect()
 }
 
-/// Whether a policy speaks to everybody but those whom it names.
-pub(crate) fn spares(document: &tidegate_policy::PolicyDocument) -> bool {
-    let spares = |p: &PrincipalBlock| matches!(p, PrincipalBlock::NotPrincipal(_));
-    document.statements().iter().any(|statement| spares(&statement.principals))
+/// Returns `true` if any statement uses `NotPrincipal`.
+pub(crate) fn has_not_principal(document: &tidegate_policy::PolicyDocument) -> bool {
+    let is_not_principal = |p: &PrincipalBlock| matches!(p, PrincipalBlock::NotPrincipal(_));
+    document.statements().iter().any(|statement| is_not_principal(&statement.principals))
 }
 
-/// An account that none of the policies mentions.
-pub(crate) fn stranger<'a>(
+/// Returns an account ID that is not in `others` and that no policy mentions.
+pub(crate) fn unmentioned_account<'a>(
     policies: impl IntoIterator<Item = &'a Arc<CompiledPolicy>>,
     others: &[AccountId],
 ) -> Option<AccountId> {
     let texts: Vec<&str> = policies.into_iter().map(|policy| policy.text()).collect();
-    let free = |account: &AccountId| {
+    let is_unused = |account: &AccountId| {
         !others.contains(account) && !texts.iter().any(|text| text.contains(account.as_str()))
     };
     (1..=texts.len() as u64 + 1_000)
-        .filter_map(|below| AccountId::from_u64(1_000_000_000_000 - below).ok())
-        .find(free)
+        .filter_map(|offset| AccountId::from_u64(1_000_000_000_000 - offset).ok())
+        .find(is_unused)
 }

@@ -1,9 +1,10 @@
-//! The cells that patterns cut texts into: two texts are in one cell when the same patterns match them. One text of each is enough to
-//! know what the patterns can tell apart.
+//! Partitions strings into cells: two strings are in the same cell if the same patterns match them.
+//! One representative per cell covers everything that the patterns can distinguish.
 //!
-//! The texts are found by reading all patterns at once, character by character, shortest texts first. Characters that no pattern asks
-//! for next are all alike, so that one of them stands for the others. Where a pattern has come to a star, what it could still do at
-//! an earlier place adds nothing (whatever matches from there, matches from the star), which keeps the states few.
+//! Representatives come from a breadth-first search of the patterns' product automaton, so the
+//! shortest are found first. Characters that no pattern expects next are equivalent, and one stands
+//! in for all. Once a pattern reaches a `*`, its earlier positions are redundant and are dropped,
+//! which keeps the state space small.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -11,107 +12,105 @@ use smallvec::SmallVec;
 
 use super::glob::{Glob, Step};
 
-/// Which characters a place of a pattern takes.
+/// The characters that one item of a pattern matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Class {
-    /// Any.
+pub(crate) enum CharClass {
     Any,
-    /// Any but a colon.
+    /// Any character within an ARN field.
     InPart,
-    /// This one.
     Is(char),
-    /// This one, whatever its case.
     Like(char),
 }
 
-impl Class {
-    fn takes(self, c: char) -> bool {
+impl CharClass {
+    fn matches(self, c: char) -> bool {
         match self {
             Self::Any => true,
             Self::InPart => c != ':',
-            Self::Is(wanted) => c == wanted,
-            Self::Like(wanted) => c.to_lowercase().eq(wanted.to_lowercase()),
+            Self::Is(expected) => c == expected,
+            Self::Like(expected) => c.to_lowercase().eq(expected.to_lowercase()),
         }
     }
 }
 
-/// One place: a character of a class, or any number of them.
+/// A character class that matches once or, if `repeated`, any number of times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
-    class: Class,
+pub(crate) struct PatternItem {
+    class: CharClass,
     repeated: bool,
 }
 
-/// A pattern.
+/// A pattern as a nondeterministic automaton.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Matcher(Box<[Place]>);
+pub(crate) struct Matcher(Box<[PatternItem]>);
 
-const fn one(class: Class) -> Place {
-    Place { class, repeated: false }
+const fn one(class: CharClass) -> PatternItem {
+    PatternItem { class, repeated: false }
 }
 
-const fn many(class: Class) -> Place {
-    Place { class, repeated: true }
+const fn many(class: CharClass) -> PatternItem {
+    PatternItem { class, repeated: true }
 }
 
 impl Matcher {
-    /// What a glob matches.
+    /// Creates a matcher for a glob.
     pub(crate) fn glob(glob: &Glob) -> Self {
-        Self(glob.steps().iter().map(|step| place(*step, Class::Any)).collect())
+        Self(glob.steps().iter().map(|step| to_item(*step, CharClass::Any)).collect())
     }
 
-    /// Just this text.
-    pub(crate) fn text(text: &str) -> Self {
-        Self(text.chars().map(|c| one(Class::Is(c))).collect())
+    /// Creates a matcher for exactly `text`.
+    pub(crate) fn literal(text: &str) -> Self {
+        Self(text.chars().map(|c| one(CharClass::Is(c))).collect())
     }
 
-    /// This text, whatever its case.
-    pub(crate) fn text_of_any_case(text: &str) -> Self {
-        Self(text.chars().map(|c| one(Class::Like(c))).collect())
+    /// Creates a case-insensitive matcher for `text`.
+    pub(crate) fn literal_ignore_case(text: &str) -> Self {
+        Self(text.chars().map(|c| one(CharClass::Like(c))).collect())
     }
 
-    /// What a glob matches part by part, as the operators for ARNs have it. `None`: it has too few parts to match anything.
+    /// Creates a matcher that compares field by field, like the ARN operators. Returns `None` if
+    /// the glob has too few fields to match anything.
     pub(crate) fn arn(glob: &Glob) -> Option<Self> {
         let mut colons = 0;
-        let places = glob.steps().iter().map(|step| {
-            let class = if colons < COLONS { Class::InPart } else { Class::Any };
+        let items = glob.steps().iter().map(|step| {
+            let class = if colons < COLONS { CharClass::InPart } else { CharClass::Any };
             if *step == Step::Char(':') {
                 colons += 1;
             }
-            place(*step, class)
+            to_item(*step, class)
         });
-        let places = places.collect();
-        (colons >= COLONS).then_some(Self(places))
+        let items = items.collect();
+        (colons >= COLONS).then_some(Self(items))
     }
 
-    /// Whatever has the six parts of an ARN. `named`: and begins with `arn:`, with a partition and a service.
-    pub(crate) fn any_arn(named: bool) -> Self {
-        let part = |filled: bool| {
-            let some = filled.then_some(one(Class::InPart));
-            some.into_iter().chain([many(Class::InPart), one(Class::Is(':'))])
+    /// Matches any string with the six fields of an ARN. If `strict`, also requires the `arn:`
+    /// prefix and a non-empty partition, service and resource.
+    pub(crate) fn any_arn(strict: bool) -> Self {
+        let part = |non_empty: bool| {
+            let some = non_empty.then_some(one(CharClass::InPart));
+            some.into_iter().chain([many(CharClass::InPart), one(CharClass::Is(':'))])
         };
-        let mut places: Vec<Place> = if named {
-            "arn:".chars().map(|c| one(Class::Is(c))).collect()
+        let mut items: Vec<PatternItem> = if strict {
+            "arn:".chars().map(|c| one(CharClass::Is(c))).collect()
         } else {
             part(false).collect()
         };
-        for filled in [named, named, false, false] {
-            places.extend(part(filled));
+        for non_empty in [strict, strict, false, false] {
+            items.extend(part(non_empty));
         }
-        places.extend(named.then_some(one(Class::Any)));
-        places.push(many(Class::Any));
-        Self(places.into())
+        items.extend(strict.then_some(one(CharClass::Any)));
+        items.push(many(CharClass::Any));
+        Self(items.into())
     }
 
-    /// An action: a service, a colon, a name.
+    /// Matches any `service:name` action.
     pub(crate) fn any_action() -> Self {
-        let part = [one(Class::InPart), many(Class::InPart)];
-        Self(part.into_iter().chain([one(Class::Is(':'))]).chain(part).collect())
+        let part = [one(CharClass::InPart), many(CharClass::InPart)];
+        Self(part.into_iter().chain([one(CharClass::Is(':'))]).chain(part).collect())
     }
 
-    /// Whether it matches a text.
     pub(crate) fn matches(&self, text: &str) -> bool {
-        let mut state = self.begin();
+        let mut state = self.start_state();
         for c in text.chars() {
             if state.is_empty() {
                 return false;
@@ -121,199 +120,203 @@ impl Matcher {
         self.accepts(&state)
     }
 
-    fn begin(&self) -> State {
-        let mut state = State::new();
-        self.reach(&mut state, 0);
-        self.tidied(state)
+    fn start_state(&self) -> Positions {
+        let mut state = Positions::new();
+        self.add_position(&mut state, 0);
+        self.prune(state)
     }
 
-    /// Adds a place and those behind stars.
-    fn reach(&self, state: &mut State, at: u16) {
-        if let Err(place) = state.binary_search(&at) {
-            state.insert(place, at);
-            if self.0.get(usize::from(at)).is_some_and(|p| p.repeated) {
-                self.reach(state, at + 1);
+    /// Adds a position and those reachable by skipping repeated items.
+    fn add_position(&self, state: &mut Positions, position: u16) {
+        if let Err(index) = state.binary_search(&position) {
+            state.insert(index, position);
+            if self.0.get(usize::from(position)).is_some_and(|p| p.repeated) {
+                self.add_position(state, position + 1);
             }
         }
     }
 
-    fn step(&self, state: &State, c: char) -> State {
-        let mut next = State::new();
-        for at in state {
-            match self.0.get(usize::from(*at)) {
-                Some(place) if place.class.takes(c) => {
-                    self.reach(&mut next, if place.repeated { *at } else { *at + 1 });
+    fn step(&self, state: &Positions, c: char) -> Positions {
+        let mut next = Positions::new();
+        for position in state {
+            match self.0.get(usize::from(*position)) {
+                Some(item) if item.class.matches(c) => {
+                    self.add_position(
+                        &mut next,
+                        if item.repeated { *position } else { *position + 1 },
+                    );
                 }
                 _ => {}
             }
         }
-        self.tidied(next)
+        self.prune(next)
     }
 
-    /// Without the places before the last star that takes anything.
-    fn tidied(&self, state: State) -> State {
-        let is_star = |at: &&u16| self.0.get(usize::from(**at)) == Some(&many(Class::Any));
+    /// Drops the positions before the last unrestricted `*`.
+    fn prune(&self, state: Positions) -> Positions {
+        let is_star =
+            |position: &&u16| self.0.get(usize::from(**position)) == Some(&many(CharClass::Any));
         match state.iter().rev().find(is_star).copied() {
             Some(star) if state.first() != Some(&star) => {
-                state.into_iter().filter(|at| *at >= star).collect()
+                state.into_iter().filter(|position| *position >= star).collect()
             }
             _ => state,
         }
     }
 
-    fn accepts(&self, state: &State) -> bool {
-        state.last().is_some_and(|at| usize::from(*at) == self.0.len())
+    fn accepts(&self, state: &Positions) -> bool {
+        state.last().is_some_and(|position| usize::from(*position) == self.0.len())
     }
 
-    /// The characters that it asks for next.
-    fn asks_for(&self, state: &State, all: &mut BTreeSet<char>) {
-        for at in state {
-            match self.0.get(usize::from(*at)).map(|place| place.class) {
-                Some(Class::Is(c)) => {
+    /// Adds the characters that `state` distinguishes next to `all`.
+    fn next_chars(&self, state: &Positions, all: &mut BTreeSet<char>) {
+        for position in state {
+            match self.0.get(usize::from(*position)).map(|item| item.class) {
+                Some(CharClass::Is(c)) => {
                     all.insert(c);
                 }
-                Some(Class::Like(c)) => {
+                Some(CharClass::Like(c)) => {
                     all.extend(c.to_lowercase().chain(c.to_uppercase()).chain([c]));
                 }
-                Some(Class::InPart) => {
+                Some(CharClass::InPart) => {
                     all.insert(':');
                 }
-                Some(Class::Any) | None => {}
+                Some(CharClass::Any) | None => {}
             }
         }
     }
 }
 
-/// The colons between the parts of an ARN.
+/// Number of colons that separate the fields of an ARN.
 const COLONS: usize = 5;
 
-/// The places that a pattern can be at, in order.
-type State = SmallVec<[u16; 2]>;
+/// The sorted set of positions that a pattern can be in.
+type Positions = SmallVec<[u16; 2]>;
 
-fn place(step: Step, class: Class) -> Place {
+fn to_item(step: Step, class: CharClass) -> PatternItem {
     match step {
         Step::Star => many(class),
         Step::Any => one(class),
-        Step::Char(c) => one(Class::Is(c)),
+        Step::Char(c) => one(CharClass::Is(c)),
     }
 }
 
-/// One text of each cell.
+/// One representative string per cell.
 #[derive(Clone, Debug)]
 pub(crate) struct Cells {
-    /// The texts, those that were brought first.
+    /// The representatives, starting with those taken from the seeds.
     pub(crate) texts: Vec<String>,
-    /// Whether each cell has one.
+    /// False if the search hit a limit and may have missed cells.
     pub(crate) complete: bool,
 }
 
-/// Most steps of single patterns that are taken: the search is broken off behind them.
+/// Maximum pattern steps per search.
 const STEPS_MAX: usize = 3_000_000;
-/// Most readings that a search remembers. One pattern such as `*a????????????????????` has millions.
-const READINGS_MAX: usize = 200_000;
-/// Characters that stand for those that nobody asks for.
-const OTHERS: &str = "xyzwqkjvXYZWQKJV0123456789_-.,;+=@~!#%&";
+/// Maximum states per search. A single pattern such as `*a????????????????????` has millions.
+const STATES_MAX: usize = 200_000;
+/// Candidates to represent the characters that no pattern expects.
+const FILLER_CHARS: &str = "xyzwqkjvXYZWQKJV0123456789_-.,;+=@~!#%&";
 
-/// What texts must be.
+/// Constraints on representatives.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted<'a> {
-    /// What every text must match.
-    pub(crate) like: Option<&'a Matcher>,
-    /// The characters that it may hold.
-    pub(crate) of: fn(char) -> bool,
+pub(crate) struct CellFilter<'a> {
+    /// A pattern that every representative must match.
+    pub(crate) must_match: Option<&'a Matcher>,
+    /// The permitted characters.
+    pub(crate) allows_char: fn(char) -> bool,
 }
 
-/// Places of the patterns that match a text.
+/// Indexes of the patterns that match a string.
 pub(crate) type Signature = Vec<usize>;
 
-/// Which of the patterns match a text.
+/// Returns the indexes of the patterns that match `text`.
 pub(crate) fn signature(patterns: &[Matcher], text: &str) -> Signature {
     let matching = patterns.iter().enumerate().filter(|(_, pattern)| pattern.matches(text));
-    matching.map(|(place, _)| place).collect()
+    matching.map(|(index, _)| index).collect()
 }
 
-/// One text of each cell of the patterns: of those that are brought the first, else the shortest.
+/// Returns one representative per cell: the first matching seed, or else the shortest string.
 pub(crate) fn cells(
     patterns: &[Matcher],
-    brought: impl IntoIterator<Item = String>,
-    wanted: Wanted<'_>,
+    seeds: impl IntoIterator<Item = String>,
+    filter: CellFilter<'_>,
 ) -> Cells {
     let patterns: Vec<Matcher> =
         patterns.iter().collect::<BTreeSet<_>>().into_iter().cloned().collect();
     let mut seen: BTreeSet<Signature> = BTreeSet::new();
     let mut texts: Vec<String> = Vec::new();
-    for text in brought {
-        let fits =
-            text.chars().all(wanted.of) && wanted.like.is_none_or(|like| like.matches(&text));
-        if fits && seen.insert(signature(&patterns, &text)) {
+    for text in seeds {
+        let is_valid = text.chars().all(filter.allows_char)
+            && filter.must_match.is_none_or(|must_match| must_match.matches(&text));
+        if is_valid && seen.insert(signature(&patterns, &text)) {
             texts.push(text);
         }
     }
-    let whole = Matcher::glob(&Glob::new("*"));
-    let begin = Reading {
-        like: wanted.like.unwrap_or(&whole).begin(),
-        live: patterns.iter().map(Matcher::begin).enumerate().collect(),
+    let match_all = Matcher::glob(&Glob::new("*"));
+    let start = ProductState {
+        must_match: filter.must_match.unwrap_or(&match_all).start_state(),
+        live: patterns.iter().map(Matcher::start_state).enumerate().collect(),
     };
-    let like = wanted.like.unwrap_or(&whole);
+    let must_match = filter.must_match.unwrap_or(&match_all);
     let mut steps = 0;
-    let mut known: BTreeSet<Reading> = BTreeSet::from([begin.clone()]);
-    let mut waiting = VecDeque::from([(begin, String::new())]);
-    while let Some((reading, text)) = waiting.pop_front() {
-        if steps > STEPS_MAX || known.len() > READINGS_MAX {
+    let mut visited: BTreeSet<ProductState> = BTreeSet::from([start.clone()]);
+    let mut queue = VecDeque::from([(start, String::new())]);
+    while let Some((current, text)) = queue.pop_front() {
+        if steps > STEPS_MAX || visited.len() > STATES_MAX {
             return Cells { texts, complete: false };
         }
-        if like.accepts(&reading.like) && seen.insert(reading.accepted(&patterns)) {
+        if must_match.accepts(&current.must_match) && seen.insert(current.accepted(&patterns)) {
             texts.push(text.clone());
         }
-        let mut asked = BTreeSet::new();
-        like.asks_for(&reading.like, &mut asked);
-        for (pattern, state) in reading.patterns(&patterns) {
-            pattern.asks_for(state, &mut asked);
+        let mut next_chars = BTreeSet::new();
+        must_match.next_chars(&current.must_match, &mut next_chars);
+        for (pattern, state) in current.patterns(&patterns) {
+            pattern.next_chars(state, &mut next_chars);
         }
-        let other = OTHERS.chars().find(|c| !asked.contains(c));
-        for c in other.into_iter().chain(asked).filter(|c| (wanted.of)(*c)) {
-            steps += reading.live.len() + 1;
-            let next = reading.step(like, &patterns, c);
-            // What can't become what is wanted any more is not read on.
-            if !next.like.is_empty() && !known.contains(&next) {
-                known.insert(next.clone());
-                waiting.push_back((next, format!("{text}{c}")));
+        let other = FILLER_CHARS.chars().find(|c| !next_chars.contains(c));
+        for c in other.into_iter().chain(next_chars).filter(|c| (filter.allows_char)(*c)) {
+            steps += current.live.len() + 1;
+            let next = current.step(must_match, &patterns, c);
+            // Prune strings that can no longer satisfy the filter.
+            if !next.must_match.is_empty() && !visited.contains(&next) {
+                visited.insert(next.clone());
+                queue.push_back((next, format!("{text}{c}")));
             }
         }
     }
     Cells { texts, complete: true }
 }
 
-/// How far all patterns are.
+/// A state of the product automaton.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Reading {
-    /// What every text must match.
-    like: State,
-    /// The patterns that can still match, by their places.
-    live: Vec<(usize, State)>,
+struct ProductState {
+    /// The state of the filter's pattern.
+    must_match: Positions,
+    /// The patterns that can still match, with their indexes.
+    live: Vec<(usize, Positions)>,
 }
 
-impl Reading {
+impl ProductState {
     fn patterns<'a>(
         &'a self,
         patterns: &'a [Matcher],
-    ) -> impl Iterator<Item = (&'a Matcher, &'a State)> {
-        self.live.iter().filter_map(|(place, state)| Some((patterns.get(*place)?, state)))
+    ) -> impl Iterator<Item = (&'a Matcher, &'a Positions)> {
+        self.live.iter().filter_map(|(index, state)| Some((patterns.get(*index)?, state)))
     }
 
     fn accepted(&self, patterns: &[Matcher]) -> Signature {
-        let accepts = |(place, state): &&(usize, State)| {
-            patterns.get(*place).is_some_and(|p| p.accepts(state))
+        let accepts = |(index, state): &&(usize, Positions)| {
+            patterns.get(*index).is_some_and(|p| p.accepts(state))
         };
-        self.live.iter().filter(accepts).map(|(place, _)| *place).collect()
+        self.live.iter().filter(accepts).map(|(index, _)| *index).collect()
     }
 
-    fn step(&self, like: &Matcher, patterns: &[Matcher], c: char) -> Self {
-        let live = self.live.iter().filter_map(|(place, state)| {
-            let next = patterns.get(*place)?.step(state, c);
-            (!next.is_empty()).then_some((*place, next))
+    fn step(&self, must_match: &Matcher, patterns: &[Matcher], c: char) -> Self {
+        let live = self.live.iter().filter_map(|(item, state)| {
+            let next = patterns.get(*item)?.step(state, c);
+            (!next.is_empty()).then_some((*item, next))
         });
-        Self { like: like.step(&self.like, c), live: live.collect() }
+        Self { must_match: must_match.step(&self.must_match, c), live: live.collect() }
     }
 }
 

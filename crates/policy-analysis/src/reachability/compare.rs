@@ -1,15 +1,17 @@
-//! Two versions of policies: what becomes allowed, what becomes denied, and a request that shows each.
+//! Compares two versions of a policy set and finds a witness request for each difference.
 //!
-//! The patterns of both versions cut actions and resources into cells, of each of which one is looked at ([`super::cells`]). For each
-//! pair and each caller both versions give a formula; where those differ, circumstances are sought under which one holds and the other
-//! does not, with one value for each way in which the conditions on a key can come out ([`super::dimension`]). What is found is then
-//! decided by [`tidegate_policy::authorize`], so that a witness is never wrong.
+//! The patterns of both versions partition actions and resources into cells ([`super::cells`]). For
+//! each caller and each pair of cells, both versions yield a formula. If the formulas differ, a
+//! search looks for a request context that satisfies only one, trying one value per distinct
+//! outcome of each key ([`super::dimension`]). Every witness is confirmed with
+//! [`tidegate_policy::authorize`].
 //!
-//! # When "equal" is the whole truth
+//! # Completeness
 //!
-//! [`Comparison::limits`] names what kept the search from being complete. Where it is empty, both versions decide every request by
-//! these callers alike, on every resource that is `*` or an ARN, and whatever its action and circumstances; as long as text keeps to
-//! the characters that policies may hold and a date to milliseconds. What is known of a resource is known from the context.
+//! If [`Comparison::limits`] is empty, every difference has been found for these callers, for any
+//! action and context, and for any resource that is `*` or an ARN. This assumes that strings use
+//! only characters allowed in policies, that dates have millisecond precision and that resource
+//! attributes come from the context.
 
 use core::cell::Cell;
 use std::{
@@ -19,78 +21,77 @@ use std::{
 
 use super::{
     caller::Caller,
-    dimension::{Pool, Written, of_template},
-    documents::{Documents, policies},
+    dimension::{CandidatePool, ConditionSource, template_dimensions},
+    documents::{DocumentCache, policies},
     formula::Formula,
     glob::{Glob, Step},
-    known::{Known, Seen},
-    outlook::{Outlook, Verdict, outlook_with},
-    satisfy::{Search, choices, satisfy},
-    witness::{Base, Witness},
+    known::{PartialRequest, PatternMatch},
+    satisfy::{Search, satisfy, step_limit},
+    symbolic::{SymbolicDecision, Verdict, evaluate_symbolic_with},
+    witness::{BaseRequest, Witness},
 };
 use tidegate_policy::{
     Action, CompiledPolicy, Context, PolicySet, Request, StatementRef, authorize,
-    catalogue::{self, CatalogueAction, ResourceType},
+    catalog::{self, CatalogAction, ResourceType},
     internals::CompiledStatement,
 };
 
 mod accounts;
 mod scope;
-mod what;
+mod targets;
 
 pub use accounts::compare_accounts;
-pub(crate) use scope::of_condition;
-pub use scope::{Scope, alone};
-pub(crate) use what::{ActionCell, Named, ResourceCell, action_cells, resource_cells};
+pub(crate) use scope::callers_in_condition;
+pub use scope::{CompareScope, isolate_policy};
+pub(crate) use targets::{ActionCell, ResourceCell, TypedResource, action_cells, resource_cells};
 
-/// Which way a decision goes.
+/// The direction of a change in access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Change {
-    /// What was denied is allowed.
+pub enum AccessChange {
+    /// Previously denied requests are now allowed.
     Widened,
-    /// What was allowed is denied.
+    /// Previously allowed requests are now denied.
     Narrowed,
 }
 
-/// Requests that the versions decide differently.
+/// A class of requests that the two versions decide differently.
 #[derive(Clone, Debug)]
 pub struct Difference {
-    /// Which way.
-    pub change: Change,
-    /// Whose requests: names of callers, as in [`Caller::name`].
+    pub change: AccessChange,
+    /// The affected callers, by [`Caller::name`].
     pub callers: Vec<Arc<str>>,
-    /// When they were allowed.
+    /// When the old version allows these requests.
     pub before: Verdict,
-    /// When they are.
+    /// When the new version allows them.
     pub after: Verdict,
-    /// Actions that are decided so: those of the catalogue, or else one that shows it.
+    /// The affected catalog actions, or one example if none are in the catalog.
     pub actions: Vec<String>,
-    /// Resources that are decided so, one of each kind.
+    /// One example of each class of affected resources.
     pub resources: Vec<String>,
-    /// A request that was decided by both versions, and differently.
+    /// A concrete request that was confirmed to be decided differently.
     pub witness: Witness,
 }
 
-/// What kept a comparison from being complete.
+/// A reason why an analysis may be incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Limit {
-    /// A variable stands for a value that is only known with the request.
+pub enum SearchLimit {
+    /// A policy variable depends on the request.
     OpenVariables,
-    /// Patterns of actions or resources cut out too many cells.
+    /// Action or resource patterns produce too many cells.
     Cells,
-    /// Conditions have too many values together.
+    /// Conditions have too many value combinations.
     Values,
-    /// A search for circumstances was broken off.
+    /// A search for a request context was aborted.
     Choices,
-    /// More actions with resources than are looked at.
+    /// There are too many action and resource pairs, or the comparison was canceled.
     Pairs,
-    /// Callers are representatives, of a set of policies that speaks of callers.
+    /// Only representative callers were checked.
     Callers,
 }
 
-impl Limit {
-    /// What it is, in words.
-    pub fn words(self) -> &'static str {
+impl SearchLimit {
+    /// Returns a human-readable description.
+    pub fn description(self) -> &'static str {
         match self {
             Self::OpenVariables => "variables stand for values that only a request has",
             Self::Cells => "patterns tell too many texts apart",
@@ -102,70 +103,75 @@ impl Limit {
     }
 }
 
-/// What differs.
+/// The result of comparing two versions.
 #[derive(Clone, Debug, Default)]
 pub struct Comparison {
-    /// The differences: what is widened first, then by caller.
+    /// The differences, widened ones first and then by caller.
     pub differences: Vec<Difference>,
-    /// What kept the search from being complete; empty where it was.
-    pub limits: BTreeSet<Limit>,
+    /// Reasons why differences may be missing. Empty if the search was complete.
+    pub limits: BTreeSet<SearchLimit>,
 }
 
 impl Comparison {
-    /// Whether something became allowed, or else denied.
-    pub fn any(&self, change: Change) -> bool {
+    /// Returns `true` if any difference is in the given direction.
+    pub fn has_change(&self, change: AccessChange) -> bool {
         self.differences.iter().any(|difference| difference.change == change)
     }
 }
 
-/// Most pairs of an action and a resource that are looked at, for each caller. Where there are more, those that do not fit each other
-/// are left out first.
+/// Maximum action and resource pairs per caller. Above it, pairs whose action does not apply to the
+/// resource are skipped first.
 const PAIRS_MAX: usize = 20_000;
 
-/// Compares two versions.
-pub fn compare(old: &PolicySet, new: &PolicySet, scope: &Scope) -> Comparison {
+/// Compares two versions of a policy set.
+pub fn compare(old: &PolicySet, new: &PolicySet, scope: &CompareScope) -> Comparison {
     compare_while(old, new, scope, &|| true)
 }
 
-/// The same for a caller who can't wait for long. Once `goes_on` returns false, the comparison ends
-/// with what it has found and with [`Limit::Pairs`].
+/// Like [`compare`], but cancelable. Once `should_continue` returns `false`, returns the
+/// differences found so far with [`SearchLimit::Pairs`].
 pub fn compare_while(
     old: &PolicySet,
     new: &PolicySet,
-    scope: &Scope,
-    goes_on: &dyn Fn() -> bool,
+    scope: &CompareScope,
+    should_continue: &dyn Fn() -> bool,
 ) -> Comparison {
-    let mut documents = Documents::default();
-    documents.read(old);
-    documents.read(new);
+    let mut documents = DocumentCache::default();
+    documents.load(old);
+    documents.load(new);
     let statements = statements(old).chain(statements(new)).collect();
-    let changed = changed(&documents, old, new);
-    let mut found = Comparison::default();
-    let broken_off = Cell::new(0);
+    let changed_statements = changed_statements(&documents, old, new);
+    let mut comparison = Comparison::default();
+    let aborted_searches = Cell::new(0);
     let comparer = Comparer {
         old,
         new,
         scope,
         documents: &documents,
         statements,
-        changed,
-        broken_off,
-        goes_on,
+        changed_statements,
+        aborted_searches,
+        should_continue,
     };
-    comparer.run(&mut found);
-    found.differences.sort_by_key(|difference| difference.change);
-    found
+    comparer.run(&mut comparison);
+    comparison.differences.sort_by_key(|difference| difference.change);
+    comparison
 }
 
-/// All statements of a set.
+/// Iterates over all statements in a set.
 pub(crate) fn statements(set: &PolicySet) -> impl Iterator<Item = StatementRef> {
     policies(set).flat_map(|policy| {
         (0..policy.len()).map(|index| StatementRef { policy: policy.clone(), index })
     })
 }
 
-/// The statements that stand in one version only; `None` where the versions differ in more than statements.
-fn changed(documents: &Documents, old: &PolicySet, new: &PolicySet) -> Option<Vec<StatementRef>> {
+/// Returns the statements that are in only one version, or `None` if the sets also differ in
+/// structure.
+fn changed_statements(
+    documents: &DocumentCache,
+    old: &PolicySet,
+    new: &PolicySet,
+) -> Option<Vec<StatementRef>> {
     let shape = |set: &PolicySet| {
         let source = set.resource.as_ref().map(|policy| policy.source().clone());
         (
@@ -185,7 +191,7 @@ fn changed(documents: &Documents, old: &PolicySet, new: &PolicySet) -> Option<Ve
         slots.extend(set.service_control.iter().chain(&set.resource_control).cloned());
         slots
     };
-    let mut changed = Vec::new();
+    let mut changed_statements = Vec::new();
     for (before, after) in slots(old).into_iter().zip(slots(new)) {
         let all = |policies: &[Arc<CompiledPolicy>]| -> Vec<StatementRef> {
             let each = policies.iter().flat_map(|policy| {
@@ -198,134 +204,137 @@ fn changed(documents: &Documents, old: &PolicySet, new: &PolicySet) -> Option<Ve
             others.iter().any(|other| {
                 match (documents.statement(one), documents.statement(other)) {
                     (Some((a, variables)), Some((b, same))) => {
-                        variables == same && a.says_the_same(b)
+                        variables == same && a.eq_ignoring_span(b)
                     }
                     _ => false,
                 }
             })
         };
-        changed.extend(before.iter().filter(|one| !is_in(one, &after)).cloned());
-        changed.extend(after.iter().filter(|one| !is_in(one, &before)).cloned());
+        changed_statements.extend(before.iter().filter(|one| !is_in(one, &after)).cloned());
+        changed_statements.extend(after.iter().filter(|one| !is_in(one, &before)).cloned());
     }
-    Some(changed)
+    Some(changed_statements)
 }
 
-pub(crate) fn compiled(found: &StatementRef) -> Option<&CompiledStatement> {
-    found.policy.statements().get(found.index)
+pub(crate) fn compiled(statement_ref: &StatementRef) -> Option<&CompiledStatement> {
+    statement_ref.policy.statements().get(statement_ref.index)
 }
 
-/// The conditions of statements, as they were compiled and written.
+/// Returns the conditions of `statements` in compiled and source form.
 pub(crate) fn conditions<'a>(
-    documents: &'a Documents,
+    documents: &'a DocumentCache,
     statements: &'a [StatementRef],
-) -> Vec<Written<'a>> {
-    let of = |found: &'a StatementRef| {
+) -> Vec<ConditionSource<'a>> {
+    let conditions_of = |found: &'a StatementRef| {
         let compiled = compiled(found)?.conditions.iter();
-        let (written, _) = documents.statement(found)?;
-        Some(compiled.zip(&written.conditions))
+        let (source, _) = documents.statement(found)?;
+        Some(compiled.zip(&source.conditions))
     };
-    let all = statements.iter().filter_map(of).flatten();
-    all.map(|(compiled, entry)| Written { compiled, entry }).collect()
+    let all = statements.iter().filter_map(conditions_of).flatten();
+    all.map(|(compiled, entry)| ConditionSource { compiled, entry }).collect()
 }
 
-/// The text itself, of which no character is a wildcard.
-pub(crate) fn exactly(text: &str) -> Glob {
+/// Returns a glob that matches only `text`.
+pub(crate) fn literal_glob(text: &str) -> Glob {
     Glob::from_steps(text.chars().map(Step::Char))
 }
 
 struct Comparer<'a> {
     old: &'a PolicySet,
     new: &'a PolicySet,
-    scope: &'a Scope,
-    documents: &'a Documents,
+    scope: &'a CompareScope,
+    documents: &'a DocumentCache,
     statements: Vec<StatementRef>,
-    changed: Option<Vec<StatementRef>>,
-    /// Searches that were broken off.
-    broken_off: Cell<usize>,
-    goes_on: &'a dyn Fn() -> bool,
+    changed_statements: Option<Vec<StatementRef>>,
+    aborted_searches: Cell<usize>,
+    should_continue: &'a dyn Fn() -> bool,
 }
 
-/// Differences of one caller, joined by the way and both verdicts; and whether actions fit resources there. Those that don't are left
-/// out where others do: no request asks for an object action on a queue.
-type Alike = BTreeMap<(Change, String, String), (bool, Difference)>;
+/// One caller's differences, grouped by direction and both verdicts. The flag is set if the actions
+/// apply to the resources. Such pairs take precedence, since no real request has, say, an object
+/// action on a queue.
+type DifferenceGroups = BTreeMap<(AccessChange, String, String), (bool, Difference)>;
 
 impl Comparer<'_> {
-    fn run(&self, found: &mut Comparison) {
-        if self.changed.as_ref().is_some_and(Vec::is_empty) {
+    fn run(&self, comparison: &mut Comparison) {
+        if self.changed_statements.as_ref().is_some_and(Vec::is_empty) {
             return;
         }
         if self.scope.callers.len() > 1 {
-            found.limits.insert(Limit::Callers);
+            comparison.limits.insert(SearchLimit::Callers);
         }
         let compiled_statements = || self.statements.iter().filter_map(compiled);
         let (mut actions, complete) = action_cells(compiled_statements());
         if !complete {
-            found.limits.insert(Limit::Cells);
+            comparison.limits.insert(SearchLimit::Cells);
         }
         if let Some(service) = self.scope.service {
-            actions = actions.into_iter().filter_map(|cell| cell.within(service)).collect();
+            actions =
+                actions.into_iter().filter_map(|cell| cell.restrict_to_service(service)).collect();
         }
-        actions.retain(|cell| self.touched_by(&cell.action));
-        let types = types_of(&actions);
+        actions.retain(|cell| self.change_affects_action(&cell.action));
+        let types = resource_types_for(&actions);
         for caller in &self.scope.callers {
-            if self.gives_up(found) {
+            if self.is_cancelled(comparison) {
                 return;
             }
-            let mut alike = Alike::new();
-            self.of_caller(caller, &actions, &types, found, &mut alike);
-            for ((change, before, after), (_, difference)) in alike {
+            let mut groups = DifferenceGroups::new();
+            self.compare_caller(caller, &actions, &types, comparison, &mut groups);
+            for ((change, before, after), (_, difference)) in groups {
                 let same = |other: &&mut Difference| {
                     (other.change, &other.actions, &other.resources)
                         == (change, &difference.actions, &difference.resources)
                         && (other.before.to_string(), other.after.to_string())
                             == (before.clone(), after.clone())
                 };
-                match found.differences.iter_mut().find(same) {
+                match comparison.differences.iter_mut().find(same) {
                     Some(other) => other.callers.extend(difference.callers),
-                    None => found.differences.push(difference),
+                    None => comparison.differences.push(difference),
                 }
             }
         }
     }
 
-    fn gives_up(&self, found: &mut Comparison) -> bool {
-        let gives_up = !(self.goes_on)();
-        found.limits.extend(gives_up.then_some(Limit::Pairs));
-        gives_up
+    fn is_cancelled(&self, comparison: &mut Comparison) -> bool {
+        let is_cancelled = !(self.should_continue)();
+        comparison.limits.extend(is_cancelled.then_some(SearchLimit::Pairs));
+        is_cancelled
     }
 
-    /// Whether a statement that changed speaks of an action.
-    fn touched_by(&self, action: &Action) -> bool {
-        let (somebody, context) = (tidegate_policy::Principal::anonymous(), Context::default());
-        let request = Request::new(&somebody, action, "*", &context);
+    /// Returns `true` if a changed statement covers `action`.
+    fn change_affects_action(&self, action: &Action) -> bool {
+        let (principal, context) = (tidegate_policy::Principal::anonymous(), Context::default());
+        let request = Request::new(&principal, action, "*", &context);
         let touches =
             |found: &StatementRef| compiled(found).is_some_and(|s| s.covers_action(&request));
-        self.changed.as_ref().is_none_or(|changed| changed.iter().any(touches))
+        self.changed_statements
+            .as_ref()
+            .is_none_or(|changed_statements| changed_statements.iter().any(touches))
     }
 
-    fn of_caller(
+    fn compare_caller(
         &self,
         caller: &Caller,
         actions: &[ActionCell],
         types: &[&'static ResourceType],
-        found: &mut Comparison,
-        alike: &mut Alike,
+        comparison: &mut Comparison,
+        groups: &mut DifferenceGroups,
     ) {
-        let base = |action: &Action, resource: &str| Base {
+        let base = |action: &Action, resource: &str| BaseRequest {
             principal: caller.principal.clone(),
             action: action.clone(),
             resource: resource.to_owned(),
             resource_account: self.scope.owner,
             policy_must_allow: self.scope.policy_must_allow,
         };
-        let start = base(&Action::some(), "*");
-        let witness = start.under(&BTreeMap::new());
+        let start = base(&Action::placeholder(), "*");
+        let witness = start.with_assignment(&BTreeMap::new());
         let request = witness.request();
-        let known = Known { request: &request, open: caller.open };
+        let known = PartialRequest { request: &request, open: caller.open };
         let compiled_statements: Vec<&CompiledStatement> =
             self.statements.iter().filter_map(compiled).collect();
         let (resources, complete) = if let Some(resource) = &self.scope.resource {
-            (vec![vec![Named::new(resource.clone())]], true)
+            (vec![vec![TypedResource::new(resource.clone())]], true)
         } else {
             let statements = compiled_statements.iter().copied();
             resource_cells(statements, types, known, &start, caller.open)
@@ -334,97 +343,114 @@ impl Comparer<'_> {
             .iter()
             .filter_map(|s| s.resources.as_ref())
             .flat_map(|element| element.patterns.iter())
-            .flat_map(|template| of_template(template, &start, caller.open))
+            .flat_map(|template| template_dimensions(template, &start, caller.open))
             .collect();
         let conditions = conditions(self.documents, &self.statements);
-        let pool = Pool::new(&conditions, &variables, &start, caller.open, self.goes_on);
+        let pool =
+            CandidatePool::new(&conditions, &variables, &start, caller.open, self.should_continue);
         let templates = || conditions.iter().flat_map(|c| c.compiled.templates());
-        let open = |t| !of_template(t, &start, caller.open).is_empty();
+        let open = |t| !template_dimensions(t, &start, caller.open).is_empty();
         if !variables.is_empty() || templates().any(open) {
-            found.limits.insert(Limit::OpenVariables);
+            comparison.limits.insert(SearchLimit::OpenVariables);
         } else {
             if !complete {
-                found.limits.insert(Limit::Cells);
+                comparison.limits.insert(SearchLimit::Cells);
             }
             if !pool.complete {
-                found.limits.insert(Limit::Values);
+                comparison.limits.insert(SearchLimit::Values);
             }
         }
-        let many = actions.len().saturating_mul(resources.len()) > PAIRS_MAX;
+        let too_many = actions.len().saturating_mul(resources.len()) > PAIRS_MAX;
         let mut pairs = 0;
         for cell in actions {
             for texts in &resources {
-                if self.gives_up(found) {
+                if self.is_cancelled(comparison) {
                     return;
                 }
-                let Some((action, resource, fits)) = best(cell, texts) else { continue };
-                if many && !fits {
-                    found.limits.insert(Limit::Pairs);
+                let Some((action, resource, is_applicable)) = pick_representatives(cell, texts)
+                else {
+                    continue;
+                };
+                if too_many && !is_applicable {
+                    comparison.limits.insert(SearchLimit::Pairs);
                     continue;
                 }
-                if !self.touched(known, &action, &resource.text) {
+                if !self.change_affects_pair(known, &action, &resource.text) {
                     continue;
                 }
                 pairs += 1;
                 if pairs > PAIRS_MAX {
-                    found.limits.insert(Limit::Pairs);
+                    comparison.limits.insert(SearchLimit::Pairs);
                     return;
                 }
                 let base = base(&action, &resource.text);
-                let pair = Pair { caller, base, pool: &pool, cell, resource, fits };
-                self.of_pair(&pair, found, alike);
+                let pair =
+                    RequestClass { caller, base, pool: &pool, cell, resource, is_applicable };
+                self.compare_pair(&pair, comparison, groups);
             }
         }
     }
 
-    /// Whether a statement that changed may speak of an action and a resource.
-    fn touched(&self, known: Known<'_>, action: &Action, resource: &str) -> bool {
-        let text = exactly(resource);
+    /// Returns `true` if a changed statement may cover `action` and `resource`.
+    fn change_affects_pair(
+        &self,
+        known: PartialRequest<'_>,
+        action: &Action,
+        resource: &str,
+    ) -> bool {
+        let text = literal_glob(resource);
         let request = Request { action, resource, ..*known.request };
         let touches = |found: &StatementRef| {
             compiled(found).is_some_and(|statement| {
                 let element = statement.resources.as_ref().filter(|element| !element.negated);
-                let seen = |template| match known.seen(template) {
-                    Seen::Exact(glob) | Seen::AtMost(glob) => glob.covers(&text),
-                    Seen::Nothing => false,
+                let may_match = |template| match known.resolve_pattern(template) {
+                    PatternMatch::Exact(glob) | PatternMatch::AtMost(glob) => glob.covers(&text),
+                    PatternMatch::Nothing => false,
                 };
                 statement.covers_action(&request)
-                    && element.is_none_or(|element| element.patterns.iter().any(seen))
+                    && element.is_none_or(|element| element.patterns.iter().any(may_match))
             })
         };
-        self.changed.as_ref().is_none_or(|changed| changed.iter().any(touches))
+        self.changed_statements
+            .as_ref()
+            .is_none_or(|changed_statements| changed_statements.iter().any(touches))
     }
 
-    fn of_pair(&self, pair: &Pair<'_>, found: &mut Comparison, alike: &mut Alike) {
+    fn compare_pair(
+        &self,
+        pair: &RequestClass<'_>,
+        comparison: &mut Comparison,
+        groups: &mut DifferenceGroups,
+    ) {
         let (before, after) =
-            (self.look(self.old, pair).formula(), self.look(self.new, pair).formula());
+            (self.evaluate(self.old, pair).formula(), self.evaluate(self.new, pair).formula());
         if before == after {
             return;
         }
         for (change, denied, allowed) in
-            [(Change::Widened, &before, &after), (Change::Narrowed, &after, &before)]
+            [(AccessChange::Widened, &before, &after), (AccessChange::Narrowed, &after, &before)]
         {
-            let wanted = Formula::all([allowed.clone(), denied.clone().negated()]);
+            let goal = Formula::all([allowed.clone(), denied.clone().negated()]);
             let search = Search {
                 base: &pair.base,
                 open: pair.caller.open,
                 pool: pair.pool,
-                may: &|_, _| true,
-                choices: choices(self.broken_off.get()),
+                filter: &|_, _| true,
+                max_steps: step_limit(self.aborted_searches.get()),
             };
-            let witness = match satisfy(&wanted, search) {
-                Ok(Some(witness)) if self.shows(change, &witness) => witness,
+            let witness = match satisfy(&goal, search) {
+                Ok(Some(witness)) if self.confirms(change, &witness) => witness,
                 Ok(None) => continue,
-                // What both evaluators do not agree on is not shown.
+                // Discard witnesses that the concrete evaluator does not confirm.
                 Ok(Some(_)) | Err(_) => {
-                    self.broken_off.set(self.broken_off.get() + 1);
-                    found.limits.insert(Limit::Choices);
+                    self.aborted_searches.set(self.aborted_searches.get() + 1);
+                    comparison.limits.insert(SearchLimit::Choices);
                     continue;
                 }
             };
             let verdicts = (Verdict::from(before.clone()), Verdict::from(after.clone()));
             let key = (change, verdicts.0.to_string(), verdicts.1.to_string());
-            let fresh = Difference {
+            let new = Difference {
                 change,
                 callers: vec![Arc::clone(&pair.caller.name)],
                 before: verdicts.0,
@@ -433,91 +459,101 @@ impl Comparer<'_> {
                 resources: Vec::new(),
                 witness,
             };
-            let (fits, difference) = alike.entry(key).or_insert_with(|| (false, fresh.clone()));
-            if pair.fits && !*fits {
-                (*fits, *difference) = (true, fresh);
+            let (is_applicable, difference) =
+                groups.entry(key).or_insert_with(|| (false, new.clone()));
+            if pair.is_applicable && !*is_applicable {
+                (*is_applicable, *difference) = (true, new);
             }
-            if pair.fits == *fits {
-                add(&mut difference.actions, pair.actions());
-                add(&mut difference.resources, [pair.base.resource.clone()]);
+            if pair.is_applicable == *is_applicable {
+                extend_unique(&mut difference.actions, pair.actions());
+                extend_unique(&mut difference.resources, [pair.base.resource.clone()]);
             }
         }
     }
 
-    fn look(&self, set: &PolicySet, pair: &Pair<'_>) -> Outlook {
+    fn evaluate(&self, set: &PolicySet, pair: &RequestClass<'_>) -> SymbolicDecision {
         let base = &pair.base;
-        let asked = base.asked(pair.caller.open);
-        let what = (exactly(base.action.lower()), exactly(&base.resource));
-        outlook_with(self.documents, set, &asked, (&what.0, &what.1))
+        let request = base.query(pair.caller.open);
+        let globs = (literal_glob(base.action.lower()), literal_glob(&base.resource));
+        evaluate_symbolic_with(self.documents, set, &request, (&globs.0, &globs.1))
     }
 
-    /// Whether the engine decides a request so.
-    fn shows(&self, change: Change, witness: &Witness) -> bool {
+    /// Returns `true` if the concrete evaluator confirms the change for `witness`.
+    fn confirms(&self, change: AccessChange, witness: &Witness) -> bool {
         let request = witness.request();
         let allows = |set| authorize(set, &request).is_allowed();
         (allows(self.old), allows(self.new))
             == match change {
-                Change::Widened => (false, true),
-                Change::Narrowed => (true, false),
+                AccessChange::Widened => (false, true),
+                AccessChange::Narrowed => (true, false),
             }
     }
 }
 
-/// Adds what is not there yet.
-pub(crate) fn add(list: &mut Vec<String>, more: impl IntoIterator<Item = String>) {
+/// Appends the items that are not in `list` yet.
+pub(crate) fn extend_unique(list: &mut Vec<String>, more: impl IntoIterator<Item = String>) {
     let known: BTreeSet<&String> = list.iter().collect();
-    let fresh: Vec<String> = more.into_iter().filter(|one| !known.contains(one)).collect();
-    list.extend(fresh);
+    let new: Vec<String> = more.into_iter().filter(|one| !known.contains(one)).collect();
+    list.extend(new);
 }
 
-/// One caller with one action and one resource.
-struct Pair<'a> {
+/// One caller with one action cell and one resource cell.
+struct RequestClass<'a> {
     caller: &'a Caller,
-    base: Base,
-    pool: &'a Pool,
+    base: BaseRequest,
+    pool: &'a CandidatePool,
     cell: &'a ActionCell,
-    resource: &'a Named,
-    /// Whether the action works on the resource.
-    fits: bool,
+    resource: &'a TypedResource,
+    /// True if the action applies to the resource's type.
+    is_applicable: bool,
 }
 
-impl Pair<'_> {
-    /// Actions that are decided like this one, and fit the resource where this one does.
+impl RequestClass<'_> {
+    /// Returns the actions in the cell, limited to those that apply to the resource if the
+    /// representative does.
     fn actions(&self) -> Vec<String> {
-        self.cell.fitting(self.fits.then_some(self.resource))
+        self.cell.action_names(self.is_applicable.then_some(self.resource))
     }
 }
 
-/// More services than this bring no resource types: the policies speak of everything.
+/// Maximum services whose resource types are considered. Policies with more are effectively global.
 const SERVICES_MAX: usize = 40;
 
-/// The resource types of the services whose actions are looked at.
-pub(crate) fn types_of(actions: &[ActionCell]) -> Vec<&'static ResourceType> {
+/// Returns the resource types of the services of `actions`.
+pub(crate) fn resource_types_for(actions: &[ActionCell]) -> Vec<&'static ResourceType> {
     let services: BTreeSet<&str> = actions.iter().map(|cell| cell.action.service()).collect();
-    let services = services.into_iter().take(SERVICES_MAX).filter_map(catalogue::service);
-    services.flat_map(catalogue::Service::resource_types).collect()
+    let services = services.into_iter().take(SERVICES_MAX).filter_map(catalog::service);
+    services.flat_map(catalog::Service::resource_types).collect()
 }
 
-/// An action and a resource of these cells that fit each other where any do, and whether they do.
-pub(crate) fn best<'a>(
+/// Picks an action and a resource from their cells, preferring an action that applies to the
+/// resource. The flag is set if it does.
+pub(crate) fn pick_representatives<'a>(
     cell: &ActionCell,
     texts: &'a ResourceCell,
-) -> Option<(Action, &'a Named, bool)> {
-    /// Actions of which each is tried with every resource, and resources of which each is tried with every action.
+) -> Option<(Action, &'a TypedResource, bool)> {
+    /// How many actions are tried against every resource, and how many resources against every
+    /// action.
     const TRIED_MAX: (usize, usize) = (64, 4);
-    let actions = cell.known.iter().take(TRIED_MAX.0);
-    let mut shortest: Vec<&Named> = texts.iter().collect();
-    shortest.sort_by_key(|named| named.text.len());
-    let by_action = |action: &&'static CatalogueAction| {
-        shortest.iter().find(|named| named.fits(action)).map(|named| (*action, *named))
+    let actions = cell.catalog_actions.iter().take(TRIED_MAX.0);
+    let mut shortest: Vec<&TypedResource> = texts.iter().collect();
+    shortest.sort_by_key(|resource| resource.text.len());
+    let by_action = |action: &&'static CatalogAction| {
+        shortest
+            .iter()
+            .find(|resource| resource.supports(action))
+            .map(|resource| (*action, *resource))
     };
-    let by_resource = |named: &&'a Named| {
-        cell.known.iter().find(|action| named.fits(action)).map(|action| (*action, *named))
+    let by_resource = |resource: &&'a TypedResource| {
+        cell.catalog_actions
+            .iter()
+            .find(|action| resource.supports(action))
+            .map(|action| (*action, *resource))
     };
     let found = actions.into_iter().find_map(by_action);
     let found = found.or_else(|| shortest.iter().take(TRIED_MAX.1).find_map(by_resource));
-    if let Some((action, named)) = found {
-        return Some((Action::parse(&action.to_string()).ok()?, named, true));
+    if let Some((action, resource)) = found {
+        return Some((Action::parse(&action.to_string()).ok()?, resource, true));
     }
     Some((cell.action.clone(), texts.first()?, false))
 }

@@ -1,48 +1,46 @@
-//! What of a request can be chosen, key by key, and which values are worth choosing: one for each way in which conditions can come
-//! out.
+//! The free variables of a request, and candidate values that cover every outcome of the conditions
+//! on each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    cells::{Cells, Matcher, Wanted, cells},
+    cells::{CellFilter, Cells, Matcher, cells},
     glob::{Glob, Step},
-    known::{Known, Open},
+    known::{PartialRequest, Unknowns},
     values,
-    witness::{Base, Chosen},
+    witness::{Assignment, BaseRequest},
 };
 use tidegate_policy::{
     ConditionEntry, Value,
-    catalogue::{self, Presence},
-    internals::{Comparison, Condition, Key, Part, Qualifier, Template, Truth},
+    catalog::{self, Presence},
+    internals::{Comparison, Condition, Key, Qualifier, Template, TemplatePart, Truth},
 };
 
-/// Something that can be chosen.
+/// One independently variable part of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Dimension {
-    /// A key of the context, or one that the context may answer, in lower case.
+    /// A request context key, in lowercase.
     Context(Box<str>),
-    /// A key of the caller's session, in lower case.
+    /// A session key, in lowercase.
     Session(Box<str>),
-    /// A tag of the caller, in lower case.
+    /// A principal tag key, in lowercase.
     PrincipalTag(Box<str>),
     /// The organization of the caller's account.
     Organization,
-    /// The name of a role's session.
+    /// The role session name.
     SessionName,
 }
 
-/// A value of a dimension.
+/// A value of a [`Dimension`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Setting {
-    /// None.
+pub(crate) enum DimensionValue {
     Missing,
-    /// One.
     One(String),
-    /// Many; of an organization its id and its path.
+    /// Multiple values. For an organization, its ID and path.
     Many(Vec<String>),
 }
 
-impl Setting {
+impl DimensionValue {
     pub(crate) fn value(&self) -> Option<Value> {
         match self {
             Self::Missing => None,
@@ -52,41 +50,43 @@ impl Setting {
     }
 }
 
-/// A condition as it was compiled and as it was written.
+/// A condition in compiled and source form.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Written<'a> {
+pub(crate) struct ConditionSource<'a> {
     pub(crate) compiled: &'a Condition,
     pub(crate) entry: &'a ConditionEntry,
 }
 
-/// Values that are worth choosing.
+/// Candidate values for each dimension.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pool {
-    pub(crate) settings: BTreeMap<Dimension, Vec<Setting>>,
-    /// Whether any request by the same caller comes out as one with values from here.
+pub(crate) struct CandidatePool {
+    pub(crate) candidates: BTreeMap<Dimension, Vec<DimensionValue>>,
+    /// True if the candidates cover every possible outcome for this caller.
     pub(crate) complete: bool,
 }
 
-/// The dimensions that a key of such a caller depends on.
-pub(crate) fn of_key(key: &Key, base: &Base, open: Open) -> Vec<Dimension> {
+/// Returns the dimensions that `key` depends on for this caller.
+pub(crate) fn key_dimensions(key: &Key, base: &BaseRequest, open: Unknowns) -> Vec<Dimension> {
     let context = |name: &str| Dimension::Context(name.into());
-    let homeless = base.principal.kind.is_homeless();
+    let has_no_account = base.principal.kind.is_accountless();
     match key {
         Key::Context(name) | Key::ResourceTag(name) => vec![context(name)],
-        Key::Session(name) if open >= Open::Session && !homeless => {
+        Key::Session(name) if open >= Unknowns::Session && !has_no_account => {
             vec![Dimension::Session(name.clone())]
         }
-        Key::UserId if open >= Open::SessionName && base.principal.kind.is_session() => {
+        Key::UserId if open >= Unknowns::SessionName && base.principal.kind.is_session() => {
             vec![Dimension::SessionName]
         }
-        Key::PrincipalTag(tag) if open >= Open::Facts && !homeless => {
+        Key::PrincipalTag(tag) if open >= Unknowns::Facts && !has_no_account => {
             vec![Dimension::PrincipalTag(tag.clone())]
         }
-        Key::PrincipalOrgId | Key::PrincipalOrgPaths if open >= Open::Facts && !homeless => {
+        Key::PrincipalOrgId | Key::PrincipalOrgPaths
+            if open >= Unknowns::Facts && !has_no_account =>
+        {
             vec![Dimension::Organization]
         }
         Key::ResourceOrgId(name) | Key::ResourceOrgPaths(name) => {
-            let own = open >= Open::Facts && !homeless;
+            let own = open >= Unknowns::Facts && !has_no_account;
             own.then_some(Dimension::Organization).into_iter().chain([context(name)]).collect()
         }
         Key::CalledViaFirst(name) | Key::CalledViaLast(name) => {
@@ -96,21 +96,29 @@ pub(crate) fn of_key(key: &Key, base: &Base, open: Open) -> Vec<Dimension> {
     }
 }
 
-/// The dimensions of the variables of a text.
-pub(crate) fn of_template(template: &Template, base: &Base, open: Open) -> Vec<Dimension> {
+/// Returns the dimensions that the variables in `template` depend on.
+pub(crate) fn template_dimensions(
+    template: &Template,
+    base: &BaseRequest,
+    open: Unknowns,
+) -> Vec<Dimension> {
     let Template::Parts(parts) = template else { return Vec::new() };
     let keys = parts.iter().filter_map(|part| match part {
-        Part::Variable { key, .. } => key.as_ref(),
+        TemplatePart::Variable { key, .. } => key.as_ref(),
         _ => None,
     });
-    keys.flat_map(|key| of_key(key, base, open)).collect()
+    keys.flat_map(|key| key_dimensions(key, base, open)).collect()
 }
 
-/// Words that open variables stand for, the same everywhere, so that two of them can be equal and can differ.
-const WORDS: [&str; 2] = ["x", "y"];
+/// Values for open variables. Two are enough to make any pair of variables equal or different.
+const SAMPLE_VALUES: [&str; 2] = ["x", "y"];
 
-/// A text with its open variables replaced by one word; `None` where a variable that is known has no value.
-pub(crate) fn with_word(template: &Template, known: Known<'_>, word: &str) -> Option<Glob> {
+/// Replaces every open variable with `sample`. Returns `None` if a known variable has no value.
+pub(crate) fn substitute(
+    template: &Template,
+    known: PartialRequest<'_>,
+    sample: &str,
+) -> Option<Glob> {
     let parts = match template {
         Template::Plain(text) => return Some(Glob::new(text)),
         Template::Parts(parts) => &***parts,
@@ -118,12 +126,12 @@ pub(crate) fn with_word(template: &Template, known: Known<'_>, word: &str) -> Op
     let mut steps = Vec::new();
     for part in parts {
         match part {
-            Part::Pattern(text) => steps.extend_from_slice(Glob::new(text).steps()),
-            Part::Escape(text) => steps.extend(text.chars().map(Step::Char)),
-            Part::Variable { key: Some(key), .. } if !known.has(key) => {
-                steps.extend(word.chars().map(Step::Char));
+            TemplatePart::Pattern(text) => steps.extend_from_slice(Glob::new(text).steps()),
+            TemplatePart::Escape(text) => steps.extend(text.chars().map(Step::Char)),
+            TemplatePart::Variable { key: Some(key), .. } if !known.is_known(key) => {
+                steps.extend(sample.chars().map(Step::Char));
             }
-            Part::Variable { key, default } => {
+            TemplatePart::Variable { key, default } => {
                 let value = key.as_ref().and_then(|key| key.single(known.request));
                 steps.extend(value.or(default.as_deref())?.chars().map(Step::Char));
             }
@@ -132,13 +140,14 @@ pub(crate) fn with_word(template: &Template, known: Known<'_>, word: &str) -> Op
     Some(Glob::from_steps(steps))
 }
 
-/// All ways to fill the open variables of a text that are looked at.
-pub(crate) fn instances(template: &Template, known: Known<'_>, open: bool) -> Vec<Glob> {
-    let words = if open { WORDS.as_slice() } else { WORDS.get(..1).unwrap_or_default() };
-    words.iter().filter_map(|word| with_word(template, known, word)).collect()
+/// Returns the instances of `template` that the analysis considers.
+pub(crate) fn instances(template: &Template, known: PartialRequest<'_>, open: bool) -> Vec<Glob> {
+    let samples =
+        if open { SAMPLE_VALUES.as_slice() } else { SAMPLE_VALUES.get(..1).unwrap_or_default() };
+    samples.iter().filter_map(|sample| substitute(template, known, sample)).collect()
 }
 
-/// A pattern as a text that it matches, and that people can read.
+/// Returns a readable string that `glob` matches.
 pub(crate) fn example(glob: &Glob) -> String {
     let plain = glob.steps().iter().map(|step| match step {
         Step::Star | Step::Any => 'x',
@@ -147,127 +156,135 @@ pub(crate) fn example(glob: &Glob) -> String {
     plain.collect()
 }
 
-impl Pool {
-    /// The values worth choosing for everything that the conditions, and these variables of resources, are about.
-    /// Once `goes_on` returns false, the pool stays incomplete.
+impl CandidatePool {
+    /// Builds candidates for the dimensions of `conditions` and for the resource `variables`. Stops
+    /// early, leaving the pool incomplete, once `should_continue` returns `false`.
     pub(crate) fn new(
-        conditions: &[Written<'_>],
+        conditions: &[ConditionSource<'_>],
         variables: &BTreeSet<Dimension>,
-        base: &Base,
-        open: Open,
-        goes_on: &dyn Fn() -> bool,
+        base: &BaseRequest,
+        open: Unknowns,
+        should_continue: &dyn Fn() -> bool,
     ) -> Self {
-        Self::told_apart(conditions, variables, base, open, &|_, _| true, goes_on)
+        Self::with_filter(conditions, variables, base, open, &|_, _| true, should_continue)
     }
 
-    /// As [`Pool::new`], where a search may only choose some of the values. Of two values with which
-    /// the conditions come out alike, one then can't stand for the other unless `may` says the same
-    /// of both.
-    pub(crate) fn told_apart(
-        conditions: &[Written<'_>],
+    /// Like [`CandidatePool::new`], for a search restricted by `is_permitted`. Two values with the
+    /// same outcome are merged only if both are permitted or neither is.
+    pub(crate) fn with_filter(
+        conditions: &[ConditionSource<'_>],
         variables: &BTreeSet<Dimension>,
-        base: &Base,
-        open: Open,
-        may: &dyn Fn(&Dimension, &Setting) -> bool,
-        goes_on: &dyn Fn() -> bool,
+        base: &BaseRequest,
+        open: Unknowns,
+        is_permitted: &dyn Fn(&Dimension, &DimensionValue) -> bool,
+        should_continue: &dyn Fn() -> bool,
     ) -> Self {
-        let mut pool = Self { settings: BTreeMap::new(), complete: true };
-        let mut about: BTreeMap<Dimension, Vec<Written<'_>>> = BTreeMap::new();
+        let mut pool = Self { candidates: BTreeMap::new(), complete: true };
+        let mut by_dimension: BTreeMap<Dimension, Vec<ConditionSource<'_>>> = BTreeMap::new();
         let mut variables = variables.clone();
         for condition in conditions {
-            for dimension in of_key(&condition.compiled.key, base, open) {
-                about.entry(dimension).or_default().push(*condition);
+            for dimension in key_dimensions(&condition.compiled.key, base, open) {
+                by_dimension.entry(dimension).or_default().push(*condition);
             }
             for template in condition.compiled.templates() {
-                variables.extend(of_template(template, base, open));
+                variables.extend(template_dimensions(template, base, open));
             }
         }
         pool.complete &= variables.is_empty();
         for dimension in &variables {
-            about.entry(dimension.clone()).or_default();
+            by_dimension.entry(dimension.clone()).or_default();
         }
-        for (dimension, conditions) in about {
-            if !goes_on() {
+        for (dimension, conditions) in by_dimension {
+            if !should_continue() {
                 pool.complete = false;
                 break;
             }
-            let maker = Maker { dimension: &dimension, conditions: &conditions, base, open, may };
-            let (settings, complete) = maker.settings(variables.contains(&dimension));
+            let builder = CandidateBuilder {
+                dimension: &dimension,
+                conditions: &conditions,
+                base,
+                open,
+                is_permitted,
+            };
+            let (candidates, complete) = builder.build(variables.contains(&dimension));
             pool.complete &= complete;
-            pool.settings.insert(dimension, settings);
+            pool.candidates.insert(dimension, candidates);
         }
         pool
     }
 }
 
-/// Makes the values of one dimension.
-struct Maker<'a> {
+/// Builds the candidates for one dimension.
+struct CandidateBuilder<'a> {
     dimension: &'a Dimension,
-    conditions: &'a [Written<'a>],
-    base: &'a Base,
-    open: Open,
-    may: &'a dyn Fn(&Dimension, &Setting) -> bool,
+    conditions: &'a [ConditionSource<'a>],
+    base: &'a BaseRequest,
+    open: Unknowns,
+    is_permitted: &'a dyn Fn(&Dimension, &DimensionValue) -> bool,
 }
 
-/// Most values of which all combinations are tried, for keys of several values.
+/// Maximum values of a multivalued key for which all subsets are tried.
 const COMBINED_MAX: usize = 5;
-/// Most values of a key that stands for text elsewhere.
+/// Maximum candidates for a key that is used as a policy variable.
 const VARIABLE_MAX: usize = 6;
 
-impl Maker<'_> {
-    fn settings(&self, is_variable: bool) -> (Vec<Setting>, bool) {
+impl CandidateBuilder<'_> {
+    fn build(&self, is_variable: bool) -> (Vec<DimensionValue>, bool) {
         if *self.dimension == Dimension::Organization {
             return self.organizations();
         }
-        let (mut texts, mut complete) = self.texts();
-        // What a value does where variables are open only shows together with theirs.
-        let is_open = |template| !of_template(template, self.base, self.open).is_empty();
-        let hangs = self.conditions.iter().any(|c| c.compiled.templates().iter().any(is_open));
-        let alone = !is_variable && !hangs;
+        let (mut texts, mut complete) = self.cell_values();
+        // With open variables, a value's outcome depends on other dimensions, so it cannot be
+        // deduplicated.
+        let is_open = |template| !template_dimensions(template, self.base, self.open).is_empty();
+        let uses_open_variable =
+            self.conditions.iter().any(|c| c.compiled.templates().iter().any(is_open));
+        let is_independent = !is_variable && !uses_open_variable;
         if is_variable {
-            let words = WORDS.iter().map(|word| (*word).to_owned());
-            texts = words.chain(texts).collect();
+            let samples = SAMPLE_VALUES.iter().map(|sample| (*sample).to_owned());
+            texts = samples.chain(texts).collect();
             texts.truncate(VARIABLE_MAX);
         }
-        let many = self.conditions.iter().any(|c| {
+        let is_multivalued = self.conditions.iter().any(|c| {
             c.compiled.key.is_multivalued() || c.entry.operator.qualifier != Qualifier::None
         });
-        let mut settings = vec![Setting::Missing];
-        settings.extend(texts.into_iter().map(Setting::One));
+        let mut candidates = vec![DimensionValue::Missing];
+        candidates.extend(texts.into_iter().map(DimensionValue::One));
         if *self.dimension == Dimension::SessionName {
-            settings.retain(|setting| match setting {
-                Setting::One(name) => !name.is_empty() && !name.contains(['/', ':']),
+            candidates.retain(|candidate| match candidate {
+                DimensionValue::One(name) => !name.is_empty() && !name.contains(['/', ':']),
                 _ => true,
             });
         }
-        if self.always_there() {
-            settings.rotate_left(1);
+        if self.is_always_present() {
+            candidates.rotate_left(1);
         }
-        if alone {
-            settings = self.distinct(settings);
+        if is_independent {
+            candidates = self.distinct(candidates);
         }
-        if many {
-            let single: Vec<String> = settings
+        if is_multivalued {
+            let single: Vec<String> = candidates
                 .iter()
-                .filter_map(|s| if let Setting::One(text) = s { Some(text.clone()) } else { None })
+                .filter_map(|s| {
+                    if let DimensionValue::One(text) = s { Some(text.clone()) } else { None }
+                })
                 .collect();
             complete &= single.len() <= COMBINED_MAX;
-            settings.extend(combinations(&single).into_iter().map(Setting::Many));
-            if alone {
-                settings = self.distinct(settings);
+            candidates.extend(combinations(&single).into_iter().map(DimensionValue::Many));
+            if is_independent {
+                candidates = self.distinct(candidates);
             }
         }
-        (settings, complete)
+        (candidates, complete)
     }
 
-    /// Whether every request has the key.
-    fn always_there(&self) -> bool {
+    fn is_always_present(&self) -> bool {
         let Dimension::Context(name) = self.dimension else { return false };
-        catalogue::global_key(name).is_some_and(|global| global.presence == Presence::Always)
+        catalog::global_key(name).is_some_and(|global| global.presence == Presence::Always)
     }
 
-    /// Values of each cell, those that are easiest to read first.
-    fn texts(&self) -> (Vec<String>, bool) {
+    /// Returns one value per cell, most readable first, and `true` if they are complete.
+    fn cell_values(&self) -> (Vec<String>, bool) {
         let context = tidegate_policy::Context::default();
         let request = tidegate_policy::Request {
             resource_account: self.base.resource_account,
@@ -278,13 +295,13 @@ impl Maker<'_> {
                 &context,
             )
         };
-        let known = Known { request: &request, open: self.open };
-        let (mut patterns, mut listed, mut brought) = (Vec::new(), Vec::new(), Vec::new());
+        let known = PartialRequest { request: &request, open: self.open };
+        let (mut patterns, mut listed, mut seeds) = (Vec::new(), Vec::new(), Vec::new());
         for condition in self.conditions {
             let comparison = condition.entry.operator.comparison;
-            listed.extend(values::around(comparison, &condition.entry.values));
+            listed.extend(values::boundary_values(comparison, &condition.entry.values));
             for template in condition.compiled.templates() {
-                let is_open = !of_template(template, self.base, self.open).is_empty();
+                let is_open = !template_dimensions(template, self.base, self.open).is_empty();
                 for glob in instances(template, known, is_open) {
                     let (pattern, text) = match comparison {
                         Comparison::StringLike => (Some(Matcher::glob(&glob)), example(&glob)),
@@ -292,76 +309,80 @@ impl Maker<'_> {
                         other => {
                             let text = literal(template, known, &glob);
                             let matcher = if other == Comparison::StringEqualsIgnoreCase {
-                                Matcher::text_of_any_case(&text)
+                                Matcher::literal_ignore_case(&text)
                             } else {
-                                Matcher::text(&text)
+                                Matcher::literal(&text)
                             };
                             (Some(matcher), text)
                         }
                     };
                     patterns.extend(pattern);
-                    brought.push(text);
+                    seeds.push(text);
                 }
             }
             if comparison == Comparison::ArnLike {
                 patterns.push(Matcher::any_arn(false));
-                brought.push("arn:aws:x:::x".to_owned());
+                seeds.push("arn:aws:x:::x".to_owned());
             }
         }
-        brought.push("x".to_owned());
-        brought.push(String::new());
-        // The range that policies may be written in.
-        let of = |c: char| (' '..='\u{ff}').contains(&c);
-        let Cells { texts, complete } = cells(&patterns, brought, Wanted { like: None, of });
+        seeds.push("x".to_owned());
+        seeds.push(String::new());
+        // The character range allowed in policies.
+        let is_policy_char = |c: char| (' '..='\u{ff}').contains(&c);
+        let Cells { texts, complete } =
+            cells(&patterns, seeds, CellFilter { must_match: None, allows_char: is_policy_char });
         let all = listed.into_iter().chain(texts);
         let (plain, empty): (Vec<String>, Vec<String>) = all.partition(|text| !text.is_empty());
         (plain.into_iter().chain(empty).collect(), complete)
     }
 
-    /// Whether each condition holds when this is all that is chosen.
-    fn outcome(&self, setting: &Setting) -> Vec<Truth> {
-        let witness = self.base.under(&Chosen::from([(self.dimension, setting)]));
+    /// Evaluates each condition with only this dimension set.
+    fn outcome(&self, candidate: &DimensionValue) -> Vec<Truth> {
+        let witness = self.base.with_assignment(&Assignment::from([(self.dimension, candidate)]));
         let request = witness.request();
-        self.conditions.iter().map(|condition| condition.compiled.holds(&request)).collect()
+        self.conditions.iter().map(|condition| condition.compiled.evaluate(&request)).collect()
     }
 
-    /// One value of each outcome, the first one, among those that may be chosen and among the others.
-    fn distinct(&self, settings: Vec<Setting>) -> Vec<Setting> {
+    /// Keeps the first candidate for each combination of outcome and permission.
+    fn distinct(&self, candidates: Vec<DimensionValue>) -> Vec<DimensionValue> {
         let mut seen = BTreeSet::new();
-        let mut is_new = |setting: &Setting| {
-            seen.insert((self.outcome(setting), (self.may)(self.dimension, setting)))
+        let mut is_new = |candidate: &DimensionValue| {
+            seen.insert((self.outcome(candidate), (self.is_permitted)(self.dimension, candidate)))
         };
-        settings.into_iter().filter(|setting| is_new(setting)).collect()
+        candidates.into_iter().filter(|candidate| is_new(candidate)).collect()
     }
 
-    /// Organizations: none, and one for each id and path that conditions can tell apart.
-    fn organizations(&self) -> (Vec<Setting>, bool) {
-        // A resource of the caller's own account stands where the caller does.
-        let about = |wanted: fn(&Key) -> bool| {
-            let conditions = self.conditions.iter().filter(|c| wanted(&c.compiled.key));
-            let conditions: Vec<Written<'_>> = conditions.copied().collect();
-            Maker { conditions: &conditions, ..*self }.texts()
+    /// Returns the organization candidates: none, plus each distinguishable ID and path.
+    fn organizations(&self) -> (Vec<DimensionValue>, bool) {
+        // A resource in the caller's account shares the caller's organization.
+        let values_for = |is_relevant: fn(&Key) -> bool| {
+            let conditions = self.conditions.iter().filter(|c| is_relevant(&c.compiled.key));
+            let conditions: Vec<ConditionSource<'_>> = conditions.copied().collect();
+            CandidateBuilder { conditions: &conditions, ..*self }.cell_values()
         };
-        let (ids, whole) = about(|key| matches!(key, Key::PrincipalOrgId | Key::ResourceOrgId(_)));
+        let (ids, ids_complete) =
+            values_for(|key| matches!(key, Key::PrincipalOrgId | Key::ResourceOrgId(_)));
         let (paths, complete) =
-            about(|key| matches!(key, Key::PrincipalOrgPaths | Key::ResourceOrgPaths(_)));
-        let mut settings = vec![Setting::Missing];
+            values_for(|key| matches!(key, Key::PrincipalOrgPaths | Key::ResourceOrgPaths(_)));
+        let mut candidates = vec![DimensionValue::Missing];
         for id in &ids {
-            settings.extend(paths.iter().map(|path| Setting::Many(vec![id.clone(), path.clone()])));
+            candidates.extend(
+                paths.iter().map(|path| DimensionValue::Many(vec![id.clone(), path.clone()])),
+            );
         }
-        (self.distinct(settings), whole && complete)
+        (self.distinct(candidates), ids_complete && complete)
     }
 }
 
-/// A listed value that is compared without wildcards.
-fn literal(template: &Template, known: Known<'_>, glob: &Glob) -> String {
+/// Returns the text of a condition value that is compared without wildcards.
+fn literal(template: &Template, known: PartialRequest<'_>, glob: &Glob) -> String {
     let steps = |template: &Template| match template {
         Template::Plain(text) => Some(text.to_string()),
         Template::Parts(parts) => {
             let texts = parts.iter().map(|part| match part {
-                Part::Pattern(text) | Part::Escape(text) => Some(text.to_string()),
-                Part::Variable { key: Some(key), .. } if !known.has(key) => None,
-                Part::Variable { key, default } => {
+                TemplatePart::Pattern(text) | TemplatePart::Escape(text) => Some(text.to_string()),
+                TemplatePart::Variable { key: Some(key), .. } if !known.is_known(key) => None,
+                TemplatePart::Variable { key, default } => {
                     let value = key.as_ref().and_then(|key| key.single(known.request));
                     value.or(default.as_deref()).map(str::to_owned)
                 }
@@ -372,7 +393,8 @@ fn literal(template: &Template, known: Known<'_>, glob: &Glob) -> String {
     steps(template).unwrap_or_else(|| glob.to_string())
 }
 
-/// All combinations of few values; of many the pairs and the whole.
+/// Returns all subsets of a small set. For a larger one, returns the empty set, the full set and
+/// all pairs.
 fn combinations(values: &[String]) -> Vec<Vec<String>> {
     let pick = |bits: u32| {
         let chosen = values.iter().enumerate().filter(|(n, _)| bits >> n & 1 == 1);

@@ -1,4 +1,4 @@
-//! Policies as they were written, each read once however many questions are asked about it.
+//! A cache of parsed policy sources, shared across queries.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -6,15 +6,15 @@ use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicySet, Statement, StatementRef, Version,
 };
 
-/// Documents by the place of their policy in memory, which is kept there.
+/// Documents keyed by the address of their policy. The stored `Arc` keeps that address valid.
 #[derive(Debug, Default)]
-pub(crate) struct Documents(BTreeMap<usize, (Arc<CompiledPolicy>, Option<PolicyDocument>)>);
+pub(crate) struct DocumentCache(BTreeMap<usize, (Arc<CompiledPolicy>, Option<PolicyDocument>)>);
 
-fn place(policy: &Arc<CompiledPolicy>) -> usize {
+fn cache_key(policy: &Arc<CompiledPolicy>) -> usize {
     Arc::as_ptr(policy).addr()
 }
 
-/// All policies of a set, in no order that means anything.
+/// Iterates over all policies in a set, in unspecified order.
 pub(crate) fn policies(set: &PolicySet) -> impl Iterator<Item = &Arc<CompiledPolicy>> {
     let levels = set.service_control.iter().chain(&set.resource_control).flatten();
     let single = [&set.boundary, &set.resource, &set.endpoint];
@@ -25,23 +25,25 @@ pub(crate) fn policies(set: &PolicySet) -> impl Iterator<Item = &Arc<CompiledPol
         .chain(single.into_iter().flatten())
 }
 
-impl Documents {
-    /// Reads the policies of a set that are not read yet.
-    pub(crate) fn read(&mut self, set: &PolicySet) {
+impl DocumentCache {
+    /// Parses the policies of `set` that are not cached yet.
+    pub(crate) fn load(&mut self, set: &PolicySet) {
         for policy in policies(set) {
-            self.0.entry(place(policy)).or_insert_with(|| (Arc::clone(policy), policy.document()));
+            self.0
+                .entry(cache_key(policy))
+                .or_insert_with(|| (Arc::clone(policy), policy.document()));
         }
     }
 
-    /// The document of a policy that was read.
-    pub(crate) fn of(&self, policy: &Arc<CompiledPolicy>) -> Option<&PolicyDocument> {
-        self.0.get(&place(policy))?.1.as_ref()
+    /// Returns the document of a loaded policy.
+    pub(crate) fn get(&self, policy: &Arc<CompiledPolicy>) -> Option<&PolicyDocument> {
+        self.0.get(&cache_key(policy))?.1.as_ref()
     }
 
-    /// A statement as it was written, and whether its language knows variables.
-    pub(crate) fn statement(&self, found: &StatementRef) -> Option<(&Statement, bool)> {
-        let document = self.of(&found.policy)?;
-        let statement = document.statements().get(found.index)?;
+    /// Returns a statement's source form, and `true` if its policy version supports variables.
+    pub(crate) fn statement(&self, statement_ref: &StatementRef) -> Option<(&Statement, bool)> {
+        let document = self.get(&statement_ref.policy)?;
+        let statement = document.statements().get(statement_ref.index)?;
         Some((statement, document.version() == Version::V2012))
     }
 }

@@ -1,9 +1,11 @@
-//! Whether anybody from outside can reach a resource: who, when, and by which request.
+//! Finds access to a resource from outside a zone of trust, with its conditions and a witness
+//! request.
 //!
-//! As AWS's Access Analyzer has it, whoever belongs to the zone of trust (an account, or an organization) is trusted, and the accounts
-//! of those who come from outside are taken to allow them everything. A condition counts with the values that somebody from outside can
-//! have: no request from outside has the zone's organization in `aws:PrincipalOrgID`, one of its accounts in `aws:SourceAccount`, a
-//! resource of theirs in `aws:SourceArn`, or one of its networks in `aws:SourceVpc`.
+//! As in IAM Access Analyzer, principals in the zone (accounts or an organization) are trusted, and
+//! external accounts are assumed to allow their principals everything. Conditions are evaluated
+//! only with values that an external request can have. For example, it cannot have the zone's
+//! organization in `aws:PrincipalOrgID`, its accounts in `aws:SourceAccount` or `aws:SourceArn`, or
+//! its networks in `aws:SourceVpc`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,200 +16,220 @@ use super::{
     account::Account,
     caller::{self, Caller, CallerKind},
     compare::{
-        ActionCell, Limit, Named, ResourceCell, action_cells, add, best, compiled, conditions,
-        exactly, of_condition, resource_cells, statements, types_of,
+        ActionCell, ResourceCell, SearchLimit, TypedResource, action_cells, callers_in_condition,
+        compiled, conditions, extend_unique, literal_glob, pick_representatives, resource_cells,
+        resource_types_for, statements,
     },
-    dimension::{Dimension, Pool, Setting, Written, of_template},
-    documents::Documents,
+    dimension::{CandidatePool, ConditionSource, Dimension, DimensionValue, template_dimensions},
+    documents::DocumentCache,
     formula::Formula,
-    known::{Known, Open},
-    outlook::{Part, Verdict, outlook_with},
-    satisfy::{CHOICES_MAX, Search, satisfy},
+    known::{PartialRequest, Unknowns},
+    satisfy::{MAX_STEPS, Search, satisfy},
+    symbolic::{StatementMatch, Verdict, evaluate_symbolic_with},
     who_can::foreign_set,
-    witness::{Base, Chosen, Witness},
+    witness::{Assignment, BaseRequest, Witness},
 };
 use tidegate_policy::{
     AccountId, Action, Arn, CompiledPolicy, PolicySet, PolicyType, StatementRef, authorize,
-    catalogue::ResourceType,
+    catalog::ResourceType,
     internals::{Comparison, Network, Truth},
 };
 
-/// Who is trusted.
+/// The zone of trust.
 #[derive(Clone, Debug, Default)]
-pub struct Zone {
-    /// Accounts.
+pub struct TrustZone {
+    /// Trusted accounts.
     pub accounts: BTreeSet<AccountId>,
-    /// The organization `o-…`, all of whose accounts are trusted, those that are not listed too.
+    /// An organization (`o-…`) whose accounts are all trusted.
     pub organization: Option<String>,
-    /// Networks and endpoints of the zone's own: `vpc-…`, `vpce-…`.
+    /// Trusted VPCs and VPC endpoints (`vpc-…`, `vpce-…`).
     pub networks: BTreeSet<String>,
 }
 
-/// Somebody from outside who gets in.
+/// Access to a resource by one external caller.
 #[derive(Clone, Debug)]
 pub struct ExternalAccess {
-    /// The resource.
     pub resource: String,
-    /// Who.
     pub caller: Caller,
-    /// Whether it is everybody, without a condition on where the request comes from.
+    /// True if anyone has access, with no restriction on the request's source.
     pub public: bool,
-    /// When; the caller's own account is taken to allow.
+    /// When access is allowed, assuming that the caller's own account allows it.
     pub when: Verdict,
-    /// What: actions of the catalogue, or else one that shows it.
+    /// The allowed catalog actions, or one example if none are in the catalog.
     pub actions: Vec<String>,
-    /// The statements that grant.
-    pub grants: Vec<Part>,
-    /// A request that is allowed.
+    /// The statements that grant the access.
+    pub grants: Vec<StatementMatch>,
+    /// A concrete request that is allowed.
     pub witness: Witness,
 }
 
-/// Everybody from outside who gets in.
+/// The result of [`external_access`].
 #[derive(Clone, Debug, Default)]
-pub struct External {
-    /// Who, resource by resource.
-    pub found: Vec<ExternalAccess>,
-    /// What kept the search from being complete, besides that callers are those whom policies speak of.
-    pub limits: BTreeSet<Limit>,
+pub struct ExternalAccessReport {
+    pub findings: Vec<ExternalAccess>,
+    /// Reasons why findings may be missing, apart from callers being representatives.
+    pub is_restricting: BTreeSet<SearchLimit>,
 }
 
-/// Everybody from outside who can reach a resource that belongs to an account, under its policy and the account's resource control
-/// policies. Of a role the policy is its trust policy.
+/// Finds the external callers that can access `resource` under its `policy` and the account's
+/// resource control policies. For a role, pass its trust policy.
 pub fn external_access(
     account: &Account,
-    zone: &Zone,
+    zone: &TrustZone,
     resource: &str,
     policy: &Arc<CompiledPolicy>,
     policy_must_allow: bool,
-) -> External {
+) -> ExternalAccessReport {
     let in_arn = Arn::parse(resource).ok().and_then(|arn| arn.account_id());
     let owner = in_arn.unwrap_or(account.id);
-    let mut external = External::default();
-    let Some(document) = policy.document() else { return external };
+    let mut report = ExternalAccessReport::default();
+    let Some(document) = policy.document() else { return report };
     let trusted: Vec<AccountId> =
         zone.accounts.iter().copied().chain([account.id, owner]).collect();
-    let Some(stranger) = caller::stranger([policy], &trusted) else { return external };
+    let Some(outside_account) = caller::unmentioned_account([policy], &trusted) else {
+        return report;
+    };
     let rest = account.resource_control.iter().flatten().flat_map(|policy| policy.statements());
     let (actions, complete) = action_cells(policy.statements().iter().chain(rest));
     if !complete {
-        external.limits.insert(Limit::Cells);
+        report.is_restricting.insert(SearchLimit::Cells);
     }
-    for caller in callers(&document, stranger) {
+    for caller in candidate_callers(&document, outside_account) {
         let inside = caller.principal.account.is_some_and(|a| trusted.contains(&a));
-        if inside || external.found.iter().any(|f| f.caller.principal == caller.principal) {
+        if inside || report.findings.iter().any(|f| f.caller.principal == caller.principal) {
             continue;
         }
         let set = foreign_set(&caller, Some(policy), account, owner);
-        let mut documents = Documents::default();
-        documents.read(&set);
+        let mut documents = DocumentCache::default();
+        documents.load(&set);
         let statements: Vec<StatementRef> = statements(&set).collect();
-        let finder = Finder {
+        let finder = AccessFinder {
             zone,
             set: &set,
             documents: &documents,
             statements: &statements,
             caller: &caller,
-            base: Base {
+            base: BaseRequest {
                 principal: caller.principal.clone(),
-                action: Action::some(),
+                action: Action::placeholder(),
                 resource: resource.to_owned(),
                 resource_account: Some(owner),
                 policy_must_allow,
             },
         };
-        finder.run(&actions, &mut external);
+        finder.run(&actions, &mut report);
     }
-    external
+    report
 }
 
-/// Whom a policy lets in: those whom it names, and of everybody those whom its conditions name.
-fn callers(document: &tidegate_policy::PolicyDocument, stranger: AccountId) -> Vec<Caller> {
-    let everybody: tidegate_policy::PrincipalPair = ("*".into(), "*".into());
-    let mut pairs = caller::pairs([document]);
-    if caller::spares(document) {
-        pairs.insert(&everybody);
+/// Returns the callers that a policy names in its principals and, for a wildcard principal, in its
+/// conditions.
+fn candidate_callers(
+    document: &tidegate_policy::PolicyDocument,
+    outside_account: AccountId,
+) -> Vec<Caller> {
+    let wildcard: tidegate_policy::PrincipalPair = ("*".into(), "*".into());
+    let mut pairs = caller::principal_entries([document]);
+    if caller::has_not_principal(document) {
+        pairs.insert(&wildcard);
     }
-    let mut all: Vec<Caller> =
-        pairs.into_iter().flat_map(|pair| Caller::named(pair, stranger)).collect();
+    let mut all: Vec<Caller> = pairs
+        .into_iter()
+        .flat_map(|pair| Caller::from_principal_entry(pair, outside_account))
+        .collect();
     if all.iter().any(|caller| caller.kind == CallerKind::AnyAccount) {
         let entries = document.statements().iter().flat_map(|statement| &statement.conditions);
-        all.extend(entries.flat_map(|entry| of_condition(entry, stranger)));
+        all.extend(entries.flat_map(|entry| callers_in_condition(entry, outside_account)));
     }
     let mut seen = Vec::new();
     all.retain(|caller| {
-        let fresh = !seen.contains(&caller.principal);
+        let is_new = !seen.contains(&caller.principal);
         seen.push(caller.principal.clone());
-        fresh
+        is_new
     });
     all
 }
 
-struct Finder<'a> {
-    zone: &'a Zone,
+struct AccessFinder<'a> {
+    zone: &'a TrustZone,
     set: &'a PolicySet,
-    documents: &'a Documents,
+    documents: &'a DocumentCache,
     statements: &'a [StatementRef],
     caller: &'a Caller,
-    base: Base,
+    base: BaseRequest,
 }
 
-impl Finder<'_> {
-    /// Of a caller from outside only its kind and its name are known.
-    const OPEN: Open = Open::Facts;
+impl AccessFinder<'_> {
+    /// Only the type and name of an external caller are known.
+    const OPEN: Unknowns = Unknowns::Facts;
 
-    fn run(&self, actions: &[ActionCell], external: &mut External) {
+    fn run(&self, actions: &[ActionCell], report: &mut ExternalAccessReport) {
         let compiled_statements: Vec<_> = self.statements.iter().filter_map(compiled).collect();
-        let resources = self.resources(&types_of(actions), external);
+        let resources = self.resources(&resource_types_for(actions), report);
         let conditions = conditions(self.documents, self.statements);
         let elements = compiled_statements.iter().filter_map(|s| s.resources.as_ref());
         let templates = elements.flat_map(|element| element.patterns.iter());
-        let variables =
-            templates.flat_map(|t| of_template(t, &self.base, Self::OPEN)).collect::<BTreeSet<_>>();
-        let may =
-            |dimension: &Dimension, setting: &Setting| self.can_be_outside(dimension, setting);
-        let pool =
-            Pool::told_apart(&conditions, &variables, &self.base, Self::OPEN, &may, &|| true);
+        let variables = templates
+            .flat_map(|t| template_dimensions(t, &self.base, Self::OPEN))
+            .collect::<BTreeSet<_>>();
+        let is_permitted = |dimension: &Dimension, value: &DimensionValue| {
+            self.is_possible_externally(dimension, value)
+        };
+        let pool = CandidatePool::with_filter(
+            &conditions,
+            &variables,
+            &self.base,
+            Self::OPEN,
+            &is_permitted,
+            &|| true,
+        );
         if !pool.complete {
-            let limit = if variables.is_empty() { Limit::Values } else { Limit::OpenVariables };
-            external.limits.insert(limit);
+            let limit =
+                if variables.is_empty() { SearchLimit::Values } else { SearchLimit::OpenVariables };
+            report.is_restricting.insert(limit);
         }
-        let mut found: BTreeMap<String, ExternalAccess> = BTreeMap::new();
+        let mut findings: BTreeMap<String, ExternalAccess> = BTreeMap::new();
         for cell in actions {
             for texts in &resources {
-                let Some((action, resource, fits)) = best(cell, texts) else { continue };
+                let Some((action, resource, fits)) = pick_representatives(cell, texts) else {
+                    continue;
+                };
                 let resource_text = resource.text.clone();
-                let base = Base { action, resource: resource_text, ..self.base.clone() };
-                self.of_pair(
+                let base = BaseRequest { action, resource: resource_text, ..self.base.clone() };
+                self.check_pair(
                     (cell, fits.then_some(resource)),
                     &base,
                     (&pool, &conditions),
-                    &mut found,
-                    external,
+                    &mut findings,
+                    report,
                 );
             }
         }
-        external.found.extend(found.into_values());
+        report.findings.extend(findings.into_values());
     }
 
-    /// The resource itself and what is in it, as far as the policy tells it apart.
+    /// Returns the resource itself and the cells of its sub-resources.
     fn resources(
         &self,
         types: &[&'static ResourceType],
-        external: &mut External,
+        report: &mut ExternalAccessReport,
     ) -> Vec<ResourceCell> {
-        let whole = &self.base.resource;
-        let mut resources = vec![vec![Named::new(whole.clone())]];
-        let witness = self.base.under(&Chosen::new());
+        let resource_arn = &self.base.resource;
+        let mut resources = vec![vec![TypedResource::new(resource_arn.clone())]];
+        let witness = self.base.with_assignment(&Assignment::new());
         let request = witness.request();
-        let known = Known { request: &request, open: Self::OPEN };
+        let known = PartialRequest { request: &request, open: Self::OPEN };
         let compiled_statements = self.statements.iter().filter_map(compiled);
         let (cells, complete) =
             resource_cells(compiled_statements, types, known, &self.base, Self::OPEN);
         if !complete {
-            external.limits.insert(Limit::Cells);
+            report.is_restricting.insert(SearchLimit::Cells);
         }
-        let within = |named: &Named| {
-            named.text.strip_prefix(whole.as_str()).is_some_and(|rest| rest.starts_with(['/', ':']))
+        let within = |resource: &TypedResource| {
+            resource
+                .text
+                .strip_prefix(resource_arn.as_str())
+                .is_some_and(|rest| rest.starts_with(['/', ':']))
         };
         for texts in cells {
             let texts: ResourceCell = texts.into_iter().filter(within).collect();
@@ -218,82 +240,90 @@ impl Finder<'_> {
         resources
     }
 
-    fn of_pair(
+    fn check_pair(
         &self,
-        (cell, fits): (&ActionCell, Option<&Named>),
-        base: &Base,
-        (pool, conditions): (&Pool, &[Written<'_>]),
-        found: &mut BTreeMap<String, ExternalAccess>,
-        external: &mut External,
+        (cell, fits): (&ActionCell, Option<&TypedResource>),
+        base: &BaseRequest,
+        (pool, conditions): (&CandidatePool, &[ConditionSource<'_>]),
+        findings: &mut BTreeMap<String, ExternalAccess>,
+        report: &mut ExternalAccessReport,
     ) {
-        let asked = base.asked(Self::OPEN);
-        let what = (exactly(base.action.lower()), exactly(&base.resource));
-        let mut outlook = outlook_with(self.documents, self.set, &asked, (&what.0, &what.1));
-        // What its own account is taken to allow stands in no policy.
-        outlook.grants.retain(|part| part.policy_type != PolicyType::Identity);
-        let formula = outlook.formula();
+        let request = base.query(Self::OPEN);
+        let globs = (literal_glob(base.action.lower()), literal_glob(&base.resource));
+        let mut decision =
+            evaluate_symbolic_with(self.documents, self.set, &request, (&globs.0, &globs.1));
+        // The caller's identity policy is only an assumption, so do not report it as a grant.
+        decision.grants.retain(|part| part.policy_type != PolicyType::Identity);
+        let formula = decision.formula();
         if formula == Formula::False {
             return;
         }
-        let may =
-            |dimension: &Dimension, setting: &Setting| self.can_be_outside(dimension, setting);
-        let search = Search { base, open: Self::OPEN, pool, may: &may, choices: CHOICES_MAX };
+        let is_permitted = |dimension: &Dimension, value: &DimensionValue| {
+            self.is_possible_externally(dimension, value)
+        };
+        let search =
+            Search { base, open: Self::OPEN, pool, filter: &is_permitted, max_steps: MAX_STEPS };
         let witness = match satisfy(&formula, search) {
             Ok(Some(witness)) if authorize(self.set, &witness.request()).is_allowed() => witness,
             Ok(None) => return,
             Ok(Some(_)) | Err(_) => {
-                external.limits.insert(Limit::Choices);
+                report.is_restricting.insert(SearchLimit::Choices);
                 return;
             }
         };
-        let everybody = matches!(self.caller.kind, CallerKind::AnyAccount | CallerKind::Anonymous);
-        let unlimited = |dimension: &Dimension, setting: &Setting| {
-            self.can_be_outside(dimension, setting) && !limits(base, dimension, setting, conditions)
+        let is_wildcard =
+            matches!(self.caller.kind, CallerKind::AnyAccount | CallerKind::Anonymous);
+        let is_unrestricted = |dimension: &Dimension, value: &DimensionValue| {
+            self.is_possible_externally(dimension, value)
+                && !is_restricting(base, dimension, value, conditions)
         };
-        let search = Search { may: &unlimited, ..search };
-        let public = everybody && matches!(satisfy(&formula, search), Ok(Some(_)));
+        let search = Search { filter: &is_unrestricted, ..search };
+        let public = is_wildcard && matches!(satisfy(&formula, search), Ok(Some(_)));
         let when = Verdict::from(formula);
-        let access = found.entry(when.to_string()).or_insert_with(|| ExternalAccess {
+        let access = findings.entry(when.to_string()).or_insert_with(|| ExternalAccess {
             resource: self.base.resource.clone(),
             caller: self.caller.clone(),
             public,
             when,
             actions: Vec::new(),
-            grants: outlook.grants,
+            grants: decision.grants,
             witness,
         });
         access.public |= public;
-        add(&mut access.actions, cell.fitting(fits));
+        extend_unique(&mut access.actions, cell.action_names(fits));
     }
 
-    /// Whether somebody from outside can have this.
-    fn can_be_outside(&self, dimension: &Dimension, setting: &Setting) -> bool {
-        let texts: &[String] = match setting {
-            Setting::Missing => return true,
-            Setting::One(text) => core::slice::from_ref(text),
-            Setting::Many(texts) => texts,
+    /// Returns `true` if an external request can have this value.
+    fn is_possible_externally(&self, dimension: &Dimension, value: &DimensionValue) -> bool {
+        let texts: &[String] = match value {
+            DimensionValue::Missing => return true,
+            DimensionValue::One(text) => core::slice::from_ref(text),
+            DimensionValue::Many(texts) => texts,
         };
-        let of_organization = |text: &String| {
+        let is_zone_organization = |text: &String| {
             let own = self.zone.organization.as_deref();
             own.is_some_and(|own| text.split('/').next() == Some(own))
         };
-        let of_account = |text: &str| text.parse().is_ok_and(|a| self.zone.accounts.contains(&a));
-        let of_arn = |text: &String| Arn::parse(text).is_ok_and(|arn| of_account(arn.account()));
+        let is_zone_account =
+            |text: &str| text.parse().is_ok_and(|a| self.zone.accounts.contains(&a));
+        let is_zone_arn =
+            |text: &String| Arn::parse(text).is_ok_and(|arn| is_zone_account(arn.account()));
         let Dimension::Context(key) = dimension else {
-            return *dimension != Dimension::Organization || !texts.iter().any(of_organization);
+            return *dimension != Dimension::Organization
+                || !texts.iter().any(is_zone_organization);
         };
         match &**key {
             "aws:sourceaccount" | "aws:sourceowner" | "aws:vpceaccount" => {
-                !texts.iter().any(|text| of_account(text))
+                !texts.iter().any(|text| is_zone_account(text))
             }
-            // KMS says whose request it is.
+            // KMS sets this key to the caller's account.
             "kms:calleraccount" => {
                 let own = self.caller.principal.account;
                 texts.iter().all(|text| own.is_some_and(|own| own.as_str() == text))
             }
-            "aws:sourcearn" | "aws:sourcevpcarn" => !texts.iter().any(of_arn),
+            "aws:sourcearn" | "aws:sourcevpcarn" => !texts.iter().any(is_zone_arn),
             "aws:sourceorgid" | "aws:sourceorgpaths" | "aws:vpceorgid" | "aws:vpceorgpaths" => {
-                !texts.iter().any(of_organization)
+                !texts.iter().any(is_zone_organization)
             }
             "aws:sourcevpc" | "aws:sourcevpce" => {
                 !texts.iter().any(|text| self.zone.networks.contains(text))
@@ -303,9 +333,9 @@ impl Finder<'_> {
     }
 }
 
-/// Keys by which a policy limits where a request comes from (AWS, "Blocking public access to your Amazon S3 storage", the meaning of
-/// public).
-const LIMITING: [&str; 10] = [
+/// Keys that restrict a request's source (AWS, "Blocking public access to your Amazon S3 storage",
+/// the meaning of public).
+const RESTRICTING_KEYS: [&str; 10] = [
     "aws:sourceaccount",
     "aws:sourcearn",
     "aws:sourceip",
@@ -318,42 +348,45 @@ const LIMITING: [&str; 10] = [
     "aws:vpcsourceip",
 ];
 
-/// Shortest prefixes of IPv4 and IPv6 blocks that limit anything (same page).
-const NARROW: (u32, u32) = (8, 32);
+/// The shortest IPv4 and IPv6 prefixes that count as a restriction (same page).
+const PREFIX_LEN_MIN: (u32, u32) = (8, 32);
 
-/// Whether a choice is one of those few that a policy lists.
-fn limits(
-    base: &Base,
+/// Returns `true` if this value satisfies a condition that restricts the request's source.
+fn is_restricting(
+    base: &BaseRequest,
     dimension: &Dimension,
-    setting: &Setting,
-    conditions: &[Written<'_>],
+    value: &DimensionValue,
+    conditions: &[ConditionSource<'_>],
 ) -> bool {
-    let is_limiting = match dimension {
-        Dimension::Context(key) => LIMITING.contains(&&**key),
+    let is_restricting_key = match dimension {
+        Dimension::Context(key) => RESTRICTING_KEYS.contains(&&**key),
         Dimension::Organization => true,
         _ => false,
     };
-    if !is_limiting || *setting == Setting::Missing {
+    if !is_restricting_key || *value == DimensionValue::Missing {
         return false;
     }
-    let witness = base.under(&Chosen::from([(dimension, setting)]));
+    let witness = base.with_assignment(&Assignment::from([(dimension, value)]));
     let request = witness.request();
-    let names = |condition: &&Written<'_>| {
+    let is_positive = |condition: &&ConditionSource<'_>| {
         let operator = condition.entry.operator;
-        !operator.negated && operator.comparison != Comparison::Null && !is_wide(condition)
+        !operator.negated && operator.comparison != Comparison::Null && !is_too_broad(condition)
     };
-    let about = conditions.iter().filter(|condition| {
-        super::dimension::of_key(&condition.compiled.key, base, Finder::OPEN).contains(dimension)
+    let relevant = conditions.iter().filter(|condition| {
+        super::dimension::key_dimensions(&condition.compiled.key, base, AccessFinder::OPEN)
+            .contains(dimension)
     });
-    about.filter(names).any(|condition| condition.compiled.holds(&request) == Truth::True)
+    relevant
+        .filter(is_positive)
+        .any(|condition| condition.compiled.evaluate(&request) == Truth::True)
 }
 
-/// Whether one of the values of a condition is met by almost everything.
-fn is_wide(condition: &Written<'_>) -> bool {
+/// Returns `true` if one of the condition's values matches almost everything.
+fn is_too_broad(condition: &ConditionSource<'_>) -> bool {
     condition.entry.values.iter().any(|value| match condition.entry.operator.comparison {
         Comparison::IpAddress => match Network::parse(value) {
-            Some(Network::V4 { mask, .. }) => mask.count_ones() < NARROW.0,
-            Some(Network::V6 { mask, .. }) => mask.count_ones() < NARROW.1,
+            Some(Network::V4 { mask, .. }) => mask.count_ones() < PREFIX_LEN_MIN.0,
+            Some(Network::V6 { mask, .. }) => mask.count_ones() < PREFIX_LEN_MIN.1,
             None => false,
         },
         Comparison::StringLike | Comparison::ArnLike => {

@@ -1,4 +1,4 @@
-//! When: a small boolean formula over what the elements of statements say, which people can read and requests can be held against.
+//! Boolean formulas over statement elements, which can be displayed and evaluated against requests.
 
 use core::fmt;
 
@@ -8,87 +8,85 @@ use tidegate_policy::{
     wildcard_matches,
 };
 
-/// When something is so.
+/// A boolean formula over requests, in negation normal form.
 ///
-/// `Not` stands before literals only, and neither list is empty, holds one item, or holds a list of its own kind.
+/// Lists have at least two items and never directly contain a list of the same kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Formula {
-    /// Always.
     True,
-    /// Never.
     False,
-    /// When this is said of the request.
+    /// A literal.
     Is(Literal),
-    /// When it is not.
+    /// A negated literal.
     Not(Literal),
-    /// When all of these.
+    /// A conjunction.
     All(Vec<Formula>),
-    /// When any of these.
+    /// A disjunction.
     Any(Vec<Formula>),
 }
 
-/// One thing that a statement asks of a request: a pattern of its action or resource, or a condition. Two are equal when they ask the
-/// same, wherever they stand.
+/// One test from a statement: an action pattern, a resource pattern or a condition. Equality
+/// ignores which statement it came from.
 #[derive(Clone, Debug)]
 pub struct Literal {
-    pub(crate) asks: Asks,
-    /// Where it stands.
+    pub(crate) predicate: Predicate,
     pub(crate) statement: StatementRef,
-    /// Its place in the list of the element.
-    pub(crate) place: usize,
-    /// What the condition must be at least: one that can't be evaluated keeps a deny, but no allow.
-    pub(crate) needed: Truth,
+    /// Index within the statement element.
+    pub(crate) index: usize,
+    /// The minimum truth value that satisfies the literal. An unknown condition satisfies a deny
+    /// but not an allow.
+    pub(crate) min_truth: Truth,
 }
 
-/// What a literal asks.
+/// The test that a literal performs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Asks {
-    /// That the action matches.
+pub(crate) enum Predicate {
+    /// The action matches.
     Action(Box<str>),
-    /// That the resource matches. `variables`: whether `${...}` is one.
+    /// The resource matches. `variables` is set if `${...}` is substituted.
     Resource { pattern: Box<str>, variables: bool },
-    /// That every variable of a pattern has a value.
+    /// Every variable in a pattern has a value.
     Resolves { pattern: Box<str>, variables: bool },
-    /// That a condition holds.
+    /// A condition is true.
     Condition { operator: Box<str>, key: Box<str>, values: Box<[Box<str>]>, variables: bool },
 }
 
 impl PartialEq for Literal {
     fn eq(&self, other: &Self) -> bool {
-        self.asks == other.asks && self.needed == other.needed
+        self.predicate == other.predicate && self.min_truth == other.min_truth
     }
 }
 impl Eq for Literal {}
 
 impl Literal {
-    /// The statement that asks it.
+    /// Returns the statement that the literal came from.
     pub fn statement(&self) -> &StatementRef {
         &self.statement
     }
 
-    /// The condition key that it is about, as it is written; `None` where it is about the action or the resource.
+    /// Returns the condition key as written, or `None` for an action or resource literal.
     pub fn condition_key(&self) -> Option<&str> {
-        match &self.asks {
-            Asks::Condition { key, .. } => Some(key),
+        match &self.predicate {
+            Predicate::Condition { key, .. } => Some(key),
             _ => None,
         }
     }
 
-    /// Whether it is so of a request.
-    pub fn holds(&self, request: &Request<'_>) -> bool {
+    /// Evaluates the literal against a request.
+    pub fn evaluate(&self, request: &Request<'_>) -> bool {
         let statement = self.statement.policy.statements().get(self.statement.index);
-        let pattern = || statement?.resources.as_ref()?.patterns.get(self.place);
-        match &self.asks {
-            Asks::Action(pattern) => {
+        let pattern = || statement?.resources.as_ref()?.patterns.get(self.index);
+        match &self.predicate {
+            Predicate::Action(pattern) => {
                 wildcard_matches(&pattern.to_ascii_lowercase(), request.action.lower())
             }
-            Asks::Resource { .. } => {
+            Predicate::Resource { .. } => {
                 pattern().is_some_and(|p| p.like(request.resource, request, Rules::Aws))
             }
-            Asks::Resolves { .. } => pattern().is_some_and(|p| p.resolves(request)),
-            Asks::Condition { .. } => statement
-                .and_then(|s| s.conditions.get(self.place))
-                .is_some_and(|condition| condition.holds(request) >= self.needed),
+            Predicate::Resolves { .. } => pattern().is_some_and(|p| p.resolves(request)),
+            Predicate::Condition { .. } => statement
+                .and_then(|s| s.conditions.get(self.index))
+                .is_some_and(|condition| condition.evaluate(request) >= self.min_truth),
         }
     }
 }
@@ -100,17 +98,17 @@ impl From<bool> for Formula {
 }
 
 impl Formula {
-    /// And over many.
+    /// Returns the simplified conjunction of `parts`.
     pub fn all(parts: impl IntoIterator<Item = Self>) -> Self {
         join(parts, true)
     }
 
-    /// Or over many.
+    /// Returns the simplified disjunction of `parts`.
     pub fn any(parts: impl IntoIterator<Item = Self>) -> Self {
         join(parts, false)
     }
 
-    /// The opposite.
+    /// Returns the negation.
     #[must_use]
     pub fn negated(self) -> Self {
         match self {
@@ -123,19 +121,19 @@ impl Formula {
         }
     }
 
-    /// Whether it is so of a request.
-    pub fn holds(&self, request: &Request<'_>) -> bool {
+    /// Evaluates the formula against a request.
+    pub fn evaluate(&self, request: &Request<'_>) -> bool {
         match self {
             Self::True => true,
             Self::False => false,
-            Self::Is(literal) => literal.holds(request),
-            Self::Not(literal) => !literal.holds(request),
-            Self::All(parts) => parts.iter().all(|part| part.holds(request)),
-            Self::Any(parts) => parts.iter().any(|part| part.holds(request)),
+            Self::Is(literal) => literal.evaluate(request),
+            Self::Not(literal) => !literal.evaluate(request),
+            Self::All(parts) => parts.iter().all(|part| part.evaluate(request)),
+            Self::Any(parts) => parts.iter().any(|part| part.evaluate(request)),
         }
     }
 
-    /// The literals in it, as they come.
+    /// Returns all literals, from left to right.
     pub fn literals(&self) -> Vec<&Literal> {
         match self {
             Self::True | Self::False => Vec::new(),
@@ -144,31 +142,34 @@ impl Formula {
         }
     }
 
-    /// The same of one action, in lower case.
-    pub(crate) fn about_action(&self, action: &str) -> Self {
-        let known = |literal: &Literal| match &literal.asks {
-            Asks::Action(pattern) => Some(wildcard_matches(&pattern.to_ascii_lowercase(), action)),
+    /// Substitutes a concrete lowercase action and simplifies.
+    pub(crate) fn specialize_action(&self, action: &str) -> Self {
+        let known = |literal: &Literal| match &literal.predicate {
+            Predicate::Action(pattern) => {
+                Some(wildcard_matches(&pattern.to_ascii_lowercase(), action))
+            }
             _ => None,
         };
         match self {
             Self::True | Self::False => self.clone(),
             Self::Is(literal) => known(literal).map_or_else(|| self.clone(), Self::from),
             Self::Not(literal) => known(literal).map_or_else(|| self.clone(), |is| (!is).into()),
-            Self::All(parts) => Self::all(parts.iter().map(|part| part.about_action(action))),
-            Self::Any(parts) => Self::any(parts.iter().map(|part| part.about_action(action))),
+            Self::All(parts) => Self::all(parts.iter().map(|part| part.specialize_action(action))),
+            Self::Any(parts) => Self::any(parts.iter().map(|part| part.specialize_action(action))),
         }
     }
 
-    /// What it joins by and (or by or, where that is asked for); itself alone where it joins nothing so.
-    fn parts(&self, by_and: bool) -> &[Self] {
+    /// Returns the conjuncts (if `is_and`) or the disjuncts. Any other formula is its own only
+    /// part.
+    fn parts(&self, is_and: bool) -> &[Self] {
         match self {
-            Self::All(parts) if by_and => parts,
-            Self::Any(parts) if !by_and => parts,
+            Self::All(parts) if is_and => parts,
+            Self::Any(parts) if !is_and => parts,
             other => core::slice::from_ref(other),
         }
     }
 
-    /// Whether one is the plain opposite of the other.
+    /// Returns `true` if the two are a literal and its negation.
     fn contradicts(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Is(a), Self::Not(b)) | (Self::Not(a), Self::Is(b)) => a == b,
@@ -177,18 +178,18 @@ impl Formula {
     }
 }
 
-/// Joins by and, or by or: flat, each part once, and none that another makes needless.
-fn join(parts: impl IntoIterator<Item = Formula>, by_and: bool) -> Formula {
+/// Builds a conjunction or disjunction, with flattening, deduplication and absorption.
+fn join(parts: impl IntoIterator<Item = Formula>, is_and: bool) -> Formula {
     let (neutral, decisive) =
-        if by_and { (Formula::True, Formula::False) } else { (Formula::False, Formula::True) };
+        if is_and { (Formula::True, Formula::False) } else { (Formula::False, Formula::True) };
     let mut all: Vec<Formula> = Vec::new();
     for part in parts {
         if part == decisive {
             return decisive;
         }
         let nested = match part {
-            Formula::All(parts) if by_and => parts,
-            Formula::Any(parts) if !by_and => parts,
+            Formula::All(parts) if is_and => parts,
+            Formula::Any(parts) if !is_and => parts,
             one => vec![one],
         };
         for part in nested {
@@ -200,31 +201,33 @@ fn join(parts: impl IntoIterator<Item = Formula>, by_and: bool) -> Formula {
             }
         }
     }
-    let needless = |part: &Formula| {
-        let holds = |list: &[Formula], other: &Formula| list.contains(other);
+    let is_absorbed = |part: &Formula| {
+        let contains = |list: &[Formula], other: &Formula| list.contains(other);
         all.iter().any(|other| {
-            let (mine, theirs) = (part.parts(!by_and), other.parts(!by_and));
-            other != part && theirs.len() < mine.len() && theirs.iter().all(|p| holds(mine, p))
+            let (own_parts, other_parts) = (part.parts(!is_and), other.parts(!is_and));
+            other != part
+                && other_parts.len() < own_parts.len()
+                && other_parts.iter().all(|p| contains(own_parts, p))
         })
     };
-    let needed: Vec<bool> = all.iter().map(|part| !needless(part)).collect();
-    let mut kept = needed.iter();
-    all.retain(|_| kept.next().copied().unwrap_or(true));
+    let keep: Vec<bool> = all.iter().map(|part| !is_absorbed(part)).collect();
+    let mut keep_flags = keep.iter();
+    all.retain(|_| keep_flags.next().copied().unwrap_or(true));
     match all.len() {
         0 => neutral,
         1 => all.pop().unwrap_or(neutral),
-        _ if by_and => Formula::All(all),
+        _ if is_and => Formula::All(all),
         _ => Formula::Any(all),
     }
 }
 
 impl fmt::Display for Literal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.asks {
-            Asks::Action(pattern) => write!(f, "action `{pattern}`"),
-            Asks::Resource { pattern, .. } => write!(f, "resource `{pattern}`"),
-            Asks::Resolves { pattern, .. } => write!(f, "`{pattern}` has its values"),
-            Asks::Condition { operator, key, values, .. } => {
+        match &self.predicate {
+            Predicate::Action(pattern) => write!(f, "action `{pattern}`"),
+            Predicate::Resource { pattern, .. } => write!(f, "resource `{pattern}`"),
+            Predicate::Resolves { pattern, .. } => write!(f, "`{pattern}` has its values"),
+            Predicate::Condition { operator, key, values, .. } => {
                 write!(f, "{operator} {key} `{}`", values.join("`, `"))
             }
         }
@@ -232,9 +235,9 @@ impl fmt::Display for Literal {
 }
 
 impl fmt::Display for Formula {
-    /// `a and (b or not c)`.
+    /// Formats the formula like `a and (b or not c)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (parts, word) = match self {
+        let (parts, separator) = match self {
             Self::True => return f.write_str("always"),
             Self::False => return f.write_str("never"),
             Self::Is(literal) => return literal.fmt(f),
@@ -243,7 +246,7 @@ impl fmt::Display for Formula {
             Self::Any(parts) => (parts, " or "),
         };
         for (n, part) in parts.iter().enumerate() {
-            f.write_str(if n == 0 { "" } else { word })?;
+            f.write_str(if n == 0 { "" } else { separator })?;
             match part {
                 Self::All(_) | Self::Any(_) => write!(f, "({part})")?,
                 one => one.fmt(f)?,

@@ -1,24 +1,25 @@
-//! Patterns compared with each other: whether one holds all that another does, and whether two have anything in common.
+//! Containment and intersection of wildcard patterns.
 
 use core::fmt;
 
-/// One step of a pattern.
+/// One element of a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Step {
-    /// Any run of characters.
+    /// `*`: any sequence of characters.
     Star,
-    /// Any one character.
+    /// `?`: any single character.
     Any,
-    /// This character.
+    /// A literal character.
     Char(char),
 }
 
-/// A pattern as a row of steps. In a run of wildcards the question marks come first and one star last, so that `*?` and `?*` are one.
+/// A normalized pattern. A run of wildcards becomes its `?`s followed by at most one `*`, so `*?`
+/// equals `?*`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Glob(Box<[Step]>);
 
 impl Glob {
-    /// A text whose `*` and `?` are wildcards.
+    /// Parses a pattern in which `*` and `?` are wildcards.
     pub(crate) fn new(pattern: &str) -> Self {
         Self::from_steps(pattern.chars().map(|c| match c {
             '*' => Step::Star,
@@ -51,12 +52,13 @@ impl Glob {
         &self.0
     }
 
-    /// Whether the two differ before the first wildcard of either: then they have nothing in common.
-    fn differs_at_once(&self, other: &Self) -> bool {
-        self.differs_from(other.0.iter().copied())
+    /// Returns `true` if the patterns differ before either reaches a `*`, which makes them
+    /// disjoint.
+    fn prefix_differs(&self, other: &Self) -> bool {
+        self.prefix_differs_from(other.0.iter().copied())
     }
 
-    fn differs_from(&self, steps: impl Iterator<Item = Step>) -> bool {
+    fn prefix_differs_from(&self, steps: impl Iterator<Item = Step>) -> bool {
         for pair in self.0.iter().zip(steps) {
             match pair {
                 (Step::Char(a), Step::Char(b)) if *a != b => return true,
@@ -67,71 +69,82 @@ impl Glob {
         false
     }
 
-    /// Whether a pattern can't have anything in common with it, as far as can be told without reading the pattern whole.
-    pub(crate) fn is_far_from(&self, pattern: &str) -> bool {
-        self.differs_from(pattern.chars().map(|c| match c {
+    /// Returns `true` if a prefix check, without parsing all of `pattern`, shows that the two are
+    /// disjoint.
+    pub(crate) fn is_trivially_disjoint(&self, pattern: &str) -> bool {
+        self.prefix_differs_from(pattern.chars().map(|c| match c {
             '*' => Step::Star,
             '?' => Step::Any,
             c => Step::Char(c),
         }))
     }
 
-    /// Whether it matches whatever the other matches. Where this is true it is so; it may be false of two patterns that only a
-    /// closer look at the alphabet would show to be nested.
+    /// Returns `true` if this matches everything that `other` matches. May return false negatives,
+    /// but never false positives.
     pub(crate) fn covers(&self, other: &Self) -> bool {
-        !self.differs_at_once(other)
-            && table(&self.0, &other.0, |mine, theirs, next| match (mine, theirs) {
-                (None, None) => true,
-                (Some(Step::Star), None) => next.first,
-                (Some(Step::Star), Some(_)) => next.first || next.second,
-                (Some(Step::Any), Some(Step::Any | Step::Char(_))) => next.both,
-                (Some(Step::Char(a)), Some(Step::Char(b))) => a == b && next.both,
-                _ => false,
+        !self.prefix_differs(other)
+            && fill_table(&self.0, &other.0, |left_step, right_step, next| {
+                match (left_step, right_step) {
+                    (None, None) => true,
+                    (Some(Step::Star), None) => next.first,
+                    (Some(Step::Star), Some(_)) => next.first || next.second,
+                    (Some(Step::Any), Some(Step::Any | Step::Char(_))) => next.both,
+                    (Some(Step::Char(a)), Some(Step::Char(b))) => a == b && next.both,
+                    _ => false,
+                }
             })
     }
 
-    /// Whether a text matches both.
-    pub(crate) fn meets(&self, other: &Self) -> bool {
-        !self.differs_at_once(other)
-            && table(&self.0, &other.0, |mine, theirs, next| match (mine, theirs) {
-                (None, None) => true,
-                (Some(Step::Star), None) => next.first,
-                (None, Some(Step::Star)) => next.second,
-                (Some(Step::Star), Some(_)) | (Some(_), Some(Step::Star)) => {
-                    next.first || next.second
+    /// Returns `true` if some string matches both patterns.
+    pub(crate) fn intersects(&self, other: &Self) -> bool {
+        !self.prefix_differs(other)
+            && fill_table(&self.0, &other.0, |left_step, right_step, next| {
+                match (left_step, right_step) {
+                    (None, None) => true,
+                    (Some(Step::Star), None) => next.first,
+                    (None, Some(Step::Star)) => next.second,
+                    (Some(Step::Star), Some(_)) | (Some(_), Some(Step::Star)) => {
+                        next.first || next.second
+                    }
+                    (Some(Step::Char(a)), Some(Step::Char(b))) => a == b && next.both,
+                    (Some(_), Some(_)) => next.both,
+                    _ => false,
                 }
-                (Some(Step::Char(a)), Some(Step::Char(b))) => a == b && next.both,
-                (Some(_), Some(_)) => next.both,
-                _ => false,
             })
     }
 }
 
-/// What is known of the rests of both patterns.
+/// Table results for shorter suffixes of the two patterns.
 #[derive(Clone, Copy)]
-struct Next {
-    /// The first one step further.
+struct Neighbors {
+    /// With the first pattern advanced by one step.
     first: bool,
-    /// The second one step further.
+    /// With the second pattern advanced by one step.
     second: bool,
-    /// Both.
+    /// With both advanced.
     both: bool,
 }
 
-/// Asks `rule` of each pair of rests, the shortest first; the answer for both patterns whole. Time is the product of their lengths.
-fn table(
+/// Applies `rule` to every pair of suffixes by dynamic programming and returns the result for the
+/// full patterns. Takes O(n * m) time.
+fn fill_table(
     first: &[Step],
     second: &[Step],
-    rule: impl Fn(Option<Step>, Option<Step>, Next) -> bool,
+    rule: impl Fn(Option<Step>, Option<Step>, Neighbors) -> bool,
 ) -> bool {
-    // One row for each rest of the first pattern; `row[j]` is about the rest of the second that is `j` steps long.
+    // One row per suffix of the first pattern. `row[j]` is for the second pattern's suffix of
+    // length `j`.
     let mut below = vec![false; second.len() + 1];
-    for mine in core::iter::once(None).chain(first.iter().rev().copied().map(Some)) {
+    for left_step in core::iter::once(None).chain(first.iter().rev().copied().map(Some)) {
         let mut row = Vec::with_capacity(second.len() + 1);
         let (mut left, mut below_left) = (false, false);
-        let theirs = core::iter::once(None).chain(second.iter().rev().copied().map(Some));
-        for (theirs, under) in theirs.zip(&below) {
-            left = rule(mine, theirs, Next { first: *under, second: left, both: below_left });
+        let right_step = core::iter::once(None).chain(second.iter().rev().copied().map(Some));
+        for (right_step, under) in right_step.zip(&below) {
+            left = rule(
+                left_step,
+                right_step,
+                Neighbors { first: *under, second: left, both: below_left },
+            );
             below_left = *under;
             row.push(left);
         }
@@ -141,7 +154,7 @@ fn table(
 }
 
 impl fmt::Display for Glob {
-    /// As a policy writes it: a character that is no wildcard but looks like one is escaped.
+    /// Formats the pattern in policy syntax, escaping literal `*` and `?`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|step| match step {
             Step::Star => f.write_str("*"),

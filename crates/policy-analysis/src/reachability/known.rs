@@ -1,59 +1,60 @@
-//! What is known of a request before it is made: what follows from the caller and from the resource's owner.
+//! Partial evaluation with what is known before a request is made: the caller and the resource's
+//! owner.
 
 use tidegate_policy::{
     PrincipalKind, Request,
-    internals::{Condition, Key, Part, Template, Truth},
+    internals::{Condition, Key, Template, TemplatePart, Truth},
 };
 
 use super::glob::{Glob, Step};
 
-/// A caller whose action, resource and context are still open.
+/// A request whose caller is known but whose action, resource and context are not.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Known<'a> {
-    /// Only what [`Known::has`] says is known may be asked of it.
+pub(crate) struct PartialRequest<'a> {
+    /// Valid only for keys for which [`PartialRequest::is_known`] is true.
     pub(crate) request: &'a Request<'a>,
-    pub(crate) open: Open,
+    pub(crate) open: Unknowns,
 }
 
-/// What is not known of a caller and stays symbolic. Each holds those before it.
+/// The caller attributes that stay symbolic. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Open {
-    /// Nothing: the caller is just this one.
+pub enum Unknowns {
+    /// The caller is fully known.
     Nothing,
-    /// The keys of its session (`aws:MultiFactorAuthPresent` and the like): it may ask with other credentials.
+    /// Session keys such as `aws:MultiFactorAuthPresent`, which depend on the credentials used.
     #[default]
     Session,
-    /// The name of a role's session, and with it `aws:userid`.
+    /// The role session name, and therefore `aws:userid`.
     SessionName,
-    /// Its tags, and the organization of its account.
+    /// Principal tags and the account's organization.
     Facts,
-    /// Which principal of its account it is.
+    /// Which principal in the account it is.
     Identity,
 }
 
-/// What a pattern with variables matches.
-pub(crate) enum Seen {
-    /// Just what this does.
+/// The strings that a pattern with variables matches.
+pub(crate) enum PatternMatch {
+    /// Exactly those that the glob matches.
     Exact(Glob),
-    /// At most what this does: an open variable may have any value.
+    /// A subset of those that the glob matches, because an open variable can have any value.
     AtMost(Glob),
-    /// Nothing: a variable has no value.
+    /// None, because a variable has no value.
     Nothing,
 }
 
-impl Known<'_> {
-    /// Whether the value of a key does not depend on what is open.
-    pub(crate) fn has(self, key: &Key) -> bool {
+impl PartialRequest<'_> {
+    /// Returns `true` if the key's value does not depend on anything symbolic.
+    pub(crate) fn is_known(self, key: &Key) -> bool {
         match key {
-            Key::Session(_) => self.open < Open::Session,
+            Key::Session(_) => self.open < Unknowns::Session,
             Key::UserId if self.request.principal.kind == PrincipalKind::AssumedRole => {
-                self.open < Open::SessionName
+                self.open < Unknowns::SessionName
             }
             Key::PrincipalTag(_) | Key::PrincipalOrgId | Key::PrincipalOrgPaths => {
-                self.open < Open::Facts
+                self.open < Unknowns::Facts
             }
             Key::PrincipalArn | Key::PrincipalType | Key::UserId | Key::Username => {
-                self.open < Open::Identity
+                self.open < Unknowns::Identity
             }
             Key::ResourceOrgId(_)
             | Key::ResourceOrgPaths(_)
@@ -66,8 +67,8 @@ impl Known<'_> {
     }
 
     fn all_known(self, template: &Template) -> bool {
-        let known = |part: &Part| match part {
-            Part::Variable { key: Some(key), .. } => self.has(key),
+        let known = |part: &TemplatePart| match part {
+            TemplatePart::Variable { key: Some(key), .. } => self.is_known(key),
             _ => true,
         };
         match template {
@@ -76,41 +77,43 @@ impl Known<'_> {
         }
     }
 
-    /// Whether a condition holds, where that is known.
-    pub(crate) fn truth(self, condition: &Condition) -> Option<Truth> {
-        let known = self.has(&condition.key)
+    /// Evaluates a condition, or returns `None` if it depends on something symbolic.
+    pub(crate) fn evaluate(self, condition: &Condition) -> Option<Truth> {
+        let known = self.is_known(&condition.key)
             && condition.templates().iter().all(|template| self.all_known(template));
-        known.then(|| condition.holds(self.request))
+        known.then(|| condition.evaluate(self.request))
     }
 
-    /// Whether all variables of a pattern have values, where that is known.
+    /// Returns whether all variables in `template` have values, or `None` if that is unknown.
     pub(crate) fn resolves(self, template: &Template) -> Option<bool> {
         self.all_known(template).then(|| template.resolves(self.request))
     }
 
-    /// What a pattern matches.
-    pub(crate) fn seen(self, template: &Template) -> Seen {
+    /// Substitutes the known variables in a pattern.
+    pub(crate) fn resolve_pattern(self, template: &Template) -> PatternMatch {
         let parts = match template {
-            Template::Plain(text) => return Seen::Exact(Glob::new(text)),
+            Template::Plain(text) => return PatternMatch::Exact(Glob::new(text)),
             Template::Parts(parts) => &***parts,
         };
         let (mut steps, mut exact) = (Vec::new(), true);
         for part in parts {
             match part {
-                Part::Pattern(text) => steps.extend_from_slice(Glob::new(text).steps()),
-                Part::Escape(text) => steps.extend(text.chars().map(Step::Char)),
-                Part::Variable { key: Some(key), default: _ } if !self.has(key) => {
+                TemplatePart::Pattern(text) => steps.extend_from_slice(Glob::new(text).steps()),
+                TemplatePart::Escape(text) => steps.extend(text.chars().map(Step::Char)),
+                TemplatePart::Variable { key: Some(key), default: _ } if !self.is_known(key) => {
                     exact = false;
                     steps.push(Step::Star);
                 }
-                Part::Variable { key, default } => {
+                TemplatePart::Variable { key, default } => {
                     let value = key.as_ref().and_then(|key| key.single(self.request));
-                    let Some(value) = value.or(default.as_deref()) else { return Seen::Nothing };
+                    let Some(value) = value.or(default.as_deref()) else {
+                        return PatternMatch::Nothing;
+                    };
                     steps.extend(value.chars().map(Step::Char));
                 }
             }
         }
         let glob = Glob::from_steps(steps);
-        if exact { Seen::Exact(glob) } else { Seen::AtMost(glob) }
+        if exact { PatternMatch::Exact(glob) } else { PatternMatch::AtMost(glob) }
     }
 }

@@ -1,185 +1,200 @@
-//! Finds circumstances under which a formula holds.
+//! Searches for a request context that satisfies a formula.
 //!
-//! The values of a pool stand for all others, so that it is enough to try those. Keys are chosen one by one, the next one always one
-//! that the formula still hangs on, and a choice that decides the formula ends its branch.
+//! The values in a pool represent all possible values, so only those need to be tried. The search
+//! assigns one key at a time, always picking a key that the formula still depends on, and stops
+//! descending once the formula's value is determined.
 
 use super::{
-    dimension::{self, Dimension, Pool, Setting},
-    formula::{Asks, Formula, Literal},
-    known::Open,
-    witness::{Base, Chosen, Witness},
+    dimension::{self, CandidatePool, Dimension, DimensionValue},
+    formula::{Formula, Literal, Predicate},
+    known::Unknowns,
+    witness::{Assignment, BaseRequest, Witness},
 };
 
-/// Nothing was found within the bound, and not everything was tried.
+/// Error returned when the search reaches its limit without a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct GaveUp;
+pub(crate) struct SearchAborted;
 
-/// Where to look.
+/// The search space and its limit.
 #[derive(Clone, Copy)]
 pub(crate) struct Search<'a> {
-    pub(crate) base: &'a Base,
-    pub(crate) open: Open,
-    pub(crate) pool: &'a Pool,
-    /// Whether a value may be chosen.
-    pub(crate) may: &'a dyn Fn(&Dimension, &Setting) -> bool,
-    /// Most choices.
-    pub(crate) choices: usize,
+    pub(crate) base: &'a BaseRequest,
+    pub(crate) open: Unknowns,
+    pub(crate) pool: &'a CandidatePool,
+    /// Returns `true` if the value may be assigned to the dimension.
+    pub(crate) filter: &'a dyn Fn(&Dimension, &DimensionValue) -> bool,
+    /// Maximum number of assignments to try.
+    pub(crate) max_steps: usize,
 }
 
-/// Most choices for one formula, where there is time.
-pub(crate) const CHOICES_MAX: usize = 20_000;
+/// Default limit on the assignments tried for one formula.
+pub(crate) const MAX_STEPS: usize = 20_000;
 
-/// After so many searches that were broken off, further ones get a hundredth of the choices.
-pub(crate) const PATIENCE: usize = 20;
+/// Number of aborted searches after which the limit drops to 1% of `MAX_STEPS`.
+pub(crate) const MAX_ABORTED_SEARCHES: usize = 20;
 
-/// The choices for the next search.
-pub(crate) fn choices(broken_off: usize) -> usize {
-    if broken_off < PATIENCE { CHOICES_MAX } else { CHOICES_MAX / 100 }
+/// Returns the step limit for the next search.
+pub(crate) fn step_limit(aborted_searches: usize) -> usize {
+    if aborted_searches < MAX_ABORTED_SEARCHES { MAX_STEPS } else { MAX_STEPS / 100 }
 }
 
-/// A formula over numbered literals.
-enum Tree {
+/// A formula whose literals are replaced by indexes.
+enum IndexedFormula {
     Known(bool),
     Is { literal: usize, negated: bool },
-    Joined { by_and: bool, parts: Vec<Tree> },
+    Joined { is_conjunction: bool, parts: Vec<IndexedFormula> },
 }
 
-impl Tree {
-    fn of(formula: &Formula, literals: &[&Literal]) -> Self {
-        let number = |literal: &Literal| literals.iter().position(|known| *known == literal);
-        let is = |literal: &Literal, negated| {
-            number(literal).map_or(Self::Known(false), |literal| Self::Is { literal, negated })
+impl IndexedFormula {
+    fn new(formula: &Formula, literals: &[&Literal]) -> Self {
+        let index_of = |literal: &Literal| literals.iter().position(|known| *known == literal);
+        let leaf = |literal: &Literal, negated| {
+            index_of(literal).map_or(Self::Known(false), |literal| Self::Is { literal, negated })
         };
         match formula {
             Formula::True => Self::Known(true),
             Formula::False => Self::Known(false),
-            Formula::Is(literal) => is(literal, false),
-            Formula::Not(literal) => is(literal, true),
+            Formula::Is(literal) => leaf(literal, false),
+            Formula::Not(literal) => leaf(literal, true),
             Formula::All(parts) | Formula::Any(parts) => Self::Joined {
-                by_and: matches!(formula, Formula::All(_)),
-                parts: parts.iter().map(|part| Self::of(part, literals)).collect(),
+                is_conjunction: matches!(formula, Formula::All(_)),
+                parts: parts.iter().map(|part| Self::new(part, literals)).collect(),
             },
         }
     }
 
-    /// Whether it holds; `None` where that hangs on a literal that is not known.
-    fn holds(&self, known: &[Option<bool>]) -> Option<bool> {
+    /// Evaluates the formula. Returns `None` if the result depends on an unassigned literal.
+    fn evaluate(&self, known: &[Option<bool>]) -> Option<bool> {
         match self {
-            Self::Known(holds) => Some(*holds),
+            Self::Known(value) => Some(*value),
             Self::Is { literal, negated } => {
-                known.get(*literal).copied().flatten().map(|holds| holds != *negated)
+                known.get(*literal).copied().flatten().map(|value| value != *negated)
             }
-            Self::Joined { by_and, parts } => {
-                let mut whole = Some(*by_and);
+            Self::Joined { is_conjunction, parts } => {
+                let mut result = Some(*is_conjunction);
                 for part in parts {
-                    match part.holds(known) {
-                        Some(holds) if holds != *by_and => return Some(holds),
+                    match part.evaluate(known) {
+                        Some(value) if value != *is_conjunction => return Some(value),
                         Some(_) => {}
-                        None => whole = None,
+                        None => result = None,
                     }
                 }
-                whole
+                result
             }
         }
     }
 
-    /// A literal that it hangs on.
-    fn open(&self, known: &[Option<bool>]) -> Option<usize> {
+    /// Returns an unassigned literal that the result depends on.
+    fn unassigned_literal(&self, known: &[Option<bool>]) -> Option<usize> {
         match self {
             Self::Known(_) => None,
             Self::Is { literal, .. } => {
                 known.get(*literal).copied().flatten().is_none().then_some(*literal)
             }
-            Self::Joined { parts, .. } => {
-                parts.iter().filter(|p| p.holds(known).is_none()).find_map(|p| p.open(known))
-            }
+            Self::Joined { parts, .. } => parts
+                .iter()
+                .filter(|p| p.evaluate(known).is_none())
+                .find_map(|p| p.unassigned_literal(known)),
         }
     }
 }
 
-/// What is being tried.
-struct Trial<'a> {
+/// State of a search in progress.
+struct Solver<'a> {
     search: Search<'a>,
-    tree: Tree,
+    tree: IndexedFormula,
     literals: Vec<&'a Literal>,
-    /// What each literal depends on.
-    about: Vec<Vec<Dimension>>,
-    choices: usize,
+    /// The dimensions that each literal depends on.
+    dependencies: Vec<Vec<Dimension>>,
+    steps: usize,
 }
 
-/// A request by this caller, with this action and resource, of which the formula holds.
-pub(crate) fn satisfy(formula: &Formula, search: Search<'_>) -> Result<Option<Witness>, GaveUp> {
+/// Finds a request with the search's caller, action and resource that satisfies `formula`.
+pub(crate) fn satisfy(
+    formula: &Formula,
+    search: Search<'_>,
+) -> Result<Option<Witness>, SearchAborted> {
     let mut literals: Vec<&Literal> = Vec::new();
     for literal in formula.literals() {
         if !literals.contains(&literal) {
             literals.push(literal);
         }
     }
-    let about = literals.iter().map(|literal| dimensions(literal, search)).collect();
-    let tree = Tree::of(formula, &literals);
-    let mut trial = Trial { search, tree, literals, about, choices: 0 };
-    let known = vec![None; trial.literals.len()];
-    trial.go(&Chosen::new(), known)
+    let dependencies = literals.iter().map(|literal| dimensions(literal, search)).collect();
+    let tree = IndexedFormula::new(formula, &literals);
+    let mut solver = Solver { search, tree, literals, dependencies, steps: 0 };
+    let known = vec![None; solver.literals.len()];
+    solver.solve(&Assignment::new(), known)
 }
 
 fn dimensions(literal: &Literal, search: Search<'_>) -> Vec<Dimension> {
     let Search { base, open, .. } = search;
     let statement = literal.statement.policy.statements().get(literal.statement.index);
     let Some(statement) = statement else { return Vec::new() };
-    match &literal.asks {
-        Asks::Action(_) => Vec::new(),
-        Asks::Resource { .. } | Asks::Resolves { .. } => {
-            let pattern = statement.resources.as_ref().and_then(|r| r.patterns.get(literal.place));
-            pattern.map(|p| dimension::of_template(p, base, open)).unwrap_or_default()
+    match &literal.predicate {
+        Predicate::Action(_) => Vec::new(),
+        Predicate::Resource { .. } | Predicate::Resolves { .. } => {
+            let pattern = statement.resources.as_ref().and_then(|r| r.patterns.get(literal.index));
+            pattern.map(|p| dimension::template_dimensions(p, base, open)).unwrap_or_default()
         }
-        Asks::Condition { .. } => {
-            let Some(condition) = statement.conditions.get(literal.place) else {
+        Predicate::Condition { .. } => {
+            let Some(condition) = statement.conditions.get(literal.index) else {
                 return Vec::new();
             };
             let values = condition.templates().iter();
-            let values = values.flat_map(|t| dimension::of_template(t, base, open));
-            dimension::of_key(&condition.key, base, open).into_iter().chain(values).collect()
+            let values = values.flat_map(|t| dimension::template_dimensions(t, base, open));
+            dimension::key_dimensions(&condition.key, base, open)
+                .into_iter()
+                .chain(values)
+                .collect()
         }
     }
 }
 
-impl Trial<'_> {
-    fn go(
+impl Solver<'_> {
+    fn solve(
         &mut self,
-        chosen: &Chosen<'_>,
+        assignment: &Assignment<'_>,
         mut known: Vec<Option<bool>>,
-    ) -> Result<Option<Witness>, GaveUp> {
-        self.choices += 1;
-        if self.choices > self.search.choices {
-            return Err(GaveUp);
+    ) -> Result<Option<Witness>, SearchAborted> {
+        self.steps += 1;
+        if self.steps > self.search.max_steps {
+            return Err(SearchAborted);
         }
-        let witness = self.search.base.under(chosen);
+        let witness = self.search.base.with_assignment(assignment);
         let request = witness.request();
-        for ((literal, about), known) in self.literals.iter().zip(&self.about).zip(&mut known) {
-            if known.is_none() && about.iter().all(|dimension| chosen.contains_key(dimension)) {
-                *known = Some(literal.holds(&request));
+        for ((literal, dependencies), known) in
+            self.literals.iter().zip(&self.dependencies).zip(&mut known)
+        {
+            if known.is_none()
+                && dependencies.iter().all(|dimension| assignment.contains_key(dimension))
+            {
+                *known = Some(literal.evaluate(&request));
             }
         }
-        match self.tree.holds(&known) {
+        match self.tree.evaluate(&known) {
             Some(true) => return Ok(Some(witness)),
             Some(false) => return Ok(None),
             None => {}
         }
-        let open = self.tree.open(&known).and_then(|literal| self.about.get(literal));
-        let next = open.and_then(|about| about.iter().find(|d| !chosen.contains_key(d))).cloned();
+        let open =
+            self.tree.unassigned_literal(&known).and_then(|literal| self.dependencies.get(literal));
+        let next = open
+            .and_then(|dependencies| dependencies.iter().find(|d| !assignment.contains_key(d)))
+            .cloned();
         let pool = self.search.pool;
-        let found = next.and_then(|dimension| pool.settings.get_key_value(&dimension));
-        let Some((dimension, settings)) = found else { return Err(GaveUp) };
-        let mut gave_up = Ok(None);
-        for setting in settings.iter().filter(|setting| (self.search.may)(dimension, setting)) {
-            let mut further = chosen.clone();
-            further.insert(dimension, setting);
-            match self.go(&further, known.clone()) {
+        let found = next.and_then(|dimension| pool.candidates.get_key_value(&dimension));
+        let Some((dimension, settings)) = found else { return Err(SearchAborted) };
+        let mut outcome = Ok(None);
+        for setting in settings.iter().filter(|setting| (self.search.filter)(dimension, setting)) {
+            let mut extended = assignment.clone();
+            extended.insert(dimension, setting);
+            match self.solve(&extended, known.clone()) {
                 Ok(Some(witness)) => return Ok(Some(witness)),
                 Ok(None) => {}
-                Err(GaveUp) => gave_up = Err(GaveUp),
+                Err(SearchAborted) => outcome = Err(SearchAborted),
             }
         }
-        gave_up
+        outcome
     }
 }

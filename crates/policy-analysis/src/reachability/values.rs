@@ -1,4 +1,4 @@
-//! Values on both sides of what a typed condition compares with.
+//! Boundary values for typed condition operators.
 
 use core::net::{Ipv4Addr, Ipv6Addr};
 
@@ -8,9 +8,10 @@ use tidegate_policy::{
     parse_date,
 };
 
-/// Texts that meet each outcome of a comparison with these values: each value, and what lies between and beyond them. Operators on
-/// strings and ARNs have none here: their values are found as cells of patterns.
-pub(crate) fn around(comparison: Comparison, listed: &[Box<str>]) -> Vec<String> {
+/// Returns values that produce every outcome of a comparison with `listed`: each listed value, and
+/// values between and beyond them. String and ARN operators return nothing, because their values
+/// come from partitioning patterns.
+pub(crate) fn boundary_values(comparison: Comparison, listed: &[Box<str>]) -> Vec<String> {
     match comparison {
         Comparison::Numeric(_) => numbers(listed),
         Comparison::Date(_) => dates(listed),
@@ -29,38 +30,39 @@ pub(crate) fn around(comparison: Comparison, listed: &[Box<str>]) -> Vec<String>
 }
 
 fn numbers(listed: &[Box<str>]) -> Vec<String> {
-    let read = |text: &str| text.parse::<f64>().ok().filter(|number| number.is_finite());
-    let mut known: Vec<f64> = listed.iter().filter_map(|text| read(text)).collect();
-    known.sort_by(f64::total_cmp);
-    let between = known.windows(2).filter_map(|pair| match pair {
+    let parse = |text: &str| text.parse::<f64>().ok().filter(|number| number.is_finite());
+    let mut sorted: Vec<f64> = listed.iter().filter_map(|text| parse(text)).collect();
+    sorted.sort_by(f64::total_cmp);
+    let between = sorted.windows(2).filter_map(|pair| match pair {
         [a, b] => Some(f64::midpoint(*a, *b)),
         _ => None,
     });
-    // Of great numbers the next one is further away.
+    // Adding 1 to a very large float does not change it.
     let step = |number: f64| if number.abs() < 1e15 { 1.0 } else { number.abs() };
-    let beyond = known.first().map(|least| least - step(*least)).into_iter();
-    let beyond = beyond.chain(known.last().map(|most| most + step(*most)));
-    let made: Vec<String> = beyond.chain(between).map(|number| number.to_string()).collect();
-    listed.iter().map(ToString::to_string).chain(made).collect()
+    let beyond = sorted.first().map(|min| min - step(*min)).into_iter();
+    let beyond = beyond.chain(sorted.last().map(|max| max + step(*max)));
+    let generated: Vec<String> = beyond.chain(between).map(|number| number.to_string()).collect();
+    listed.iter().map(ToString::to_string).chain(generated).collect()
 }
 
 fn dates(listed: &[Box<str>]) -> Vec<String> {
-    let mut known: Vec<i64> = listed.iter().filter_map(|text| parse_date(text)).collect();
-    known.sort_unstable();
-    let between = known.windows(2).filter_map(|pair| match pair {
+    let mut sorted: Vec<i64> = listed.iter().filter_map(|text| parse_date(text)).collect();
+    sorted.sort_unstable();
+    let between = sorted.windows(2).filter_map(|pair| match pair {
         [a, b] => Some(i64::midpoint(*a, *b)),
         _ => None,
     });
-    let beyond = known.first().map(|first| first - 1_000).into_iter();
-    let beyond = beyond.chain(known.last().map(|last| last + 1_000));
-    let made: Vec<String> = beyond.chain(between).map(date).collect();
-    listed.iter().map(ToString::to_string).chain(made).collect()
+    let beyond = sorted.first().map(|first| first - 1_000).into_iter();
+    let beyond = beyond.chain(sorted.last().map(|last| last + 1_000));
+    let generated: Vec<String> = beyond.chain(between).map(format_date).collect();
+    listed.iter().map(ToString::to_string).chain(generated).collect()
 }
 
-/// A point in time as conditions read it, to the millisecond; a day of long ago for all before 1970.
-fn date(millis: i64) -> String {
-    let Ok(known) = u64::try_from(millis) else { return "1000-01-01T00:00:00Z".to_owned() };
-    let (text, rest) = (UnixMillis(known).to_string(), known % 1_000);
+/// Formats a timestamp for date conditions, with millisecond precision. Times before 1970 map to a
+/// fixed early date.
+fn format_date(millis: i64) -> String {
+    let Ok(unsigned) = u64::try_from(millis) else { return "1000-01-01T00:00:00Z".to_owned() };
+    let (text, rest) = (UnixMillis(unsigned).to_string(), unsigned % 1_000);
     if rest == 0 { text } else { text.replace('Z', &format!(".{rest:03}Z")) }
 }
 
@@ -86,18 +88,18 @@ mod tests {
     use super::*;
     use tidegate_policy::internals::Order;
 
-    fn of(comparison: Comparison, listed: &[&str]) -> Vec<String> {
-        around(comparison, &listed.iter().map(|text| Box::from(*text)).collect::<Vec<_>>())
+    fn values_for(comparison: Comparison, listed: &[&str]) -> Vec<String> {
+        boundary_values(comparison, &listed.iter().map(|text| Box::from(*text)).collect::<Vec<_>>())
     }
 
     #[test]
-    fn both_sides_of_each_value() {
+    fn covers_both_sides_of_each_value() {
         assert_eq!(
-            of(Comparison::Numeric(Order::LessThan), &["10", "5"]),
+            values_for(Comparison::Numeric(Order::LessThan), &["10", "5"]),
             ["10", "5", "4", "11", "7.5"]
         );
         assert_eq!(
-            of(
+            values_for(
                 Comparison::Date(Order::LessThan),
                 &["2026-01-01T00:00:00Z", "2026-01-01T00:00:01Z"]
             ),
@@ -109,7 +111,7 @@ mod tests {
                 "2026-01-01T00:00:00.500Z"
             ]
         );
-        let found = of(Comparison::IpAddress, &["10.0.0.0/8", "255.255.255.255"]);
+        let found = values_for(Comparison::IpAddress, &["10.0.0.0/8", "255.255.255.255"]);
         assert!(
             ["10.0.0.0", "11.0.0.0", "255.255.255.255", "0.0.0.0"]
                 .iter()

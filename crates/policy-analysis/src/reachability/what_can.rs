@@ -1,4 +1,5 @@
-//! What somebody may do: each grant of his policies, with what boundary, organization and denies leave of it.
+//! Lists a principal's effective permissions: each grant in its policies, after applying the
+//! permissions boundary, organization policies and explicit denies.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -6,111 +7,112 @@ use super::{
     account::{Account, Member},
     caller::{Caller, CallerKind},
     cells::Matcher,
-    documents::Documents,
+    documents::DocumentCache,
     formula::Formula,
     glob::Glob,
-    known::{Known, Seen},
-    outlook::{Asked, Outlook, outlook_with},
+    known::{PartialRequest, PatternMatch},
+    symbolic::{SymbolicDecision, SymbolicRequest, evaluate_symbolic_with},
 };
 use tidegate_policy::{
     Action, ActionBlock, Context, PolicySet, Request, StatementEffect, StatementRef,
-    catalogue::{self, AccessLevel, CatalogueAction},
+    catalog::{self, AccessLevel, CatalogAction},
     internals::CompiledStatement,
 };
 
-/// Something that is granted.
+/// A permission granted on an action pattern and a resource pattern.
 #[derive(Clone, Debug)]
 pub struct Grant {
-    /// The pattern of actions, as it is written; `*` where the statement names what it does not grant.
+    /// The action pattern as written, or `*` for a `NotAction` statement.
     pub action: String,
-    /// The pattern of resources, with what is known of the caller in place of variables.
+    /// The resource pattern, with known policy variables substituted.
     pub resource: String,
-    /// When: never [`Formula::False`]. It names the actions and resources that are taken out again.
+    /// The condition under which the grant applies, including any excluded actions and resources.
+    /// Never [`Formula::False`].
     pub when: Formula,
-    /// The statement; `None` for what a root user may by being one.
+    /// The granting statement, or `None` for the root user's implicit permissions.
     pub statement: Option<StatementRef>,
-    /// Both patterns, the actions in lower case.
+    /// The action pattern (lowercased) and the resource pattern.
     patterns: (Glob, Glob),
 }
 
 impl Grant {
-    /// The actions of the catalogue that it is about and does not take out again.
-    pub fn actions(&self) -> Vec<&'static CatalogueAction> {
-        let all = catalogue::expand(&self.action).into_iter();
-        all.filter(|action| self.of(action) != Formula::False).collect()
+    /// Returns the catalog actions that match this grant and are not excluded.
+    pub fn actions(&self) -> Vec<&'static CatalogAction> {
+        let all = catalog::expand(&self.action).into_iter();
+        all.filter(|action| self.condition_for(action) != Formula::False).collect()
     }
 
-    /// Whether it grants a request of the member whom it is about.
+    /// Returns `true` if this grant allows `request`, which must come from the analyzed principal.
     pub fn allows(&self, request: &Request<'_>) -> bool {
         let matches = |glob: &Glob, text: &str| Matcher::glob(glob).matches(text);
         matches(&self.patterns.0, request.action.lower())
             && matches(&self.patterns.1, request.resource)
-            && self.when.holds(request)
+            && self.when.evaluate(request)
     }
 
-    /// When it grants one action of those that its pattern covers.
-    fn of(&self, action: &CatalogueAction) -> Formula {
-        self.when.about_action(&action.to_string().to_ascii_lowercase())
+    /// Returns the condition under which one action matching the pattern is granted.
+    fn condition_for(&self, action: &CatalogAction) -> Formula {
+        self.when.specialize_action(&action.to_string().to_ascii_lowercase())
     }
 }
 
-/// How many actions of one access level are granted.
+/// Counts of granted actions at one access level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LevelAccess {
-    /// Actions that there are.
+    /// Number of actions at this level.
     pub total: usize,
-    /// Those that are granted on every resource, whatever the circumstances.
+    /// Number granted unconditionally on all resources.
     pub full: usize,
-    /// Those that are granted on some resources, or under conditions.
+    /// Number granted only on some resources or under conditions.
     pub limited: usize,
 }
 
-/// What is granted of one service.
+/// Summary of the access granted to one service.
 #[derive(Clone, Debug)]
 pub struct ServiceAccess {
-    /// Its prefix, `s3`.
+    /// The service prefix, such as `s3`.
     pub service: &'static str,
-    /// By access level.
     pub levels: BTreeMap<AccessLevel, LevelAccess>,
 }
 
-/// Everything that is granted.
+/// A principal's effective permissions.
 #[derive(Clone, Debug, Default)]
 pub struct WhatCan {
-    /// The grants, in the order of the statements; none that another makes needless.
+    /// The grants in statement order, with redundant ones removed.
     pub grants: Vec<Grant>,
-    /// The services of which something is granted, by prefix.
+    /// The services with at least one granted action, sorted by prefix.
     pub services: Vec<ServiceAccess>,
 }
 
-/// What a member of an account may do to the account's resources, by its own policies, after what its boundary, its organization and
-/// denies take out again.
+/// Returns the permissions that `member`'s identity-based policies grant on the account's
+/// resources, after applying its permissions boundary, organization policies and explicit denies.
 ///
-/// What the policies of resources grant besides, or must grant too (as that of a role that is to be assumed), is not in it: that is a
-/// question about the resource, for [`super::who_can()`].
+/// Resource-based policies, including role trust policies, are not considered. Use
+/// [`super::who_can()`] to analyze access to a specific resource.
 pub fn what_can(account: &Account, member: &Member) -> WhatCan {
-    let set = account.set(member, None);
-    let mut documents = Documents::default();
-    documents.read(&set);
-    let caller = Caller::member(member);
-    let asker = Asker { set: &set, documents: &documents, caller: &caller };
-    let mut grants = if caller.kind == CallerKind::Root { asker.root() } else { asker.grants() };
-    without_needless(&mut grants);
-    let services = summary(&grants);
+    let set = account.policy_set(member, None);
+    let mut documents = DocumentCache::default();
+    documents.load(&set);
+    let caller = Caller::from_member(member);
+    let collector = GrantCollector { set: &set, documents: &documents, caller: &caller };
+    let mut grants =
+        if caller.kind == CallerKind::Root { collector.root() } else { collector.grants() };
+    remove_redundant(&mut grants);
+    let services = summarize(&grants);
     WhatCan { grants, services }
 }
 
-struct Asker<'a> {
+struct GrantCollector<'a> {
     set: &'a PolicySet,
-    documents: &'a Documents,
+    documents: &'a DocumentCache,
     caller: &'a Caller,
 }
 
-impl Asker<'_> {
-    /// A root user may everything that nothing limits.
+impl GrantCollector<'_> {
+    /// Returns the root user's grant: everything that no policy restricts.
     fn root(&self) -> Vec<Grant> {
         let (action, resource) = (Glob::new("*"), Glob::new("*"));
-        let when = self.look(&action, &resource).formula();
+        let when = self.evaluate(&action, &resource).formula();
         if when == Formula::False {
             return Vec::new();
         }
@@ -124,40 +126,40 @@ impl Asker<'_> {
             for (index, statement) in policy.statements().iter().enumerate() {
                 if statement.effect == StatementEffect::Allow {
                     let found = StatementRef { policy: Arc::clone(policy), index };
-                    self.of_statement(&found, statement, &mut all);
+                    self.collect_statement(&found, statement, &mut all);
                 }
             }
         }
         all
     }
 
-    fn of_statement(
+    fn collect_statement(
         &self,
-        found: &StatementRef,
+        statement_ref: &StatementRef,
         statement: &CompiledStatement,
         all: &mut Vec<Grant>,
     ) {
-        let Some((written, _)) = self.documents.statement(found) else { return };
-        let actions: Vec<&str> = match &written.actions {
+        let Some((source, _)) = self.documents.statement(statement_ref) else { return };
+        let actions: Vec<&str> = match &source.actions {
             ActionBlock::Action(texts) => texts.iter().map(|text| &**text).collect(),
             ActionBlock::NotAction(_) => vec!["*"],
         };
         for action in actions {
             let pattern = Glob::new(&action.to_ascii_lowercase());
             for resource in self.resources(statement) {
-                let outlook = self.look(&pattern, &resource);
-                let own = outlook.grants.iter().find(|part| {
-                    part.statement.index == found.index
-                        && Arc::ptr_eq(&part.statement.policy, &found.policy)
+                let evaluation = self.evaluate(&pattern, &resource);
+                let own = evaluation.grants.iter().find(|part| {
+                    part.statement.index == statement_ref.index
+                        && Arc::ptr_eq(&part.statement.policy, &statement_ref.policy)
                 });
                 let Some(own) = own else { continue };
-                let denied = outlook.denies.iter().map(|deny| deny.when.clone().negated());
-                let when = [own.when.clone(), outlook.limits.clone()].into_iter().chain(denied);
+                let denied = evaluation.denies.iter().map(|deny| deny.when.clone().negated());
+                let when = [own.when.clone(), evaluation.limits.clone()].into_iter().chain(denied);
                 let grant = Grant {
                     action: action.to_owned(),
                     resource: resource.to_string(),
                     when: Formula::all(when),
-                    statement: Some(found.clone()),
+                    statement: Some(statement_ref.clone()),
                     patterns: (pattern.clone(), resource),
                 };
                 if grant.when != Formula::False {
@@ -167,58 +169,60 @@ impl Asker<'_> {
         }
     }
 
-    /// The patterns of resources of a statement, as far as the caller is known.
+    /// Returns the statement's resource patterns, with known policy variables substituted.
     fn resources(&self, statement: &CompiledStatement) -> Vec<Glob> {
         let listed = statement.resources.as_ref().filter(|element| !element.negated);
         let Some(element) = listed else { return vec![Glob::new("*")] };
-        let (some, context) = (Action::some(), Context::default());
-        let request = Request::new(&self.caller.principal, &some, "*", &context);
-        let known = Known { request: &request, open: self.caller.open };
-        let seen = |template| match known.seen(template) {
-            Seen::Exact(glob) | Seen::AtMost(glob) => Some(glob),
-            Seen::Nothing => None,
+        let (action, context) = (Action::placeholder(), Context::default());
+        let request = Request::new(&self.caller.principal, &action, "*", &context);
+        let known = PartialRequest { request: &request, open: self.caller.open };
+        let resolve = |template| match known.resolve_pattern(template) {
+            PatternMatch::Exact(glob) | PatternMatch::AtMost(glob) => Some(glob),
+            PatternMatch::Nothing => None,
         };
-        element.patterns.iter().filter_map(seen).collect()
+        element.patterns.iter().filter_map(resolve).collect()
     }
 
-    fn look(&self, action: &Glob, resource: &Glob) -> Outlook {
-        let asked =
-            Asked { open: self.caller.open, ..Asked::new(&self.caller.principal, "*", "*") };
-        outlook_with(self.documents, self.set, &asked, (action, resource))
+    fn evaluate(&self, action: &Glob, resource: &Glob) -> SymbolicDecision {
+        let query = SymbolicRequest {
+            open: self.caller.open,
+            ..SymbolicRequest::new(&self.caller.principal, "*", "*")
+        };
+        evaluate_symbolic_with(self.documents, self.set, &query, (action, resource))
     }
 }
 
-/// Takes out what another grant holds.
-fn without_needless(grants: &mut Vec<Grant>) {
+/// Removes grants that another grant subsumes.
+fn remove_redundant(grants: &mut Vec<Grant>) {
     let covers = |one: &Grant, other: &Grant| {
         one.patterns.0.covers(&other.patterns.0) && one.patterns.1.covers(&other.patterns.1)
     };
-    let holds = |(a, mine): (usize, &Grant), (b, theirs): (usize, &Grant)| {
-        let same = mine.when == theirs.when;
-        // Of two that hold each other the first one stays.
-        let first = a < b || !(same && covers(theirs, mine));
-        a != b && covers(mine, theirs) && (same || mine.when == Formula::True) && first
+    let subsumes = |(a, left): (usize, &Grant), (b, right): (usize, &Grant)| {
+        let same = left.when == right.when;
+        // If two grants subsume each other, keep the first.
+        let first = a < b || !(same && covers(right, left));
+        a != b && covers(left, right) && (same || left.when == Formula::True) && first
     };
-    let kept: Vec<bool> = grants
+    let keep: Vec<bool> = grants
         .iter()
         .enumerate()
-        .map(|grant| !grants.iter().enumerate().any(|other| holds(other, grant)))
+        .map(|grant| !grants.iter().enumerate().any(|other| subsumes(other, grant)))
         .collect();
-    let mut kept = kept.into_iter();
-    grants.retain(|_| kept.next().unwrap_or(true));
+    let mut keep = keep.into_iter();
+    grants.retain(|_| keep.next().unwrap_or(true));
 }
 
-/// How much of each service is granted.
-fn summary(grants: &[Grant]) -> Vec<ServiceAccess> {
-    // Whether each action that is granted at all is granted in full.
+/// Summarizes the grants by service.
+fn summarize(grants: &[Grant]) -> Vec<ServiceAccess> {
+    // Maps each granted action to whether it is granted in full.
     let mut granted: BTreeMap<(&str, &str), bool> = BTreeMap::new();
     for grant in grants {
-        for action in catalogue::expand(&grant.action) {
+        for action in catalog::expand(&grant.action) {
             let known = granted.get(&(action.service, action.name));
             if known == Some(&true) {
                 continue;
             }
-            match grant.of(action) {
+            match grant.condition_for(action) {
                 Formula::False => {}
                 when => {
                     let full = when == Formula::True && grant.resource == "*";
@@ -227,7 +231,7 @@ fn summary(grants: &[Grant]) -> Vec<ServiceAccess> {
             }
         }
     }
-    let service = |service: &'static catalogue::Service| {
+    let service = |service: &'static catalog::Service| {
         let mut levels: BTreeMap<AccessLevel, LevelAccess> = BTreeMap::new();
         for action in service.actions() {
             let level = levels.entry(action.access_level).or_default();
@@ -241,7 +245,7 @@ fn summary(grants: &[Grant]) -> Vec<ServiceAccess> {
         let any = levels.values().any(|level| level.full + level.limited > 0);
         any.then_some(ServiceAccess { service: service.prefix, levels })
     };
-    catalogue::services().iter().filter_map(service).collect()
+    catalog::services().iter().filter_map(service).collect()
 }
 
 #[cfg(test)]

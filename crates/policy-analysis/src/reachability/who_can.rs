@@ -1,129 +1,138 @@
-//! Who may take an action on a resource: everybody of an account, and whoever the resource's policy names besides.
+//! Finds the principals that can perform an action on a resource, among the account's principals
+//! and those named in the resource-based policy.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     account::Account,
     caller::{self, Caller, CallerKind},
-    documents::Documents,
+    documents::DocumentCache,
     glob::Glob,
-    outlook::{Asked, Part, Verdict, outlook_with},
+    symbolic::{StatementMatch, SymbolicRequest, Verdict, evaluate_symbolic_with},
 };
 use tidegate_policy::{
     AccountId, Arn, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PolicyType,
 };
 
-/// What is asked about.
+/// The action and resource to analyze.
 #[derive(Clone, Copy, Debug)]
 pub struct Target<'a> {
     /// An action, or a pattern with `*` and `?`.
     pub action: &'a str,
-    /// A resource's ARN, or a pattern with `*` and `?`.
+    /// A resource ARN, or a pattern with `*` and `?`.
     pub resource: &'a str,
-    /// The resource's policy. `None`: it has none, or it is a role of the account, whose trust policy is known.
+    /// The resource-based policy. `None` if there is none, or if the resource is a role in the
+    /// account, whose trust policy is used.
     pub policy: Option<&'a Arc<CompiledPolicy>>,
-    /// The account that owns the resource. `None`: that of its ARN, or else the one that is asked about.
+    /// The account that owns the resource. Defaults to the account in the ARN, then to the analyzed
+    /// account.
     pub owner: Option<AccountId>,
-    /// Whether the resource's policy must allow whatever others do, as that of a KMS key must.
+    /// Whether access always requires an allow in the resource-based policy, as it does for KMS
+    /// keys.
     pub policy_must_allow: bool,
 }
 
 impl<'a> Target<'a> {
-    /// A resource of which nothing more is known.
+    /// Creates a target with no resource-based policy and the default owner.
     pub fn new(action: &'a str, resource: &'a str) -> Self {
         Self { action, resource, policy: None, owner: None, policy_must_allow: false }
     }
 }
 
-/// What somebody may.
+/// One principal's access to the target.
 #[derive(Clone, Debug)]
-pub struct Can {
-    /// Who.
+pub struct PrincipalAccess {
     pub caller: Caller,
-    /// Whether it may.
     pub verdict: Verdict,
-    /// The statements that grant.
-    pub grants: Vec<Part>,
-    /// Whether the caller's own account must allow too, and is not known here. It is taken to allow.
-    pub own_account_decides: bool,
+    /// The statements that grant access.
+    pub grants: Vec<StatementMatch>,
+    /// Whether access also requires an allow in the caller's own account. That account's policies
+    /// are unknown and assumed to allow.
+    pub requires_caller_account_allow: bool,
 }
 
-/// Who may take an action on a resource: one answer for each member of the account, then one for each other principal that the
-/// resource's policy names, or for everybody where it says so.
+/// Returns each principal's access to `target`.
 ///
-/// Members come first, in the order of the account: its root user, its users, its roles. A role is asked about as a session of any
-/// name, and once more for each session that the policy names. What is said of a caller is true of each of those it stands for; see
-/// [`super::outlook()`] for how much a verdict tells.
-pub fn who_can(account: &Account, target: &Target<'_>) -> Vec<Can> {
+/// The account's principals come first, in order: root user, users, roles. Other principals named
+/// in the resource-based policy follow, including wildcards. A role is evaluated once for an
+/// arbitrary session name and once for each session that the policy names. A result applies to
+/// every principal that its caller represents. See [`super::symbolic()`] for the precision of
+/// verdicts.
+pub fn who_can(account: &Account, target: &Target<'_>) -> Vec<PrincipalAccess> {
     let in_arn = || Arn::parse(target.resource).ok()?.account_id();
     let owner = target.owner.or_else(in_arn).unwrap_or(account.id);
     let action = target.action.to_ascii_lowercase();
     let is_assumed = action.starts_with("sts:");
     let trust = account.trust.get(target.resource).filter(|_| is_assumed);
-    let mut asker = Asker {
+    let mut evaluator = AccessEvaluator {
         account,
         target,
         owner,
         policy: target.policy.or(trust),
-        what: (Glob::new(&action), Glob::new(target.resource)),
-        documents: Documents::default(),
+        patterns: (Glob::new(&action), Glob::new(target.resource)),
+        documents: DocumentCache::default(),
     };
-    let (sessions, others) = asker.named();
+    let (sessions, others) = evaluator.named_principals();
     let mut all = Vec::with_capacity(account.members.len());
     for member in &account.members {
         let named = sessions.get(&*member.arn).into_iter().flatten();
-        let named: Vec<_> = named.map(|session| member.named(session)).collect();
+        let named: Vec<_> = named.map(|session| member.with_session_name(session)).collect();
         for member in core::iter::once(member).chain(&named) {
-            let mut set = account.set(member, asker.policy);
+            let mut set = account.policy_set(member, evaluator.policy);
             if owner != account.id {
                 set.resource_control.clear();
             }
-            all.push(asker.ask(&set, Caller::member(member), false));
+            all.push(evaluator.evaluate(&set, Caller::from_member(member), false));
         }
     }
     for caller in others {
-        let set = foreign_set(&caller, asker.policy, account, owner);
-        let own_account_decides = caller.principal.account.is_some();
-        all.push(asker.ask(&set, caller, own_account_decides));
+        let set = foreign_set(&caller, evaluator.policy, account, owner);
+        let requires_caller_account_allow = caller.principal.account.is_some();
+        all.push(evaluator.evaluate(&set, caller, requires_caller_account_allow));
     }
     all
 }
 
-/// Sessions of roles of the account, by the role's ARN.
+/// Session names, keyed by role ARN.
 type Sessions = BTreeMap<String, Vec<String>>;
 
-struct Asker<'a> {
+struct AccessEvaluator<'a> {
     account: &'a Account,
     target: &'a Target<'a>,
     owner: AccountId,
     policy: Option<&'a Arc<CompiledPolicy>>,
-    what: (Glob, Glob),
-    documents: Documents,
+    patterns: (Glob, Glob),
+    documents: DocumentCache,
 }
 
-impl Asker<'_> {
-    /// Whom the resource's policy names: sessions of the account's roles, and those who are no members.
-    fn named(&self) -> (Sessions, Vec<Caller>) {
+impl AccessEvaluator<'_> {
+    /// Returns the principals named in the resource-based policy: sessions of the account's roles,
+    /// and non-members.
+    fn named_principals(&self) -> (Sessions, Vec<Caller>) {
         let (mut sessions, mut others) = (Sessions::new(), Vec::<Caller>::new());
         let document = self.policy.and_then(|policy| policy.document());
-        let Some(stranger) = caller::stranger(self.policy, &[self.account.id, self.owner]) else {
+        let Some(external_account) =
+            caller::unmentioned_account(self.policy, &[self.account.id, self.owner])
+        else {
             return (sessions, others);
         };
-        let everybody: tidegate_policy::PrincipalPair = ("*".into(), "*".into());
-        let mut pairs = caller::pairs(&document);
-        if document.as_ref().is_some_and(caller::spares) {
-            pairs.insert(&everybody);
+        let wildcard: tidegate_policy::PrincipalPair = ("*".into(), "*".into());
+        let mut pairs = caller::principal_entries(&document);
+        if document.as_ref().is_some_and(caller::has_not_principal) {
+            pairs.insert(&wildcard);
         }
         let is_member = |caller: &Caller| self.account.members.iter().any(|m| m.arn == caller.name);
-        for caller in pairs.into_iter().flat_map(|pair| Caller::named(pair, stranger)) {
+        for caller in
+            pairs.into_iter().flat_map(|pair| Caller::from_principal_entry(pair, external_account))
+        {
             let own = caller.principal.account == Some(self.account.id);
             let known = self.account.member(&caller.name);
             if let (CallerKind::RoleSession, Some(member)) = (caller.kind, known) {
                 let name = caller.name.rsplit('/').next().unwrap_or_default().to_owned();
                 sessions.entry(member.principal.entity_arn.to_string()).or_default().push(name);
             } else if !(own && caller.kind == CallerKind::Account || is_member(&caller)) {
-                let twice = |other: &Caller| other.principal == caller.principal;
-                if !others.iter().any(twice) {
+                let is_duplicate = |other: &Caller| other.principal == caller.principal;
+                if !others.iter().any(is_duplicate) {
                     others.push(caller);
                 }
             }
@@ -131,9 +140,14 @@ impl Asker<'_> {
         (sessions, others)
     }
 
-    fn ask(&mut self, set: &PolicySet, caller: Caller, own_account_decides: bool) -> Can {
-        self.documents.read(set);
-        let asked = Asked {
+    fn evaluate(
+        &mut self,
+        set: &PolicySet,
+        caller: Caller,
+        requires_caller_account_allow: bool,
+    ) -> PrincipalAccess {
+        self.documents.load(set);
+        let query = SymbolicRequest {
             principal: &caller.principal,
             action: self.target.action,
             resource: self.target.resource,
@@ -141,18 +155,23 @@ impl Asker<'_> {
             policy_must_allow: self.target.policy_must_allow,
             open: caller.open,
         };
-        let found = outlook_with(&self.documents, set, &asked, (&self.what.0, &self.what.1));
-        let verdict = found.verdict();
-        let mut grants = if verdict == Verdict::Never { Vec::new() } else { found.grants };
-        if own_account_decides {
-            // What it is taken to be allowed stands in no policy.
+        let evaluation = evaluate_symbolic_with(
+            &self.documents,
+            set,
+            &query,
+            (&self.patterns.0, &self.patterns.1),
+        );
+        let verdict = evaluation.verdict();
+        let mut grants = if verdict == Verdict::Never { Vec::new() } else { evaluation.grants };
+        if requires_caller_account_allow {
+            // The assumed allow does not come from a real policy.
             grants.retain(|part| part.policy_type != PolicyType::Identity);
         }
-        Can { caller, verdict, grants, own_account_decides }
+        PrincipalAccess { caller, verdict, grants, requires_caller_account_allow }
     }
 }
 
-/// What speaks for and against somebody whose own account is not known and taken to allow everything.
+/// Builds the policy set for a caller whose own account is unknown and assumed to allow everything.
 pub(crate) fn foreign_set(
     caller: &Caller,
     policy: Option<&Arc<CompiledPolicy>>,
@@ -161,7 +180,7 @@ pub(crate) fn foreign_set(
 ) -> PolicySet {
     let own = caller.principal.account.is_some();
     PolicySet {
-        identity: own.then(everything).flatten().into_iter().collect(),
+        identity: own.then(allow_all_policy).flatten().into_iter().collect(),
         resource: policy.cloned(),
         resource_control: if owner == account.id {
             account.resource_control.clone()
@@ -172,8 +191,8 @@ pub(crate) fn foreign_set(
     }
 }
 
-/// A policy that allows everything: what nobody knows of is taken to.
-pub(crate) fn everything() -> Option<Arc<CompiledPolicy>> {
+/// Returns an allow-all policy, used in place of unknown policies.
+pub(crate) fn allow_all_policy() -> Option<Arc<CompiledPolicy>> {
     let text = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
     let document = PolicyDocument::parse(text, PolicyKind::Identity).ok()?;
     Some(Arc::new(CompiledPolicy::compile(PolicySource::Session(0), &document)))

@@ -1,36 +1,33 @@
-//! Requests made up to show something: who, what, on what, under which circumstances.
+//! Concrete example requests that demonstrate an analysis result.
 
 use core::fmt;
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Asked, Open,
-    dimension::{Dimension, Setting},
+    SymbolicRequest, Unknowns,
+    dimension::{Dimension, DimensionValue},
 };
 use tidegate_policy::{
     AccountId, Action, Context, Organization, Principal, PrincipalKind, Request, ResourceFacts,
-    SessionContext, Value, catalogue,
+    SessionContext, Value, catalog,
 };
 
-/// A request as it could come.
+/// An example request.
 #[derive(Clone, Debug)]
 pub struct Witness {
-    /// Who.
     pub principal: Principal,
-    /// What.
     pub action: Action,
-    /// On what.
     pub resource: String,
-    /// The account that owns the resource; `None`: the caller's.
+    /// The account that owns the resource. `None` means the caller's account.
     pub resource_account: Option<AccountId>,
-    /// What is known of the resource; `None`: what the context says.
+    /// Resource attributes. If `None`, they are read from the context.
     pub facts: Option<ResourceFacts>,
-    /// Condition keys that do not follow from the rest.
+    /// Condition keys that cannot be derived from the other fields.
     pub context: Context,
 }
 
 impl Witness {
-    /// The request to decide.
+    /// Returns the request to evaluate.
     pub fn request(&self) -> Request<'_> {
         Request {
             resource_account: self.resource_account,
@@ -39,13 +36,16 @@ impl Witness {
         }
     }
 
-    /// What is said of the circumstances: condition keys and their values, of the context, the session, the caller's tags, its
-    /// organization and the resource.
-    pub fn circumstances(&self) -> Vec<(String, Value)> {
-        let mut all: Vec<(String, Value)> =
-            self.context.iter().map(|(key, value)| (readable(key), value.clone())).collect();
+    /// Returns the condition keys and values from the context, the session, the caller's tags and
+    /// organization, and the resource.
+    pub fn context_entries(&self) -> Vec<(String, Value)> {
+        let mut all: Vec<(String, Value)> = self
+            .context
+            .iter()
+            .map(|(key, value)| (canonical_key_name(key), value.clone()))
+            .collect();
         if let Some(session) = &self.principal.session {
-            all.extend(session.iter().map(|(key, value)| (readable(key), value.clone())));
+            all.extend(session.iter().map(|(key, value)| (canonical_key_name(key), value.clone())));
         }
         let tags = |name: &'static str, tags: &[(Arc<str>, Arc<str>)]| {
             let one = move |(key, value): &(Arc<str>, Arc<str>)| {
@@ -54,21 +54,21 @@ impl Witness {
             tags.iter().map(one).collect::<Vec<_>>()
         };
         all.extend(tags("aws:PrincipalTag", &self.principal.tags));
-        let place = |name: &str, organization: Option<&Organization>| {
+        let org_entry = |name: &str, organization: Option<&Organization>| {
             organization.map(|found| (format!("aws:{name}OrgID"), Value::from(found.id())))
         };
-        all.extend(place("Principal", self.principal.organization.as_deref()));
+        all.extend(org_entry("Principal", self.principal.organization.as_deref()));
         if let Some(facts) = &self.facts {
             all.extend(tags("aws:ResourceTag", &facts.tags));
-            all.extend(place("Resource", facts.organization.as_deref()));
+            all.extend(org_entry("Resource", facts.organization.as_deref()));
         }
         all
     }
 }
 
-/// A key as AWS writes it.
-fn readable(key: &str) -> String {
-    let Some(known) = catalogue::condition_key(key) else { return key.to_owned() };
+/// Returns `key` with AWS's capitalization.
+fn canonical_key_name(key: &str) -> String {
+    let Some(known) = catalog::condition_key(key) else { return key.to_owned() };
     match known.name.split_once("${") {
         None => known.name.to_owned(),
         Some((before, _)) => {
@@ -78,11 +78,12 @@ fn readable(key: &str) -> String {
 }
 
 impl fmt::Display for Witness {
-    /// `s3:GetObject on arn:aws:s3:::b/k by arn:aws:iam::123456789012:user/ada with aws:SourceIp = 10.0.0.1`.
+    /// Formats as `s3:GetObject on arn:aws:s3:::b/k by arn:aws:iam::123456789012:user/ada with
+    /// aws:SourceIp = 10.0.0.1`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let who = if &*self.principal.arn == "*" { "anybody" } else { &self.principal.arn };
-        write!(f, "{} on {} by {who}", self.action, self.resource)?;
-        for (n, (key, value)) in self.circumstances().iter().enumerate() {
+        let principal = if &*self.principal.arn == "*" { "anybody" } else { &self.principal.arn };
+        write!(f, "{} on {} by {principal}", self.action, self.resource)?;
+        for (n, (key, value)) in self.context_entries().iter().enumerate() {
             f.write_str(if n == 0 { " with " } else { ", " })?;
             match value {
                 Value::One(value) => write!(f, "{key} = `{value}`")?,
@@ -93,9 +94,9 @@ impl fmt::Display for Witness {
     }
 }
 
-/// What stands fast before circumstances are chosen.
+/// The fixed part of a request, before context values are assigned.
 #[derive(Clone, Debug)]
-pub(crate) struct Base {
+pub(crate) struct BaseRequest {
     pub(crate) principal: Principal,
     pub(crate) action: Action,
     pub(crate) resource: String,
@@ -103,13 +104,13 @@ pub(crate) struct Base {
     pub(crate) policy_must_allow: bool,
 }
 
-/// Circumstances that were chosen.
-pub(crate) type Chosen<'a> = BTreeMap<&'a Dimension, &'a Setting>;
+/// The context values assigned so far.
+pub(crate) type Assignment<'a> = BTreeMap<&'a Dimension, &'a DimensionValue>;
 
-impl Base {
-    /// What is asked of it, where so much of the caller's session is left open.
-    pub(crate) fn asked(&self, open: Open) -> Asked<'_> {
-        Asked {
+impl BaseRequest {
+    /// Returns the query for this request. `open` specifies which session attributes are unknown.
+    pub(crate) fn query(&self, open: Unknowns) -> SymbolicRequest<'_> {
+        SymbolicRequest {
             principal: &self.principal,
             action: self.action.as_str(),
             resource: &self.resource,
@@ -119,8 +120,8 @@ impl Base {
         }
     }
 
-    /// The request under these circumstances; what was not chosen is not there.
-    pub(crate) fn under(&self, chosen: &Chosen<'_>) -> Witness {
+    /// Builds the request with the assigned context values. Unassigned keys are absent.
+    pub(crate) fn with_assignment(&self, assignment: &Assignment<'_>) -> Witness {
         let mut principal = self.principal.clone();
         let (mut context, mut session) = (Context::default(), Context::default());
         if let Some(known) = &principal.session {
@@ -129,11 +130,11 @@ impl Base {
         let mut facts = self
             .policy_must_allow
             .then(|| ResourceFacts { policy_must_allow: true, ..ResourceFacts::default() });
-        for (dimension, setting) in chosen {
+        for (dimension, setting) in assignment {
             match (dimension, setting.value()) {
                 (Dimension::Context(name), Some(value)) => match &mut facts {
                     Some(facts) if name.starts_with("aws:resource") => {
-                        of_resource(facts, name, &value);
+                        set_resource_key(facts, name, &value);
                     }
                     _ => context.insert(name, value),
                 },
@@ -149,14 +150,14 @@ impl Base {
                     }
                 }
                 (Dimension::SessionName, Some(Value::One(name))) => {
-                    principal = renamed(principal, &name);
+                    principal = with_session_name(principal, &name);
                 }
                 _ => {}
             }
         }
-        // No session is called so.
+        // `*` is not a valid session name.
         if principal.kind == PrincipalKind::AssumedRole && principal.arn.ends_with("/*") {
-            principal = renamed(principal, "any-session");
+            principal = with_session_name(principal, "any-session");
         }
         principal.session = SessionContext::from_context(&session).map(Arc::new);
         Witness {
@@ -170,7 +171,7 @@ impl Base {
     }
 }
 
-fn of_resource(facts: &mut ResourceFacts, name: &str, value: &Value) {
+fn set_resource_key(facts: &mut ResourceFacts, name: &str, value: &Value) {
     let first = value.as_slice().first().map(String::as_str).unwrap_or_default();
     let known = facts.organization.as_deref();
     let (id, path) = (
@@ -186,8 +187,8 @@ fn of_resource(facts: &mut ResourceFacts, name: &str, value: &Value) {
     }
 }
 
-/// The role's session under another name.
-fn renamed(mut principal: Principal, session: &str) -> Principal {
+/// Returns the role session with a different session name.
+fn with_session_name(mut principal: Principal, session: &str) -> Principal {
     let with = |text: &str, before: char| {
         text.rsplit_once(before).map(|(head, _)| format!("{head}{before}{session}").into())
     };

@@ -1,24 +1,25 @@
-//! The corpus of cases written from AWS's documentation, against the engine and against the naive evaluator.
+//! Runs the conformance corpus, derived from AWS's documentation, against the engine and the
+//! reference evaluator.
 
 mod agreement;
 mod checklist;
 mod explained;
+mod guide;
 mod measured;
 mod naive;
-mod page;
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use crate::cases::{CaseFile, Report};
 
-/// No fewer cases than this; taking some out is a decision.
+/// Guards against removing cases by accident.
 const CASES_MIN: usize = 600;
 
 fn testdata() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../policy/testdata")
 }
 
-/// What a case refers to as `file:` stands beside the cases.
+/// Loads a `file:` reference, relative to the cases directory.
 fn load(file: &str) -> Result<String, String> {
     fs::read_to_string(testdata().join("cases").join(file)).map_err(|e| format!("`{file}`: {e}"))
 }
@@ -33,11 +34,12 @@ fn paths() -> Vec<PathBuf> {
     paths
 }
 
-/// Every file of cases, by name.
+/// Returns all case files, sorted by name.
 fn files() -> Vec<CaseFile> {
     let read = |path: PathBuf| {
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        CaseFile::read(&name, &fs::read_to_string(&path).unwrap()).unwrap_or_else(|e| panic!("{e}"))
+        CaseFile::parse(&name, &fs::read_to_string(&path).unwrap())
+            .unwrap_or_else(|e| panic!("{e}"))
     };
     paths().into_iter().map(read).collect()
 }
@@ -47,7 +49,7 @@ fn reports() -> Vec<Report> {
 }
 
 #[test]
-fn every_case_comes_out_as_aws_says() {
+fn all_cases_match_aws_documentation() {
     let reports = reports();
     let failed: Vec<String> = reports
         .iter()
@@ -59,7 +61,7 @@ fn every_case_comes_out_as_aws_says() {
 }
 
 #[test]
-fn every_case_names_its_page_and_has_a_name_of_its_own() {
+fn cases_have_source_and_unique_name() {
     let mut names = BTreeSet::new();
     for report in reports() {
         for case in report.results {
@@ -75,29 +77,29 @@ fn every_case_names_its_page_and_has_a_name_of_its_own() {
     }
 }
 
-/// A corpus that can't fail proves nothing: with the other effect expected, every case that decides fails.
+/// Checks that the corpus can fail: inverting the expected effect must fail every decision case.
 #[test]
-fn every_case_fails_when_the_other_effect_is_expected() {
+fn cases_fail_when_expectation_is_inverted() {
     for path in paths() {
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
         let text = fs::read_to_string(&path).unwrap();
-        let turned = text
+        let inverted = text
             .replace("expect: allowed", "expect: turned")
             .replace("expect: implicitDeny", "expect: allowed")
             .replace("expect: explicitDeny", "expect: allowed")
             .replace("expect: turned", "expect: implicitDeny");
-        let file = CaseFile::read(&name, &turned).unwrap();
+        let file = CaseFile::parse(&name, &inverted).unwrap();
         let report = file.run(&load);
         let failed = report.failed().chain(report.known());
         let failed: BTreeSet<&str> = failed.map(|case| case.name.as_str()).collect();
-        for (case, _) in file.situations(&load) {
+        for (case, _) in file.resolved_cases(&load) {
             assert!(failed.contains(case), "{name}: `{case}` passes with either effect");
         }
     }
 }
 
 #[test]
-fn the_corpus_fails_for_every_deliberate_bug() {
+fn corpus_detects_injected_bugs() {
     let files = files();
     let fails = || files.iter().any(|file| file.run(&load).failed().next().is_some());
     assert!(!fails(), "without a bug");

@@ -1,36 +1,39 @@
-//! Changes that are said to keep a policy's meaning keep it: every request is decided as before.
+//! Checks that fixes marked as meaning-preserving do not change any decision.
 
-use crate::mend;
+use crate::apply_fixes;
 use proptest::{prelude::*, sample::select, strategy::ValueTree, test_runner::TestRunner};
 use serde_json::Value as Json;
 use tidegate_policy::{PolicyKind, authorize};
 
 use super::{
-    case::{Texts, compile_all},
-    generate::{ask, policy},
+    case::{PolicyJsonSet, compile_all},
+    generate::{policy, request_spec},
 };
 
-/// The policy mended, where all of its changes keep its meaning, and how many there were.
-fn kept(policy: &Json, kind: PolicyKind) -> (Json, usize) {
-    let mended = mend(&policy.to_string(), kind);
-    if mended.amendments.iter().all(|amendment| amendment.keeps_meaning) {
-        (serde_json::from_str(&mended.text).unwrap(), mended.amendments.len())
+/// Returns the fixed policy and the number of fixes, or the original if any fix changes its
+/// meaning.
+fn apply_safe_fixes(policy: &Json, kind: PolicyKind) -> (Json, usize) {
+    let fixed = apply_fixes(&policy.to_string(), kind);
+    if fixed.applied.iter().all(|amendment| amendment.preserves_meaning) {
+        (serde_json::from_str(&fixed.text).unwrap(), fixed.applied.len())
     } else {
         (policy.clone(), 0)
     }
 }
 
-/// The policy alone: every decision hangs on it.
-fn alone(policy: Json, kind: PolicyKind) -> Texts {
+/// Builds a policy set in which `policy` determines every decision.
+fn single_policy_set(policy: Json, kind: PolicyKind) -> PolicyJsonSet {
     match kind {
-        PolicyKind::Identity => Texts { identity: vec![policy], ..Texts::default() },
-        _ => Texts {
+        PolicyKind::Identity => {
+            PolicyJsonSet { identity: vec![policy], ..PolicyJsonSet::default() }
+        }
+        _ => PolicyJsonSet {
             resource: Some(policy),
             trust: kind == PolicyKind::Trust,
             identity: vec![
                 serde_json::json!({"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}),
             ],
-            ..Texts::default()
+            ..PolicyJsonSet::default()
         },
     }
 }
@@ -41,45 +44,46 @@ fn any_policy() -> impl Strategy<Value = (PolicyKind, Json)> {
     select(kinds).prop_flat_map(|kind| (Just(kind), policy(kind)))
 }
 
-/// Advice looks through the whole catalogue, so that a case costs as much as a hundred decisions.
+/// Halves the case count: linting scans the whole catalog, so a case costs about 100 decisions.
 fn config() -> ProptestConfig {
-    let usual = ProptestConfig::default();
-    ProptestConfig { cases: usual.cases / 2, ..usual }
+    let default = ProptestConfig::default();
+    ProptestConfig { cases: default.cases / 2, ..default }
 }
 
 proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn what_is_said_to_keep_the_meaning_keeps_it(
-        (kind, policy) in any_policy(), asks in prop::collection::vec(ask(), 100),
+    fn safe_fixes_preserve_decisions(
+        (kind, policy) in any_policy(), specs in prop::collection::vec(request_spec(), 100),
     ) {
-        let (mended, made) = kept(&policy, kind);
-        if made > 0 {
-            let [before, after] = [policy, mended].map(|policy| compile_all(&alone(policy, kind)));
-            for ask in asks {
-                let asked = ask.asked();
-                let [before, after] = [&before, &after].map(|set| authorize(set, &asked.request()));
-                prop_assert_eq!(before.effect, after.effect, "{:?}", ask);
-                prop_assert_eq!(before.policy_type, after.policy_type, "{:?}", ask);
+        let (fixed, fix_count) = apply_safe_fixes(&policy, kind);
+        if fix_count > 0 {
+            let [before, after] = [policy, fixed].map(|policy| compile_all(&single_policy_set(policy, kind)));
+            for spec in specs {
+                let owned = spec.build();
+                let [before, after] = [&before, &after].map(|set| authorize(set, &owned.request()));
+                prop_assert_eq!(before.effect, after.effect, "{:?}", spec);
+                prop_assert_eq!(before.policy_type, after.policy_type, "{:?}", spec);
             }
         }
     }
 
     #[test]
-    fn a_mended_policy_has_nothing_left_to_mend((kind, policy) in any_policy()) {
-        let once = mend(&policy.to_string(), kind);
-        let again = mend(&once.text, kind);
-        prop_assert_eq!(&again.amendments, &[]);
+    fn fixing_is_idempotent((kind, policy) in any_policy()) {
+        let once = apply_fixes(&policy.to_string(), kind);
+        let again = apply_fixes(&once.text, kind);
+        prop_assert_eq!(&again.applied, &[]);
         prop_assert_eq!(again.text, once.text);
     }
 }
 
 #[test]
-fn the_generator_reaches_such_changes_often() {
+fn generator_often_produces_fixable_policies() {
     let mut runner = TestRunner::deterministic();
     let mut any = || any_policy().new_tree(&mut runner).unwrap().current();
-    let changed = (0..200).map(|_| any()).filter(|(kind, policy)| kept(policy, *kind).1 > 0);
+    let changed =
+        (0..200).map(|_| any()).filter(|(kind, policy)| apply_safe_fixes(policy, *kind).1 > 0);
     let changed = changed.count();
     assert!(changed > 30, "{changed}");
 }

@@ -1,15 +1,15 @@
-//! Checks the form of resources.
+//! Validates resource ARNs.
 
 use std::borrow::Cow;
 
-use super::{Checked, LEGACY, refuse};
+use super::{CheckResult, LEGACY, reject};
 use crate::{
     LintCode, arn::PARTITIONS, json::Located, template::without_variables,
     wildcard::wildcard_matches,
 };
 
-/// The last part of a resource of IAM begins with one of these.
-const OF_IAM: [&str; 13] = [
+/// Valid prefixes of the resource field of an IAM ARN.
+const IAM_RESOURCE_PREFIXES: [&str; 13] = [
     "user/",
     "federated-user/",
     "role/",
@@ -25,111 +25,114 @@ const OF_IAM: [&str; 13] = [
     "access-report/",
 ];
 
-/// A sentence repeats at most this many characters of a resource.
-const REPEATED_MAX: usize = 1_000;
+/// Maximum number of characters of a resource quoted in an error message.
+const MAX_QUOTED_CHARS: usize = 1_000;
 
-/// True for a pattern that matches a partition. AWS takes only the account's own partition. This
-/// function does not know the account.
+/// Returns `true` if the pattern matches any partition. AWS accepts only the account's own
+/// partition, but the account is unknown here.
 fn is_partition(text: &str) -> bool {
     text == "aws" || PARTITIONS.iter().any(|known| wildcard_matches(text, known))
 }
 
-/// Puts a star in the place of each variable. Variables may have colons.
-fn plain(resource: &str) -> Cow<'_, str> {
+/// Replaces each variable with `*`, because variables may contain colons.
+fn mask_variables(resource: &str) -> Cow<'_, str> {
     if resource.contains('$') { without_variables(resource).into() } else { resource.into() }
 }
 
-/// True for most good resources. This test is quick, and the others are needed only where it fails.
-fn is_usual(resource: &str) -> bool {
+/// Fast path that returns `true` for most valid resources, so that the full checks can be skipped.
+fn is_common_form(resource: &str) -> bool {
     let Some(rest) = resource.strip_prefix("arn:aws:") else { return resource == "*" };
     let is_word = |b: &u8| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'-');
     let service_end = rest.bytes().position(|b| !is_word(&b)).unwrap_or(rest.len());
-    let Some((service, places)) = rest.split_at_checked(service_end) else { return false };
-    let is_whole = places.starts_with(':') && places.bytes().filter(|b| *b == b':').count() >= 3;
-    let has_no_region = places.starts_with("::");
-    let is_placed = match service {
+    let Some((service, fields)) = rest.split_at_checked(service_end) else { return false };
+    let is_complete = fields.starts_with(':') && fields.bytes().filter(|b| *b == b':').count() >= 3;
+    let has_no_region = fields.starts_with("::");
+    let is_region_valid = match service {
         "" | "iam" => false,
         "s3" => has_no_region,
         _ => true,
     };
-    is_whole && is_placed && !resource.contains('$')
+    is_complete && is_region_valid && !resource.contains('$')
 }
 
-/// Refuses an ARN with an empty service, and a short ARN with an empty part.
-pub(super) fn check_parts(resource: &str, at: Located<'_, '_>) -> Checked {
-    if is_usual(resource) {
+/// Rejects an ARN with an empty service, or a truncated ARN with an empty field.
+pub(super) fn check_parts(resource: &str, node: Located<'_, '_>) -> CheckResult {
+    if is_common_form(resource) {
         return Ok(());
     }
-    let plain = plain(resource);
-    let mut parts = plain.split(':').skip(1);
+    let masked = mask_variables(resource);
+    let mut parts = masked.split(':').skip(1);
     let (partition, service) = (parts.next(), parts.next());
-    let is_cut = || plain.matches(':').count() < 5 && plain.contains("::");
-    if service.is_some_and(|s| s.is_empty() || is_cut()) && partition.is_some_and(is_partition) {
+    let is_truncated = || masked.matches(':').count() < 5 && masked.contains("::");
+    if service.is_some_and(|s| s.is_empty() || is_truncated())
+        && partition.is_some_and(is_partition)
+    {
         let expected = "an ARN of six parts with a service";
-        return refuse(LEGACY, LintCode::MissingArnField, at.span(), expected, resource);
+        return reject(LEGACY, LintCode::MissingArnField, node.span(), expected, resource);
     }
     Ok(())
 }
 
-/// Refuses a resource that is no ARN, or that has a region where its service has none.
-pub(super) fn check(resource: &str, at: Located<'_, '_>) -> Checked {
-    let Err((code, sentence)) = read(resource) else { return Ok(()) };
-    refuse(sentence, code, at.span(), "a resource as an ARN, or `*`", resource)
+/// Rejects a resource that is not a valid ARN or that has a region for a global service.
+pub(super) fn check(resource: &str, node: Located<'_, '_>) -> CheckResult {
+    let Err((code, message)) = validate(resource) else { return Ok(()) };
+    reject(message, code, node.span(), "a resource as an ARN, or `*`", resource)
 }
 
-fn read(resource: &str) -> Result<(), (LintCode, String)> {
-    if is_usual(resource) {
+fn validate(resource: &str) -> Result<(), (LintCode, String)> {
+    if is_common_form(resource) {
         return Ok(());
     }
-    let shown = || resource.chars().take(REPEATED_MAX).collect::<String>();
-    let plain = plain(resource);
-    let mut parts = plain.splitn(6, ':');
+    let quoted = || resource.chars().take(MAX_QUOTED_CHARS).collect::<String>();
+    let masked = mask_variables(resource);
+    let mut parts = masked.splitn(6, ':');
     let (arn, partition) = (parts.next(), parts.next());
     let rest = [parts.next(), parts.next(), parts.next(), parts.next()];
-    let no_arn = || {
-        let sentence = format!("Resource {} must be in ARN format or \"*\".", shown());
-        Err((LintCode::InvalidArnPrefix, sentence))
+    let invalid_arn = || {
+        let message = format!("Resource {} must be in ARN format or \"*\".", quoted());
+        Err((LintCode::InvalidArnPrefix, message))
     };
-    let Some(partition) = partition else { return no_arn() };
+    let Some(partition) = partition else { return invalid_arn() };
     if !is_partition(partition) {
         let filled = rest.map(|part| part.unwrap_or("*")).join(":");
-        let filled: String = filled.chars().take(REPEATED_MAX).collect();
-        let sentence = format!(
+        let filled: String = filled.chars().take(MAX_QUOTED_CHARS).collect();
+        let message = format!(
             "Partition \"{partition}\" is not valid for resource \"arn:{partition}:{filled}\"."
         );
-        return Err((LintCode::InvalidPartition, sentence));
+        return Err((LintCode::InvalidPartition, message));
     }
     if arn != Some("arn") {
-        return no_arn();
+        return invalid_arn();
     }
     let [service, region, account, path] = rest;
     let Some(service) = service.filter(|service| !service.contains(['*', '?'])) else {
-        let sentence = "Resource vendor must be fully qualified and cannot contain regexes.";
-        return Err((LintCode::InvalidService, sentence.to_owned()));
+        let message = "Resource vendor must be fully qualified and cannot contain regexes.";
+        return Err((LintCode::InvalidService, message.to_owned()));
     };
     let has_region = region.is_some_and(|region| !region.is_empty());
     match service {
         "iam" if has_region => {
-            let sentence = format!("IAM resource {} cannot contain region information.", shown());
-            Err((LintCode::ArnRegionNotAllowed, sentence))
+            let message = format!("IAM resource {} cannot contain region information.", quoted());
+            Err((LintCode::ArnRegionNotAllowed, message))
         }
-        "iam" if !path.is_none_or(is_of_iam) => {
-            let known = OF_IAM.join(", ");
-            let sentence = format!("IAM resource path must either be \"*\" or start with {known}.");
-            Err((LintCode::InvalidArnResource, sentence))
+        "iam" if !path.is_none_or(is_iam_resource) => {
+            let known = IAM_RESOURCE_PREFIXES.join(", ");
+            let message = format!("IAM resource path must either be \"*\" or start with {known}.");
+            Err((LintCode::InvalidArnResource, message))
         }
         // Access points have a region and an account.
         "s3" if has_region && account.is_none_or(str::is_empty) => {
-            let sentence = format!("Resource {} can not contain region information.", shown());
-            Err((LintCode::ArnRegionNotAllowed, sentence))
+            let message = format!("Resource {} can not contain region information.", quoted());
+            Err((LintCode::ArnRegionNotAllowed, message))
         }
         _ => Ok(()),
     }
 }
 
-/// True if a resource of IAM can have this last part. Two kinds are not in AWS's sentence: the role
-/// templates of AWS's own policies, and the access keys that a quarantine can name here.
-fn is_of_iam(path: &str) -> bool {
-    let mut known = OF_IAM.iter().chain(&["role-template/", "access-key/"]);
+/// Returns `true` if `path` is a valid resource field of an IAM ARN. Accepts two prefixes that
+/// AWS's message omits: role templates, used by AWS managed policies, and access keys, used by
+/// quarantines.
+fn is_iam_resource(path: &str) -> bool {
+    let mut known = IAM_RESOURCE_PREFIXES.iter().chain(&["role-template/", "access-key/"]);
     matches!(path, "*" | "root") || known.any(|start| path.starts_with(start))
 }

@@ -1,19 +1,19 @@
-//! Finds the elements of a statement, and checks the rules that all kinds of policies share.
+//! Extracts statement elements and checks the rules common to all policy types.
 
 use std::collections::BTreeSet;
 
-use super::{Checked, SID, refuse, variables};
+use super::{CheckResult, SID, reject, variables};
 use crate::{
     LintCode, Operator, Version, base64,
     json::{Json, Located},
     operator::Comparison,
-    parse::{Wrong, object, operator_code, string, wrong},
+    parse::{SyntaxError, object, operator_code, string, syntax_error},
 };
 
-/// A statement's elements. Each stands for its `Not` form, too.
+/// A statement's elements. Each field also covers the element's `Not` form.
 #[derive(Debug)]
 pub(super) struct Elements<'d, 't> {
-    pub(super) at: Located<'d, 't>,
+    pub(super) node: Located<'d, 't>,
     pub(super) sid: Option<Located<'d, 't>>,
     pub(super) effect: Option<Located<'d, 't>>,
     pub(super) principal: Option<Located<'d, 't>>,
@@ -22,15 +22,17 @@ pub(super) struct Elements<'d, 't> {
     pub(super) condition: Option<Located<'d, 't>>,
 }
 
-/// The statements of a policy; none where it has none.
-pub(super) fn statements<'d, 't>(root: Located<'d, 't>) -> Result<Vec<Elements<'d, 't>>, Wrong> {
+/// Returns the policy's statements, or an empty list if `Statement` is missing.
+pub(super) fn statements<'d, 't>(
+    root: Located<'d, 't>,
+) -> Result<Vec<Elements<'d, 't>>, SyntaxError> {
     let all = object(root, "a policy as an object")?.find(|member| member.key() == "Statement");
     all.into_iter().flat_map(Located::one_or_many).map(elements).collect()
 }
 
-fn elements<'d, 't>(at: Located<'d, 't>) -> Result<Elements<'d, 't>, Wrong> {
+fn elements<'d, 't>(node: Located<'d, 't>) -> Result<Elements<'d, 't>, SyntaxError> {
     let mut all = Elements {
-        at,
+        node,
         sid: None,
         effect: None,
         principal: None,
@@ -38,8 +40,8 @@ fn elements<'d, 't>(at: Located<'d, 't>) -> Result<Elements<'d, 't>, Wrong> {
         resource: None,
         condition: None,
     };
-    for member in object(at, "a statement as an object")? {
-        let place = match member.key() {
+    for member in object(node, "a statement as an object")? {
+        let slot = match member.key() {
             "Sid" => &mut all.sid,
             "Effect" => &mut all.effect,
             "Principal" | "NotPrincipal" => &mut all.principal,
@@ -48,23 +50,23 @@ fn elements<'d, 't>(at: Located<'d, 't>) -> Result<Elements<'d, 't>, Wrong> {
             "Condition" => &mut all.condition,
             other => return unknown(member, other),
         };
-        if place.replace(member).is_some() {
+        if slot.replace(member).is_some() {
             let expected = "either an element or its `Not` form";
             let found = format!("`{}`", member.key());
             let code = LintCode::UnsupportedElementCombination;
-            return wrong(code, member.key_span(), expected, found);
+            return syntax_error(code, member.key_span(), expected, found);
         }
     }
     Ok(all)
 }
 
-fn unknown<T>(member: Located<'_, '_>, name: &str) -> Result<T, Wrong> {
+fn unknown<T>(member: Located<'_, '_>, name: &str) -> Result<T, SyntaxError> {
     let expected = "an element of the policy language";
-    wrong(LintCode::InvalidPolicyElement, member.key_span(), expected, format!("`{name}`"))
+    syntax_error(LintCode::InvalidPolicyElement, member.key_span(), expected, format!("`{name}`"))
 }
 
-/// The version of a policy, once its own members are known to be right.
-pub(super) fn version(root: Located<'_, '_>) -> Result<Version, Wrong> {
+/// Validates the top-level members and returns the policy version.
+pub(super) fn version(root: Located<'_, '_>) -> Result<Version, SyntaxError> {
     let mut version = Version::V2008;
     for member in object(root, "a policy as an object")? {
         match member.key() {
@@ -79,20 +81,20 @@ pub(super) fn version(root: Located<'_, '_>) -> Result<Version, Wrong> {
     Ok(version)
 }
 
-/// Refuses an element that is neither a text nor a list of texts. With `nulls` the list may hold
-/// `null`.
-pub(super) fn check_texts(at: Located<'_, '_>, nulls: bool) -> Result<(), Wrong> {
-    let is_list = matches!(at.value(), Json::Array);
-    for item in at.one_or_many() {
-        if !(nulls && is_list && matches!(item.value(), Json::Null)) {
+/// Rejects an element that is not a string or a list of strings. If `allow_nulls` is set, the list
+/// may contain `null`.
+pub(super) fn check_strings(node: Located<'_, '_>, allow_nulls: bool) -> Result<(), SyntaxError> {
+    let is_list = matches!(node.value(), Json::Array);
+    for item in node.one_or_many() {
+        if !(allow_nulls && is_list && matches!(item.value(), Json::Null)) {
             string(item, "a string")?;
         }
     }
     Ok(())
 }
 
-/// The texts of an element, with their places.
-pub(super) fn texts<'d, 't>(
+/// Returns an element's strings with their JSON nodes.
+pub(super) fn strings<'d, 't>(
     element: Option<Located<'d, 't>>,
 ) -> impl Iterator<Item = (&'d str, Located<'d, 't>)> {
     let items = element.into_iter().flat_map(Located::one_or_many);
@@ -102,27 +104,27 @@ pub(super) fn texts<'d, 't>(
     })
 }
 
-/// True if an element is missing, or its list names nothing. AWS passes over each `null`: an allow
-/// with `NotResource` and a `null` alone would allow everything.
+/// Returns `true` if an element is absent or contains no strings. AWS ignores `null` entries, so an
+/// allow with `"NotResource": [null]` would otherwise allow everything.
 pub(super) fn is_missing(element: Option<Located<'_, '_>>) -> bool {
-    texts(element).next().is_none()
+    strings(element).next().is_none()
 }
 
-/// Refuses conditions that are not written as operators, keys and values.
-pub(super) fn check_conditions(at: Located<'_, '_>, version: Version) -> Result<(), Wrong> {
-    for block in object(at, "conditions as an object of operators")? {
+/// Rejects a condition block that is not a map of operators to keys to values.
+pub(super) fn check_conditions(node: Located<'_, '_>, version: Version) -> Result<(), SyntaxError> {
+    for block in object(node, "conditions as an object of operators")? {
         let mut keys = object(block, "an object of condition keys")?.peekable();
         let operator = Operator::parse_exact(block.key());
         if operator.is_none() && keys.peek().is_some() {
             let (code, found) = (operator_code(block.key()), format!("`{}`", block.key()));
-            return wrong(code, block.key_span(), "a condition operator", found);
+            return syntax_error(code, block.key_span(), "a condition operator", found);
         }
         let is_binary = operator.is_some_and(|o| o.comparison == Comparison::BinaryEquals);
         for value in keys.flat_map(Located::one_or_many) {
             let text = crate::parse::scalar(value)?;
             if is_binary && !base64::is_valid(text) {
                 let code = LintCode::TypeMismatchString;
-                return wrong(code, value.span(), "a value in base64", format!("`{text}`"));
+                return syntax_error(code, value.span(), "a value in base64", format!("`{text}`"));
             }
             if version == Version::V2012 {
                 variables::check(text, value)?;
@@ -132,18 +134,18 @@ pub(super) fn check_conditions(at: Located<'_, '_>, version: Version) -> Result<
     Ok(())
 }
 
-/// Refuses a `Sid` with other characters than letters and digits. With `once` it must be unique.
-pub(super) fn check_sids(statements: &[Elements<'_, '_>], once: bool) -> Checked {
+/// Rejects a `Sid` that is not alphanumeric or, if `require_unique` is set, not unique.
+pub(super) fn check_sids(statements: &[Elements<'_, '_>], require_unique: bool) -> CheckResult {
     let mut seen = BTreeSet::new();
-    for (sid, at) in statements.iter().flat_map(|statement| texts(statement.sid)) {
+    for (sid, node) in statements.iter().flat_map(|statement| strings(statement.sid)) {
         if !sid.bytes().all(|b| b.is_ascii_alphanumeric()) {
             let expected = "a `Sid` of letters and digits";
-            return refuse(SID, LintCode::UnsupportedSid, at.span(), expected, sid);
+            return reject(SID, LintCode::UnsupportedSid, node.span(), expected, sid);
         }
-        if once && !sid.is_empty() && !seen.insert(sid) {
-            let sentence = "Statement IDs (SID) in a single policy must be unique.";
+        if require_unique && !sid.is_empty() && !seen.insert(sid) {
+            let message = "Statement IDs (SID) in a single policy must be unique.";
             let code = LintCode::UniqueSidsRequired;
-            return refuse(sentence, code, at.span(), "each `Sid` once", sid);
+            return reject(message, code, node.span(), "each `Sid` once", sid);
         }
     }
     Ok(())

@@ -1,11 +1,11 @@
-//! AWS's answers to policies, row by row, and AWS's own policies.
+//! Checks validation against responses recorded from AWS and against the AWS managed policies.
 
 use serde::Deserialize;
 
 use super::*;
 use crate::{PolicyDocument, aws_managed};
 
-/// A policy and what AWS answers to it.
+/// A policy and AWS's response to it.
 #[derive(Deserialize)]
 struct Row {
     kind: String,
@@ -15,8 +15,8 @@ struct Row {
     message: Option<String>,
 }
 
-/// Rows that are deliberately not followed: line of the file, and why.
-const NOT_FOLLOWED: [(usize, &str); 0] = [];
+/// Rows where Tidegate intentionally differs from AWS, as line number and reason.
+const KNOWN_DIFFERENCES: [(usize, &str); 0] = [];
 
 fn rows() -> Vec<Row> {
     let text = include_str!("../../testdata/policy-documents.jsonl");
@@ -36,8 +36,8 @@ impl Row {
         }
     }
 
-    /// The answer to a call that brings this policy.
-    fn answer(&self) -> Result<(), PolicyError> {
+    /// Validates the policy as an API call would.
+    fn validate(&self) -> Result<(), PolicyError> {
         match self.kind.as_str() {
             "managed" => check_managed(&self.document)?,
             _ => check(&self.document, self.kind())?,
@@ -45,76 +45,76 @@ impl Row {
         PolicyDocument::parse(&self.document, self.kind()).map(|_| ())
     }
 
-    /// True if the row has this sentence. Some rows have several in backticks: AWS chooses one of
-    /// them.
-    fn can_be(&self, sentence: &str) -> bool {
+    /// Returns `true` if the row allows this message. Some rows list several alternatives in
+    /// backticks.
+    fn allows_message(&self, actual: &str) -> bool {
         let Some(message) = &self.message else { return true };
-        let mut several = message.split('`').skip(1).step_by(2).peekable();
-        if several.peek().is_some() {
-            several.any(|one| one == sentence)
+        let mut alternatives = message.split('`').skip(1).step_by(2).peekable();
+        if alternatives.peek().is_some() {
+            alternatives.any(|one| one == actual)
         } else {
-            message == sentence
+            message == actual
         }
     }
 
-    /// Our answer, where it differs from AWS's.
+    /// Returns the actual result if it differs from AWS's.
     fn difference(&self) -> Option<String> {
-        match self.answer() {
+        match self.validate() {
             Ok(()) if self.accepted => None,
             Ok(()) => Some("accepted".to_owned()),
             Err(error) => {
-                let as_aws = !self.accepted
-                    && self.can_be(error.aws_sentence())
+                let matches_aws = !self.accepted
+                    && self.allows_message(error.aws_message())
                     && self.code.as_deref().is_none_or(|code| code == error.code());
-                (!as_aws).then(|| format!("{} {error}", error.code()))
+                (!matches_aws).then(|| format!("{} {error}", error.code()))
             }
         }
     }
 }
 
 #[test]
-fn policies_are_taken_and_refused_as_aws_does() {
+fn validation_matches_aws() {
     assert_eq!(rows().len(), 216);
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for (number, row) in rows().iter().enumerate() {
-        let listed = NOT_FOLLOWED.iter().any(|(line, _)| *line == number + 1);
+        let listed = KNOWN_DIFFERENCES.iter().any(|(line, _)| *line == number + 1);
         let difference = row.difference();
         if difference.is_some() != listed {
-            let answer = difference.unwrap_or_else(|| "as AWS does, but it is listed".to_owned());
+            let actual = difference.unwrap_or_else(|| "as AWS does, but it is listed".to_owned());
             let Row { kind, document, message, .. } = row;
-            wrong.push(format!(
-                "{} {kind} {document}\n  AWS: {message:?}\n  here: {answer}",
+            mismatches.push(format!(
+                "{} {kind} {document}\n  AWS: {message:?}\n  here: {actual}",
                 number + 1
             ));
         }
     }
-    assert!(wrong.is_empty(), "{} rows:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{} rows:\n{}", mismatches.len(), mismatches.join("\n"));
 }
 
 #[test]
-fn the_parser_knows_the_sentence_of_what_it_refuses() {
+fn parser_errors_have_aws_message() {
     for row in rows().iter().filter(|row| row.kind != "managed" && row.kind != "boundary") {
         if let Err(error) = PolicyDocument::parse(&row.document, row.kind()) {
-            assert!(row.can_be(error.aws_sentence()), "{}: {error}", row.document);
+            assert!(row.allows_message(error.aws_message()), "{}: {error}", row.document);
         }
     }
 }
 
 #[test]
-fn the_policies_of_aws_pass() {
+fn accepts_aws_managed_policies() {
     for policy in aws_managed::all() {
         assert_eq!(check_managed(&policy.document), Ok(()), "{}", policy.name);
     }
 }
 
-/// AWS looks for one kind of mistake in the whole policy. Then it looks for the next kind.
+/// AWS checks the whole policy for one kind of error before moving on to the next kind.
 #[test]
-fn the_first_mistake_is_told_in_the_order_of_aws() {
+fn reports_errors_in_aws_order() {
     let mut policy = r#"{"Statement":[
 {"Sid":"a b","Effect":"allow","Action":"s*:Get","Resource":"x","Principal":"*"},
 {"Effect":"Maybe"}]}"#
         .to_owned();
-    for (sentence, line, from, to) in [
+    for (message, line, from, to) in [
         (SYNTAX, 3, "Maybe", "Deny"),
         (
             "Policy document must be version 2012-10-17 or greater.",
@@ -136,23 +136,23 @@ fn the_first_mistake_is_told_in_the_order_of_aws() {
         ),
     ] {
         let error = check_managed(&policy).unwrap_err();
-        assert_eq!((error.aws_sentence(), error.line()), (sentence, line), "{policy}");
+        assert_eq!((error.aws_message(), error.line()), (message, line), "{policy}");
         assert!(policy.contains(from), "{from}");
         policy = policy.replacen(from, to, 1);
     }
     assert_eq!(check_managed(&policy), Ok(()));
 }
 
-/// Quarantines of keys are allowed on these resources, which AWS does not have.
+/// Access key ARNs do not exist in AWS, but Tidegate uses them to authorize key quarantines.
 #[test]
-fn a_policy_can_name_access_keys() {
+fn accepts_access_key_resources() {
     let text = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
 "Action":"tidegate:Quarantine","Resource":"arn:aws:iam::123456789012:access-key/*"}}"#;
     assert_eq!(check_managed(text), Ok(()));
 }
 
 #[test]
-fn a_list_of_nothing_names_no_resource() {
+fn rejects_empty_resource_list() {
     for element in ["Resource", "NotResource"] {
         for list in ["[]", "[null]"] {
             let text = format!(

@@ -1,20 +1,20 @@
-//! Checks policies that name principals: trust policies and policies of resources. AWS has another
-//! parser for them, which goes from statement to statement.
+//! Validates trust policies and resource-based policies. AWS uses a separate parser for these,
+//! which checks one statement at a time.
 
 use super::{
-    Checked, Refused, SYNTAX, principals, refuse,
-    statement::{Elements, check_sids, is_missing, statements, texts, version},
+    AwsViolation, CheckResult, SYNTAX, principals, reject,
+    statement::{Elements, check_sids, is_missing, statements, strings, version},
     variables,
 };
 use crate::{
     LintCode, Operator, PolicyKind,
     json::Located,
     operator::Comparison,
-    parse::{Wrong, scalar, wrong},
+    parse::{SyntaxError, scalar, syntax_error},
     wildcard::wildcard_matches,
 };
 
-/// The actions that a trust policy can decide on, in lower case.
+/// The lowercased actions that are valid in a trust policy.
 const TRUST_ACTIONS: [&str; 6] = [
     "sts:assumerole",
     "sts:assumerolewithsaml",
@@ -24,15 +24,16 @@ const TRUST_ACTIONS: [&str; 6] = [
     "sts:setcontext",
 ];
 
-/// Refuses a trust policy or a resource's policy that AWS refuses.
-pub(super) fn check(root: Located<'_, '_>, kind: PolicyKind) -> Checked {
+/// Rejects a trust policy or resource-based policy that AWS would reject.
+pub(super) fn check(root: Located<'_, '_>, kind: PolicyKind) -> CheckResult {
     let is_trust = kind == PolicyKind::Trust;
-    let all = statements(root).map_err(named)?;
+    let all = statements(root).map_err(to_violation)?;
     if all.is_empty() && is_trust {
-        let wrong = wrong::<()>(LintCode::MissingStatement, root.span(), "a statement", "none");
-        return wrong.map_err(told("Could not parse the policy: Statement is empty!"));
+        let error =
+            syntax_error::<()>(LintCode::MissingStatement, root.span(), "a statement", "none");
+        return error.map_err(with_message("Could not parse the policy: Statement is empty!"));
     }
-    version(root).map_err(named)?;
+    version(root).map_err(to_violation)?;
     for statement in &all {
         check_fields(statement, is_trust)?;
     }
@@ -54,42 +55,43 @@ pub(super) fn check(root: Located<'_, '_>, kind: PolicyKind) -> Checked {
     Ok(())
 }
 
-fn told(sentence: &'static str) -> impl FnOnce(Wrong) -> Refused {
-    move |wrong| Refused { sentence: sentence.into(), wrong }
+fn with_message(message: &'static str) -> impl FnOnce(SyntaxError) -> AwsViolation {
+    move |error| AwsViolation { message: message.into(), error }
 }
 
-/// Adds AWS's sentence. For an unknown member the sentence has its name.
-fn named(wrong: Wrong) -> Refused {
-    let sentence = match wrong.code {
+/// Attaches AWS's error message, which includes the field name if the field is unknown.
+fn to_violation(error: SyntaxError) -> AwsViolation {
+    let message = match error.code {
         LintCode::InvalidPolicyElement => {
-            format!("Unknown field {}", wrong.found.trim_matches('`')).into()
+            format!("Unknown field {}", error.found.trim_matches('`')).into()
         }
         _ => SYNTAX.into(),
     };
-    Refused { sentence, wrong }
+    AwsViolation { message, error }
 }
 
-/// Refuses a statement that lacks an element, or has one that it may not have.
-fn check_fields(statement: &Elements<'_, '_>, is_trust: bool) -> Checked {
-    let missing = |sentence, code, expected| {
-        wrong::<()>(code, statement.at.span(), expected, "none").map_err(told(sentence))
+/// Rejects a statement with a missing or prohibited element.
+fn check_fields(statement: &Elements<'_, '_>, is_trust: bool) -> CheckResult {
+    let missing = |message, code, expected| {
+        syntax_error::<()>(code, statement.node.span(), expected, "none")
+            .map_err(with_message(message))
     };
     match statement.principal {
         Some(principal) if is_trust && principal.key() == "NotPrincipal" => {
-            let sentence = "AssumeRole policy must not contain NotPrincipal field.";
+            let message = "AssumeRole policy must not contain NotPrincipal field.";
             let code = LintCode::RoleTrustPolicySyntaxErrorNotPrincipal;
             let expected = "`Principal` in a trust policy";
-            return refuse(sentence, code, principal.key_span(), expected, principal.key());
+            return reject(message, code, principal.key_span(), expected, principal.key());
         }
         Some(principal) if principals::is_empty(principal) => {
-            let sentence = "Missing required field Principal cannot be empty!";
-            return missing(sentence, LintCode::MissingPrincipal, "a principal");
+            let message = "Missing required field Principal cannot be empty!";
+            return missing(message, LintCode::MissingPrincipal, "a principal");
         }
         Some(_) => {}
         None => {
-            let sentence = "Missing required field Principal";
+            let message = "Missing required field Principal";
             let expected = "a `Principal` in the statement";
-            return missing(sentence, LintCode::MissingPrincipal, expected);
+            return missing(message, LintCode::MissingPrincipal, expected);
         }
     }
     if is_missing(statement.action) {
@@ -97,59 +99,59 @@ fn check_fields(statement: &Elements<'_, '_>, is_trust: bool) -> Checked {
         return missing("Missing required field Action", LintCode::MissingAction, expected);
     }
     let Some(resource) = statement.resource.filter(|_| is_trust) else { return Ok(()) };
-    let sentence = match resource.key() {
+    let message = match resource.key() {
         "Resource" => "Has prohibited field Resource",
         _ => "AssumeRole policy must not contain resources.",
     };
     let code = LintCode::RoleTrustPolicySyntaxErrorResource;
     let expected = "no resource in a trust policy";
-    refuse(sentence, code, resource.key_span(), expected, resource.key())
+    reject(message, code, resource.key_span(), expected, resource.key())
 }
 
-/// Refuses actions that do not belong into a trust policy, and patterns that match such actions.
-fn check_actions(statement: &Elements<'_, '_>) -> Checked {
+/// Rejects actions that are invalid in a trust policy, and patterns that match such actions.
+fn check_actions(statement: &Elements<'_, '_>) -> CheckResult {
     let positive = statement.action.filter(|action| action.key() == "Action");
-    for (action, at) in texts(positive) {
+    for (action, node) in strings(positive) {
         let lower = action.to_ascii_lowercase();
         let known = TRUST_ACTIONS.iter().any(|known| wildcard_matches(&lower, known));
         if !known || wildcard_matches(&lower, "sts:getcalleridentity") {
-            let sentence = "AssumeRole policy may only specify STS AssumeRole actions.";
+            let message = "AssumeRole policy may only specify STS AssumeRole actions.";
             let (code, expected) = (
                 LintCode::MismatchedActionForTrustPolicy,
                 "`sts:AssumeRole` or an action beside it",
             );
-            return refuse(sentence, code, at.span(), expected, action);
+            return reject(message, code, node.span(), expected, action);
         }
     }
     Ok(())
 }
 
-fn check_conditions(condition: Located<'_, '_>, is_trust: bool) -> Checked {
+fn check_conditions(condition: Located<'_, '_>, is_trust: bool) -> CheckResult {
     for block in condition.children() {
         let Some(operator) = Operator::parse_exact(block.key()) else {
             if block.children().next().is_none() {
                 continue;
             }
-            let sentence = format!("Invalid Condition type : {}", block.key());
+            let message = format!("Invalid Condition type : {}", block.key());
             let code = LintCode::InvalidConditionOperator;
-            return refuse(sentence, code, block.key_span(), "a condition operator", block.key());
+            return reject(message, code, block.key_span(), "a condition operator", block.key());
         };
         for value in block.children().flat_map(Located::one_or_many).filter(|_| is_trust) {
             let text = scalar(value)?;
             if !variables::are_well_formed(text) {
-                let sentence = "Policy contains one or more invalid variable declarations";
+                let message = "Policy contains one or more invalid variable declarations";
                 let code = LintCode::MissingBraceInVariable;
                 let expected = "variables as `${key}` or `${key, 'default'}`";
-                return refuse(sentence, code, value.span(), expected, text);
+                return reject(message, code, value.span(), expected, text);
             }
-            // An ARN of an identity policy may end early. This one may not.
-            let is_whole = text.matches(':').count() >= 5 || text.ends_with('*');
-            if operator.comparison == Comparison::ArnLike && !is_whole {
-                let sentence = format!(
+            // Unlike in identity policies, the ARN must be complete.
+            let is_complete = text.matches(':').count() >= 5 || text.ends_with('*');
+            if operator.comparison == Comparison::ArnLike && !is_complete {
+                let message = format!(
                     r#"value used for ARN condition is incorrect type: STRING\nstring: \"{text}\"\n"#
                 );
                 let code = LintCode::MissingArnField;
-                return refuse(sentence, code, value.span(), "an ARN of six parts", text);
+                return reject(message, code, value.span(), "an ARN of six parts", text);
             }
         }
     }

@@ -1,40 +1,40 @@
-//! Checks the form of policy variables.
+//! Validates policy variable syntax.
 
 use crate::{
     LintCode,
     json::Located,
-    parse::{Wrong, wrong},
+    parse::{SyntaxError, syntax_error},
 };
 
-/// Refuses a text with a variable that AWS can't read.
-pub(super) fn check(text: &str, at: Located<'_, '_>) -> Result<(), Wrong> {
+/// Rejects a string that contains a malformed variable.
+pub(super) fn check(text: &str, node: Located<'_, '_>) -> Result<(), SyntaxError> {
     if are_well_formed(text) {
         return Ok(());
     }
     let expected = "variables as `${key}` or `${key, 'default'}`";
-    wrong(LintCode::MissingBraceInVariable, at.span(), expected, format!("`{text}`"))
+    syntax_error(LintCode::MissingBraceInVariable, node.span(), expected, format!("`{text}`"))
 }
 
-/// True if each `${` of a text begins a variable.
+/// Returns `true` if every `${` starts a well-formed variable.
 pub(super) fn are_well_formed(text: &str) -> bool {
-    // Most texts have no variable, and one byte is found faster than two.
+    // Most strings have no variable, and searching for one byte is faster than for two.
     if !text.contains('$') {
         return true;
     }
     let mut rest = text;
-    while let Some((_, behind)) = rest.split_once("${") {
-        let Some(after) = after_variable(behind) else { return false };
+    while let Some((_, tail)) = rest.split_once("${") {
+        let Some(after) = after_variable(tail) else { return false };
         rest = after;
     }
     true
 }
 
-/// True for the characters that AWS ignores around names.
+/// Returns `true` for the characters that AWS trims around names.
 fn is_blank(c: char) -> bool {
     c <= ' '
 }
 
-/// Returns the text behind a variable. `text` begins behind the variable's `${`.
+/// Returns the text after a variable. `text` starts just after the `${`.
 fn after_variable(text: &str) -> Option<&str> {
     let (name, rest) = text.split_at_checked(text.find(['}', ',', '\''])?)?;
     if name.trim_matches(is_blank).is_empty() {
@@ -47,14 +47,14 @@ fn after_variable(text: &str) -> Option<&str> {
     after_quote(default)?.trim_start_matches(is_blank).strip_prefix('}')
 }
 
-/// Returns the text behind the quote that ends a default. Two quotes in a default are one.
+/// Returns the text after the closing quote of a default value. A doubled quote is an escape.
 fn after_quote(text: &str) -> Option<&str> {
     let mut rest = text;
     loop {
-        let (_, behind) = rest.split_once('\'')?;
-        match behind.strip_prefix('\'') {
+        let (_, tail) = rest.split_once('\'')?;
+        match tail.strip_prefix('\'') {
             Some(more) => rest = more,
-            None => return Some(behind),
+            None => return Some(tail),
         }
     }
 }

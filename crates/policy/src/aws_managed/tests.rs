@@ -1,9 +1,9 @@
-//! That what is shipped is whole, and that nothing is lost when it is printed.
+//! Checks that the built-in policies are complete and survive a print and parse round trip.
 
 use super::*;
 use crate::{Action, Context, Effect, PolicySet, Principal, Request, authorize};
 
-/// Actions of the services that the policies speak of most, and one of nobody's.
+/// Actions from the most frequently referenced services, plus one from an unknown service.
 const ACTIONS: [&str; 16] = [
     "s3:GetObject",
     "s3:PutObject",
@@ -45,7 +45,7 @@ fn effects(document: &PolicyDocument, context: &Context) -> Vec<Effect> {
 }
 
 #[test]
-fn every_policy_parses_prints_and_decides_the_same_again() {
+fn round_trip_preserves_decisions() {
     assert_eq!(all().len(), 1582 + 1, "AWS's and Tidegate's own");
     let context = Context::default()
         .with("aws:RequestedRegion", "us-east-1")
@@ -57,22 +57,26 @@ fn every_policy_parses_prints_and_decides_the_same_again() {
                 .unwrap_or_else(|e| panic!("{}: {e}", policy.arn))
         };
         let document = parse(&policy.document);
-        let again = parse(&document.to_json());
-        assert_eq!(document.statements().len(), again.statements().len(), "{}", policy.arn);
+        let reparsed = parse(&document.to_json());
+        assert_eq!(document.statements().len(), reparsed.statements().len(), "{}", policy.arn);
         assert!(
-            document.statements().iter().zip(again.statements()).all(|(a, b)| a.says_the_same(b)),
+            document
+                .statements()
+                .iter()
+                .zip(reparsed.statements())
+                .all(|(a, b)| a.eq_ignoring_span(b)),
             "{}",
             policy.arn
         );
         let effects = effects(&document, &context);
-        assert_eq!(effects, self::effects(&again, &context), "{}", policy.arn);
+        assert_eq!(effects, self::effects(&reparsed, &context), "{}", policy.arn);
         seen.extend(effects);
     }
     assert_eq!(seen.len(), 3, "the grid sees each effect somewhere");
 }
 
 #[test]
-fn they_are_found_by_arn() {
+fn finds_policy_by_arn() {
     let policy = find("arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess").unwrap();
     assert_eq!((&*policy.name, &*policy.path), ("AmazonS3ReadOnlyAccess", "/"));
     assert!(Arc::ptr_eq(&policy.compiled().unwrap(), &compiled(policy.arn.as_str()).unwrap()));
@@ -81,7 +85,7 @@ fn they_are_found_by_arn() {
 }
 
 #[test]
-fn trap_read_only_does_not_write() {
+fn read_only_policy_denies_writes() {
     let read_only = PolicyDocument::parse(
         &find("arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess").unwrap().document,
         PolicyKind::Identity,
@@ -92,30 +96,30 @@ fn trap_read_only_does_not_write() {
 }
 
 #[test]
-fn a_client_of_decisions_may_ask_and_nothing_else() {
+fn decision_client_can_only_authorize() {
     let policy = find("arn:aws:iam::aws:policy/TidegateDecisionClient").unwrap();
     let set = PolicySet { identity: vec![policy.compiled().unwrap()], ..PolicySet::default() };
     let client =
         Principal::user("123456789012".parse().unwrap(), "/", "shop", "AIDA1234567890EXAMPLE");
-    let may = |action: &str| {
+    let is_allowed = |action: &str| {
         let (action, context) = (Action::parse(action).unwrap(), Context::default());
         let ada = "arn:aws:iam::123456789012:user/ada";
         authorize(&set, &Request::new(&client, &action, ada, &context)).effect == Effect::Allow
     };
-    assert!(may("tidegate:Authorize") && may("iam:SimulatePrincipalPolicy"));
+    assert!(is_allowed("tidegate:Authorize") && is_allowed("iam:SimulatePrincipalPolicy"));
     for action in ["tidegate:Explain", "tidegate:Quarantine", "iam:GetUser", "sts:AssumeRole"] {
-        assert!(!may(action), "{action}");
+        assert!(!is_allowed(action), "{action}");
     }
 }
 
 #[test]
-fn tidegates_own_actions_are_given_by_name_alone_and_changes_denied_to_leaked_keys() {
-    let service = crate::catalogue::service("tidegate").unwrap();
+fn tidegate_actions_exclude_power_users_and_compromised_keys() {
+    let service = crate::catalog::service("tidegate").unwrap();
     let context = Context::default();
     let ada = Principal::user("123456789012".parse().unwrap(), "/", "ada", "AIDA1234567890EXAMPLE");
     let effect = |names: &[&str], action: &str| {
-        let of = |name: &&str| compiled(&format!("arn:aws:iam::aws:policy/{name}")).unwrap();
-        let set = PolicySet { identity: names.iter().map(of).collect(), ..PolicySet::default() };
+        let load = |name: &&str| compiled(&format!("arn:aws:iam::aws:policy/{name}")).unwrap();
+        let set = PolicySet { identity: names.iter().map(load).collect(), ..PolicySet::default() };
         let action = Action::parse(&format!("tidegate:{action}")).unwrap();
         authorize(&set, &Request::new(&ada, &action, "*", &context)).effect
     };
@@ -123,9 +127,9 @@ fn tidegates_own_actions_are_given_by_name_alone_and_changes_denied_to_leaked_ke
         let name = action.name;
         assert_eq!(effect(&["PowerUserAccess"], name), Effect::ImplicitDeny, "{name}");
         assert_eq!(effect(&["AdministratorAccess"], name), Effect::Allow, "{name}");
-        let changes = action.access_level == crate::catalogue::AccessLevel::Write;
-        let expected = if changes { Effect::ExplicitDeny } else { Effect::Allow };
-        for leaked in ["", "V2", "V3"].map(|version| format!("{LEAKED}{version}")) {
+        let is_write = action.access_level == crate::catalog::AccessLevel::Write;
+        let expected = if is_write { Effect::ExplicitDeny } else { Effect::Allow };
+        for leaked in ["", "V2", "V3"].map(|version| format!("{COMPROMISED_KEY_PREFIX}{version}")) {
             assert_eq!(
                 effect(&["AdministratorAccess", &leaked], name),
                 expected,

@@ -1,4 +1,4 @@
-//! The rules of a decision, one table a rule.
+//! Table tests of the policy evaluation rules.
 
 use super::*;
 use crate::{AccountId, Action, Arn, Context, PolicyDocument, PolicyKind, PolicySource, Principal};
@@ -9,7 +9,7 @@ const OTHER: &str = "210987654321";
 const BUCKET: &str = "arn:aws:s3:::b/k";
 const GET: &str = r#"{"Effect":"Allow","Action":"s3:Get*","Resource":"arn:aws:s3:::b/*"}"#;
 const DENY: &str = r#"{"Effect":"Deny","Action":"S3:*","Resource":"arn:aws:s3:::b/secret/*"}"#;
-const SILENT: &str = r#"{"Effect":"Allow","Action":"iam:GetUser","Resource":"*"}"#;
+const UNRELATED: &str = r#"{"Effect":"Allow","Action":"iam:GetUser","Resource":"*"}"#;
 
 fn account(digits: &str) -> AccountId {
     digits.parse().unwrap()
@@ -81,7 +81,7 @@ fn actions_and_resources() {
 }
 
 #[test]
-fn a_star_at_the_end_of_a_part_of_a_resource_crosses_colons() {
+fn trailing_wildcard_in_arn_field_crosses_colons() {
     let logs = r#"{"Effect":"Allow","Action":"logs:*","Resource":"arn:aws:logs:*:123456789012:log-group:a"}"#;
     check(&[logs], "logs:PutLogEvents", "arn:aws:logs:eu-west-1:123456789012:log-group:a", Allow);
     check(
@@ -102,9 +102,13 @@ fn variables_in_resources_are_literal_text() {
     check(&[TEAM], "s3:GetObject", "arn:aws:s3:::b/all/*", Allow);
     check(&[TEAM], "s3:GetObject", "arn:aws:s3:::b/all/k", ImplicitDeny);
     let tagged = ada().with_tags([("Team", "red*")]);
-    let on = |resource| decide(&identity(&[TEAM]), &tagged, "s3:GetObject", resource).effect;
-    assert_eq!((on("arn:aws:s3:::b/red*/*"), on("arn:aws:s3:::b/redder/*")), (Allow, ImplicitDeny));
-    // A role session has no user name: the variable matches nothing.
+    let effect_for =
+        |resource| decide(&identity(&[TEAM]), &tagged, "s3:GetObject", resource).effect;
+    assert_eq!(
+        (effect_for("arn:aws:s3:::b/red*/*"), effect_for("arn:aws:s3:::b/redder/*")),
+        (Allow, ImplicitDeny)
+    );
+    // A role session has no user name, so the variable matches nothing.
     assert_eq!(
         decide(&identity(&[HOME]), &deploy(), "s3:GetObject", "arn:aws:s3:::b//k").effect,
         ImplicitDeny
@@ -112,7 +116,7 @@ fn variables_in_resources_are_literal_text() {
 }
 
 #[test]
-fn trap_without_a_version_variables_are_text() {
+fn variables_are_literal_without_version() {
     let text = r#"{"Statement":{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::b/${aws:username}"}}"#;
     let document = PolicyDocument::parse(text, PolicyKind::Identity).unwrap();
     let source = PolicySource::Session(0);
@@ -120,13 +124,13 @@ fn trap_without_a_version_variables_are_text() {
         identity: vec![Arc::new(CompiledPolicy::compile(source, &document))],
         ..PolicySet::default()
     };
-    let on = |resource| decide(&set, &ada(), "s3:GetObject", resource).effect;
-    assert_eq!(on("arn:aws:s3:::b/ada"), ImplicitDeny);
-    assert_eq!(on("arn:aws:s3:::b/${aws:username}"), Allow);
+    let effect_for = |resource| decide(&set, &ada(), "s3:GetObject", resource).effect;
+    assert_eq!(effect_for("arn:aws:s3:::b/ada"), ImplicitDeny);
+    assert_eq!(effect_for("arn:aws:s3:::b/${aws:username}"), Allow);
 }
 
 #[test]
-fn a_context_does_not_speak_for_the_principal() {
+fn context_cannot_override_principal_keys() {
     let condition = r#"{"Effect":"Allow","Action":"*","Resource":"*","Condition":{"StringEquals":{"KEY":"VALUE"}}}"#;
     for (key, value, expected) in [
         ("aws:username", "ada", Allow),
@@ -153,25 +157,26 @@ fn a_context_does_not_speak_for_the_principal() {
     }
 }
 
-/// What each type of policy says to `s3:GetObject`: `+` allows, `.` says nothing, `-` denies, ` ` there is none.
-/// In the order identity, boundary, session; `named` is the principal in the bucket's policy, if it has one.
-fn table(
+/// Checks a decision on `s3:GetObject`. `spec` has one character each for the identity, boundary
+/// and session policy: `+` allows, `.` does not match, `-` denies, and a space means absent.
+/// `named` is the principal in the bucket policy, if any.
+fn check_types(
     caller: &Principal,
-    voices: &str,
+    spec: &str,
     named: Option<&str>,
     expected: Result<(), (Effect, PolicyType)>,
 ) {
-    let said = |voice| {
-        let statement = match voice {
+    let to_policy = |item| {
+        let statement = match item {
             '+' => GET,
-            '.' => SILENT,
+            '.' => UNRELATED,
             '-' => r#"{"Effect":"Deny","Action":"*","Resource":"*"}"#,
             _ => return None,
         };
         Some(policy(PolicyKind::Identity, &[statement]))
     };
-    let mut voice = voices.chars().map(said);
-    let mut next = || voice.next().flatten();
+    let mut item = spec.chars().map(to_policy);
+    let mut next = || item.next().flatten();
     let bucket = named.map(|principal| {
         let statement = format!(
             r#"{{"Effect":"Allow","Principal":{principal},"Action":"s3:*","Resource":"*"}}"#
@@ -188,98 +193,108 @@ fn table(
     let found = decide(&set, caller, "s3:GetObject", BUCKET);
     let found_type =
         found.policy_type.map_or(Ok(()), |policy_type| Err((found.effect, policy_type)));
-    assert_eq!(found_type, expected, "{} `{voices}` {named:?}", caller.arn);
+    assert_eq!(found_type, expected, "{} `{spec}` {named:?}", caller.arn);
 }
 
-const fn silent(policy_type: PolicyType) -> Result<(), (Effect, PolicyType)> {
+const fn implicit_deny(policy_type: PolicyType) -> Result<(), (Effect, PolicyType)> {
     Err((ImplicitDeny, policy_type))
 }
 
 #[test]
-fn every_type_that_limits_must_allow_and_any_may_deny() {
+fn all_types_must_allow_and_any_can_deny() {
     use PolicyType::{Boundary, Identity, Session};
     let ada = &ada();
-    table(ada, "+  ", None, Ok(()));
-    table(ada, ".  ", None, silent(Identity));
-    table(ada, "   ", None, silent(Identity));
-    table(ada, "++ ", None, Ok(()));
-    table(ada, "+. ", None, silent(Boundary));
-    table(ada, ".+ ", None, silent(Identity));
-    table(ada, "+++", None, Ok(()));
-    table(ada, "++.", None, silent(Session));
-    table(ada, "-++", None, Err((ExplicitDeny, Identity)));
-    table(ada, "+-+", None, Err((ExplicitDeny, Boundary)));
-    table(ada, "++-", None, Err((ExplicitDeny, Session)));
-    table(ada, "+ -", Some(r#""*""#), Err((ExplicitDeny, Session)));
+    check_types(ada, "+  ", None, Ok(()));
+    check_types(ada, ".  ", None, implicit_deny(Identity));
+    check_types(ada, "   ", None, implicit_deny(Identity));
+    check_types(ada, "++ ", None, Ok(()));
+    check_types(ada, "+. ", None, implicit_deny(Boundary));
+    check_types(ada, ".+ ", None, implicit_deny(Identity));
+    check_types(ada, "+++", None, Ok(()));
+    check_types(ada, "++.", None, implicit_deny(Session));
+    check_types(ada, "-++", None, Err((ExplicitDeny, Identity)));
+    check_types(ada, "+-+", None, Err((ExplicitDeny, Boundary)));
+    check_types(ada, "++-", None, Err((ExplicitDeny, Session)));
+    check_types(ada, "+ -", Some(r#""*""#), Err((ExplicitDeny, Session)));
 }
 
-/// The table of AWS's page on permissions boundaries: who is named decides what is waived.
+/// Follows the table in AWS's permissions boundaries documentation.
 #[test]
-fn trap_what_a_resource_policy_waives_depends_on_who_is_named() {
+fn waivers_depend_on_named_principal() {
     use PolicyType::{Boundary, Identity, Session};
     let (ada, deploy, guest) = (&ada(), &deploy(), &guest());
     let user = Some(r#"{"AWS":"arn:aws:iam::123456789012:user/ada"}"#);
-    table(ada, ".. ", user, Ok(()));
+    check_types(ada, ".. ", user, Ok(()));
     let role = Some(r#"{"AWS":"arn:aws:iam::123456789012:role/deploy"}"#);
-    table(deploy, ".++", role, Ok(()));
-    table(deploy, "..+", role, silent(Boundary));
-    table(deploy, ".+.", role, silent(Session));
+    check_types(deploy, ".++", role, Ok(()));
+    check_types(deploy, "..+", role, implicit_deny(Boundary));
+    check_types(deploy, ".+.", role, implicit_deny(Session));
     let session = Some(r#"{"AWS":"arn:aws:sts::123456789012:assumed-role/deploy/s1"}"#);
-    table(deploy, "...", session, Ok(()));
+    check_types(deploy, "...", session, Ok(()));
     let federated = Some(r#"{"AWS":"arn:aws:sts::123456789012:federated-user/guest"}"#);
-    table(guest, "...", federated, Ok(()));
-    table(guest, ".. ", federated, Ok(()));
-    table(guest, ".++", user, Ok(()));
-    table(guest, "..+", user, silent(Boundary));
-    table(guest, ".+.", user, silent(Session));
+    check_types(guest, "...", federated, Ok(()));
+    check_types(guest, ".. ", federated, Ok(()));
+    check_types(guest, ".++", user, Ok(()));
+    check_types(guest, "..+", user, implicit_deny(Boundary));
+    check_types(guest, ".+.", user, implicit_deny(Session));
     for account in
         [Some(r#"{"AWS":"123456789012"}"#), Some(r#"{"AWS":"arn:aws:iam::123456789012:root"}"#)]
     {
-        table(ada, ".  ", account, silent(Identity));
-        table(ada, "+. ", account, silent(Boundary));
-        table(deploy, "++.", account, silent(Session));
-        table(deploy, "+++", account, Ok(()));
+        check_types(ada, ".  ", account, implicit_deny(Identity));
+        check_types(ada, "+. ", account, implicit_deny(Boundary));
+        check_types(deploy, "++.", account, implicit_deny(Session));
+        check_types(deploy, "+++", account, Ok(()));
     }
     for caller in [ada, deploy, guest] {
-        table(caller, "...", Some(r#""*""#), Ok(()));
+        check_types(caller, "...", Some(r#""*""#), Ok(()));
     }
-    table(ada, ".  ", Some(r#"{"AWS":"arn:aws:iam::123456789012:user/bob"}"#), silent(Identity));
-    table(ada, "+  ", Some(r#"{"AWS":"arn:aws:iam::123456789012:user/bob"}"#), Ok(()));
+    check_types(
+        ada,
+        ".  ",
+        Some(r#"{"AWS":"arn:aws:iam::123456789012:user/bob"}"#),
+        implicit_deny(Identity),
+    );
+    check_types(ada, "+  ", Some(r#"{"AWS":"arn:aws:iam::123456789012:user/bob"}"#), Ok(()));
 }
 
 #[test]
-fn trap_a_federated_session_without_a_policy_may_nothing_and_a_role_session_may() {
-    table(&guest(), "+  ", None, silent(PolicyType::Session));
-    table(&guest(), "+ +", None, Ok(()));
-    table(&deploy(), "+  ", None, Ok(()));
+fn only_federated_sessions_require_session_policy() {
+    check_types(&guest(), "+  ", None, implicit_deny(PolicyType::Session));
+    check_types(&guest(), "+ +", None, Ok(()));
+    check_types(&deploy(), "+  ", None, Ok(()));
 }
 
 #[test]
 fn services_and_anonymous_callers_have_only_the_resource_policy() {
     let service = &Principal::service("ec2.amazonaws.com");
-    table(service, "   ", Some(r#"{"Service":"ec2.amazonaws.com"}"#), Ok(()));
-    table(service, "   ", Some(r#"{"Service":"s3.amazonaws.com"}"#), silent(PolicyType::Resource));
-    table(service, "   ", None, silent(PolicyType::Resource));
-    table(&Principal::anonymous(), "   ", Some(r#""*""#), Ok(()));
-    table(
+    check_types(service, "   ", Some(r#"{"Service":"ec2.amazonaws.com"}"#), Ok(()));
+    check_types(
+        service,
+        "   ",
+        Some(r#"{"Service":"s3.amazonaws.com"}"#),
+        implicit_deny(PolicyType::Resource),
+    );
+    check_types(service, "   ", None, implicit_deny(PolicyType::Resource));
+    check_types(&Principal::anonymous(), "   ", Some(r#""*""#), Ok(()));
+    check_types(
         &Principal::anonymous(),
         "   ",
         Some(r#"{"AWS":"123456789012"}"#),
-        silent(PolicyType::Resource),
+        implicit_deny(PolicyType::Resource),
     );
 }
 
 #[test]
-fn the_root_user_needs_no_policy_and_minds_a_deny() {
+fn root_needs_no_allow_but_obeys_deny() {
     let root = &Principal::root(account(ACCOUNT));
-    table(root, "   ", None, Ok(()));
-    table(root, "-  ", None, Err((ExplicitDeny, PolicyType::Identity)));
+    check_types(root, "   ", None, Ok(()));
+    check_types(root, "-  ", None, Err((ExplicitDeny, PolicyType::Identity)));
 }
 
 #[test]
 fn across_accounts_both_sides_must_allow() {
-    let request_on = |voices: bool, named: &str| {
-        let mut set = identity(&[if voices { GET } else { SILENT }]);
+    let request_on = |identity_allows: bool, named: &str| {
+        let mut set = identity(&[if identity_allows { GET } else { UNRELATED }]);
         let statement =
             format!(r#"{{"Effect":"Allow","Principal":{named},"Action":"s3:*","Resource":"*"}}"#);
         set.resource = Some(policy(PolicyKind::Resource, &[&statement]));
@@ -303,10 +318,10 @@ fn across_accounts_both_sides_must_allow() {
 }
 
 #[test]
-fn trap_a_trust_policy_must_allow_whatever_the_identity_policy_says() {
+fn trust_policy_must_always_allow() {
     let assume = |caller: &Principal, with_identity: bool, named: &str| {
         let allow = r#"{"Effect":"Allow","Action":"sts:AssumeRole","Resource":"*"}"#;
-        let mut set = identity(&[if with_identity { allow } else { SILENT }]);
+        let mut set = identity(&[if with_identity { allow } else { UNRELATED }]);
         let statement =
             format!(r#"{{"Effect":"Allow","Principal":{named},"Action":"sts:AssumeRole"}}"#);
         set.resource = Some(policy(PolicyKind::Trust, &[&statement]));
@@ -336,7 +351,7 @@ fn trap_a_trust_policy_must_allow_whatever_the_identity_policy_says() {
 }
 
 #[test]
-fn a_decision_names_the_statements_that_decided() {
+fn decision_lists_determining_statements() {
     let set = identity(&[
         GET,
         r#"{"Sid":"No","Effect":"Deny","Action":"s3:*","Resource":"arn:aws:s3:::b/x"}"#,
@@ -357,12 +372,12 @@ fn a_decision_names_the_statements_that_decided() {
 }
 
 #[test]
-fn trap_what_cant_be_evaluated_never_allows_and_still_denies() {
-    let on = |effect: &str, condition: &str, ip: &str| {
+fn unknown_condition_fails_closed() {
+    let effect_for = |effect: &str, condition: &str, ip: &str| {
         let statement = format!(
             r#"{{"Effect":"{effect}","Action":"s3:*","Resource":"*","Condition":{condition}}}"#
         );
-        let allow = if effect == "Deny" { GET } else { SILENT };
+        let allow = if effect == "Deny" { GET } else { UNRELATED };
         let (action, context) =
             (Action::parse("s3:GetObject").unwrap(), Context::default().with("aws:SourceIp", ip));
         let ada = ada();
@@ -373,57 +388,66 @@ fn trap_what_cant_be_evaluated_never_allows_and_still_denies() {
         r#"{"IpAddress":{"aws:SourceIp":"10.0.0.0/8"}}"#,
         r#"{"NotIpAddress":{"aws:SourceIp":"10.0.0.0/8"}}"#,
     );
-    assert_eq!(on("Allow", inside, "10.1.1.1"), Allow);
-    assert_eq!(on("Allow", outside, "11.1.1.1"), Allow);
-    assert_eq!(on("Deny", inside, "11.1.1.1"), Allow);
+    assert_eq!(effect_for("Allow", inside, "10.1.1.1"), Allow);
+    assert_eq!(effect_for("Allow", outside, "11.1.1.1"), Allow);
+    assert_eq!(effect_for("Deny", inside, "11.1.1.1"), Allow);
     for condition in [inside, outside] {
-        assert_eq!(on("Allow", condition, "nowhere"), ImplicitDeny, "{condition}");
-        assert_eq!(on("Deny", condition, "nowhere"), ExplicitDeny, "{condition}");
+        assert_eq!(effect_for("Allow", condition, "nowhere"), ImplicitDeny, "{condition}");
+        assert_eq!(effect_for("Deny", condition, "nowhere"), ExplicitDeny, "{condition}");
     }
-    // What the policy itself has wrong, too; and what is known to fail still fails.
-    let wrong = r#"{"IpAddress":{"aws:SourceIp":"10.0.0.0/80"}}"#;
-    assert_eq!(on("Allow", wrong, "10.1.1.1"), ImplicitDeny);
-    assert_eq!(on("Deny", wrong, "10.1.1.1"), ExplicitDeny);
+    // The same applies to invalid policy values, unless another condition is definitely false.
+    let invalid = r#"{"IpAddress":{"aws:SourceIp":"10.0.0.0/80"}}"#;
+    assert_eq!(effect_for("Allow", invalid, "10.1.1.1"), ImplicitDeny);
+    assert_eq!(effect_for("Deny", invalid, "10.1.1.1"), ExplicitDeny);
     let known = r#"{"IpAddress":{"aws:SourceIp":"10.0.0.0/80"},"Null":{"aws:SourceIp":"true"}}"#;
-    assert_eq!(on("Deny", known, "10.1.1.1"), Allow);
+    assert_eq!(effect_for("Deny", known, "10.1.1.1"), Allow);
 }
 
 #[test]
-fn trap_not_resource_with_a_variable_without_a_value_allows_nothing() {
-    let on = |effect: &str, caller: &Principal, resource: &str| {
+fn not_resource_with_unresolved_variable_never_allows() {
+    let effect_for = |effect: &str, caller: &Principal, resource: &str| {
         let statement = format!(
             r#"{{"Effect":"{effect}","Action":"s3:*","NotResource":["arn:aws:s3:::b/${{aws:username}}/*","arn:aws:s3:::b/k"]}}"#
         );
-        let allow = if effect == "Deny" { GET } else { SILENT };
+        let allow = if effect == "Deny" { GET } else { UNRELATED };
         decide(&identity(&[allow, &statement]), caller, "s3:GetObject", resource).effect
     };
     let (ada, deploy) = (ada(), deploy());
-    let (hers, other) = ("arn:aws:s3:::b/ada/x", "arn:aws:s3:::b/other");
-    assert_eq!((on("Allow", &ada, hers), on("Allow", &ada, other)), (ImplicitDeny, Allow));
-    assert_eq!((on("Deny", &ada, hers), on("Deny", &ada, other)), (Allow, ExplicitDeny));
-    // A role session has no user name; what is listed without a variable is excluded all the same.
+    let (own, other) = ("arn:aws:s3:::b/ada/x", "arn:aws:s3:::b/other");
     assert_eq!(
-        (on("Allow", &deploy, other), on("Deny", &deploy, other)),
+        (effect_for("Allow", &ada, own), effect_for("Allow", &ada, other)),
+        (ImplicitDeny, Allow)
+    );
+    assert_eq!(
+        (effect_for("Deny", &ada, own), effect_for("Deny", &ada, other)),
+        (Allow, ExplicitDeny)
+    );
+    // A role session has no user name, but entries without variables are still excluded.
+    assert_eq!(
+        (effect_for("Allow", &deploy, other), effect_for("Deny", &deploy, other)),
         (ImplicitDeny, ExplicitDeny)
     );
-    assert_eq!((on("Allow", &deploy, BUCKET), on("Deny", &deploy, BUCKET)), (ImplicitDeny, Allow));
+    assert_eq!(
+        (effect_for("Allow", &deploy, BUCKET), effect_for("Deny", &deploy, BUCKET)),
+        (ImplicitDeny, Allow)
+    );
 }
 
 #[test]
-fn trap_not_principal_with_deny_spares_nobody_with_a_boundary() {
+fn not_principal_deny_applies_to_principal_with_boundary() {
     let ada = ada();
-    let spare = r#"{"Effect":"Deny","NotPrincipal":{"AWS":["123456789012","arn:aws:iam::123456789012:user/ada"]},"Action":"s3:*","Resource":"*"}"#;
+    let not_principal = r#"{"Effect":"Deny","NotPrincipal":{"AWS":["123456789012","arn:aws:iam::123456789012:user/ada"]},"Action":"s3:*","Resource":"*"}"#;
     let mut set = identity(&[GET]);
-    set.resource = Some(policy(PolicyKind::Resource, &[spare]));
+    set.resource = Some(policy(PolicyKind::Resource, &[not_principal]));
     assert_eq!(decide(&set, &ada, "s3:GetObject", BUCKET).effect, Allow);
     set.boundary = Some(policy(PolicyKind::Boundary, &[GET]));
     assert_eq!(decide(&set, &ada, "s3:GetObject", BUCKET).effect, ExplicitDeny);
 }
 
 #[test]
-fn a_providers_word_is_taken_where_the_trust_policy_names_it() {
+fn trust_policy_allows_only_named_provider() {
     let caller = Principal::federated("arn:aws:iam::123456789012:saml-provider/idp");
-    let on = |principal: &str| {
+    let effect_for = |principal: &str| {
         let statement = format!(
             r#"{{"Effect":"Allow","Principal":{principal},"Action":"sts:AssumeRoleWithSAML"}}"#
         );
@@ -433,7 +457,7 @@ fn a_providers_word_is_taken_where_the_trust_policy_names_it() {
         };
         decide(&set, &caller, "sts:AssumeRoleWithSAML", "arn:aws:iam::123456789012:role/r").effect
     };
-    assert_eq!(on(r#"{"Federated":"arn:aws:iam::123456789012:saml-provider/idp"}"#), Allow);
-    assert_eq!(on(r#"{"Federated":"accounts.google.com"}"#), ImplicitDeny);
-    assert_eq!(on(r#"{"AWS":"123456789012"}"#), ImplicitDeny);
+    assert_eq!(effect_for(r#"{"Federated":"arn:aws:iam::123456789012:saml-provider/idp"}"#), Allow);
+    assert_eq!(effect_for(r#"{"Federated":"accounts.google.com"}"#), ImplicitDeny);
+    assert_eq!(effect_for(r#"{"AWS":"123456789012"}"#), ImplicitDeny);
 }

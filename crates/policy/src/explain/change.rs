@@ -1,4 +1,5 @@
-//! Changes of policies or of the request, and the same request under them: a suggestion is made of these, and tried before it is told.
+//! Changes to policies or to the request. A suggestion consists of these, and is verified by
+//! applying them and reevaluating.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,76 +9,67 @@ use crate::{
     ResourceFacts, SessionContext, Statement, Version,
 };
 
-use super::{FailedElement, Place, check::lists, place::Written};
+use super::{FailedElement, SourceRange, check::policy_groups, location::ReparsedPolicy};
 
-/// One change.
+/// A change that is part of a suggestion.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// Of a policy.
     Policy(PolicyChange),
-    /// Of what the request brings.
     Request(RequestChange),
 }
 
-/// A change of a policy.
+/// A change to a policy.
 #[derive(Clone, Debug)]
 pub struct PolicyChange {
-    /// The policy's type.
     pub policy_type: PolicyType,
-    /// The level of the organization at which it stands, from 0 for the root; `None` for other types.
+    /// The organization level, where 0 is the root. `None` except for SCPs and RCPs.
     pub level: Option<usize>,
-    /// Which policy of that type and level, from 0. One behind the last is a new one.
+    /// The policy's zero-based index within its type and level. One past the end means a new
+    /// policy.
     pub index: usize,
-    /// Where the policy comes from; `None`: it is a new one.
+    /// The policy's source, or `None` for a new policy.
     pub source: Option<PolicySource>,
-    /// The statement that changes; `None`: a new one, or all of them.
+    /// The index of the changed statement. `None` for a new statement or a whole-policy edit.
     pub statement: Option<usize>,
-    /// The name of the statement, where it has one.
+    /// The statement's `Sid`, if any.
     pub sid: Option<String>,
-    /// Where the element stands that changes; `None` where nothing is written yet.
-    pub place: Option<Place>,
-    /// What happens.
+    /// The location of the changed element, if it already exists.
+    pub location: Option<SourceRange>,
     pub edit: Edit,
-    /// The whole policy with every change of the suggestion; `None` where it goes.
+    /// The full policy after all of the suggestion's changes. `None` if the policy is removed.
     pub document: Option<String>,
 }
 
-/// What happens to a policy.
+/// An edit to a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Edit {
-    /// A statement is added.
     AddStatement(Box<Statement>),
-    /// A statement goes.
     RemoveStatement,
-    /// The policy goes.
     RemovePolicy,
-    /// A value is added to a list.
-    AddValue(Listed, String),
-    /// A value is taken from a list.
-    RemoveValue(Listed, String),
-    /// A value takes another's place.
-    ReplaceValue(Listed, String, String),
-    /// A condition is added.
+    AddValue(ValueList, String),
+    RemoveValue(ValueList, String),
+    /// Replaces the first value with the second.
+    ReplaceValue(ValueList, String, String),
     AddCondition(ConditionEntry),
-    /// A condition gets another operator.
-    ReplaceOperator(Listed, Operator),
-    /// The policy's version becomes 2012-10-17, so that it knows variables.
+    /// Replaces a condition's operator.
+    ReplaceOperator(ValueList, Operator),
+    /// Sets the version to 2012-10-17, which enables policy variables.
     NewVersion,
 }
 
-/// A list of a statement.
+/// A list of values in a statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Listed {
-    /// Of `Action` or `NotAction`.
+pub enum ValueList {
+    /// `Action` or `NotAction`.
     Action,
-    /// Of `Resource` or `NotResource`.
+    /// `Resource` or `NotResource`.
     Resource,
-    /// Of the condition of this number, from 0, and how it is called: operator and key.
+    /// A condition, by zero-based index and label (operator and key).
     Condition(usize, String),
 }
 
-impl Listed {
-    pub(super) fn of(
+impl ValueList {
+    pub(super) fn from_element(
         element: FailedElement,
         number: usize,
         condition: Option<&str>,
@@ -93,95 +85,94 @@ impl Listed {
     }
 }
 
-/// What a request brings by another change than that of a policy.
+/// The source of a condition key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Bringer {
-    /// The request itself.
+pub enum KeySource {
+    /// The request context.
     Request,
-    /// The session that asks.
+    /// The caller's session.
     Session,
-    /// A tag of the caller.
+    /// A tag on the principal.
     PrincipalTag,
-    /// A tag of the resource.
+    /// A tag on the resource.
     ResourceTag,
 }
 
-/// A condition key that the request should have with another value.
+/// A condition key that needs a different value in the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestChange {
-    /// The key as the policy writes it.
+    /// The key as spelled in the policy.
     pub key: String,
-    /// The value that was tried; `None`: any.
+    /// The value that was verified. `None` means any value.
     pub value: Option<String>,
-    /// What the policy lists, where that is more than this value: a pattern or a network.
+    /// The policy's wildcard pattern or CIDR block, if it is broader than `value`.
     pub pattern: Option<String>,
-    /// Who brings it.
-    pub bringer: Bringer,
+    pub key_source: KeySource,
 }
 
 /// The cost of copying a principal and its policy set, in steps.
-const SCENE_STEPS: usize = 1_000;
+const WHAT_IF_STEPS: usize = 1_000;
 
-/// The value that is tried where any would do.
+/// Placeholder used when any value would work.
 const ANY_VALUE: &str = "any";
 
-/// Policies and everything about a request that can be changed.
+/// A mutable copy of the policies and the request, used to try out changes.
 #[derive(Clone, Debug)]
-pub(super) struct Scene {
+pub(super) struct WhatIf {
     pub(super) set: PolicySet,
     principal: Principal,
     context: Context,
     facts: Option<ResourceFacts>,
-    /// The changed policies, whole, by where they stand; `None` for one that went.
-    documents: BTreeMap<Slot, Option<String>>,
+    /// The text of each changed policy, or `None` if it was removed.
+    documents: BTreeMap<PolicySlot, Option<String>>,
 }
 
-/// Where a policy stands.
+/// A policy's position in the policy set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Slot {
+struct PolicySlot {
     policy_type: PolicyType,
     level: Option<usize>,
     index: usize,
 }
 
 impl PolicyChange {
-    fn slot(&self) -> Slot {
-        Slot { policy_type: self.policy_type, level: self.level, index: self.index }
+    fn slot(&self) -> PolicySlot {
+        PolicySlot { policy_type: self.policy_type, level: self.level, index: self.index }
     }
 }
 
-impl Scene {
-    /// The scene with all changes made; `None` where one can't be made, or would make a policy that can't be read.
-    pub(super) fn with(set: &PolicySet, request: &Request<'_>, changes: &[Change]) -> Option<Self> {
+impl WhatIf {
+    /// Applies `changes`. Returns `None` if a change does not apply or produces an invalid policy.
+    pub(super) fn new(set: &PolicySet, request: &Request<'_>, changes: &[Change]) -> Option<Self> {
         let budget = request.budget;
-        (budget.spend(SCENE_STEPS) && budget.spend(request.context.clone_cost())).then_some(())?;
-        let mut scene = Self {
+        (budget.spend(WHAT_IF_STEPS) && budget.spend(request.context.clone_cost())).then_some(())?;
+        let mut what_if = Self {
             set: set.clone(),
             principal: request.principal.clone(),
             context: request.context.clone(),
             facts: request.resource_facts.cloned(),
             documents: BTreeMap::new(),
         };
-        let mut edits: BTreeMap<Slot, Vec<&PolicyChange>> = BTreeMap::new();
+        let mut edits: BTreeMap<PolicySlot, Vec<&PolicyChange>> = BTreeMap::new();
         for change in changes {
             match change {
                 Change::Policy(change) => edits.entry(change.slot()).or_default().push(change),
-                Change::Request(change) => scene.bring(change),
+                Change::Request(change) => what_if.apply_request_change(change),
             }
         }
-        // From the last to the first, so that a policy that goes moves none that still changes.
+        // Go in reverse so that removing a policy does not shift the indexes of remaining edits.
         for (slot, edits) in edits.into_iter().rev() {
-            let policy = match edited(set, request, slot, &edits)? {
-                Edited::Stays(policy) => Some(policy),
-                Edited::Goes => None,
+            let policy = match apply_edits(set, request, slot, &edits)? {
+                EditResult::Stays(policy) => Some(policy),
+                EditResult::Goes => None,
             };
-            scene.documents.insert(slot, policy.as_ref().map(|policy| policy.text().to_owned()));
-            scene.put(slot, policy)?;
+            what_if.documents.insert(slot, policy.as_ref().map(|policy| policy.text().to_owned()));
+            what_if.put(slot, policy)?;
         }
-        Some(scene)
+        Some(what_if)
     }
 
-    /// The request as it is asked in this scene.
+    /// Returns the modified request.
     pub(super) fn request<'a>(&'a self, original: &Request<'a>) -> Request<'a> {
         Request {
             principal: &self.principal,
@@ -191,49 +182,49 @@ impl Scene {
         }
     }
 
-    /// Renumbers a change that was found in this scene, so that it counts the policies that went, too.
-    pub(super) fn in_original(&self, mut change: Change) -> Change {
+    /// Maps a change's policy index back to the original set by accounting for removed policies.
+    pub(super) fn map_to_original(&self, mut change: Change) -> Change {
         if let Change::Policy(change) = &mut change {
-            for (gone, _) in self.documents.iter().filter(|(_, document)| document.is_none()) {
+            for (removed, _) in self.documents.iter().filter(|(_, document)| document.is_none()) {
                 let is_same_list =
-                    (gone.policy_type, gone.level) == (change.policy_type, change.level);
-                change.index += usize::from(is_same_list && gone.index <= change.index);
+                    (removed.policy_type, removed.level) == (change.policy_type, change.level);
+                change.index += usize::from(is_same_list && removed.index <= change.index);
             }
         }
         change
     }
 
-    /// The changes with the whole policies that come out.
-    pub(super) fn whole(&self, changes: Vec<Change>) -> Vec<Change> {
-        let whole = |change| match change {
+    /// Fills in the resulting policy document of each change.
+    pub(super) fn attach_documents(&self, changes: Vec<Change>) -> Vec<Change> {
+        let attach = |change| match change {
             Change::Policy(change) => {
                 let document = self.documents.get(&change.slot()).cloned().flatten();
                 Change::Policy(PolicyChange { document, ..change })
             }
             other @ Change::Request(_) => other,
         };
-        changes.into_iter().map(whole).collect()
+        changes.into_iter().map(attach).collect()
     }
 
-    fn bring(&mut self, change: &RequestChange) {
+    fn apply_request_change(&mut self, change: &RequestChange) {
         let value = change.value.as_deref().unwrap_or(ANY_VALUE);
         let tag = change.key.split_once('/').map_or("", |(_, tag)| tag);
-        match change.bringer {
-            Bringer::Request => self.context.insert(&change.key, value),
-            Bringer::Session => {
+        match change.key_source {
+            KeySource::Request => self.context.insert(&change.key, value),
+            KeySource::Session => {
                 let mut keys = Context::default();
                 let known = self.principal.session.iter().flat_map(|session| session.iter());
                 known.for_each(|(key, value)| keys.insert(key, value.clone()));
                 keys.insert(&change.key, value);
                 self.principal.session = SessionContext::from_context(&keys).map(Arc::new);
             }
-            Bringer::PrincipalTag => {
+            KeySource::PrincipalTag => {
                 let others = self.principal.tags.iter();
                 let others = others.filter(|(key, _)| !key.eq_ignore_ascii_case(tag)).cloned();
                 let new = (tag.into(), value.into());
                 self.principal.tags = others.chain([new]).collect();
             }
-            Bringer::ResourceTag => match &mut self.facts {
+            KeySource::ResourceTag => match &mut self.facts {
                 None => self.context.insert(&change.key, value),
                 Some(facts) => {
                     facts.tags.retain(|(key, _)| !key.eq_ignore_ascii_case(tag));
@@ -243,8 +234,8 @@ impl Scene {
         }
     }
 
-    /// Puts a policy in its place, or takes the one out that is there.
-    fn put(&mut self, slot: Slot, policy: Option<Arc<CompiledPolicy>>) -> Option<()> {
+    /// Stores `policy` in `slot`, or removes the existing policy if it is `None`.
+    fn put(&mut self, slot: PolicySlot, policy: Option<Arc<CompiledPolicy>>) -> Option<()> {
         let set = &mut self.set;
         let one = match slot.policy_type {
             PolicyType::Boundary => &mut set.boundary,
@@ -271,57 +262,57 @@ impl Scene {
     }
 }
 
-/// What comes of a policy.
-enum Edited {
+/// The result of editing a policy.
+enum EditResult {
     Stays(Arc<CompiledPolicy>),
     Goes,
 }
 
-/// The policy at a place with all its edits; `None` where one can't be made.
-fn edited(
+/// Applies `edits` to the policy in `slot`. Returns `None` if an edit does not apply.
+fn apply_edits(
     set: &PolicySet,
     request: &Request<'_>,
-    slot: Slot,
+    slot: PolicySlot,
     edits: &[&PolicyChange],
-) -> Option<Edited> {
-    let (_, list) = lists(set, slot.policy_type).find(|(level, _)| *level == slot.level)?;
+) -> Option<EditResult> {
+    let (_, list) = policy_groups(set, slot.policy_type).find(|(level, _)| *level == slot.level)?;
     let old = list.get(slot.index);
-    request.budget.spend(old.map_or(0, |policy| 3 * Written::cost(policy))).then_some(())?;
+    request.budget.spend(old.map_or(0, |policy| 3 * ReparsedPolicy::cost(policy))).then_some(())?;
     let mut document = match old {
         Some(policy) => policy.document()?,
-        None => empty(kind(slot.policy_type)),
+        None => empty_document(kind(slot.policy_type)),
     };
-    // One that goes keeps its place until the end, so that the others keep their numbers.
+    // Removed statements leave a gap until the end, so that indexes stay valid.
     let mut statements: Vec<Option<Statement>> = document.statements.drain(..).map(Some).collect();
     for change in edits {
         match (&change.edit, change.statement) {
-            (Edit::RemovePolicy, _) => return Some(Edited::Goes),
+            (Edit::RemovePolicy, _) => return Some(EditResult::Goes),
             (Edit::NewVersion, _) => document.version = Version::V2012,
             (Edit::AddStatement(statement), _) => statements.push(Some((**statement).clone())),
             (Edit::RemoveStatement, Some(index)) => *statements.get_mut(index)? = None,
-            (edit, Some(index)) => make(edit, statements.get_mut(index)?.as_mut()?)?,
+            (edit, Some(index)) => apply_edit(edit, statements.get_mut(index)?.as_mut()?)?,
             (_, None) => return None,
         }
     }
-    document.statements = statements.into_iter().flatten().map(in_blocks).collect();
+    document.statements = statements.into_iter().flatten().map(group_conditions).collect();
     if document.statements.is_empty() {
-        return Some(Edited::Goes);
+        return Some(EditResult::Goes);
     }
     let source = old.map_or_else(|| new_source(slot, request), |policy| policy.source().clone());
     let document = PolicyDocument::parse(&document.to_json(), document.kind()).ok()?;
-    Some(Edited::Stays(Arc::new(CompiledPolicy::compile(source, &document))))
+    Some(EditResult::Stays(Arc::new(CompiledPolicy::compile(source, &document))))
 }
 
-/// The statement with all conditions of an operator behind each other: they are written in one block.
-fn in_blocks(mut statement: Statement) -> Statement {
+/// Groups conditions by operator, because each operator is printed as one block.
+fn group_conditions(mut statement: Statement) -> Statement {
     let operators: Vec<Operator> = statement.conditions.iter().map(|e| e.operator).collect();
     let first = |operator| operators.iter().position(|other| *other == operator);
     statement.conditions.sort_by_key(|entry| first(entry.operator));
     statement
 }
 
-/// Makes a change within a statement.
-fn make(edit: &Edit, statement: &mut Statement) -> Option<()> {
+/// Applies an edit within a statement.
+fn apply_edit(edit: &Edit, statement: &mut Statement) -> Option<()> {
     match edit {
         Edit::AddValue(listed, value) => list(statement, listed)?.push(value.as_str().into()),
         Edit::RemoveValue(listed, value) => list(statement, listed)?.retain(|v| **v != **value),
@@ -331,7 +322,7 @@ fn make(edit: &Edit, statement: &mut Statement) -> Option<()> {
         }
         Edit::AddCondition(entry) => statement.conditions.push(entry.clone()),
         Edit::ReplaceOperator(listed, operator) => {
-            let Listed::Condition(number, _) = listed else { return None };
+            let ValueList::Condition(number, _) = listed else { return None };
             statement.conditions.get_mut(*number)?.operator = *operator;
         }
         Edit::AddStatement(_) | Edit::RemoveStatement | Edit::RemovePolicy | Edit::NewVersion => {
@@ -341,25 +332,29 @@ fn make(edit: &Edit, statement: &mut Statement) -> Option<()> {
     Some(())
 }
 
-fn list<'a>(statement: &'a mut Statement, listed: &Listed) -> Option<&'a mut Vec<Box<str>>> {
+fn list<'a>(statement: &'a mut Statement, listed: &ValueList) -> Option<&'a mut Vec<Box<str>>> {
     match (listed, &mut statement.actions, &mut statement.resources) {
-        (Listed::Action, ActionBlock::Action(list) | ActionBlock::NotAction(list), _) => Some(list),
-        (Listed::Resource, _, ResourceBlock::Resource(list) | ResourceBlock::NotResource(list)) => {
+        (ValueList::Action, ActionBlock::Action(list) | ActionBlock::NotAction(list), _) => {
             Some(list)
         }
-        (Listed::Resource, _, ResourceBlock::None) => None,
-        (Listed::Condition(number, _), ..) => {
+        (
+            ValueList::Resource,
+            _,
+            ResourceBlock::Resource(list) | ResourceBlock::NotResource(list),
+        ) => Some(list),
+        (ValueList::Resource, _, ResourceBlock::None) => None,
+        (ValueList::Condition(number, _), ..) => {
             statement.conditions.get_mut(*number).map(|entry| &mut entry.values)
         }
     }
 }
 
-fn empty(kind: PolicyKind) -> PolicyDocument {
+fn empty_document(kind: PolicyKind) -> PolicyDocument {
     let (source, version) = (Arc::from(""), Version::V2012);
     PolicyDocument { source, kind, version, id: None, statements: Vec::new() }
 }
 
-/// The grammar that a policy of this type is read by.
+/// Returns the grammar used for policies of this type.
 pub(super) fn kind(policy_type: PolicyType) -> PolicyKind {
     match policy_type {
         PolicyType::Identity => PolicyKind::Identity,
@@ -372,8 +367,8 @@ pub(super) fn kind(policy_type: PolicyType) -> PolicyKind {
     }
 }
 
-/// What a new policy is called.
-fn new_source(slot: Slot, request: &Request<'_>) -> PolicySource {
+/// Returns the source for a newly created policy.
+fn new_source(slot: PolicySlot, request: &Request<'_>) -> PolicySource {
     let name: Arc<str> = "new".into();
     match slot.policy_type {
         PolicyType::Session => PolicySource::Session(slot.index),

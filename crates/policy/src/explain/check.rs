@@ -1,4 +1,4 @@
-//! The seven checks of AWS's access troubleshooter: what each type of policy said, and whether that stood in the way.
+//! Per-policy-type checks, as in AWS's access troubleshooter.
 
 use std::sync::Arc;
 
@@ -6,92 +6,89 @@ use crate::{
     CompiledPolicy, Effect, PolicySet, PolicySource, PolicyType, PrincipalKind, Request,
     decide::Waived,
     document::StatementEffect,
-    voices::{Said, Voices, bound_by_resource_control, bound_by_service_control},
+    type_results::{TypeResult, TypeResults, rcps_apply, scps_apply},
 };
 
-use super::compare::{Heard, Match, NearMiss, applies, hear};
+use super::compare::{NearMiss, StatementAnalysis, StatementMatch, analyze_statements, applies};
 
-/// Why a type of policy need not allow.
+/// The reason why a policy type does not need to allow the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Spared {
-    /// There is no policy of this type, so it limits nobody.
+pub enum Exemption {
+    /// There is no policy of this type.
     Absent,
-    /// It does not bind the caller: no policy of an organization binds a role that is linked to a service, and none on principals a
-    /// caller that is of no account.
+    /// The type does not apply to the caller. Organization policies do not affect service-linked
+    /// roles, and SCPs do not affect callers without an account.
     Unbound,
-    /// The root user of an account needs no allow of its own account.
+    /// The root user needs no allow in its own account.
     Root,
     /// Services, identity providers and anonymous callers have no policies of their own.
     Homeless,
-    /// The resource's policy names the caller itself, which in the caller's own account is enough.
+    /// A same-account resource-based policy names the caller directly, which is sufficient.
     Named,
-    /// In the resource's own account the caller's policies are enough.
+    /// Within one account, an allow in the caller's policies is sufficient.
     SameAccount,
     /// The role does not exist or belongs to another account, so its trust policy is not shown.
     /// Unlike the other variants, this policy does have to allow.
     Undisclosed,
 }
 
-/// How a check came out.
+/// The outcome of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Outcome {
-    /// It allows.
+pub enum CheckOutcome {
     Allows,
-    /// A statement denies.
     Denies,
-    /// Nothing allows, and its word is needed.
+    /// An allow is required, but no statement matches.
     Lacks,
-    /// It says nothing, and need not.
-    Spared(Spared),
+    /// No statement matches, and no allow is required.
+    Spared(Exemption),
 }
 
-impl Outcome {
-    /// Whether it stands in the way.
+impl CheckOutcome {
+    /// Returns `true` if this outcome denies the request.
     pub fn blocks(self) -> bool {
         matches!(self, Self::Denies | Self::Lacks)
     }
 }
 
-/// One of the seven checks.
+/// The result for one policy type.
 #[derive(Clone, Debug)]
 pub struct Check {
-    /// The type of policy.
     pub policy_type: PolicyType,
-    /// How it came out.
-    pub outcome: Outcome,
-    /// What its policies said: together, or level by level where they stand at the levels of an organization. Empty where there are
-    /// none that need be there, or where they do not bind the caller.
-    pub parts: Vec<Part>,
+    pub outcome: CheckOutcome,
+    /// The results: one entry, or one per organization level. Empty if the type is absent and not
+    /// required, or does not apply to the caller.
+    pub groups: Vec<PolicyGroupResult>,
 }
 
-/// Policies of one type that speak together.
+/// The result for a group of policies that are evaluated together.
 #[derive(Clone, Debug)]
-pub struct Part {
-    /// Which level of an organization this is, from 0 for its root; `None` for other types.
+pub struct PolicyGroupResult {
+    /// The organization level, where 0 is the root. `None` except for SCPs and RCPs.
     pub level: Option<usize>,
-    /// Their effect taken alone.
+    /// The effect of these policies on their own.
     pub effect: Effect,
-    /// The policies that were considered, whatever they speak of.
+    /// All policies in the group, whether or not they match.
     pub policies: Vec<PolicySource>,
-    /// How many statements they have, whatever they speak of.
+    /// The total number of statements in these policies.
     pub statements: usize,
-    /// The statements that applied, denying ones first.
-    pub matched: Vec<Match>,
-    /// The statements that nearly did, the nearest first.
+    /// The matching statements, denies first.
+    pub matched: Vec<StatementMatch>,
+    /// The statements that almost matched, closest first.
     pub near_misses: Vec<NearMiss>,
 }
 
-impl Part {
+impl PolicyGroupResult {
     fn new(
         set: &PolicySet,
         level: Option<usize>,
         policies: &[Arc<CompiledPolicy>],
         request: &Request<'_>,
     ) -> Self {
-        let Heard { matched, near_misses } = hear(policies, set.hearing(request));
+        let StatementAnalysis { matched, near_misses } =
+            analyze_statements(policies, set.eval_context(request));
         Self {
             level,
-            // Denying ones come first.
+            // Denies are sorted first.
             effect: match matched.first().map(|found| found.effect) {
                 Some(StatementEffect::Deny) => Effect::ExplicitDeny,
                 Some(StatementEffect::Allow) => Effect::Allow,
@@ -105,118 +102,116 @@ impl Part {
     }
 }
 
-/// The checks in the order of AWS's flow chart, in which a deny is reported.
+/// Returns the checks in AWS's evaluation order, which is also the order in which denials are
+/// reported.
 pub(super) fn checks(set: &PolicySet, request: &Request<'_>) -> Vec<Check> {
-    let outcomes = outcomes(set, &set.voices(request), request);
+    let outcomes = outcomes(set, &set.evaluate(request), request);
     let check = |(policy_type, outcome)| {
-        let speaks = !matches!(outcome, Outcome::Spared(Spared::Unbound | Spared::Absent));
-        let parts = lists(set, policy_type).filter(|_| speaks);
-        let parts = parts.map(|(level, policies)| Part::new(set, level, policies, request));
-        Check { policy_type, outcome, parts: parts.collect() }
+        let is_applicable =
+            !matches!(outcome, CheckOutcome::Spared(Exemption::Unbound | Exemption::Absent));
+        let groups = policy_groups(set, policy_type).filter(|_| is_applicable);
+        let groups =
+            groups.map(|(level, policies)| PolicyGroupResult::new(set, level, policies, request));
+        Check { policy_type, outcome, groups: groups.collect() }
     };
     outcomes.into_iter().map(check).collect()
 }
 
-/// How much stands in the way: statements that deny, then lists of policies that do not allow. Nothing where the request is allowed.
-pub(super) fn obstacles(set: &PolicySet, request: &Request<'_>) -> (usize, usize) {
-    let hearing = set.hearing(request);
+/// Counts the matching deny statements and the policy groups that lack a required allow. Both are
+/// zero if the request is allowed.
+pub(super) fn count_blockers(set: &PolicySet, request: &Request<'_>) -> (usize, usize) {
+    let eval = set.eval_context(request);
     let count = |policies: &[Arc<CompiledPolicy>], effect: StatementEffect| {
         let statements = policies.iter().flat_map(|policy| policy.statements());
-        statements.filter(|s| s.effect == effect && applies(s, hearing)).count()
+        statements.filter(|s| s.effect == effect && applies(s, eval)).count()
     };
-    let (mut denying, mut silent) = (0, 0);
-    for (policy_type, outcome) in outcomes(set, &set.voices(request), request) {
-        for (_, policies) in lists(set, policy_type) {
-            if outcome == Outcome::Denies {
+    let (mut denying, mut missing_allows) = (0, 0);
+    for (policy_type, outcome) in outcomes(set, &set.evaluate(request), request) {
+        for (_, policies) in policy_groups(set, policy_type) {
+            if outcome == CheckOutcome::Denies {
                 denying += count(policies, StatementEffect::Deny);
             }
-            if outcome == Outcome::Lacks && count(policies, StatementEffect::Allow) == 0 {
-                silent += 1;
+            if outcome == CheckOutcome::Lacks && count(policies, StatementEffect::Allow) == 0 {
+                missing_allows += 1;
             }
         }
     }
-    (denying, silent)
+    (denying, missing_allows)
 }
 
-/// How each type comes out. The decision reports the first that stands in the way; this is all of them.
+/// Returns the outcome of every policy type. A decision reports only the first that denies.
 fn outcomes(
     set: &PolicySet,
-    voices: &Voices<'_>,
+    results: &TypeResults<'_>,
     request: &Request<'_>,
-) -> [(PolicyType, Outcome); 7] {
+) -> [(PolicyType, CheckOutcome); 7] {
     let kind = request.principal.kind;
-    let by_resource = voices.resource.as_ref().filter(|said| said.allow.is_some());
-    let waived = Waived::of(by_resource, request);
-    let own = |said: Option<&Said<'_>>, waived: bool| {
-        let spared = match kind {
-            _ if kind.is_homeless() => Some(Spared::Homeless),
-            PrincipalKind::Root => Some(Spared::Root),
-            _ => waived.then_some(Spared::Named),
+    let resource_allow = results.resource.as_ref().filter(|result| result.allow.is_some());
+    let waived = Waived::from_resource_result(resource_allow, request);
+    let own = |result: Option<&TypeResult<'_>>, waived: bool| {
+        let exemption = match kind {
+            _ if kind.is_accountless() => Some(Exemption::Homeless),
+            PrincipalKind::Root => Some(Exemption::Root),
+            _ => waived.then_some(Exemption::Named),
         };
-        outcome(said, spared)
+        outcome(result, exemption)
     };
-    let session = match (&voices.session, kind) {
-        // Such a session may do nothing of its own without a policy.
-        (None, PrincipalKind::FederatedUser) if waived.session => Outcome::Spared(Spared::Named),
-        (None, PrincipalKind::FederatedUser) => Outcome::Lacks,
-        (None, _) => Outcome::Spared(Spared::Absent),
-        (said, PrincipalKind::Root) => {
-            outcome(said.as_ref(), waived.session.then_some(Spared::Named))
+    let session = match (&results.session, kind) {
+        // A federated user session has no permissions of its own without a session policy.
+        (None, PrincipalKind::FederatedUser) if waived.session => {
+            CheckOutcome::Spared(Exemption::Named)
         }
-        (said, _) => own(said.as_ref(), waived.session),
+        (None, PrincipalKind::FederatedUser) => CheckOutcome::Lacks,
+        (None, _) => CheckOutcome::Spared(Exemption::Absent),
+        (result, PrincipalKind::Root) => {
+            outcome(result.as_ref(), waived.session.then_some(Exemption::Named))
+        }
+        (result, _) => own(result.as_ref(), waived.session),
     };
-    let resource = match &voices.resource {
-        None if voices.resource_decides(request) => Outcome::Lacks,
-        said => {
-            let decides = voices.resource_decides(request);
-            outcome(said.as_ref(), (!decides).then_some(Spared::SameAccount))
+    let resource = match &results.resource {
+        None if results.requires_resource_allow(request) => CheckOutcome::Lacks,
+        result => {
+            let decides = results.requires_resource_allow(request);
+            outcome(result.as_ref(), (!decides).then_some(Exemption::SameAccount))
         }
     };
-    let organization = |levels: &[Vec<_>], said: &Option<Said<'_>>, bound: bool| {
+    let organization = |levels: &[Vec<_>], result: &Option<TypeResult<'_>>, bound: bool| {
         if bound || levels.is_empty() {
-            outcome(said.as_ref(), None)
+            outcome(result.as_ref(), None)
         } else {
-            Outcome::Spared(Spared::Unbound)
+            CheckOutcome::Spared(Exemption::Unbound)
         }
     };
     [
         (
             PolicyType::ResourceControl,
-            organization(
-                &set.resource_control,
-                &voices.resource_control,
-                bound_by_resource_control(request),
-            ),
+            organization(&set.resource_control, &results.resource_control, rcps_apply(request)),
         ),
         (
             PolicyType::ServiceControl,
-            organization(
-                &set.service_control,
-                &voices.service_control,
-                bound_by_service_control(request),
-            ),
+            organization(&set.service_control, &results.service_control, scps_apply(request)),
         ),
-        (PolicyType::VpcEndpoint, outcome(voices.endpoint.as_ref(), None)),
-        (voices.resource_type, resource),
-        (PolicyType::Identity, own(Some(&voices.identity), waived.identity)),
-        (PolicyType::Boundary, own(voices.boundary.as_ref(), waived.boundary)),
+        (PolicyType::VpcEndpoint, outcome(results.endpoint.as_ref(), None)),
+        (results.resource_type, resource),
+        (PolicyType::Identity, own(Some(&results.identity), waived.identity)),
+        (PolicyType::Boundary, own(results.boundary.as_ref(), waived.boundary)),
         (PolicyType::Session, session),
     ]
 }
 
-/// How a type comes out by itself. `spared`: why it need not allow.
-fn outcome(said: Option<&Said<'_>>, spared: Option<Spared>) -> Outcome {
-    match (said, spared) {
-        (Some(said), _) if said.deny.is_some() => Outcome::Denies,
-        (Some(said), _) if said.allow.is_some() => Outcome::Allows,
-        (None, _) => Outcome::Spared(Spared::Absent),
-        (Some(_), Some(spared)) => Outcome::Spared(spared),
-        (Some(_), None) => Outcome::Lacks,
+/// Returns one policy type's outcome. `exemption` is the reason it need not allow, if any.
+fn outcome(result: Option<&TypeResult<'_>>, exemption: Option<Exemption>) -> CheckOutcome {
+    match (result, exemption) {
+        (Some(result), _) if result.deny.is_some() => CheckOutcome::Denies,
+        (Some(result), _) if result.allow.is_some() => CheckOutcome::Allows,
+        (None, _) => CheckOutcome::Spared(Exemption::Absent),
+        (Some(_), Some(exemption)) => CheckOutcome::Spared(exemption),
+        (Some(_), None) => CheckOutcome::Lacks,
     }
 }
 
-/// The policies of a type, list by list; where they stand at the levels of an organization, with the level.
-pub(super) fn lists(
+/// Returns the policy groups of a type, with the organization level for SCPs and RCPs.
+pub(super) fn policy_groups(
     set: &PolicySet,
     policy_type: PolicyType,
 ) -> impl Iterator<Item = (Option<usize>, &[Arc<CompiledPolicy>])> {

@@ -1,4 +1,4 @@
-//! Statement by statement: those that apply, those that nearly did, and what was compared in each.
+//! Compares each statement with a request to find matches and near misses.
 
 use core::cell::LazyCell;
 use std::sync::Arc;
@@ -9,11 +9,11 @@ use crate::{
     document::StatementEffect,
     key::Key,
     statement::CompiledStatement,
-    template::{Template, needed_variables},
-    voices::Hearing,
+    template::{Template, required_variables},
+    type_results::EvalContext,
 };
 
-use super::{Hint, Place, place::Written};
+use super::{Hint, SourceRange, location::ReparsedPolicy};
 
 /// The element of a statement that did not match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -28,289 +28,291 @@ pub enum FailedElement {
     Condition,
 }
 
-/// What a policy wants beside what the request has.
+/// A comparison between a statement element and the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Compared {
-    /// The element.
+pub struct ElementComparison {
     pub element: FailedElement,
-    /// Whether the list is one of exceptions: `NotAction`, `NotResource`, `NotPrincipal`.
+    /// Whether the element is `NotAction`, `NotResource` or `NotPrincipal`.
     pub negated: bool,
-    /// Operator and key where the element is a condition: `StringEquals aws:RequestedRegion`.
+    /// For a condition, its operator and key, such as `StringEquals aws:RequestedRegion`.
     pub condition: Option<String>,
-    /// Which condition of the statement this is, from 0.
-    pub number: usize,
-    /// What the policy lists, as it is written there.
-    pub wanted: Vec<String>,
-    /// The same with the request's values in place of variables, where that differs; a variable without a value stays as it is.
+    /// For a condition, its zero-based index in the statement.
+    pub condition_index: usize,
+    /// The policy's values as written.
+    pub expected: Vec<String>,
+    /// The policy's values with variables substituted, if there are any. Unresolved variables are
+    /// left as is.
     pub resolved: Option<Vec<String>>,
-    /// What the request has; empty when it has no such key.
+    /// The request's values. Empty if the key is absent.
     pub actual: Vec<String>,
-    /// Condition keys that were asked for, as a key or in a variable, and that the request does not have, as they are written.
+    /// Condition keys, referenced directly or through a variable, that the request lacks.
     pub missing_keys: Vec<String>,
-    /// What is probably meant by a name that nearly matches.
+    /// The likely mistake, if a value almost matches.
     pub hint: Option<Hint>,
-    /// Where it stands in the policy's text.
-    pub place: Place,
+    /// The element's location in the policy text.
+    pub location: SourceRange,
 }
 
-/// A statement that nearly applied: everything in it that kept it from that.
+/// A statement that almost matched, with the reasons why it did not.
 #[derive(Clone, Debug)]
 pub struct NearMiss {
-    /// The statement.
     pub statement: StatementRef,
-    /// What the statement would have done.
     pub effect: StatementEffect,
-    /// What failed, in the order action, principal, resource, conditions.
-    pub failures: Vec<Compared>,
+    /// The failed elements, in the order action, principal, resource, conditions.
+    pub failures: Vec<ElementComparison>,
 }
 
-/// A statement that applied.
+/// A statement that matched the request.
 #[derive(Clone, Debug)]
-pub struct Match {
-    /// The statement.
+pub struct StatementMatch {
     pub statement: StatementRef,
-    /// What it does.
     pub effect: StatementEffect,
-    /// Its conditions, all of which let it apply.
-    pub conditions: Vec<Compared>,
+    /// The statement's conditions, all of which passed.
+    pub conditions: Vec<ElementComparison>,
 }
 
-/// What a list of policies says, statement by statement.
+/// The matches and near misses in a group of policies.
 #[derive(Debug, Default)]
-pub(super) struct Heard {
-    /// Denying ones first.
-    pub(super) matched: Vec<Match>,
-    /// The nearest first.
+pub(super) struct StatementAnalysis {
+    /// Denies first.
+    pub(super) matched: Vec<StatementMatch>,
+    /// Closest first.
     pub(super) near_misses: Vec<NearMiss>,
 }
 
-/// Hears every statement that speaks of the action, and those allowing ones of the same service that only the action keeps away.
-pub(super) fn hear(policies: &[Arc<CompiledPolicy>], hearing: Hearing<'_>) -> Heard {
-    let mut heard = Heard::default();
+/// Compares the request with every statement that covers its action, and with allow statements for
+/// the same service that fail only on the action.
+pub(super) fn analyze_statements(
+    policies: &[Arc<CompiledPolicy>],
+    eval: EvalContext<'_>,
+) -> StatementAnalysis {
+    let mut analysis = StatementAnalysis::default();
     for policy in policies {
-        // Most policies have no statement that comes near.
-        let written = LazyCell::new(|| Written::new(policy));
+        // Parse lazily: most policies have no relevant statement.
+        let parsed = LazyCell::new(|| ReparsedPolicy::new(policy));
         for (index, statement) in policy.statements().iter().enumerate() {
-            let speaks = statement.covers_action(hearing.request);
-            if !speaks && !nearly_speaks(statement, hearing.request) {
+            let covers_action = statement.covers_action(eval.request);
+            if !covers_action && !allows_same_service(statement, eval.request) {
                 continue;
             }
             // Finding an element's line and column reads the policy's text.
             let elements = statement.conditions.len() + 3;
-            if !hearing.request.budget.spend(elements * policy.text().len() / 2) {
-                return heard;
+            if !eval.request.budget.spend(elements * policy.text().len() / 2) {
+                return analysis;
             }
-            let comparison = Comparison { policy, written: &written, index, statement, hearing };
+            let comparison = StatementComparer { policy, parsed: &parsed, index, statement, eval };
             let failures = comparison.failures();
             let (effect, found) = (statement.effect, comparison.reference());
             if failures.is_empty() {
                 let conditions = comparison.conditions(|_| true);
-                heard.matched.push(Match { statement: found, effect, conditions });
-            } else if speaks || failures.len() == 1 {
-                heard.near_misses.push(NearMiss { statement: found, effect, failures });
+                analysis.matched.push(StatementMatch { statement: found, effect, conditions });
+            } else if covers_action || failures.len() == 1 {
+                analysis.near_misses.push(NearMiss { statement: found, effect, failures });
             }
         }
     }
-    heard.matched.sort_by_key(|matched| matched.effect == StatementEffect::Allow);
-    heard.near_misses.sort_by_key(NearMiss::distance);
-    heard
+    analysis.matched.sort_by_key(|matched| matched.effect == StatementEffect::Allow);
+    analysis.near_misses.sort_by_key(NearMiss::distance);
+    analysis
 }
 
 impl NearMiss {
-    /// How far it is from what was asked: a slip is nearest, then a statement that was meant for other circumstances, then one for
-    /// another resource or caller, then one for another action; then the number of failures.
+    /// Returns a sort key for closeness: likely typos first, then failed conditions, then resource
+    /// or principal mismatches, then action mismatches. Ties are broken by the number of failures.
     fn distance(&self) -> (usize, usize) {
-        let far = |failed: &Compared| match (failed.element, &failed.hint) {
+        let rank = |failed: &ElementComparison| match (failed.element, &failed.hint) {
             (_, Some(_)) => 0,
             (FailedElement::Condition, None) => 1,
             (FailedElement::Resource | FailedElement::Principal, None) => 2,
             (FailedElement::Action, None) => 3,
         };
-        (self.failures.iter().map(far).max().unwrap_or_default(), self.failures.len())
+        (self.failures.iter().map(rank).max().unwrap_or_default(), self.failures.len())
     }
 }
 
-/// Whether a statement applies.
+/// Returns `true` if the statement applies to the request.
 pub(super) fn applies(
     statement: &CompiledStatement,
-    Hearing { request, bounded }: Hearing<'_>,
+    EvalContext { request, has_boundary: bounded }: EvalContext<'_>,
 ) -> bool {
     statement.covers_action(request)
         && statement.covers_resource(request)
-        && statement.names(request.principal, bounded).is_some()
+        && statement.match_principal(request.principal, bounded).is_some()
         && statement.failing_condition(request).is_none()
 }
 
-/// Whether a statement allows other actions of the same service.
-fn nearly_speaks(statement: &CompiledStatement, request: &Request<'_>) -> bool {
+/// Returns `true` if the statement allows other actions of the same service.
+fn allows_same_service(statement: &CompiledStatement, request: &Request<'_>) -> bool {
     let service = request.action.service();
-    let of_service = |pattern: &str| pattern.split(':').next() == Some(service);
+    let is_same_service = |pattern: &str| pattern.split(':').next() == Some(service);
     statement.effect == StatementEffect::Allow
-        && statement.actions.patterns.iter().any(|pattern| of_service(pattern))
+        && statement.actions.patterns.iter().any(|pattern| is_same_service(pattern))
 }
 
-/// One statement beside one request.
-struct Comparison<'a> {
+/// Compares one statement with one request.
+struct StatementComparer<'a> {
     policy: &'a Arc<CompiledPolicy>,
-    written: &'a Written<'a>,
+    parsed: &'a ReparsedPolicy<'a>,
     index: usize,
     statement: &'a CompiledStatement,
-    hearing: Hearing<'a>,
+    eval: EvalContext<'a>,
 }
 
-impl Comparison<'_> {
+impl StatementComparer<'_> {
     fn reference(&self) -> StatementRef {
         StatementRef { policy: Arc::clone(self.policy), index: self.index }
     }
 
-    fn failures(&self) -> Vec<Compared> {
-        let Hearing { request, bounded } = self.hearing;
-        let (statement, written) = (self.statement, self.written.statement(self.index));
+    fn failures(&self) -> Vec<ElementComparison> {
+        let EvalContext { request, has_boundary: bounded } = self.eval;
+        let (statement, source) = (self.statement, self.parsed.statement(self.index));
         let mut failures = Vec::new();
         if !statement.covers_action(request) {
-            let (negated, listed) = written.map(actions).unwrap_or_default();
+            let (negated, listed) = source.map(actions).unwrap_or_default();
             let actual = vec![request.action.to_string()];
-            failures.push(self.listed(FailedElement::Action, negated, listed, actual));
+            failures.push(self.compare_list(FailedElement::Action, negated, listed, actual));
         }
-        if statement.names(request.principal, bounded).is_none() {
-            let (negated, listed) = written.map(principals).unwrap_or_default();
-            // A session can be named by its own ARN or by that of whoever is behind it.
-            let (own, behind) = (&request.principal.arn, &request.principal.entity_arn);
+        if statement.match_principal(request.principal, bounded).is_none() {
+            let (negated, listed) = source.map(principals).unwrap_or_default();
+            // A policy can name a session by its own ARN or by that of its role or user.
+            let (own, entity) = (&request.principal.arn, &request.principal.entity_arn);
             let names = match request.principal.kind {
                 PrincipalKind::Anonymous => ["anonymous".to_owned(), String::new()],
-                _ => [own, behind].map(ToString::to_string),
+                _ => [own, entity].map(ToString::to_string),
             };
-            let actual = names.iter().take(if own == behind { 1 } else { 2 }).cloned().collect();
-            failures.push(self.listed(FailedElement::Principal, negated, listed, actual));
+            let actual = names.iter().take(if own == entity { 1 } else { 2 }).cloned().collect();
+            failures.push(self.compare_list(FailedElement::Principal, negated, listed, actual));
         }
         if !statement.covers_resource(request) && request.budget.retain(request.resource.len()) {
-            let (negated, listed) = written.map(resources).unwrap_or_default();
+            let (negated, listed) = source.map(resources).unwrap_or_default();
             let actual = vec![request.resource.to_owned()];
-            failures.push(self.listed(FailedElement::Resource, negated, listed, actual));
+            failures.push(self.compare_list(FailedElement::Resource, negated, listed, actual));
         }
-        failures.extend(self.conditions(|number| !statement.lets_apply(number, request)));
+        failures.extend(self.conditions(|number| !statement.condition_passes(number, request)));
         failures
     }
 
-    fn listed(
+    fn compare_list(
         &self,
         element: FailedElement,
         negated: bool,
-        wanted: Vec<String>,
+        expected: Vec<String>,
         actual: Vec<String>,
-    ) -> Compared {
-        let request = self.hearing.request;
-        let names = element == FailedElement::Resource;
-        let resolved = if names { self.resolved(&wanted) } else { None };
+    ) -> ElementComparison {
+        let request = self.eval.request;
+        let is_resource = element == FailedElement::Resource;
+        let resolved = if is_resource { self.resolved(&expected) } else { None };
         let hint = match (element, negated, actual.as_slice()) {
             (FailedElement::Resource, false, [actual]) => {
-                self.of_version(&wanted, actual).or_else(|| {
-                    Hint::among(resolved.as_ref().unwrap_or(&wanted), actual, request.budget)
+                self.version_hint(&expected, actual).or_else(|| {
+                    Hint::for_values(resolved.as_ref().unwrap_or(&expected), actual, request.budget)
                 })
             }
-            (FailedElement::Action, false, [actual]) => Hint::of_action(&wanted, actual),
+            (FailedElement::Action, false, [actual]) => Hint::for_action(&expected, actual),
             _ => None,
         };
         let missing_keys =
-            if names { self.missing_variables(&wanted, request) } else { Vec::new() };
-        let place = self.written.element(self.index, element.name());
-        Compared {
+            if is_resource { self.missing_variables(&expected, request) } else { Vec::new() };
+        let location = self.parsed.element(self.index, element.name());
+        ElementComparison {
             element,
             negated,
             condition: None,
-            number: 0,
-            wanted,
+            condition_index: 0,
+            expected,
             resolved,
             actual,
             missing_keys,
             hint,
-            place,
+            location,
         }
     }
 
-    /// The conditions of the numbers that are asked for.
-    fn conditions(&self, asked: impl Fn(usize) -> bool) -> Vec<Compared> {
-        let written = self.written.statement(self.index);
-        let entries = written.map(|s| s.conditions.as_slice()).unwrap_or_default();
-        let numbered = entries.iter().enumerate().filter(|(number, _)| asked(*number));
+    /// Compares the conditions whose index passes `filter`.
+    fn conditions(&self, filter: impl Fn(usize) -> bool) -> Vec<ElementComparison> {
+        let source = self.parsed.statement(self.index);
+        let entries = source.map(|s| s.conditions.as_slice()).unwrap_or_default();
+        let numbered = entries.iter().enumerate().filter(|(number, _)| filter(*number));
         numbered.map(|(number, entry)| self.condition(number, entry)).collect()
     }
 
-    fn condition(&self, number: usize, entry: &ConditionEntry) -> Compared {
-        let request = self.hearing.request;
-        let wanted: Vec<String> = entry.values.iter().map(ToString::to_string).collect();
+    fn condition(&self, number: usize, entry: &ConditionEntry) -> ElementComparison {
+        let request = self.eval.request;
+        let expected: Vec<String> = entry.values.iter().map(ToString::to_string).collect();
         let key = Key::new(&entry.key);
         let values = key.values(request);
-        let is_paid = |value: &&str| request.budget.retain(size_of::<String>() + value.len());
-        let actual = values.iter().flat_map(|v| v.iter()).take_while(is_paid);
+        let is_within_budget =
+            |value: &&str| request.budget.retain(size_of::<String>() + value.len());
+        let actual = values.iter().flat_map(|v| v.iter()).take_while(is_within_budget);
         let actual: Vec<String> = actual.map(str::to_owned).collect();
-        let takes_variables = entry.operator.takes_variables();
-        let resolved = if takes_variables { self.resolved(&wanted) } else { None };
+        let takes_variables = entry.operator.supports_variables();
+        let resolved = if takes_variables { self.resolved(&expected) } else { None };
         let mut missing_keys: Vec<String> = Vec::new();
         if values.is_none() {
             missing_keys.push(entry.key.to_string());
         }
         if takes_variables {
-            missing_keys.extend(self.missing_variables(&wanted, request));
+            missing_keys.extend(self.missing_variables(&expected, request));
         }
         let hint = match actual.as_slice() {
-            [actual] if entry.operator.minds_case() => {
-                let here = resolved.as_ref().unwrap_or(&wanted);
+            [actual] if entry.operator.is_case_sensitive() => {
+                let effective = resolved.as_ref().unwrap_or(&expected);
                 let case = || {
-                    Hint::among(here, actual, request.budget)
+                    Hint::for_values(effective, actual, request.budget)
                         .filter(|h| matches!(h, Hint::Case { .. }))
                 };
-                let wildcard = Hint::of_operator(entry.operator, here, actual, request.budget);
-                self.of_version(&wanted, actual).or(wildcard).or_else(case)
+                let wildcard =
+                    Hint::for_operator(entry.operator, effective, actual, request.budget);
+                self.version_hint(&expected, actual).or(wildcard).or_else(case)
             }
             _ => None,
         };
-        Compared {
+        ElementComparison {
             element: FailedElement::Condition,
             negated: false,
             condition: Some(format!("{} {}", entry.operator, entry.key)),
-            number,
-            wanted,
+            condition_index: number,
+            expected,
             resolved,
             actual,
             missing_keys,
             hint,
-            place: self.written.condition(self.index, number),
+            location: self.parsed.condition(self.index, number),
         }
     }
 
-    fn of_version(&self, listed: &[String], actual: &str) -> Option<Hint> {
-        let old = !self.knows_variables();
-        old.then(|| Hint::of_version(listed, self.hearing.request, actual)).flatten()
+    fn version_hint(&self, listed: &[String], actual: &str) -> Option<Hint> {
+        let old = !self.supports_variables();
+        old.then(|| Hint::for_version(listed, self.eval.request, actual)).flatten()
     }
 
-    fn knows_variables(&self) -> bool {
-        self.written.version() == Version::V2012
+    fn supports_variables(&self) -> bool {
+        self.parsed.version() == Version::V2012
     }
 
-    /// The listed texts with the request's values; `None` where there is no variable in them.
+    /// Substitutes policy variables in `listed`. Returns `None` if there are none.
     fn resolved(&self, listed: &[String]) -> Option<Vec<String>> {
-        if !self.knows_variables() || !listed.iter().any(|text| text.contains("${")) {
+        if !self.supports_variables() || !listed.iter().any(|text| text.contains("${")) {
             return None;
         }
         let filled = |text: &String| {
-            Template::new(text, true).filled(self.hearing.request).unwrap_or_else(|| text.clone())
+            Template::new(text, true).substitute(self.eval.request).unwrap_or_else(|| text.clone())
         };
         Some(listed.iter().map(filled).collect())
     }
 
     fn missing_variables(&self, listed: &[String], request: &Request<'_>) -> Vec<String> {
-        if !self.knows_variables() {
+        if !self.supports_variables() {
             return Vec::new();
         }
-        let names = listed.iter().flat_map(|text| needed_variables(text));
+        let names = listed.iter().flat_map(|text| required_variables(text));
         let missing = names.filter(|name| Key::new(name).values(request).is_none());
         missing.map(str::to_owned).collect()
     }
 }
 
 impl FailedElement {
-    /// The element's name as policies write it.
+    /// Returns the element's name in the policy language.
     pub fn name(self) -> &'static str {
         match self {
             Self::Action => "Action",

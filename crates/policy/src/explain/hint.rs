@@ -1,207 +1,211 @@
-//! What is probably wrong with a name that nearly matches: the case of its letters, a letter, or what stands behind it.
+//! Detects likely mistakes in policy values that almost match, such as wrong case, typos or a
+//! missing `/*`.
 
 use crate::{
-    Budget, Operator, Request, catalogue,
+    Budget, Operator, Request, catalog,
     rules::Rules,
     template::Template,
     typo::is_typo,
     wildcard::{literal_head, matches_within},
 };
 
-/// Why a listed name is probably not the one that was meant.
+/// A likely mistake in a policy value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hint {
-    /// Only upper and lower case differ.
+    /// The value differs only in case.
     Case {
-        /// The name as the policy has it.
-        wanted: String,
-        /// What would match; `None` where that is not plain.
+        /// The value in the policy.
+        value: String,
+        /// A value that would match, if one can be derived.
         corrected: Option<String>,
     },
-    /// It names the thing itself, a bucket, and not what is in it.
+    /// The value names a container, such as a bucket, but not its contents.
     Inside {
-        /// The name as the policy has it.
-        wanted: String,
-        /// What would match.
+        /// The value in the policy.
+        value: String,
+        /// A value that would match.
         corrected: String,
     },
-    /// It names what is in the thing, and not the thing itself.
+    /// The value names a container's contents, but not the container.
     Itself {
-        /// The name as the policy has it.
-        wanted: String,
-        /// What would match.
+        /// The value in the policy.
+        value: String,
+        /// A value that would match.
         corrected: String,
     },
-    /// It holds a variable, and the policy is of the version that knows none.
+    /// The value contains a variable, but the policy version does not support variables.
     OldVersion {
-        /// The text as the policy has it.
-        wanted: String,
+        /// The value in the policy.
+        value: String,
     },
-    /// It holds a wildcard, and the operator knows none.
+    /// The value contains a wildcard, but the operator does not support wildcards.
     Wildcard {
-        /// The text as the policy has it.
-        wanted: String,
-        /// The operator that knows them.
+        /// The value in the policy.
+        value: String,
+        /// The equivalent operator that supports wildcards.
         operator: Operator,
     },
-    /// A letter or two differ.
+    /// The value differs by one or two characters.
     Spelling {
-        /// The name as the policy has it.
-        wanted: String,
-        /// What would match.
+        /// The value in the policy.
+        value: String,
+        /// A value that would match.
         corrected: String,
     },
 }
 
-/// More letters than these are another name, not a slip of the pen.
-const SLIPS_MAX: usize = 2;
+/// Maximum edit distance that counts as a typo.
+const MAX_EDIT_DISTANCE: usize = 2;
 
-/// As many letters of a word bear one slip: `east` and `west` are two words.
-const LETTERS_EACH: usize = 4;
+/// One edit is allowed per this many letters, so `east` is not a typo of `west`.
+const LETTERS_PER_EDIT: usize = 4;
 
-/// Longer names are not compared letter by letter: the time grows with the product of their lengths.
+/// Longer names are not checked for typos, because edit distance takes quadratic time.
 const LENGTH_MAX: usize = 256;
 
 impl Hint {
-    /// What would match instead, and what is written now.
+    /// Returns the current value and its correction.
     pub(crate) fn correction(&self) -> Option<(&str, &str)> {
         match self {
-            Self::Case { wanted, corrected } => Some((wanted, corrected.as_deref()?)),
-            Self::Inside { wanted, corrected }
-            | Self::Itself { wanted, corrected }
-            | Self::Spelling { wanted, corrected } => Some((wanted, corrected)),
+            Self::Case { value, corrected } => Some((value, corrected.as_deref()?)),
+            Self::Inside { value, corrected }
+            | Self::Itself { value, corrected }
+            | Self::Spelling { value, corrected } => Some((value, corrected)),
             Self::OldVersion { .. } | Self::Wildcard { .. } => None,
         }
     }
 
-    /// The plainest hint among listed names that do not match.
-    pub(crate) fn among(listed: &[String], actual: &str, budget: Budget<'_>) -> Option<Self> {
+    /// Returns the most obvious hint for a list of values that failed to match.
+    pub(crate) fn for_values(listed: &[String], actual: &str, budget: Budget<'_>) -> Option<Self> {
         budget.spend(actual.len()).then_some(())?;
         let lower = actual.to_ascii_lowercase();
         let first = |hint: &dyn Fn(&str) -> Option<Self>| listed.iter().find_map(|w| hint(w));
-        first(&|wanted| Self::case(wanted, actual, &lower, budget))
-            .or_else(|| first(&|wanted| Self::inside(wanted, actual, budget)))
-            .or_else(|| first(&|wanted| Self::itself(wanted, actual)))
-            .or_else(|| first(&|wanted| Self::spelling(wanted, actual, budget)))
+        first(&|value| Self::case(value, actual, &lower, budget))
+            .or_else(|| first(&|value| Self::missing_contents(value, actual, budget)))
+            .or_else(|| first(&|value| Self::missing_container(value, actual)))
+            .or_else(|| first(&|value| Self::spelling(value, actual, budget)))
     }
 
-    /// Whether a listed action is none that AWS knows, and a slip away from the one that is asked for.
-    pub(crate) fn of_action(listed: &[String], actual: &str) -> Option<Self> {
+    /// Returns a hint if a listed action is unknown to AWS and is a typo of the requested action.
+    pub(crate) fn for_action(listed: &[String], actual: &str) -> Option<Self> {
         let lower = actual.to_ascii_lowercase();
-        let slips = |wanted: &&String| {
-            is_typo(wanted.to_ascii_lowercase().as_bytes(), lower.as_bytes())
-                && !wanted.contains(['*', '?'])
-                && catalogue::action(wanted).is_none()
+        let is_misspelled_action = |value: &&String| {
+            is_typo(value.to_ascii_lowercase().as_bytes(), lower.as_bytes())
+                && !value.contains(['*', '?'])
+                && catalog::action(value).is_none()
         };
         listed
             .iter()
-            .find(slips)
-            .map(|wanted| Self::Spelling { wanted: wanted.clone(), corrected: actual.to_owned() })
+            .find(is_misspelled_action)
+            .map(|value| Self::Spelling { value: value.clone(), corrected: actual.to_owned() })
     }
 
-    fn case(wanted: &str, actual: &str, lower: &str, budget: Budget<'_>) -> Option<Self> {
-        if !matches_within(&wanted.to_ascii_lowercase(), lower, budget) {
+    fn case(value: &str, actual: &str, lower: &str, budget: Budget<'_>) -> Option<Self> {
+        if !matches_within(&value.to_ascii_lowercase(), lower, budget) {
             return None;
         }
-        let head = literal_head(wanted).len();
-        let corrected = actual.get(..head).zip(wanted.get(head..)).map(|(a, b)| format!("{a}{b}"));
+        let head = literal_head(value).len();
+        let corrected = actual.get(..head).zip(value.get(head..)).map(|(a, b)| format!("{a}{b}"));
         let corrected = corrected.filter(|corrected| matches_within(corrected, actual, budget));
-        Some(Self::Case { wanted: wanted.to_owned(), corrected })
+        Some(Self::Case { value: value.to_owned(), corrected })
     }
 
-    fn inside(wanted: &str, actual: &str, budget: Budget<'_>) -> Option<Self> {
-        let corrected = format!("{}/*", wanted.trim_end_matches('/'));
+    fn missing_contents(value: &str, actual: &str, budget: Budget<'_>) -> Option<Self> {
+        let corrected = format!("{}/*", value.trim_end_matches('/'));
         matches_within(&corrected, actual, budget)
-            .then(|| Self::Inside { wanted: wanted.to_owned(), corrected })
+            .then(|| Self::Inside { value: value.to_owned(), corrected })
     }
 
-    fn itself(wanted: &str, actual: &str) -> Option<Self> {
-        (wanted.strip_suffix("/*") == Some(actual))
-            .then(|| Self::Itself { wanted: wanted.to_owned(), corrected: actual.to_owned() })
+    fn missing_container(value: &str, actual: &str) -> Option<Self> {
+        (value.strip_suffix("/*") == Some(actual))
+            .then(|| Self::Itself { value: value.to_owned(), corrected: actual.to_owned() })
     }
 
-    /// Whether a listed text would match if `${…}` were a variable.
-    pub(crate) fn of_version(
+    /// Returns a hint if a value would match with policy variables enabled.
+    pub(crate) fn for_version(
         listed: &[String],
         request: &Request<'_>,
         actual: &str,
     ) -> Option<Self> {
-        let matches = |wanted: &&String| {
-            wanted.contains("${") && Template::new(wanted, true).like(actual, request, Rules::Aws)
+        let matches = |value: &&String| {
+            value.contains("${") && Template::new(value, true).like(actual, request, Rules::Aws)
         };
-        let wanted = listed.iter().find(matches)?.clone();
-        Some(Self::OldVersion { wanted })
+        let value = listed.iter().find(matches)?.clone();
+        Some(Self::OldVersion { value })
     }
 
-    /// Whether a listed text would match if its wildcards were some.
-    pub(crate) fn of_operator(
+    /// Returns a hint if a value would match with wildcards enabled.
+    pub(crate) fn for_operator(
         operator: Operator,
         listed: &[String],
         actual: &str,
         budget: Budget<'_>,
     ) -> Option<Self> {
         let like = operator.with_wildcards()?;
-        let wanted = listed.iter().find(|wanted| matches_within(wanted, actual, budget))?.clone();
-        Some(Self::Wildcard { wanted, operator: like })
+        let value = listed.iter().find(|value| matches_within(value, actual, budget))?.clone();
+        Some(Self::Wildcard { value, operator: like })
     }
 
-    /// Compares the text before the first wildcard, up to its last separator, with as many parts of the actual name.
-    fn spelling(wanted: &str, actual: &str, budget: Budget<'_>) -> Option<Self> {
-        if wanted.len() > LENGTH_MAX || actual.len() > LENGTH_MAX {
+    /// Compares the pattern's literal prefix, up to its last separator, with as many segments of
+    /// `actual`.
+    fn spelling(value: &str, actual: &str, budget: Budget<'_>) -> Option<Self> {
+        if value.len() > LENGTH_MAX || actual.len() > LENGTH_MAX {
             return None;
         }
-        let head = literal_head(wanted);
-        let whole = head.len() == wanted.len();
-        let cut = if whole { head.len() } else { head.rfind(SEPARATORS)? + 1 };
-        let (before, behind) = wanted.split_at_checked(cut)?;
+        let head = literal_head(value);
+        let is_literal = head.len() == value.len();
+        let cut = if is_literal { head.len() } else { head.rfind(SEPARATORS)? + 1 };
+        let (before, suffix) = value.split_at_checked(cut)?;
         let parts = before.matches(SEPARATORS).count();
         let near = |start: &str| {
-            budget.spend(4 * before.len() * start.len()) && is_misspelt(before, start)
+            budget.spend(4 * before.len() * start.len()) && is_misspelled(before, start)
         };
-        let found = if whole {
+        let found = if is_literal {
             [actual].into_iter().find(|start| near(start))
         } else {
-            // A separator may be the letter that is too many or too few.
+            // The extra or missing character may be a separator.
             let counts = [parts, parts + 1, parts.saturating_sub(1)];
-            counts.into_iter().filter_map(|n| first_parts(actual, n)).find(|start| near(start))
+            counts.into_iter().filter_map(|n| first_segments(actual, n)).find(|start| near(start))
         };
-        let corrected = format!("{}{behind}", found?);
+        let corrected = format!("{}{suffix}", found?);
         matches_within(&corrected, actual, budget)
-            .then(|| Self::Spelling { wanted: wanted.to_owned(), corrected })
+            .then(|| Self::Spelling { value: value.to_owned(), corrected })
     }
 }
 
 const SEPARATORS: [char; 2] = ['/', ':'];
 
-/// A text through its n-th separator.
-fn first_parts(text: &str, n: usize) -> Option<&str> {
-    let (at, separator) = text.match_indices(SEPARATORS).nth(n.checked_sub(1)?)?;
-    text.get(..at + separator.len())
+/// Returns `text` up to and including its `n`th separator.
+fn first_segments(text: &str, n: usize) -> Option<&str> {
+    let (offset, separator) = text.match_indices(SEPARATORS).nth(n.checked_sub(1)?)?;
+    text.get(..offset + separator.len())
 }
 
-/// Whether one name is probably the other: the same words but for a few letters of long ones, or for what stands between them. A
-/// digit or a single letter makes another name, such as `q1` and `q2`.
-fn is_misspelt(one: &str, other: &str) -> bool {
+/// Returns `true` if the names differ only by a few letters in long words, or by a separator.
+/// Different digits or single-letter words, as in `q1` and `q2`, indicate distinct names.
+fn is_misspelled(one: &str, other: &str) -> bool {
     let words = |text| -> Vec<&str> {
         let words = str::split(text, |c: char| !c.is_alphanumeric());
         words.filter(|word| !word.is_empty()).collect()
     };
     let (ours, theirs) = (words(one), words(other));
-    let slip = |(one, other): (&&str, &&str)| {
+    let is_close = |(one, other): (&&str, &&str)| {
         let digits = |word: &str| word.chars().filter(char::is_ascii_digit).collect::<String>();
         let letters = one.chars().count().min(other.chars().count());
-        one == other || digits(one) == digits(other) && slips(one, other) * LETTERS_EACH <= letters
+        one == other
+            || digits(one) == digits(other)
+                && edit_distance(one, other) * LETTERS_PER_EDIT <= letters
     };
-    let all = slips(one, other);
+    let distance = edit_distance(one, other);
     if ours.len() == theirs.len() {
-        all <= SLIPS_MAX && ours.iter().zip(&theirs).all(slip)
+        distance <= MAX_EDIT_DISTANCE && ours.iter().zip(&theirs).all(is_close)
     } else {
-        all == 1 && ours.concat() == theirs.concat()
+        distance == 1 && ours.concat() == theirs.concat()
     }
 }
 
-/// How many letters must be put in, taken out or changed to make one text of the other (Levenshtein).
-fn slips(from: &str, to: &str) -> usize {
+/// Returns the Levenshtein distance between two strings.
+fn edit_distance(from: &str, to: &str) -> usize {
     let to: Vec<char> = to.chars().collect();
     let mut row: Vec<usize> = (0..=to.len()).collect();
     for (n, letter) in from.chars().enumerate() {
@@ -223,14 +227,14 @@ fn slips(from: &str, to: &str) -> usize {
 mod tests {
     use super::*;
 
-    fn check(wanted: &str, actual: &str, corrected: Option<&str>) {
-        let hint = Hint::among(&[wanted.to_owned()], actual, Budget::UNLIMITED);
+    fn check(value: &str, actual: &str, corrected: Option<&str>) {
+        let hint = Hint::for_values(&[value.to_owned()], actual, Budget::UNLIMITED);
         let found = hint.as_ref().and_then(Hint::correction).map(|(_, corrected)| corrected);
-        assert_eq!(found, corrected, "{wanted} {actual}");
+        assert_eq!(found, corrected, "{value} {actual}");
     }
 
     #[test]
-    fn what_was_probably_meant() {
+    fn suggests_corrections() {
         let cat = "arn:aws:s3:::photos/2026/cat.jpg";
         check("arn:aws:s3:::Photos/*", cat, Some("arn:aws:s3:::photos/*"));
         check("arn:aws:s3:::photos", cat, Some("arn:aws:s3:::photos/*"));
@@ -253,17 +257,21 @@ mod tests {
         check("*.png", cat, None);
         check("arn:aws:s3:::?hotos/2026/*.JPG", cat, None);
         assert!(matches!(
-            Hint::among(&["arn:aws:s3:::?hotos/2026/*.JPG".to_owned()], cat, Budget::UNLIMITED),
+            Hint::for_values(
+                &["arn:aws:s3:::?hotos/2026/*.JPG".to_owned()],
+                cat,
+                Budget::UNLIMITED
+            ),
             Some(Hint::Case { corrected: None, .. })
         ));
     }
 
     #[test]
-    fn letters_are_counted() {
+    fn computes_edit_distance() {
         for (from, to, count) in
             [("", "", 0), ("a", "", 1), ("", "ab", 2), ("kitten", "sitting", 3), ("ab", "ba", 2)]
         {
-            assert_eq!(slips(from, to), count, "{from} {to}");
+            assert_eq!(edit_distance(from, to), count, "{from} {to}");
         }
     }
 }

@@ -1,96 +1,100 @@
-//! The least change that would allow a request: changes are thought of for whatever stands in the way, one obstacle after the other,
-//! and the engine decides again with each. Only what it then allows is suggested.
+//! Searches for a minimal change that allows a request. Candidate fixes are generated for one
+//! blocker at a time and verified by reevaluating the request.
 
 use crate::{Effect, PolicySet, PolicyType, Request, authorize, document::StatementEffect};
 
 use super::{
-    change::{Change, Scene},
-    check::{Check, Outcome, Part, checks, obstacles},
-    deny::to_undo_a_deny,
-    silence::to_end_a_silence,
+    change::{Change, WhatIf},
+    check::{Check, CheckOutcome, PolicyGroupResult, checks, count_blockers},
+    explicit_deny::explicit_deny_fixes,
+    implicit_deny::implicit_deny_fixes,
 };
 
-/// Changes that together allow the request.
+/// A set of changes that together allow the request.
 #[derive(Clone, Debug)]
 pub struct Suggestion {
-    /// The changes, none of which can be left out.
+    /// The changes, all of which are required.
     pub changes: Vec<Change>,
 }
 
-/// More changes than this are no advice.
-const CHANGES_MAX: usize = 12;
+/// Longer suggestions are not useful.
+const MAX_CHANGES: usize = 12;
 
-/// What is tried against one obstacle at most.
-const TRIES_MAX: usize = 24;
+/// Maximum number of candidates tried per blocker.
+const MAX_CANDIDATES: usize = 24;
 
-/// What stands in the way, and where.
+/// A policy group that denies the request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Obstacle<'a> {
+pub(super) struct Blocker<'a> {
     pub(super) set: &'a PolicySet,
     pub(super) request: &'a Request<'a>,
     pub(super) policy_type: PolicyType,
-    pub(super) part: &'a Part,
+    pub(super) group: &'a PolicyGroupResult,
 }
 
-/// Looks for changes that allow a request that is denied; `None` where none were found, or where it is allowed.
+/// Searches for changes that allow a denied request. Returns `None` if there are none or the
+/// request is already allowed.
 pub(super) fn suggest(set: &PolicySet, request: &Request<'_>) -> Option<Suggestion> {
     let mut changes: Vec<Change> = Vec::new();
-    let mut scene = Scene::with(set, request, &changes)?;
-    while !authorize(&scene.set, &scene.request(request)).is_allowed() {
-        if changes.len() > CHANGES_MAX {
+    let mut what_if = WhatIf::new(set, request, &changes)?;
+    while !authorize(&what_if.set, &what_if.request(request)).is_allowed() {
+        if changes.len() > MAX_CHANGES {
             return None;
         }
-        (changes, scene) = next(set, request, &changes, &scene)?;
+        (changes, what_if) = extend_changes(set, request, &changes, &what_if)?;
     }
-    // A change may have made an earlier one needless: whom a resource's policy names needs no other allow.
-    for place in (0..changes.len()).rev() {
+    // Drop changes that later ones made redundant. For example, a principal named in a
+    // resource-based policy needs no other allow.
+    for index in (0..changes.len()).rev() {
         let mut fewer = changes.clone();
-        fewer.remove(place);
-        if let Some(without) = Scene::with(set, request, &fewer)
+        fewer.remove(index);
+        if let Some(without) = WhatIf::new(set, request, &fewer)
             && authorize(&without.set, &without.request(request)).is_allowed()
         {
-            (changes, scene) = (fewer, without);
+            (changes, what_if) = (fewer, without);
         }
     }
-    (!changes.is_empty()).then(|| Suggestion { changes: scene.whole(changes) })
+    (!changes.is_empty()).then(|| Suggestion { changes: what_if.attach_documents(changes) })
 }
 
-/// The changes with some more, under which less stands in the way.
-fn next(
+/// Extends `changes` with a candidate that reduces the number of blockers.
+fn extend_changes(
     set: &PolicySet,
     request: &Request<'_>,
     changes: &[Change],
-    scene: &Scene,
-) -> Option<(Vec<Change>, Scene)> {
-    let here = scene.request(request);
-    let before = obstacles(&scene.set, &here);
-    let checks = checks(&scene.set, &here);
+    what_if: &WhatIf,
+) -> Option<(Vec<Change>, WhatIf)> {
+    let modified = what_if.request(request);
+    let before = count_blockers(&what_if.set, &modified);
+    let checks = checks(&what_if.set, &modified);
     let candidates = checks.iter().filter(|check| check.outcome.blocks()).flat_map(|check| {
-        let parts = check.parts.iter().filter(|part| stands_in_the_way(check, part));
-        parts.flat_map(|part| {
-            let (policy_type, set) = (check.policy_type, &scene.set);
-            let obstacle = Obstacle { set, request: &here, policy_type, part };
-            if check.outcome == Outcome::Denies {
-                to_undo_a_deny(&obstacle)
+        let groups = check.groups.iter().filter(|group| is_blocking(check, group));
+        groups.flat_map(|group| {
+            let (policy_type, set) = (check.policy_type, &what_if.set);
+            let blocker = Blocker { set, request: &modified, policy_type, group };
+            if check.outcome == CheckOutcome::Denies {
+                explicit_deny_fixes(&blocker)
             } else {
-                to_end_a_silence(&obstacle)
+                implicit_deny_fixes(&blocker)
             }
         })
     });
-    candidates.take(TRIES_MAX).find_map(|candidate| {
-        let candidate = candidate.into_iter().map(|change| scene.in_original(change));
+    candidates.take(MAX_CANDIDATES).find_map(|candidate| {
+        let candidate = candidate.into_iter().map(|change| what_if.map_to_original(change));
         let more: Vec<Change> = changes.iter().cloned().chain(candidate).collect();
-        let scene = Scene::with(set, request, &more)?;
-        let after = obstacles(&scene.set, &scene.request(request));
-        (after < before).then_some((more, scene))
+        let what_if = WhatIf::new(set, request, &more)?;
+        let after = count_blockers(&what_if.set, &what_if.request(request));
+        (after < before).then_some((more, what_if))
     })
 }
 
-/// Whether these policies of a check are among those that deny, or that do not allow.
-pub(super) fn stands_in_the_way(check: &Check, part: &Part) -> bool {
+/// Returns `true` if this policy group is responsible for the check's denial.
+pub(super) fn is_blocking(check: &Check, group: &PolicyGroupResult) -> bool {
     match check.outcome {
-        Outcome::Denies => part.matched.iter().any(|found| found.effect == StatementEffect::Deny),
-        Outcome::Lacks => part.effect == Effect::ImplicitDeny,
-        Outcome::Allows | Outcome::Spared(_) => false,
+        CheckOutcome::Denies => {
+            group.matched.iter().any(|found| found.effect == StatementEffect::Deny)
+        }
+        CheckOutcome::Lacks => group.effect == Effect::ImplicitDeny,
+        CheckOutcome::Allows | CheckOutcome::Spared(_) => false,
     }
 }

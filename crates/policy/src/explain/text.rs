@@ -1,132 +1,143 @@
-//! An explanation in words: the verdict, the one reason that matters, what would allow it, and then all seven checks.
+//! Renders an explanation as text: the decision, the main reason, a suggested fix, and the result
+//! for each policy type.
 
 use core::fmt;
 
 use crate::{Effect, PolicyType, PrincipalBlock, StatementRef, document::StatementEffect};
 
 use super::{
-    Change, Check, Compared, Edit, Explanation, Match, NearMiss, Outcome, Part, PolicyChange,
-    Spared,
-    suggest::stands_in_the_way,
-    words::{name, named},
+    Change, Check, CheckOutcome, Edit, ElementComparison, Exemption, Explanation, NearMiss,
+    PolicyChange, PolicyGroupResult, StatementMatch,
+    display::{describe_statement, policy_name},
+    suggest::is_blocking,
 };
 
-/// How a line is meant, for whoever prints it in colours.
+/// The style of a line, for colored output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Tone {
-    /// Allowed, or a check that allows.
+pub enum LineStyle {
+    /// An allowed request or a passing check.
     Good,
-    /// Denied, or a check that stands in the way.
+    /// A denied request or a failing check.
     Bad,
-    /// What would allow it.
+    /// A suggested fix.
     Advice,
-    /// Neither.
+    /// Normal text.
     Plain,
-    /// What hardly matters.
+    /// Secondary information.
     Faint,
 }
 
-/// A line of an explanation, without its end.
+/// One line of an explanation, without a line terminator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// How it is meant.
-    pub tone: Tone,
-    /// What it says.
+    pub style: LineStyle,
     pub text: String,
 }
 
-/// More statements of one check than this are not shown.
+/// Maximum number of statements shown per check.
 const STATEMENTS_MAX: usize = 3;
 
 impl Explanation {
-    /// The text line by line.
+    /// Renders the explanation as styled lines.
     pub fn lines(&self) -> Vec<Line> {
-        let mut text = Text::default();
-        self.verdict(&mut text);
-        let told = if self.decision.is_allowed() { None } else { self.why(&mut text) };
+        let mut text = LineBuffer::default();
+        self.write_decision(&mut text);
+        let described =
+            if self.decision.is_allowed() { None } else { self.write_reason(&mut text) };
         if !self.decision.is_allowed() {
-            self.advice(&mut text);
+            self.write_suggestion(&mut text);
         }
-        self.tree(&mut text, told);
+        self.write_details(&mut text, described);
         text.lines
     }
 
-    fn verdict(&self, text: &mut Text) {
+    fn write_decision(&self, text: &mut LineBuffer) {
         let by: Vec<String> = self.decision.statements.iter().map(ToString::to_string).collect();
-        let is_root = self.checks.iter().any(|c| c.outcome == Outcome::Spared(Spared::Root));
-        match &self.sentence {
-            Some(sentence) => text.line(Tone::Bad, sentence),
+        let is_root =
+            self.checks.iter().any(|c| c.outcome == CheckOutcome::Spared(Exemption::Root));
+        match &self.message {
+            Some(sentence) => text.line(LineStyle::Bad, sentence),
             None if by.is_empty() && is_root => {
-                text.line(Tone::Good, "allowed: the root user needs no policy");
+                text.line(LineStyle::Good, "allowed: the root user needs no policy");
             }
-            None if by.is_empty() => text.line(Tone::Good, "allowed"),
-            None => text.line(Tone::Good, format!("allowed by {}", by.join(" and "))),
+            None if by.is_empty() => text.line(LineStyle::Good, "allowed"),
+            None => text.line(LineStyle::Good, format!("allowed by {}", by.join(" and "))),
         }
     }
 
-    /// The first thing that stands in the way, and how much else does. The answer is the statement that was told in full.
-    fn why(&self, text: &mut Text) -> Option<&StatementRef> {
+    /// Writes the main reason for the denial and lists any others. Returns the statement that was
+    /// described in detail.
+    fn write_reason(&self, text: &mut LineBuffer) -> Option<&StatementRef> {
         let blocking: Vec<&Check> =
             self.checks.iter().filter(|check| check.outcome.blocks()).collect();
         let decided = Some(self.decision.policy_type);
         let check = blocking.iter().find(|check| Some(Some(check.policy_type)) == decided)?;
-        let part = check.parts.iter().find(|part| stands_in_the_way(check, part))?;
+        let group = check.groups.iter().find(|group| is_blocking(check, group))?;
         text.blank();
-        let denial = part.matched.iter().find(|found| found.effect == StatementEffect::Deny);
-        let nearest = part.near_misses.iter().find(|miss| miss.effect == StatementEffect::Allow);
+        let denial = group.matched.iter().find(|found| found.effect == StatementEffect::Deny);
+        let nearest = group.near_misses.iter().find(|miss| miss.effect == StatementEffect::Allow);
         match (check.outcome, denial, nearest) {
-            (Outcome::Denies, Some(found), _) => denied_by(text, found),
-            (_, _, Some(miss)) => nearly_allowed_by(text, check, part, miss),
+            (CheckOutcome::Denies, Some(found), _) => write_explicit_deny(text, found),
+            (_, _, Some(miss)) => write_near_miss(text, check, group, miss),
             _ => {
-                let at = check.at(part);
-                text.line(Tone::Plain, format!("Why: {at}{}.", silence(check, part)));
+                let prefix = check.level_prefix(group);
+                text.line(
+                    LineStyle::Plain,
+                    format!("Why: {prefix}{}.", implicit_deny_reason(check, group)),
+                );
             }
         }
-        let denying = check.parts.iter().flat_map(|part| &part.matched);
+        let denying = check.groups.iter().flat_map(|group| &group.matched);
         let denying = denying.filter(|found| found.effect == StatementEffect::Deny).count();
         let same = match (check.outcome, denying) {
-            (Outcome::Denies, 2) => Some("another statement denies it too".to_owned()),
-            (Outcome::Denies, 3..) => Some(format!("{} more statements deny it", denying - 1)),
+            (CheckOutcome::Denies, 2) => Some("another statement denies it too".to_owned()),
+            (CheckOutcome::Denies, 3..) => Some(format!("{} more statements deny it", denying - 1)),
             _ => None,
         };
         let others = blocking.iter().filter(|other| other.policy_type != check.policy_type);
         let others = others.map(|other| match other.outcome {
-            Outcome::Denies => format!("{} denies it", other.policy_type.with_article()),
+            CheckOutcome::Denies => format!("{} denies it", other.policy_type.with_article()),
             _ => format!("no {} allows it", other.policy_type),
         });
         let others: Vec<String> = same.into_iter().chain(others).collect();
         if !others.is_empty() {
-            text.line(Tone::Plain, format!("     That is not all: {}.", others.join(", and ")));
+            text.line(
+                LineStyle::Plain,
+                format!("     That is not all: {}.", others.join(", and ")),
+            );
         }
-        if check.outcome == Outcome::Denies {
+        if check.outcome == CheckOutcome::Denies {
             denial.map(|found| &found.statement)
         } else {
             nearest.map(|miss| &miss.statement)
         }
     }
 
-    fn advice(&self, text: &mut Text) {
+    fn write_suggestion(&self, text: &mut LineBuffer) {
         text.blank();
         let Some(suggestion) = &self.suggestion else {
-            return text.line(Tone::Plain, "No small change was found that would allow it.");
+            return text.line(LineStyle::Plain, "No small change was found that would allow it.");
         };
         let head = match suggestion.changes.as_slice() {
             [_] => "What would allow it (tried: it does):",
             _ => "What would allow it, all of this together (tried: it does):",
         };
-        text.line(Tone::Plain, head);
+        text.line(LineStyle::Plain, head);
         for change in &suggestion.changes {
-            let mut words = change.to_string();
+            let mut content = change.to_string();
             if let Change::Policy(PolicyChange { edit: Edit::AddStatement(statement), .. }) = change
             {
-                words += ":\n";
-                words += &statement.to_json();
+                content += ":\n";
+                content += &statement.to_json();
             }
-            for (n, line) in words.lines().enumerate() {
-                text.line(Tone::Advice, format!("  {}{line}", if n == 0 { "- " } else { "    " }));
+            for (n, line) in content.lines().enumerate() {
+                text.line(
+                    LineStyle::Advice,
+                    format!("  {}{line}", if n == 0 { "- " } else { "    " }),
+                );
             }
         }
-        let open = |change: &Change| match change {
+        let is_public = |change: &Change| match change {
             Change::Policy(PolicyChange {
                 policy_type: PolicyType::Resource,
                 edit: Edit::AddStatement(statement),
@@ -135,58 +146,61 @@ impl Explanation {
                 if list.iter().any(|(_, value)| &**value == "*")),
             _ => false,
         };
-        if suggestion.changes.iter().any(open) {
-            text.line(Tone::Bad, "Everybody may do it then, without signing in.");
+        if suggestion.changes.iter().any(is_public) {
+            text.line(LineStyle::Bad, "Everybody may do it then, without signing in.");
         }
-        let purpose = self.decision.effect == Effect::ExplicitDeny
+        let edits_deny = self.decision.effect == Effect::ExplicitDeny
             && suggestion.changes.iter().any(|change| matches!(change, Change::Policy(_)));
-        if purpose {
-            text.line(Tone::Plain, "A deny is usually meant: ask its owner before you change it.");
+        if edits_deny {
+            text.line(
+                LineStyle::Plain,
+                "A deny is usually meant: ask its owner before you change it.",
+            );
         }
     }
 
-    fn tree(&self, text: &mut Text, told: Option<&StatementRef>) {
+    fn write_details(&self, text: &mut LineBuffer, described: Option<&StatementRef>) {
         text.blank();
-        text.line(Tone::Plain, "All seven checks:");
-        let absent = |check: &&Check| check.outcome == Outcome::Spared(Spared::Absent);
+        text.line(LineStyle::Plain, "All seven checks:");
+        let absent = |check: &&Check| check.outcome == CheckOutcome::Spared(Exemption::Absent);
         for check in self.checks.iter().filter(|check| !absent(check)) {
-            check.tree(text, told);
+            check.write_details(text, described);
         }
         let absent: Vec<String> =
             self.checks.iter().filter(absent).map(|check| check.policy_type.to_string()).collect();
         if !absent.is_empty() {
-            text.line(Tone::Faint, format!("  --  none: {}", absent.join(", ")));
+            text.line(LineStyle::Faint, format!("  --  none: {}", absent.join(", ")));
         }
         let keys: Vec<&str> = self
             .missing_keys
             .iter()
             .map(String::as_str)
-            .filter(|key| !text.missing.iter().any(|told| told == key))
+            .filter(|key| !text.missing.iter().any(|described| described == key))
             .collect();
         if !keys.is_empty() {
             text.blank();
-            let words = format!(
+            let content = format!(
                 "Other keys that were asked for and are not in the request: {}",
                 keys.join(", ")
             );
-            text.line(Tone::Plain, words);
+            text.line(LineStyle::Plain, content);
         }
     }
 }
 
-fn denied_by(text: &mut Text, found: &Match) {
-    let statement = named(&found.statement);
-    text.line(Tone::Plain, format!("Why: {statement} denies it, and no allow can undo that."));
+fn write_explicit_deny(text: &mut LineBuffer, found: &StatementMatch) {
+    let statement = describe_statement(&found.statement);
+    text.line(LineStyle::Plain, format!("Why: {statement} denies it, and no allow can undo that."));
     for condition in &found.conditions {
         text.pair(condition);
         if let Some(note) = note_on_deny(condition) {
-            text.line(Tone::Plain, format!("     {note}"));
+            text.line(LineStyle::Plain, format!("     {note}"));
         }
     }
 }
 
-/// What is easily overlooked: a deny whose condition holds because the key is missing.
-fn note_on_deny(condition: &Compared) -> Option<String> {
+/// Returns a note if a deny's condition matched only because its key is missing.
+fn note_on_deny(condition: &ElementComparison) -> Option<String> {
     let name = condition.condition.as_deref().unwrap_or_default();
     let (operator, key) = name.split_once(' ')?;
     let missing = condition.missing_keys.first().is_some_and(|missing| missing == key);
@@ -194,31 +208,36 @@ fn note_on_deny(condition: &Compared) -> Option<String> {
         .then(|| format!("A missing {key} counts as a match: that is what {operator} does."))
 }
 
-fn nearly_allowed_by(text: &mut Text, check: &Check, part: &Part, miss: &NearMiss) {
-    let at = check.at(part);
-    let statement = named(&miss.statement);
-    let but = match miss.failures.as_slice() {
-        [failed] if failed.negated => format!("but its {} lists it", failed.called()),
-        [failed] => format!("but its {} does not match", failed.called()),
+fn write_near_miss(
+    text: &mut LineBuffer,
+    check: &Check,
+    group: &PolicyGroupResult,
+    miss: &NearMiss,
+) {
+    let prefix = check.level_prefix(group);
+    let statement = describe_statement(&miss.statement);
+    let mismatch = match miss.failures.as_slice() {
+        [failed] if failed.negated => format!("but its {} lists it", failed.element_name()),
+        [failed] => format!("but its {} does not match", failed.element_name()),
         failed => {
-            let names: Vec<String> = failed.iter().map(Compared::called).collect();
+            let names: Vec<String> = failed.iter().map(ElementComparison::element_name).collect();
             format!("but these do not match: {}", names.join(", "))
         }
     };
-    text.line(Tone::Plain, format!("Why: {at}{statement} would allow it, {but}:"));
+    text.line(LineStyle::Plain, format!("Why: {prefix}{statement} would allow it, {mismatch}:"));
     for failed in &miss.failures {
         text.pair(failed);
         if let Some(hint) = &failed.hint {
-            text.line(Tone::Plain, format!("     {hint}"));
+            text.line(LineStyle::Plain, format!("     {hint}"));
         }
     }
 }
 
-/// Why policies that nothing nearly matched in say nothing.
-fn silence(check: &Check, part: &Part) -> String {
+/// Describes an implicit deny that has no near misses.
+fn implicit_deny_reason(check: &Check, group: &PolicyGroupResult) -> String {
     let policy_type = check.policy_type;
-    match (part.policies.as_slice(), part.statements) {
-        ([], _) if part.level.is_some() => format!("there is no {policy_type} at all"),
+    match (group.policies.as_slice(), group.statements) {
+        ([], _) if group.level.is_some() => format!("there is no {policy_type} at all"),
         ([], _) => match policy_type {
             PolicyType::Identity => "no policy is attached to the caller".to_owned(),
             PolicyType::Resource => {
@@ -229,13 +248,15 @@ fn silence(check: &Check, part: &Part) -> String {
             }
             _ => format!("there is no {policy_type}"),
         },
-        ([one], 1) => format!("the only statement of {} does not speak of this action", name(one)),
-        ([one], many) => {
-            format!("none of the {many} statements of {} speaks of this action", name(one))
+        ([one], 1) => {
+            format!("the only statement of {} does not speak of this action", policy_name(one))
         }
-        (several, many) => {
+        ([one], count) => {
+            format!("none of the {count} statements of {} speaks of this action", policy_name(one))
+        }
+        (several, count) => {
             format!(
-                "none of the {many} statements in {} policies speaks of this action",
+                "none of the {count} statements in {} policies speaks of this action",
                 several.len()
             )
         }
@@ -243,67 +264,73 @@ fn silence(check: &Check, part: &Part) -> String {
 }
 
 impl Check {
-    /// The level, as the beginning of a sentence.
-    fn at(&self, part: &Part) -> String {
-        part.level.map(|level| format!("at {}, ", self.level(level))).unwrap_or_default()
+    /// Returns the organization level as a sentence prefix.
+    fn level_prefix(&self, group: &PolicyGroupResult) -> String {
+        group.level.map(|level| format!("at {}, ", self.level(level))).unwrap_or_default()
     }
 
     fn level(&self, level: usize) -> String {
-        format!("level {} of {}", level + 1, self.parts.len())
+        format!("level {} of {}", level + 1, self.groups.len())
     }
 
-    fn tree(&self, text: &mut Text, told: Option<&StatementRef>) {
+    fn write_details(&self, text: &mut LineBuffer, described: Option<&StatementRef>) {
         let policy_type = self.policy_type;
-        let (tone, mark, said) = match self.outcome {
-            Outcome::Allows => (Tone::Good, "ok", "allows"),
-            Outcome::Denies => (Tone::Bad, "NO", "denies"),
-            Outcome::Lacks => (Tone::Bad, "NO", "does not allow"),
-            Outcome::Spared(spared) => (Tone::Faint, "--", spared.words()),
+        let (style, mark, summary) = match self.outcome {
+            CheckOutcome::Allows => (LineStyle::Good, "ok", "allows"),
+            CheckOutcome::Denies => (LineStyle::Bad, "NO", "denies"),
+            CheckOutcome::Lacks => (LineStyle::Bad, "NO", "does not allow"),
+            CheckOutcome::Spared(exemption) => (LineStyle::Faint, "--", exemption.description()),
         };
-        text.line(tone, format!("  {mark}  {policy_type}: {said}"));
-        for part in &self.parts {
-            if let Some(level) = part.level {
-                let said = match part.effect {
+        text.line(style, format!("  {mark}  {policy_type}: {summary}"));
+        for group in &self.groups {
+            if let Some(level) = group.level {
+                let summary = match group.effect {
                     Effect::Allow => "allows",
                     Effect::ImplicitDeny => "does not allow",
                     Effect::ExplicitDeny => "denies",
                 };
-                text.line(Tone::Plain, format!("        {}: {said}", self.level(level)));
+                text.line(LineStyle::Plain, format!("        {}: {summary}", self.level(level)));
             }
-            part.tree(text, self, told);
+            group.write_details(text, self, described);
         }
     }
 }
 
-impl Part {
-    fn tree(&self, text: &mut Text, check: &Check, told: Option<&StatementRef>) {
+impl PolicyGroupResult {
+    fn write_details(
+        &self,
+        text: &mut LineBuffer,
+        check: &Check,
+        described: Option<&StatementRef>,
+    ) {
         let indent = if self.level.is_some() { "          " } else { "        " };
-        let mut line = |words: String| text.line(Tone::Plain, format!("{indent}{words}"));
+        let mut line = |content: String| text.line(LineStyle::Plain, format!("{indent}{content}"));
         let denies = self.effect == Effect::ExplicitDeny;
-        let matched: Vec<&Match> = self
+        let matched: Vec<&StatementMatch> = self
             .matched
             .iter()
             .filter(|found| !denies || found.effect == StatementEffect::Deny)
             .collect();
-        let is_told =
-            |statement: &StatementRef| told.is_some_and(|told| core::ptr::eq(told, statement));
+        let is_described = |statement: &StatementRef| {
+            described.is_some_and(|described| core::ptr::eq(described, statement))
+        };
         for found in matched.iter().take(STATEMENTS_MAX) {
             let verb = if denies { "denies" } else { "allows" };
-            line(format!("{} {verb}", named(&found.statement)));
-            if denies && !is_told(&found.statement) {
+            line(format!("{} {verb}", describe_statement(&found.statement)));
+            if denies && !is_described(&found.statement) {
                 found.conditions.iter().for_each(|condition| line(format!("  {condition}")));
             }
         }
-        more(&mut line, matched.len());
-        // What nearly allowed matters only where nothing did, and what nearly denied never does.
-        if !stands_in_the_way(check, self) || denies {
+        write_overflow(&mut line, matched.len());
+        // Show near misses only for allow statements, and only if nothing allowed the request.
+        if !is_blocking(check, self) || denies {
             return;
         }
         let near: Vec<&NearMiss> =
             self.near_misses.iter().filter(|miss| miss.effect == StatementEffect::Allow).collect();
         for miss in near.iter().take(STATEMENTS_MAX) {
-            let statement = named(&miss.statement);
-            if is_told(&miss.statement) {
+            let statement = describe_statement(&miss.statement);
+            if is_described(&miss.statement) {
                 line(format!("{statement} would allow, but: see above"));
                 continue;
             }
@@ -312,21 +339,21 @@ impl Part {
                 line(format!("  {failed}"));
             }
         }
-        more(&mut line, near.len());
+        write_overflow(&mut line, near.len());
         if near.is_empty() {
-            line(silence(check, self));
+            line(implicit_deny_reason(check, self));
         }
     }
 }
 
-fn more(line: &mut impl FnMut(String), all: usize) {
-    if let more @ 1.. = all.saturating_sub(STATEMENTS_MAX) {
-        line(format!("and {more} more"));
+fn write_overflow(line: &mut impl FnMut(String), all: usize) {
+    if let hidden @ 1.. = all.saturating_sub(STATEMENTS_MAX) {
+        line(format!("and {hidden} more"));
     }
 }
 
-impl Spared {
-    fn words(self) -> &'static str {
+impl Exemption {
+    fn description(self) -> &'static str {
         match self {
             Self::Absent => "there is none",
             Self::Unbound => "does not bind such a caller",
@@ -340,27 +367,27 @@ impl Spared {
 }
 
 #[derive(Default)]
-struct Text {
+struct LineBuffer {
     lines: Vec<Line>,
-    /// Keys that were said to be missing.
+    /// Keys already reported as missing.
     missing: Vec<String>,
 }
 
-impl Text {
-    fn line(&mut self, tone: Tone, text: impl Into<String>) {
-        self.lines.push(Line { tone, text: text.into() });
+impl LineBuffer {
+    fn line(&mut self, style: LineStyle, text: impl Into<String>) {
+        self.lines.push(Line { style, text: text.into() });
     }
 
     fn blank(&mut self) {
-        self.line(Tone::Plain, "");
+        self.line(LineStyle::Plain, "");
     }
 
-    /// What the policy has above what the request has.
-    fn pair(&mut self, compared: &Compared) {
-        let (wanted, actual) = compared.pair();
+    /// Writes the policy's values above the request's values.
+    fn pair(&mut self, compared: &ElementComparison) {
+        let (expected, actual) = compared.format_sides();
         self.missing.extend_from_slice(&compared.missing_keys);
-        self.line(Tone::Plain, format!("       policy:  {wanted}"));
-        self.line(Tone::Plain, format!("       request: {actual}"));
+        self.line(LineStyle::Plain, format!("       policy:  {expected}"));
+        self.line(LineStyle::Plain, format!("       request: {actual}"));
     }
 }
 

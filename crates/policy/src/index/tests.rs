@@ -1,4 +1,4 @@
-//! The index against asking each statement, where many share their heads.
+//! Compares the index with a linear scan, on statements with many shared heads.
 
 use core::ops::ControlFlow;
 use std::{collections::BTreeSet, sync::Arc};
@@ -10,7 +10,7 @@ use crate::{
     Action, CompiledPolicy, Context, PolicyDocument, PolicyKind, PolicySource, Principal, Request,
 };
 
-/// Statements that share their heads and the text behind them, many more than are looked through one by one.
+/// Generates statements with shared heads and tails, well beyond the linear scan limit.
 fn statements() -> impl Strategy<Value = Vec<serde_json::Value>> {
     let action = prop::sample::select(vec![
         "*",
@@ -46,7 +46,7 @@ fn compiled(statements: &[serde_json::Value]) -> Arc<CompiledPolicy> {
 
 proptest! {
     #[test]
-    fn the_index_finds_just_the_statements_that_cover_action_and_resource(
+    fn index_matches_linear_scan(
         statements in statements(),
         resources in prop::collection::vec("arn:aws:s3:::([ab]{1,6}|/team[ab]{1,2}/|ada){0,4}", 1..20),
     ) {
@@ -57,8 +57,8 @@ proptest! {
             let action = Action::parse(action).unwrap();
             let request = Request::new(&ada, &action, resource, &context);
             let mut found = BTreeSet::new();
-            let end = CompiledPolicy::covering(&policy, &request, |candidate| {
-                found.insert(candidate.number);
+            let end = CompiledPolicy::for_each_candidate(&policy, &request, |candidate| {
+                found.insert(candidate.statement_index);
                 ControlFlow::Continue(())
             });
             prop_assert_eq!(end, ControlFlow::Continue(()));
@@ -73,7 +73,7 @@ proptest! {
 }
 
 #[test]
-fn crowds_are_found_by_their_grams() {
+fn large_groups_use_gram_index() {
     let statements: Vec<_> = (0..50)
         .map(|n| json!({ "Effect": "Allow", "Action": "s3:*", "Resource": format!("arn:aws:s3:::*-team{n}-share/*") }))
         .collect();

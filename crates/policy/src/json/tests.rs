@@ -1,23 +1,23 @@
-//! What is JSON, and where it is not.
+//! Tests of the JSON parser.
 
 use super::*;
 
 fn check(text: &str, expected: Result<&str, (usize, &str)>) {
-    match (read(text), expected) {
+    match (parse(text), expected) {
         (Ok(found), Ok(kind)) => {
             let root = found.root().unwrap();
             assert_eq!(root.value().kind(), kind, "{text}");
             assert_eq!(text[root.span().start..root.span().end], *text.trim());
         }
-        (Err(error), Err((offset, wanted))) => {
-            assert_eq!((error.offset, error.expected.as_str()), (offset, wanted), "{text}");
+        (Err(error), Err((offset, description))) => {
+            assert_eq!((error.offset, error.expected.as_str()), (offset, description), "{text}");
         }
         (found, expected) => panic!("{text}: {found:?}, but {expected:?} was expected"),
     }
 }
 
 #[test]
-fn values_are_read() {
+fn parses_values() {
     for number in ["0", "-0", "10", "1.5", "-1.5e+10", "1E3"] {
         check(number, Ok("a number"));
     }
@@ -27,16 +27,16 @@ fn values_are_read() {
     check("[1, [2], {}]", Ok("an array"));
     check(r#"{"a":1,"A":2}"#, Ok("an object"));
     check(r#""a\n\u00e9\"\/""#, Ok("a string"));
-    let document = read(r#""\\a\tb\u0041""#).unwrap();
+    let document = parse(r#""\\a\tb\u0041""#).unwrap();
     let Json::String(text) = document.root().unwrap().value() else { panic!("a string") };
     assert_eq!(&**text, "\\a\tbA");
-    let document = read(r#""\uD83D\uDe00!""#).unwrap();
+    let document = parse(r#""\uD83D\uDe00!""#).unwrap();
     let Json::String(text) = document.root().unwrap().value() else { panic!("a string") };
     assert_eq!(&**text, "\u{1f600}!");
 }
 
 #[test]
-fn mistakes_are_found_where_they_are() {
+fn reports_error_offsets() {
     check("", Err((0, "a JSON value")));
     check("tru", Err((0, "a JSON value")));
     check("01", Err((1, "the end of the document")));
@@ -62,14 +62,14 @@ fn mistakes_are_found_where_they_are() {
 }
 
 #[test]
-fn trap_duplicate_keys_are_refused_also_when_one_is_escaped() {
+fn rejects_duplicate_keys() {
     check(r#"{"a":1,"a":2}"#, Err((7, "each key once in an object")));
     check(r#"{"a":1,"\u0061":2}"#, Err((7, "each key once in an object")));
-    // Also where there are many.
+    // Large objects use a different code path.
     let many = |n: usize| (0..n).map(|n| format!("\"{n:02}\":0")).collect::<Vec<_>>().join(",");
     check(&format!("{{{}}}", many(40)), Ok("an object"));
-    for (n, twice) in [(15, "00"), (16, "15"), (17, "00"), (40, "39")] {
-        let text = format!("{{{},\"{twice}\":0}}", many(n));
+    for (n, duplicate) in [(15, "00"), (16, "15"), (17, "00"), (40, "39")] {
+        let text = format!("{{{},\"{duplicate}\":0}}", many(n));
         check(&text, Err((1 + n * 7, "each key once in an object")));
     }
 }
@@ -82,9 +82,10 @@ fn depth_is_bounded() {
 }
 
 #[test]
-fn children_stand_below_their_parents() {
-    let document = read(r#"{"a":[1,{"b":[]},[2,3]],"c":{"d":{"e":4}},"f":5}"#).unwrap();
-    let names = |at: Located<'_, '_>| at.children().map(|c| c.key().to_owned()).collect::<Vec<_>>();
+fn iterates_over_children() {
+    let document = parse(r#"{"a":[1,{"b":[]},[2,3]],"c":{"d":{"e":4}},"f":5}"#).unwrap();
+    let names =
+        |node: Located<'_, '_>| node.children().map(|c| c.key().to_owned()).collect::<Vec<_>>();
     let root = document.root().unwrap();
     assert_eq!(names(root), ["a", "c", "f"]);
     assert_eq!(root.children().map(|c| c.key_span().start).collect::<Vec<_>>(), [1, 24, 42]);

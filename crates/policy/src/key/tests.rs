@@ -1,4 +1,5 @@
-//! What each key answers, caller by caller: AWS's table "Principal key values" and the pages of the global condition keys.
+//! Tests of key values for each principal type, following AWS's "Principal key values" table and
+//! global condition key reference.
 
 use std::sync::Arc;
 
@@ -22,9 +23,9 @@ fn callers() -> [(&'static str, Principal); 7] {
     ]
 }
 
-/// The values that each caller gives to a key; what is not listed must have none.
+/// Checks the key's value for each caller. Unlisted callers must have no value.
 fn check(key: &str, expected: &[(&str, &str)]) {
-    let (action, context) = (Action::parse("s3:GetObject").unwrap(), lies());
+    let (action, context) = (Action::parse("s3:GetObject").unwrap(), forged_context());
     for (name, caller) in callers() {
         let request = Request::new(&caller, &action, "*", &context);
         let found = Key::new(key).values(&request);
@@ -34,8 +35,8 @@ fn check(key: &str, expected: &[(&str, &str)]) {
     }
 }
 
-/// A context that speaks of everything that it must not speak of.
-fn lies() -> Context {
+/// Returns a context that tries to override every derived key.
+fn forged_context() -> Context {
     let principal = ["aws:PrincipalArn", "aws:userid", "aws:username", "aws:PrincipalAccount"];
     let more = ["aws:PrincipalOrgID", "aws:PrincipalOrgPaths", "aws:PrincipalTag/team"];
     let service =
@@ -50,7 +51,7 @@ fn lies() -> Context {
 }
 
 #[test]
-fn the_keys_of_a_principal() {
+fn principal_keys() {
     let root = "arn:aws:iam::123456789012:root";
     check(
         "aws:PrincipalArn",
@@ -95,7 +96,7 @@ fn the_keys_of_a_principal() {
 }
 
 #[test]
-fn trap_long_term_keys_have_no_session() {
+fn long_term_credentials_have_no_session_keys() {
     for key in [
         "aws:MultiFactorAuthPresent",
         "aws:MultiFactorAuthAge",
@@ -110,14 +111,18 @@ fn trap_long_term_keys_have_no_session() {
     }
 }
 
-/// What `key` is in a request of a user with everything.
-fn full(key: &str, facts: Option<&ResourceFacts>, owner: Option<AccountId>) -> Option<String> {
+/// Returns the value of `key` for a user with tags, a session and an organization.
+fn value_for_user(
+    key: &str,
+    facts: Option<&ResourceFacts>,
+    owner: Option<AccountId>,
+) -> Option<String> {
     let organization = Organization::new("o-one", "o-one/r-one/ou-a/");
     let mut ada = Principal::user(account(), "/", "ada", "AIDAADA0000000000000")
         .with_tags([("Team", "red")])
         .with_session(SessionContext::new(UnixMillis(0)).with_source_identity("eve"));
     ada.organization = Some(Arc::new(organization));
-    let context = lies()
+    let context = forged_context()
         .with("aws:ResourceTag/team", "told")
         .with("aws:ResourceOrgID", "o-told")
         .with("aws:ResourceAccount", "told");
@@ -132,7 +137,7 @@ fn full(key: &str, facts: Option<&ResourceFacts>, owner: Option<AccountId>) -> O
 }
 
 #[test]
-fn tags_organization_and_session_are_the_principals() {
+fn tag_organization_and_session_keys_come_from_principal() {
     for (key, expected) in [
         ("aws:PrincipalTag/TEAM", Some("red")),
         ("AWS:PRINCIPALTAG/team", Some("red")),
@@ -146,29 +151,30 @@ fn tags_organization_and_session_are_the_principals() {
         ("aws:FederatedProvider", None),
         ("ec2:RoleDelivery", None),
     ] {
-        assert_eq!(full(key, None, None).as_deref(), expected, "{key}");
+        assert_eq!(value_for_user(key, None, None).as_deref(), expected, "{key}");
     }
 }
 
 #[test]
-fn what_a_provider_said_of_a_session_the_context_does_not_change() {
+fn context_cannot_override_provider_claims() {
     let session = SessionContext::new(UnixMillis(0)).with_claim("saml:sub", "ada");
     let ada = Principal::role_session(account(), "/", "r", "AROA", "s").with_session(session);
     let context = Context::default().with("SAML:sub", "eve").with("saml:iss", "told");
     let action = Action::parse("s3:GetObject").unwrap();
     let request = Request::new(&ada, &action, "*", &context);
-    let of = |key: &str| Key::new(key).values(&request).map(|v| v.iter().collect::<String>());
-    assert_eq!(of("saml:SUB").as_deref(), Some("ada"));
-    // Of what no provider said, and before there is a session, the context speaks.
-    assert_eq!(of("saml:iss").as_deref(), Some("told"));
-    let nobody = Principal::federated("arn:aws:iam::123456789012:saml-provider/corp");
-    let request = Request::new(&nobody, &action, "*", &context);
-    let of = |key: &str| Key::new(key).values(&request).map(|v| v.iter().collect::<String>());
-    assert_eq!(of("saml:sub").as_deref(), Some("eve"));
+    let value = |key: &str| Key::new(key).values(&request).map(|v| v.iter().collect::<String>());
+    assert_eq!(value("saml:SUB").as_deref(), Some("ada"));
+    // The context supplies keys that the provider did not assert, and all keys before a session
+    // exists.
+    assert_eq!(value("saml:iss").as_deref(), Some("told"));
+    let federated = Principal::federated("arn:aws:iam::123456789012:saml-provider/corp");
+    let request = Request::new(&federated, &action, "*", &context);
+    let value = |key: &str| Key::new(key).values(&request).map(|v| v.iter().collect::<String>());
+    assert_eq!(value("saml:sub").as_deref(), Some("eve"));
 }
 
 #[test]
-fn of_a_resource_the_context_speaks_only_where_nothing_is_known() {
+fn resource_attributes_override_context() {
     let other: AccountId = "210987654321".parse().unwrap();
     let known = ResourceFacts {
         organization: Some(Arc::new(Organization::new("o-two", "o-two/r-two/"))),
@@ -182,7 +188,7 @@ fn of_a_resource_the_context_speaks_only_where_nothing_is_known() {
         ("aws:ResourceTag/Team", None, None, Some("told")),
         ("aws:ResourceTag/Team", Some(&known), None, Some("blue")),
         ("aws:ResourceTag/Team", Some(&bare), None, None),
-        // A resource of the caller's account is in its organization.
+        // A resource in the caller's account is in the caller's organization.
         ("aws:ResourceOrgID", None, None, Some("o-one")),
         ("aws:ResourceOrgID", None, Some(other), Some("o-told")),
         ("aws:ResourceOrgID", Some(&known), Some(other), Some("o-two")),
@@ -191,12 +197,16 @@ fn of_a_resource_the_context_speaks_only_where_nothing_is_known() {
         ("aws:ResourceOrgPaths", Some(&bare), None, None),
         ("aws:ResourceOrgPaths", None, Some(other), None),
     ] {
-        assert_eq!(full(key, facts, owner).as_deref(), expected, "{key} {facts:?} {owner:?}");
+        assert_eq!(
+            value_for_user(key, facts, owner).as_deref(),
+            expected,
+            "{key} {facts:?} {owner:?}"
+        );
     }
 }
 
 #[test]
-fn the_ends_of_a_chain_of_services_follow_from_it() {
+fn called_via_ends_derive_from_chain() {
     let check = |context: Context, first: Option<&str>, last: Option<&str>| {
         let (ada, action) = (
             Principal::user(account(), "/", "ada", "AIDAADA0000000000000"),
@@ -218,7 +228,7 @@ fn the_ends_of_a_chain_of_services_follow_from_it() {
 }
 
 #[test]
-fn keys_are_named_as_aws_writes_them() {
+fn displays_aws_spelling() {
     for name in [
         "aws:PrincipalArn",
         "aws:PrincipalOrgID",

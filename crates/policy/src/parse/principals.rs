@@ -1,6 +1,6 @@
-//! Whom a statement can name (AWS, "AWS JSON policy elements: Principal").
+//! Parses principals (AWS, "AWS JSON policy elements: Principal").
 
-use super::{Grammar, Wrong, object, string, wrong};
+use super::{Grammar, SyntaxError, object, string, syntax_error};
 use crate::{
     Arn, LintCode,
     document::{PolicyKind, PrincipalPair},
@@ -8,24 +8,29 @@ use crate::{
 };
 
 pub(super) fn principals(
-    at: Located<'_, '_>,
+    node: Located<'_, '_>,
     grammar: Grammar,
-) -> Result<Vec<PrincipalPair>, Wrong> {
+) -> Result<Vec<PrincipalPair>, SyntaxError> {
     let expected = "`*`, or an object of `AWS`, `Service`, `Federated` or `CanonicalUser`";
-    if let Json::String(text) = at.value() {
+    if let Json::String(text) = node.value() {
         return if text != "*" {
-            wrong(LintCode::InvalidPrincipalFormat, at.span(), expected, format!("`{text}`"))
+            syntax_error(
+                LintCode::InvalidPrincipalFormat,
+                node.span(),
+                expected,
+                format!("`{text}`"),
+            )
         } else if grammar.kind == PolicyKind::Trust {
-            // AWS: "contained an invalid principal: "STAR:"". An object with the same star is taken.
+            // AWS rejects a bare `*` but accepts `{"AWS": "*"}`.
             let code = LintCode::RoleTrustPolicyUnsupportedWildcardInPrincipal;
             let expected = "principals of a trust policy as an object, such as `{\"AWS\": \"*\"}`";
-            wrong(code, at.span(), expected, "`*`")
+            syntax_error(code, node.span(), expected, "`*`")
         } else {
             Ok(vec![("*".into(), "*".into())])
         };
     }
     let mut all = Vec::new();
-    for member in object(at, expected)? {
+    for member in object(node, expected)? {
         let expected = match member.key() {
             "AWS" => "an account id, an ARN without wildcards, a unique id, or `*`",
             "Service" => "a service such as `ec2.amazonaws.com`",
@@ -33,22 +38,22 @@ pub(super) fn principals(
             "CanonicalUser" => "a canonical user id",
             other => {
                 let code = LintCode::InvalidPrincipalKey;
-                return wrong(code, member.key_span(), expected, format!("`{other}`"));
+                return syntax_error(code, member.key_span(), expected, format!("`{other}`"));
             }
         };
         for item in member.one_or_many() {
             let text = match item.value() {
-                // AWS takes an account that is written as a number.
+                // AWS accepts an account ID written as a JSON number.
                 Json::Number(digits) if member.key() == "AWS" => digits,
                 _ => string(item, expected)?,
             };
-            if !names_a_principal(member.key(), text) {
+            if !is_valid_principal(member.key(), text) {
                 let code = match member.key() {
                     _ if text.contains(['*', '?']) => LintCode::UnsupportedWildcardInPrincipal,
                     "Service" => LintCode::InvalidServicePrincipalFormat,
                     _ => LintCode::InvalidPrincipalFormat,
                 };
-                return wrong(code, item.span(), expected, format!("`{text}`"));
+                return syntax_error(code, item.span(), expected, format!("`{text}`"));
             }
             all.push((member.key().into(), text.into()));
         }
@@ -56,8 +61,8 @@ pub(super) fn principals(
     Ok(all)
 }
 
-/// Whether a text can name a principal of this kind. Wildcards inside a name can't: only the whole `*`.
-pub fn names_a_principal(kind: &str, text: &str) -> bool {
+/// Returns `true` if `text` is a valid principal of type `kind`. Partial wildcards are invalid.
+pub fn is_valid_principal(kind: &str, text: &str) -> bool {
     if text.is_empty() || text.contains(['*', '?']) || text.contains(char::is_whitespace) {
         return text == "*" && matches!(kind, "AWS" | "Service");
     }
@@ -74,25 +79,26 @@ pub fn names_a_principal(kind: &str, text: &str) -> bool {
     }
 }
 
-/// As many characters as a unique id has at least and at most (AWS, IAM API, type `idType`).
+/// Valid lengths of a unique ID (AWS, IAM API, type `idType`).
 const UNIQUE_ID_LENGTHS: core::ops::RangeInclusive<usize> = 16..=128;
 
-/// The unique id of a user or a role: what AWS stores in place of their ARNs. Other things with unique ids, such as groups, can't ask.
+/// Returns `true` for the unique ID of a user or role, which AWS stores in place of the ARN. Other
+/// entities, such as groups, are not principals.
 fn is_unique_id(text: &str) -> bool {
     UNIQUE_ID_LENGTHS.contains(&text.len())
         && (text.starts_with("AIDA") || text.starts_with("AROA"))
         && text.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit())
 }
 
-/// Whether an ARN is that of an account, a user, a role or a session. Groups, policies and resources of services can't ask.
+/// Returns `true` for the ARN of an account, user, role or session.
 fn is_principal(arn: &Arn) -> bool {
-    let whole = |name: &str| !name.is_empty() && !name.ends_with('/');
+    let is_complete = |name: &str| !name.is_empty() && !name.ends_with('/');
     let resource = arn.resource();
-    let (of_what, name) = resource.split_once('/').unwrap_or((resource, ""));
-    let known = match (arn.service(), of_what) {
+    let (resource_type, name) = resource.split_once('/').unwrap_or((resource, ""));
+    let known = match (arn.service(), resource_type) {
         ("iam", "root") => resource == "root",
-        ("iam", "user" | "role") | ("sts", "federated-user") => whole(name),
-        // The role's name and the session's, without the role's path.
+        ("iam", "user" | "role") | ("sts", "federated-user") => is_complete(name),
+        // The role name and session name, without the role's path.
         ("sts", "assumed-role") => name.split_once('/').is_some_and(|(role, session)| {
             !role.is_empty() && !session.is_empty() && !session.contains('/')
         }),

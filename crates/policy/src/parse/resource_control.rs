@@ -1,20 +1,20 @@
-//! What a resource control policy may say (AWS, "RCP syntax").
+//! Syntax rules for resource control policies (AWS, "RCP syntax").
 
-use super::{Wrong, wrong};
+use super::{SyntaxError, syntax_error};
 use crate::{
     LintCode,
     document::{ActionBlock, PrincipalBlock, ResourceBlock, Statement, StatementEffect},
 };
 
-/// Refuses a statement that a resource control policy can't hold: it denies, and everyone (`"Principal": "*"`), by listing actions of
-/// a service each. The one that allows is AWS's own `RCPFullAWSAccess`, which allows everything to everyone.
-pub(super) fn check(statement: &Statement) -> Result<(), Wrong> {
+/// Rejects a statement that is invalid in an RCP. A statement must deny specific services' actions
+/// to `"Principal": "*"`. The only valid allow is that of `RCPFullAWSAccess`.
+pub(super) fn check(statement: &Statement) -> Result<(), SyntaxError> {
     let everyone = |list: &[(Box<str>, Box<str>)]| matches!(list, [(_, value)] if &**value == "*");
     let (span, Statement { principals, actions, resources, .. }) = (statement.span, statement);
     match principals {
         PrincipalBlock::Principal(list) if everyone(list) => {}
         _ => {
-            return wrong(
+            return syntax_error(
                 LintCode::RcpSyntaxErrorPrincipal,
                 span,
                 "`\"Principal\": \"*\"` in a resource control policy",
@@ -23,7 +23,7 @@ pub(super) fn check(statement: &Statement) -> Result<(), Wrong> {
         }
     }
     let ActionBlock::Action(actions) = actions else {
-        return wrong(
+        return syntax_error(
             LintCode::RcpSyntaxErrorNotAction,
             span,
             "`Action` in a resource control policy",
@@ -33,7 +33,7 @@ pub(super) fn check(statement: &Statement) -> Result<(), Wrong> {
     let every_action = actions.iter().any(|action| action.bytes().all(|b| b == b'*'));
     if statement.effect == StatementEffect::Deny {
         return if every_action {
-            wrong(
+            syntax_error(
                 LintCode::RcpSyntaxErrorAction,
                 span,
                 "actions of a service in a resource control policy",
@@ -48,7 +48,7 @@ pub(super) fn check(statement: &Statement) -> Result<(), Wrong> {
     if every_action && every_resource && statement.conditions.is_empty() {
         return Ok(());
     }
-    wrong(
+    syntax_error(
         LintCode::RcpSyntaxErrorAllow,
         span,
         "`Deny`, or `Allow` of everything, in a resource control policy",

@@ -1,43 +1,46 @@
-//! Reads the resources of a statement (AWS, "AWS JSON policy elements: Resource").
+//! Parses resources (AWS, "AWS JSON policy elements: Resource").
 
-use super::{Grammar, Wrong, string, wrong};
+use super::{Grammar, SyntaxError, string, syntax_error};
 use crate::{
     LintCode,
     document::{ResourceBlock, StatementEffect, Version},
     json::{Json, Located},
 };
 
-/// The colons of a whole ARN.
+/// Number of field separators in a complete ARN.
 const COLONS: usize = 5;
 
-pub(super) fn resources(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Box<str>>, Wrong> {
+pub(super) fn resources(
+    node: Located<'_, '_>,
+    grammar: Grammar,
+) -> Result<Vec<Box<str>>, SyntaxError> {
     let expected = "a resource as an ARN, or `*`";
-    let items = at.one_or_many();
+    let items = node.one_or_many();
     let mut resources = Vec::with_capacity(items.clone().count());
-    let is_list = matches!(at.value(), Json::Array);
+    let is_list = matches!(node.value(), Json::Array);
     for item in items {
-        // AWS passes over a `null` in the list.
+        // AWS ignores `null` entries.
         if is_list && matches!(item.value(), Json::Null) {
             continue;
         }
         let text = string(item, expected)?;
         let only_stars = !text.is_empty() && text.bytes().all(|b| b == b'*');
-        // An ARN of fewer parts is completed by its last star.
+        // A trailing `*` covers the missing fields of a truncated ARN.
         let arn = text.starts_with("arn:")
             && (text.matches(':').count() >= COLONS
                 || text.ends_with('*')
-                || names_a_service(text));
+                || is_valid_truncated_arn(text));
         if !only_stars && !arn {
             let code = if text.starts_with("arn:") {
                 LintCode::MissingArnField
             } else {
                 LintCode::InvalidArnPrefix
             };
-            return wrong(code, item.span(), expected, format!("`{text}`"));
+            return syntax_error(code, item.span(), expected, format!("`{text}`"));
         }
         let variables = grammar.version == Version::V2012 && text.contains('$');
-        if variables && !variables_stand_where_they_may(text) {
-            return wrong(
+        if variables && !has_valid_variable_positions(text) {
+            return syntax_error(
                 LintCode::VariableUnsupportedInElement,
                 item.span(),
                 "variables only behind the fifth colon of a resource",
@@ -49,15 +52,15 @@ pub(super) fn resources(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Box
     Ok(resources)
 }
 
-/// True for an ARN that ends early, has a service and has no empty part. AWS takes such an ARN.
-fn names_a_service(text: &str) -> bool {
+/// Returns `true` for a truncated ARN that has a service and no empty field, which AWS accepts.
+fn is_valid_truncated_arn(text: &str) -> bool {
     text.matches(':').count() >= 2 && !text.contains("::") && !text.ends_with(':')
 }
 
-/// Adds stars for the missing parts of an ARN, as AWS's error messages do. AWS does not document
-/// what a short ARN matches. So only lists that deny get the stars. A list that allows keeps the
-/// short ARN, which matches nothing.
-pub(super) fn complete(resources: &mut ResourceBlock, effect: StatementEffect) {
+/// Pads truncated ARNs with `*` fields, as AWS's error messages do. AWS does not document what a
+/// truncated ARN matches, so only lists that remove access are padded. In lists that grant access,
+/// it matches nothing.
+pub(super) fn pad_truncated_arns(resources: &mut ResourceBlock, effect: StatementEffect) {
     let ((ResourceBlock::Resource(list), StatementEffect::Deny)
     | (ResourceBlock::NotResource(list), StatementEffect::Allow)) = (resources, effect)
     else {
@@ -71,16 +74,17 @@ pub(super) fn complete(resources: &mut ResourceBlock, effect: StatementEffect) {
     }
 }
 
-/// The first five parts of an ARN say where a resource is. A request must not choose that (AWS,
-/// "Where you can use policy variables"), so that only the caller's and the resource's account may
-/// stand there: a policy of AWS's own, `AmazonTimestreamInfluxDBServiceRolePolicy`, has
-/// `arn:*:kms:*:${aws:PrincipalAccount}:key/*`, whatever that page says. AWS also fills in a
-/// variable that stands for the region.
-fn variables_stand_where_they_may(resource: &str) -> bool {
+/// Returns `true` if variables appear only where they are allowed.
+///
+/// A request must not control the first five fields of an ARN (AWS, "Where you can use policy
+/// variables"). There are two exceptions. The principal and resource account IDs are allowed
+/// because `AmazonTimestreamInfluxDBServiceRolePolicy` uses
+/// `arn:*:kms:*:${aws:PrincipalAccount}:key/*`. AWS also substitutes variables in the region field.
+fn has_valid_variable_positions(resource: &str) -> bool {
     let (mut colons, mut rest) = (0, resource);
-    while let Some((before, behind)) = rest.split_once("${") {
+    while let Some((before, tail)) = rest.split_once("${") {
         colons += before.bytes().filter(|b| *b == b':').count();
-        let (key, after) = behind.split_once('}').unwrap_or((behind, ""));
+        let (key, after) = tail.split_once('}').unwrap_or((tail, ""));
         let known = ["aws:PrincipalAccount", "aws:ResourceAccount"];
         let is_region = colons == 3;
         if colons < COLONS

@@ -1,38 +1,38 @@
-//! What is read, what is refused and where.
+//! Tests of accepted and rejected policies, and of error locations.
 
 use super::*;
 
-/// An error without AWS's sentence.
-fn own(error: &PolicyError) -> String {
+/// Returns the error text without AWS's message.
+fn detail(error: &PolicyError) -> String {
     let text = error.to_string();
-    let own = text.strip_prefix(error.aws_sentence()).unwrap();
-    own.trim_start().to_owned()
+    let detail = text.strip_prefix(error.aws_message()).unwrap();
+    detail.trim_start().to_owned()
 }
 
-/// `expected` is `ok`, or the error. What is read is printed and read again.
+/// `expected` is `ok` or the error text. Valid policies must also survive a round trip.
 fn check(kind: PolicyKind, text: &str, expected: &str) {
     match PolicyDocument::parse(text, kind) {
         Ok(document) => {
             assert_eq!(expected, "ok", "{text}");
-            let again = PolicyDocument::parse(&document.to_json(), kind).unwrap();
+            let reparsed = PolicyDocument::parse(&document.to_json(), kind).unwrap();
             assert_eq!(document.source(), text);
-            assert_eq!((document.version(), document.id()), (again.version(), again.id()));
-            assert_eq!(document.statements().len(), again.statements().len());
+            assert_eq!((document.version(), document.id()), (reparsed.version(), reparsed.id()));
+            assert_eq!(document.statements().len(), reparsed.statements().len());
             assert!(
                 document
                     .statements()
                     .iter()
-                    .zip(again.statements())
-                    .all(|(a, b)| a.says_the_same(b)),
+                    .zip(reparsed.statements())
+                    .all(|(a, b)| a.eq_ignoring_span(b)),
                 "{text}"
             );
-            assert_eq!(document.to_json(), again.to_json());
+            assert_eq!(document.to_json(), reparsed.to_json());
         }
-        Err(error) => assert_eq!(own(&error), expected, "{text}"),
+        Err(error) => assert_eq!(detail(&error), expected, "{text}"),
     }
 }
 
-/// A policy of one statement that has, besides the usual elements, `element`.
+/// Checks a single-statement policy with `element` added to the required elements.
 fn with(kind: PolicyKind, element: &str, expected: &str) {
     let rest = match kind {
         PolicyKind::Trust => r#""Effect":"Allow","Action":"sts:AssumeRole""#,
@@ -156,8 +156,8 @@ fn elements() {
     );
 }
 
-/// What has a name like a principal's and can't ask, or is a part of a name.
-const NO_PRINCIPALS: [&str; 22] = [
+/// Strings that resemble principals but are invalid.
+const INVALID_PRINCIPALS: [&str; 22] = [
     "AIDA1234567890",
     "AIDA1234567890example",
     "AGPA1234567890EXAMPLE",
@@ -183,7 +183,7 @@ const NO_PRINCIPALS: [&str; 22] = [
 ];
 
 #[test]
-fn principals_are_whole_names() {
+fn validates_principals() {
     use PolicyKind::Trust;
     let aws = "Line 3, column 20: expected an account id, an ARN without wildcards, a unique id, or `*`, found ";
     for (value, expected) in [
@@ -203,7 +203,7 @@ fn principals_are_whole_names() {
         ("ada", format!("{aws}`ada`")),
     ]
     .into_iter()
-    .chain(NO_PRINCIPALS.map(|value| (value, format!("{aws}`{value}`"))))
+    .chain(INVALID_PRINCIPALS.map(|value| (value, format!("{aws}`{value}`"))))
     {
         with(Trust, &format!(r#""Principal":{{"AWS":"{value}"}}"#), &expected);
     }
@@ -225,7 +225,7 @@ fn principals_are_whole_names() {
 }
 
 #[test]
-fn conditions_are_told_from_each_other() {
+fn validates_conditions() {
     use PolicyKind::Identity;
     let with = |condition: &str, expected: &str| {
         with(Identity, &format!(r#""Condition":{condition}"#), expected);
@@ -310,7 +310,7 @@ fn actions_and_resources() {
     ] {
         resource(good, "ok");
     }
-    // Version 2008-10-17 knows no variables, so that this one is text.
+    // Version 2008-10-17 has no variables, so this is literal text.
     resource("arn:aws:iam::${aws:userid}:user/a", "ok");
     for bad in ["", "b", "arn:aws", "arn:aws:", "arn:aws:s3::b", "s3:*", "?"] {
         resource(
@@ -321,7 +321,7 @@ fn actions_and_resources() {
 }
 
 #[test]
-fn repeated_sids_and_large_documents_are_refused() {
+fn rejects_duplicate_sids_and_oversized_documents() {
     let one = r#"{"Sid":"A","Effect":"Allow","Action":"*","Resource":"*"}"#;
     check(
         PolicyKind::Identity,
@@ -345,7 +345,7 @@ fn repeated_sids_and_large_documents_are_refused() {
 }
 
 #[test]
-fn what_was_found_is_repeated_only_so_far() {
+fn truncates_offending_value() {
     let text = format!(r#"{{"Statement":{{"Effect":"{}"}}}}"#, "x".repeat(10_000));
     assert!(
         PolicyDocument::parse(&text, PolicyKind::Identity).unwrap_err().to_string().len() < 300
@@ -361,12 +361,12 @@ fn white_space_is_not_counted() {
 }
 
 #[test]
-fn variables_choose_no_account_but_the_callers_and_the_resources() {
+fn restricts_variable_positions() {
     let check = |resource: &str, good: bool| {
         let text = format!(
             r#"{{"Statement":{{"Effect":"Allow","Action":"*","NotResource":["{resource}"]}},"Version":"2012-10-17"}}"#
         );
-        let found = PolicyDocument::parse(&text, PolicyKind::Identity).map_err(|e| own(&e));
+        let found = PolicyDocument::parse(&text, PolicyKind::Identity).map_err(|e| detail(&e));
         let expected = format!(
             "Line 1, column 60: expected variables only behind the fifth colon of a resource, found `{resource}`"
         );
@@ -384,7 +384,7 @@ fn variables_choose_no_account_but_the_callers_and_the_resources() {
 }
 
 #[test]
-fn resource_control_policies_deny_everyone_something() {
+fn validates_rcp_syntax() {
     let check = |statement: &str, expected: &str| {
         let text = format!(r#"{{"Statement":{statement}}}"#);
         check(PolicyKind::ResourceControl, &text, expected);
@@ -430,7 +430,7 @@ fn resource_control_policies_deny_everyone_something() {
 }
 
 #[test]
-fn service_control_policies_know_the_whole_language_but_principals() {
+fn scps_support_everything_except_principals() {
     let check = |statement: &str, expected: &str| {
         let text = format!(r#"{{"Statement":{statement}}}"#);
         check(PolicyKind::ServiceControl, &text, expected);
@@ -446,7 +446,7 @@ fn service_control_policies_know_the_whole_language_but_principals() {
 }
 
 #[test]
-fn trap_groups_are_no_principals() {
+fn rejects_group_principal() {
     with(
         PolicyKind::Trust,
         r#""Principal":{"AWS":"arn:aws:iam::123456789012:group/g"}"#,
@@ -454,7 +454,7 @@ fn trap_groups_are_no_principals() {
     );
 }
 
-/// Unusual policies that AWS accepts: kind and statement, or the whole policy.
+/// Unusual input that AWS accepts, as a `Statement` value or a whole policy.
 const UNUSUAL: [(PolicyKind, &str); 13] = [
     (
         PolicyKind::Identity,
@@ -502,7 +502,7 @@ fn unusual_policies_that_aws_accepts_are_parsed() {
 }
 
 #[test]
-fn an_arn_of_fewer_parts_takes_away_and_gives_nothing() {
+fn truncated_arn_only_removes_access() {
     let resources = |effect: &str, element: &str| {
         let text = format!(
             r#"{{"Statement":{{"Effect":"{effect}","Action":"*","{element}":["arn:aws:s3","arn:aws:s3*"]}}}}"#

@@ -1,35 +1,36 @@
-//! Who calls in a simulation.
+//! Determines the caller of a simulation.
 
 use super::{SimulationError, SimulationRequest};
 use crate::{Arn, Principal, PrincipalKind, arn::path_and_name};
 
-/// The caller that the request names, else the principal whose policies are simulated, else nobody in particular.
-pub(super) fn of(
+/// Returns the request's `CallerArn`, or else the simulated principal, or else an unspecified
+/// caller.
+pub(super) fn resolve(
     request: &SimulationRequest,
     source: Option<&Principal>,
 ) -> Result<Principal, SimulationError> {
     let is_user = |principal: &&Principal| principal.kind == PrincipalKind::User;
     match (&request.caller_arn, source) {
-        (Some(arn), source) => named(arn, source),
+        (Some(arn), source) => from_arn(arn, source),
         (None, source) if request.resource_policy.is_some() => {
             source.filter(is_user).cloned().ok_or(SimulationError::CallerNeeded)
         }
         (None, Some(source)) => Ok(source.clone()),
-        (None, None) => Ok(nobody()),
+        (None, None) => Ok(unspecified()),
     }
 }
 
-/// The user, role or group with this ARN. The source is known better than by its ARN.
-fn named(text: &str, source: Option<&Principal>) -> Result<Principal, SimulationError> {
+/// Returns the user, role or group with this ARN, preferring `source`, which has more attributes.
+fn from_arn(text: &str, source: Option<&Principal>) -> Result<Principal, SimulationError> {
     if let Some(source) = source.filter(|source| *source.entity_arn == *text) {
         return Ok(source.clone());
     }
-    let refused = || SimulationError::Caller(text.to_owned());
-    let arn = Arn::parse(text).ok().filter(|arn| arn.service() == "iam").ok_or_else(refused)?;
-    let account = arn.account_id().ok_or_else(refused)?;
-    let (kind, _) = arn.resource().split_once('/').ok_or_else(refused)?;
-    let behind = arn.resource().get(kind.len()..).unwrap_or_default();
-    let (path, name) = path_and_name(behind).ok_or_else(refused)?;
+    let invalid = || SimulationError::Caller(text.to_owned());
+    let arn = Arn::parse(text).ok().filter(|arn| arn.service() == "iam").ok_or_else(invalid)?;
+    let account = arn.account_id().ok_or_else(invalid)?;
+    let (kind, _) = arn.resource().split_once('/').ok_or_else(invalid)?;
+    let qualified_name = arn.resource().get(kind.len()..).unwrap_or_default();
+    let (path, name) = path_and_name(qualified_name).ok_or_else(invalid)?;
     match kind {
         "user" => Ok(Principal::user(account, path, name, "")),
         "role" => Ok(Principal {
@@ -44,12 +45,12 @@ fn named(text: &str, source: Option<&Principal>) -> Result<Principal, Simulation
             username: None,
             ..Principal::user(account, path, name, "")
         }),
-        _ => Err(refused()),
+        _ => Err(invalid()),
     }
 }
 
-/// Nobody in particular: no condition key follows from it.
-fn nobody() -> Principal {
+/// Returns a caller from which no condition keys are derived.
+fn unspecified() -> Principal {
     Principal { kind: PrincipalKind::User, arn: "".into(), ..Principal::anonymous() }
 }
 
@@ -60,11 +61,11 @@ mod tests {
     fn caller(arn: &str) -> Result<Principal, SimulationError> {
         let request =
             SimulationRequest { caller_arn: Some(arn.to_owned()), ..SimulationRequest::default() };
-        of(&request, None)
+        resolve(&request, None)
     }
 
     #[test]
-    fn users_roles_and_groups_call_and_nobody_else() {
+    fn caller_must_be_user_role_or_group() {
         let ada = caller("arn:aws:iam::123456789012:user/team/ada").unwrap();
         assert_eq!((ada.kind, ada.username.as_deref()), (PrincipalKind::User, Some("ada")));
         for arn in
@@ -74,7 +75,7 @@ mod tests {
             assert_eq!((&*found.arn, &*found.principal_arn, &*found.entity_arn), (arn, arn, arn));
             assert_eq!((found.username, &*found.user_id), (None, ""));
         }
-        for wrong in [
+        for invalid_arn in [
             "",
             "ada",
             "arn:aws:iam:::user/ada",
@@ -87,12 +88,12 @@ mod tests {
             "arn:aws:s3:::user/ada",
             "ec2.amazonaws.com",
         ] {
-            assert_eq!(caller(wrong), Err(SimulationError::Caller(wrong.to_owned())));
+            assert_eq!(caller(invalid_arn), Err(SimulationError::Caller(invalid_arn.to_owned())));
         }
     }
 
     #[test]
-    fn a_resource_policy_needs_a_caller_and_a_role_is_none_by_itself() {
+    fn resource_policy_requires_caller_arn_unless_user() {
         let account = || "123456789012".parse().unwrap();
         let ada = Principal::user(account(), "/", "ada", "AIDAADA");
         let deploy = Principal::role_session(account(), "/", "deploy", "AROADEPLOY", "run");
@@ -100,11 +101,12 @@ mod tests {
             resource_policy: Some(String::new()),
             ..SimulationRequest::default()
         };
-        assert_eq!(of(&policy, None), Err(SimulationError::CallerNeeded));
-        assert_eq!(of(&policy, Some(&deploy)), Err(SimulationError::CallerNeeded));
-        assert_eq!(of(&policy, Some(&ada)), Ok(ada.clone()));
-        let named = SimulationRequest { caller_arn: Some(deploy.entity_arn.to_string()), ..policy };
-        assert_eq!(of(&named, Some(&deploy)), Ok(deploy), "with all that is known of it");
-        assert_eq!(of(&named, Some(&ada)).unwrap().kind, PrincipalKind::AssumedRole);
+        assert_eq!(resolve(&policy, None), Err(SimulationError::CallerNeeded));
+        assert_eq!(resolve(&policy, Some(&deploy)), Err(SimulationError::CallerNeeded));
+        assert_eq!(resolve(&policy, Some(&ada)), Ok(ada.clone()));
+        let from_arn =
+            SimulationRequest { caller_arn: Some(deploy.entity_arn.to_string()), ..policy };
+        assert_eq!(resolve(&from_arn, Some(&deploy)), Ok(deploy), "with all that is known of it");
+        assert_eq!(resolve(&from_arn, Some(&ada)).unwrap().kind, PrincipalKind::AssumedRole);
     }
 }

@@ -1,12 +1,12 @@
-//! Policies of the principal that are left out.
+//! Applies `PolicyExclusionList` to a principal's policies.
 
 use super::{InlinePolicyIdentifier, PolicyExclusion, SimulationError};
 use crate::{PolicySet, PolicySource};
 
-/// Most exclusions of a request.
-const MAX: usize = 256;
+/// Maximum number of exclusions per request.
+const MAX_EXCLUSIONS: usize = 256;
 
-/// What is left out.
+/// A validated exclusion.
 enum Exclusion<'a> {
     Inline,
     AwsManaged,
@@ -18,23 +18,23 @@ enum Exclusion<'a> {
     One(&'a InlinePolicyIdentifier),
 }
 
-/// Leaves out what the list names.
+/// Removes the listed policies from `set`.
 pub(super) fn apply(set: &mut PolicySet, list: &[PolicyExclusion]) -> Result<(), SimulationError> {
-    if list.len() > MAX {
+    if list.len() > MAX_EXCLUSIONS {
         let name = "PolicyExclusionList";
-        return Err(SimulationError::TooMany { name, found: list.len(), max: MAX });
+        return Err(SimulationError::TooMany { name, found: list.len(), max: MAX_EXCLUSIONS });
     }
     for (n, item) in list.iter().enumerate() {
-        let excluded = Exclusion::of(item).ok_or(SimulationError::Exclusion(n + 1))?;
+        let excluded = Exclusion::parse(item).ok_or(SimulationError::Exclusion(n + 1))?;
         excluded.apply(set);
     }
     Ok(())
 }
 
 impl<'a> Exclusion<'a> {
-    fn of(item: &'a PolicyExclusion) -> Option<Self> {
+    fn parse(item: &'a PolicyExclusion) -> Option<Self> {
         match (&item.policy_type, &item.policy_arn, &item.inline_policy_identifier) {
-            (Some(of), None, None) => Some(match of.as_str() {
+            (Some(policy_type), None, None) => Some(match policy_type.as_str() {
                 "inline" => Self::Inline,
                 "aws-managed" => Self::AwsManaged,
                 "user-managed" => Self::UserManaged,
@@ -44,9 +44,9 @@ impl<'a> Exclusion<'a> {
                 _ => return None,
             }),
             (None, Some(arn), None) => Some(Self::Arn(arn)),
-            (None, None, Some(one)) => {
-                matches!(one.attachment_type.as_str(), "user" | "group" | "role")
-                    .then_some(Self::One(one))
+            (None, None, Some(identifier)) => {
+                matches!(identifier.attachment_type.as_str(), "user" | "group" | "role")
+                    .then_some(Self::One(identifier))
             }
             _ => None,
         }
@@ -59,24 +59,27 @@ impl<'a> Exclusion<'a> {
             Self::ResourceControl => set.resource_control.clear(),
             _ => {}
         }
-        set.identity.retain(|policy| !self.names(policy.source()));
-        set.boundary.take_if(|policy| self.names(policy.source()));
+        set.identity.retain(|policy| !self.matches(policy.source()));
+        set.boundary.take_if(|policy| self.matches(policy.source()));
         for levels in [&mut set.service_control, &mut set.resource_control] {
-            // A level of which nothing is left has no say: nothing else could be left out of it.
+            // Drop a level whose policies were all excluded. Otherwise it would deny everything.
             levels.retain_mut(|level| {
                 let before = level.len();
-                level.retain(|policy| !self.names(policy.source()));
+                level.retain(|policy| !self.matches(policy.source()));
                 before == 0 || !level.is_empty()
             });
         }
     }
 
-    fn names(&self, source: &PolicySource) -> bool {
+    fn matches(&self, source: &PolicySource) -> bool {
         let inline = |kind: &str, owner: &str, name: &str| match self {
             Self::Inline => true,
-            Self::One(one) => {
-                (&*one.attachment_type, &*one.attachment_name, &*one.policy_name)
-                    == (kind, owner, name)
+            Self::One(identifier) => {
+                (
+                    &*identifier.attachment_type,
+                    &*identifier.attachment_name,
+                    &*identifier.policy_name,
+                ) == (kind, owner, name)
             }
             _ => false,
         };

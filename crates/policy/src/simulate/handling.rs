@@ -1,13 +1,13 @@
-//! Resource handling options: scenarios of EC2 that need resources of certain types.
+//! Validates `ResourceHandlingOption`: EC2 scenarios that require certain resource types.
 
 use super::SimulationError;
 use crate::Arn;
 
-/// What every scenario needs.
-const ALWAYS: [&str; 4] = ["instance", "image", "security-group", "network-interface"];
+/// Resource types that every scenario requires.
+const COMMON_TYPES: [&str; 4] = ["instance", "image", "security-group", "network-interface"];
 
-/// The scenarios with what they need besides (AWS, "`SimulateCustomPolicy`", `ResourceHandlingOption`). Those of EC2-Classic ended
-/// with it.
+/// Each scenario's additional resource types (AWS, "`SimulateCustomPolicy`",
+/// `ResourceHandlingOption`). The EC2-Classic scenarios have been retired.
 const OPTIONS: [(&str, &[&str]); 4] = [
     ("EC2-VPC-InstanceStore", &[]),
     ("EC2-VPC-InstanceStore-Subnet", &["subnet"]),
@@ -15,18 +15,18 @@ const OPTIONS: [(&str, &[&str]); 4] = [
     ("EC2-VPC-EBS-Subnet", &["subnet", "volume"]),
 ];
 
-/// Whether every resource is there that a scenario needs.
+/// Checks that `resources` includes every type that the scenario requires.
 pub(super) fn check(option: Option<&str>, resources: &[&str]) -> Result<(), SimulationError> {
     let Some(option) = option else { return Ok(()) };
-    let Some((_, besides)) = OPTIONS.iter().find(|(name, _)| *name == option) else {
+    let Some((_, extra)) = OPTIONS.iter().find(|(name, _)| *name == option) else {
         return Err(SimulationError::Handling(option.to_owned()));
     };
     let arns: Vec<Arn> = resources.iter().filter_map(|text| Arn::parse(text).ok()).collect();
-    let is_there = |needed: &str| {
-        let of_type = |arn: &Arn| arn.resource().split('/').next() == Some(needed);
-        arns.iter().any(|arn| arn.service() == "ec2" && of_type(arn))
+    let is_present = |needed: &str| {
+        let has_type = |arn: &Arn| arn.resource().split('/').next() == Some(needed);
+        arns.iter().any(|arn| arn.service() == "ec2" && has_type(arn))
     };
-    match ALWAYS.iter().chain(*besides).find(|needed| !is_there(needed)) {
+    match COMMON_TYPES.iter().chain(*extra).find(|needed| !is_present(needed)) {
         Some(needed) => Err(SimulationError::HandlingNeeds { option: option.to_owned(), needed }),
         None => Ok(()),
     }
@@ -37,10 +37,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scenario_needs_each_of_its_resources() {
-        let arn = |of: &&str| format!("arn:aws:ec2:eu-west-1:123456789012:{of}/x-1");
-        for (option, besides) in OPTIONS {
-            let types: Vec<&str> = ALWAYS.iter().chain(besides).copied().collect();
+    fn scenario_requires_all_its_resources() {
+        let arn = |resource_type: &&str| {
+            format!("arn:aws:ec2:eu-west-1:123456789012:{resource_type}/x-1")
+        };
+        for (option, extra) in OPTIONS {
+            let types: Vec<&str> = COMMON_TYPES.iter().chain(extra).copied().collect();
             let all: Vec<String> = types.iter().map(arn).collect();
             let all: Vec<&str> = all.iter().map(String::as_str).collect();
             assert_eq!(check(Some(option), &all), Ok(()));

@@ -1,14 +1,14 @@
-//! The policies of a simulation: those of the input, and those of a principal.
+//! Builds a simulation's policy set from the request and the principal.
 
 use std::sync::Arc;
 
 use super::{SimulationError, SimulationRequest, SimulationSource, exclusion};
 use crate::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource};
 
-/// Levels of an organization: its root, five of organizational units, the account.
+/// Maximum organization depth: the root, five organizational units and the account.
 const LEVELS_MAX: usize = 7;
 
-/// Those of a custom simulation.
+/// Returns the policies for `SimulateCustomPolicy`.
 pub(super) fn custom(request: &SimulationRequest) -> Result<PolicySet, SimulationError> {
     if !request.policy_exclusion_list.is_empty() {
         return Err(SimulationError::Foreign("PolicyExclusionList"));
@@ -22,19 +22,19 @@ pub(super) fn custom(request: &SimulationRequest) -> Result<PolicySet, Simulatio
         return Err(SimulationError::TooMany { name, found: levels.len(), max: LEVELS_MAX });
     }
     let level = |(n, level): (usize, &super::OrganizationLevel)| {
-        let place =
+        let parameter =
             format!("OrderedOrganizationPolicyInputList.{}.ServiceControlPolicyInputList", n + 1);
         let texts = &level.service_control_policy_input_list;
         if texts.is_empty() {
-            return Err(SimulationError::Empty(place));
+            return Err(SimulationError::Empty(parameter));
         }
-        list(texts, &place, PolicyKind::ServiceControl)
+        list(texts, &parameter, PolicyKind::ServiceControl)
     };
     let service_control = levels.iter().enumerate().map(level).collect::<Result<_, _>>()?;
     with_input(request, PolicySet { service_control, ..PolicySet::default() })
 }
 
-/// Those of a principal's simulation.
+/// Returns the policies for `SimulatePrincipalPolicy`.
 pub(super) fn principal(
     request: &SimulationRequest,
     source: &SimulationSource,
@@ -47,7 +47,7 @@ pub(super) fn principal(
     with_input(request, policies)
 }
 
-/// Adds what both take.
+/// Adds the input policies that both operations accept.
 fn with_input(
     request: &SimulationRequest,
     mut policies: PolicySet,
@@ -79,17 +79,17 @@ fn list(
 
 fn policy(
     text: &str,
-    place: String,
+    parameter: String,
     kind: PolicyKind,
 ) -> Result<Arc<CompiledPolicy>, SimulationError> {
     if text.is_empty() {
-        return Err(SimulationError::Empty(place));
+        return Err(SimulationError::Empty(parameter));
     }
     match PolicyDocument::parse(text, kind) {
         Ok(document) => {
-            let source = PolicySource::Input(place.into());
+            let source = PolicySource::Input(parameter.into());
             Ok(Arc::new(CompiledPolicy::compile(source, &document)))
         }
-        Err(source) => Err(SimulationError::Malformed { place, source: source.into() }),
+        Err(source) => Err(SimulationError::Malformed { parameter, source: source.into() }),
     }
 }

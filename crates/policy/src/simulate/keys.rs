@@ -1,4 +1,4 @@
-//! Condition keys that policies ask for: `GetContextKeysForCustomPolicy` and `GetContextKeysForPrincipalPolicy`.
+//! `GetContextKeysForCustomPolicy` and `GetContextKeysForPrincipalPolicy`.
 
 use super::{SimulationError, SimulationSource};
 use crate::{
@@ -8,56 +8,50 @@ use crate::{
     template::variable_names,
 };
 
-/// A key as it is compared, and as a policy spells it.
-pub(super) type Spelled = (Key, Box<str>);
+/// A parsed key and its spelling in the policy.
+pub(super) type NamedKey = (Key, Box<str>);
 
-/// The condition keys that policies ask for in conditions and in variables, each once and as it is spelled first: policy by policy,
-/// statement by statement, those of resources before those of conditions.
-///
-/// # Errors
-/// Where there is no policy, or a text is none: [`SimulationError::Empty`], [`SimulationError::Unreadable`].
+/// Returns the distinct condition keys that `policies` reference in conditions and variables, in
+/// order of first use. Fails if the list is empty or a policy is invalid.
 ///
 /// ```
 /// use tidegate_policy::simulate::context_keys;
 ///
-/// let policy = r#"{"Version":"2012-10-17", "Statement":{"Effect":"Allow","Action":"dynamodb:*",
-///     "Resource":"arn:aws:dynamodb:us-west-2:123456789012:table/${aws:username}",
-///     "Condition":{"DateGreaterThan":{"aws:CurrentTime":"2015-08-16T12:00:00Z"}}}}"#;
-/// assert_eq!(context_keys(&[policy.to_owned()])?, ["aws:username", "aws:CurrentTime"]);
+/// let policy = r#"{"Version":"2012-10-17", "Statement":{"Effect":"Allow","Action":"s3:*",
+///     "Resource":"arn:aws:s3:::home/${aws:username}"}}"#;
+/// assert_eq!(context_keys(&[policy.to_owned()])?, ["aws:username"]);
 /// # Ok::<(), tidegate_policy::simulate::SimulationError>(())
 /// ```
 pub fn context_keys(policies: &[String]) -> Result<Vec<String>, SimulationError> {
     if policies.is_empty() {
         return Err(SimulationError::Empty("PolicyInputList".to_owned()));
     }
-    Ok(names(&read(policies)?))
+    Ok(names(&parse_policies(policies)?))
 }
 
-/// The same for a principal's own policies, its groups' too, and then those of the input.
-///
-/// # Errors
-/// Where a text of the input is no policy: [`SimulationError::Unreadable`].
+/// Like [`context_keys`], for a principal's identity-based policies followed by `policies`. Fails
+/// if an input policy is invalid.
 pub fn principal_context_keys(
     source: &SimulationSource,
     policies: &[String],
 ) -> Result<Vec<String>, SimulationError> {
     let own = source.policies.identity.iter().filter_map(|policy| policy.document());
-    let documents: Vec<PolicyDocument> = own.chain(read(policies)?).collect();
+    let documents: Vec<PolicyDocument> = own.chain(parse_policies(policies)?).collect();
     Ok(names(&documents))
 }
 
-fn read(policies: &[String]) -> Result<Vec<PolicyDocument>, SimulationError> {
+fn parse_policies(policies: &[String]) -> Result<Vec<PolicyDocument>, SimulationError> {
     let document = |(n, text): (usize, &String)| {
-        let place = format!("PolicyInputList.{}", n + 1);
+        let parameter = format!("PolicyInputList.{}", n + 1);
         if text.is_empty() {
-            return Err(SimulationError::Empty(place));
+            return Err(SimulationError::Empty(parameter));
         }
-        // Any kind of policy asks for keys.
+        // Accept any kind of policy.
         let as_kind = |kind| PolicyDocument::parse(text, kind);
         as_kind(PolicyKind::Identity)
             .or_else(|source| as_kind(PolicyKind::Resource).map_err(|_| source))
             .or_else(|source| as_kind(PolicyKind::Trust).map_err(|_| source))
-            .map_err(|source| SimulationError::Unreadable { place, source: source.into() })
+            .map_err(|source| SimulationError::Unreadable { parameter, source: source.into() })
     };
     policies.iter().enumerate().map(document).collect()
 }
@@ -66,43 +60,43 @@ fn names(documents: &[PolicyDocument]) -> Vec<String> {
     let mut found = Vec::new();
     for document in documents {
         for statement in document.statements() {
-            for spelled in of(statement, document.version()) {
-                add(&mut found, &spelled);
+            for named_key in referenced_keys(statement, document.version()) {
+                add(&mut found, &named_key);
             }
         }
     }
     found.into_iter().map(|(_, name)| name.into_string()).collect()
 }
 
-/// The keys that a statement asks for, as they come, perhaps more than once.
-pub(super) fn of(statement: &Statement, version: Version) -> Vec<Spelled> {
+/// Returns the keys that a statement references, including duplicates.
+pub(super) fn referenced_keys(statement: &Statement, version: Version) -> Vec<NamedKey> {
     let variables = version == Version::V2012;
     let resources: &[Box<str>] = match &statement.resources {
         ResourceBlock::Resource(list) | ResourceBlock::NotResource(list) if variables => list,
         _ => &[],
     };
-    let mut keys: Vec<Spelled> = resources.iter().flat_map(|text| in_text(text)).collect();
+    let mut keys: Vec<NamedKey> = resources.iter().flat_map(|text| in_text(text)).collect();
     for condition in &statement.conditions {
-        keys.push(spelled(&condition.key));
-        if variables && condition.operator.takes_variables() {
+        keys.push(named_key(&condition.key));
+        if variables && condition.operator.supports_variables() {
             keys.extend(condition.values.iter().flat_map(|text| in_text(text)));
         }
     }
     keys
 }
 
-/// Adds a key that is not there yet.
-pub(super) fn add(keys: &mut Vec<Spelled>, (key, name): &Spelled) {
+/// Adds a key unless it is already present.
+pub(super) fn add(keys: &mut Vec<NamedKey>, (key, name): &NamedKey) {
     if keys.iter().all(|(known, _)| known != key) {
         keys.push((key.clone(), name.clone()));
     }
 }
 
-fn in_text(text: &str) -> impl Iterator<Item = Spelled> {
-    variable_names(text).map(spelled)
+fn in_text(text: &str) -> impl Iterator<Item = NamedKey> {
+    variable_names(text).map(named_key)
 }
 
-fn spelled(name: &str) -> Spelled {
+fn named_key(name: &str) -> NamedKey {
     (Key::new(name), name.into())
 }
 

@@ -2,53 +2,52 @@
 
 use super::{SimulationError, SimulationRequest};
 
-/// Results of an answer where the request does not say.
+/// Default page size.
 const DEFAULT: usize = 100;
-/// Most results of an answer.
+/// Maximum page size.
 const MAX: i64 = 1000;
 
-/// The results that are asked for.
+/// A range of actions to simulate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Page {
     pub(super) start: usize,
     pub(super) end: usize,
-    check: u64,
+    fingerprint: u64,
 }
 
 impl Page {
-    /// Which of the actions are on this page.
-    pub(super) fn of(request: &SimulationRequest) -> Result<Self, SimulationError> {
+    /// Returns the page that the request selects.
+    pub(super) fn from_request(request: &SimulationRequest) -> Result<Self, SimulationError> {
         let max = match request.max_items {
             None => DEFAULT,
             Some(found @ 1..=MAX) => usize::try_from(found).unwrap_or(DEFAULT),
             Some(found) => return Err(SimulationError::MaxItems(found)),
         };
-        let check = check(request);
+        let fingerprint = fingerprint(request);
         let start = match &request.marker {
             None => 0,
-            Some(marker) => read(marker, check).ok_or(SimulationError::Marker)?,
+            Some(marker) => parse_marker(marker, fingerprint).ok_or(SimulationError::Marker)?,
         };
         let all = request.action_names.len();
         if start >= all && start > 0 {
             return Err(SimulationError::Marker);
         }
-        Ok(Self { start, end: start.saturating_add(max).min(all), check })
+        Ok(Self { start, end: start.saturating_add(max).min(all), fingerprint })
     }
 
-    /// What the request for the next page must say; `None` when there is none.
+    /// Returns the marker for the next page, if any.
     pub(super) fn next(self, all: usize) -> Option<String> {
-        (self.end < all).then(|| format!("{}.{:016x}", self.end, self.check))
+        (self.end < all).then(|| format!("{}.{:016x}", self.end, self.fingerprint))
     }
 }
 
-fn read(marker: &str, check: u64) -> Option<usize> {
+fn parse_marker(marker: &str, fingerprint: u64) -> Option<usize> {
     let (start, found) = marker.split_once('.')?;
-    (*found == format!("{check:016x}")).then(|| start.parse().ok()).flatten()
+    (*found == format!("{fingerprint:016x}")).then(|| start.parse().ok()).flatten()
 }
 
-/// A number that tells questions apart (FNV-1a): a marker of another question would skip some of this one's actions. It protects
-/// nobody from anything else, so it needs no secret.
-fn check(request: &SimulationRequest) -> u64 {
+/// Hashes the request (FNV-1a) to detect a marker from a different request. Not a security measure.
+fn fingerprint(request: &SimulationRequest) -> u64 {
     let lists = [&request.action_names, &request.resource_arns, &request.policy_input_list];
     let texts = lists.into_iter().flatten();
     let bytes = texts.flat_map(|text| text.bytes().chain([0xff]));
@@ -74,7 +73,7 @@ mod tests {
     fn pages_follow_each_other_to_the_end() {
         let (mut marker, mut seen) = (None, Vec::new());
         loop {
-            let page = Page::of(&request(7, 3, marker)).unwrap();
+            let page = Page::from_request(&request(7, 3, marker)).unwrap();
             seen.push((page.start, page.end));
             marker = page.next(7);
             if marker.is_none() {
@@ -85,17 +84,20 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_of_another_question_is_refused() {
-        let first = Page::of(&request(7, 3, None)).unwrap();
+    fn rejects_foreign_marker() {
+        let first = Page::from_request(&request(7, 3, None)).unwrap();
         let marker = first.next(7).unwrap();
         for marker in [marker.clone(), "x".to_owned(), "3.0".to_owned(), format!("9{marker}")] {
             let other = request(8, 3, Some(marker));
-            assert_eq!(Page::of(&other), Err(SimulationError::Marker));
+            assert_eq!(Page::from_request(&other), Err(SimulationError::Marker));
         }
         let beyond = format!("700.{}", marker.split_once('.').unwrap().1);
-        assert_eq!(Page::of(&request(7, 3, Some(beyond))), Err(SimulationError::Marker));
+        assert_eq!(Page::from_request(&request(7, 3, Some(beyond))), Err(SimulationError::Marker));
         for wrong in [0, -1, 1001, i64::MAX] {
-            assert_eq!(Page::of(&request(7, wrong, None)), Err(SimulationError::MaxItems(wrong)));
+            assert_eq!(
+                Page::from_request(&request(7, wrong, None)),
+                Err(SimulationError::MaxItems(wrong))
+            );
         }
     }
 }

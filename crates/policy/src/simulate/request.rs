@@ -1,11 +1,11 @@
-//! What a simulation takes: the members of AWS's requests, under AWS's names.
+//! Simulation request types, which mirror AWS's shapes.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{PolicySet, Principal};
 
-/// The members of `SimulateCustomPolicyRequest` and `SimulatePrincipalPolicyRequest`. What the source of the policies is stands beside it,
-/// in [`SimulationSource`].
+/// The parameters of `SimulateCustomPolicy` and `SimulatePrincipalPolicy`. The principal is passed
+/// separately, as a [`SimulationSource`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields, default)]
 pub struct SimulationRequest {
@@ -13,27 +13,27 @@ pub struct SimulationRequest {
     pub policy_input_list: Vec<String>,
     /// The permissions boundary: at most one.
     pub permissions_boundary_policy_input_list: Vec<String>,
-    /// Service control policies, level by level, from the organization's root to the account. Only of a custom simulation.
+    /// SCPs by level, from the organization root to the account. Custom simulations only.
     pub ordered_organization_policy_input_list: Vec<OrganizationLevel>,
-    /// Policies of the principal that are left out. Only of a principal's simulation.
+    /// The principal's policies to exclude. Principal simulations only.
     pub policy_exclusion_list: Vec<PolicyExclusion>,
     /// Actions such as `s3:GetObject`; at least one.
     pub action_names: Vec<String>,
     /// Resources, each by its ARN or as `*`; `*` by default.
     pub resource_arns: Vec<String>,
-    /// The policy that every resource has.
+    /// The resource-based policy for all resources.
     pub resource_policy: Option<String>,
-    /// The account of resources whose ARNs name none: the ARN of its root, or its number. The caller's by default.
+    /// The account ID or root ARN for resources whose ARN has no account. Defaults to the caller's.
     pub resource_owner: Option<String>,
-    /// Who calls: the ARN of a user, a role or a group.
+    /// The ARN of the calling user, role or group.
     pub caller_arn: Option<String>,
     /// Condition keys with their values.
     pub context_entries: Vec<ContextEntry>,
-    /// A scenario of EC2, which says what resources must be there.
+    /// An EC2 scenario, which requires certain resource types.
     pub resource_handling_option: Option<String>,
-    /// Most results of an answer: 1 to 1,000, 100 by default.
+    /// Page size, from 1 to 1,000. Defaults to 100.
     pub max_items: Option<i64>,
-    /// Where the last answer ended.
+    /// The pagination token from the previous response.
     pub marker: Option<String>,
 }
 
@@ -51,14 +51,14 @@ pub struct OrganizationLevel {
 pub struct ContextEntry {
     /// The key, `aws:SourceIp`.
     pub context_key_name: String,
-    /// Its values; just one where the type is no list.
+    /// The values. Exactly one unless the type is a list.
     pub context_key_values: Vec<String>,
-    /// `string`, `numeric`, `boolean`, `ip`, `binary`, `date`, or one of them with `List`. By default a `string`, or a `stringList`
-    /// where there is not just one value.
+    /// `string`, `numeric`, `boolean`, `ip`, `binary`, `date`, or one of them with `List`. By
+    /// default a `string`, or a `stringList` where there is not just one value.
     pub context_key_type: Option<String>,
 }
 
-/// A policy, or a type of policies, that is left out: just one of the members.
+/// A policy or policy type to exclude. Exactly one field must be set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields, default)]
 pub struct PolicyExclusion {
@@ -85,9 +85,8 @@ pub struct InlinePolicyIdentifier {
 /// The principal whose policies are simulated.
 #[derive(Clone, Debug, Default)]
 pub struct SimulationSource {
-    /// The caller when the request names none: a user, or a session of a role. `None`: a group.
+    /// The default caller: a user or role session. `None` for a group.
     pub principal: Option<Principal>,
-    /// All policies that bind it, those of a user's groups too. A resource policy of the request takes the place of the one that is
-    /// here.
+    /// All policies that apply to the principal. The request's resource policy takes precedence.
     pub policies: PolicySet,
 }

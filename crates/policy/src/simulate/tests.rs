@@ -1,4 +1,4 @@
-//! The examples of AWS's pages, and the edges of a request.
+//! Tests based on AWS's documented examples, and edge cases.
 
 use std::sync::Arc;
 
@@ -12,15 +12,15 @@ fn texts(list: &[&str]) -> Vec<String> {
     list.iter().map(|text| (*text).to_owned()).collect()
 }
 
-fn entry(key: &str, value: &str, of: &str) -> ContextEntry {
+fn entry(key: &str, value: &str, key_type: &str) -> ContextEntry {
     ContextEntry {
         context_key_name: key.to_owned(),
         context_key_values: texts(&[value]),
-        context_key_type: Some(of.to_owned()),
+        context_key_type: Some(key_type.to_owned()),
     }
 }
 
-fn asks(policies: &[&str], actions: &[&str], resources: &[&str]) -> SimulationRequest {
+fn new_request(policies: &[&str], actions: &[&str], resources: &[&str]) -> SimulationRequest {
     SimulationRequest {
         policy_input_list: texts(policies),
         action_names: texts(actions),
@@ -29,9 +29,9 @@ fn asks(policies: &[&str], actions: &[&str], resources: &[&str]) -> SimulationRe
     }
 }
 
-/// The answer in the words of AWS's JSON.
-fn json(answer: &SimulationAnswer) -> serde_json::Value {
-    serde_json::to_value(answer).unwrap()
+/// Serializes the response as AWS's JSON.
+fn json(response: &SimulationResponse) -> serde_json::Value {
+    serde_json::to_value(response).unwrap()
 }
 
 fn account(text: &str) -> AccountId {
@@ -49,14 +49,14 @@ fn user_policy(user: &str, name: &str, text: &str) -> Arc<CompiledPolicy> {
 
 const IAM_ONLY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":["iam:*"],"Resource":["*"]}}"#;
 
-/// AWS CLI reference, `simulate-custom-policy`, examples 1 and 2. The first column is AWS's; its last one was counted on another text
-/// than the one that is printed there.
+/// AWS CLI reference, `simulate-custom-policy`, examples 1 and 2. The first column is AWS's; its
+/// last one was counted on another text than the one that is printed there.
 #[test]
 fn aws_cli_simulate_custom_policy() {
     let policy = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"dynamodb:*","Resource":"*","Condition":{"DateGreaterThan":{"aws:CurrentTime":"2018-08-16T12:00:00Z"}}}}"#;
     let at = |date| SimulationRequest {
         context_entries: vec![entry("aws:CurrentTime", date, "date")],
-        ..asks(&[policy], &["dynamodb:CreateBackup"], &[])
+        ..new_request(&[policy], &["dynamodb:CreateBackup"], &[])
     };
     assert_eq!(
         json(&custom(&at("2019-04-25T11:00:00Z")).unwrap()),
@@ -91,19 +91,20 @@ fn aws_cli_simulate_custom_policy() {
     );
 }
 
-/// IAM API reference, `SimulateCustomPolicy`, "Using Context Keys in a Policy Simulation" (without its boundary, which allows nothing
-/// and under which its answer would not be what is printed there).
+/// IAM API reference, `SimulateCustomPolicy`, "Using Context Keys in a Policy Simulation" (without
+/// its boundary, which allows nothing and under which its answer would not be what is printed
+/// there).
 #[test]
 fn aws_api_context_keys_in_a_simulation() {
     let policy = "{\n  \"Version\":\"2012-10-17\",\n  \"Statement\":{\n    \"Effect\":\"Allow\",\n    \"Action\":\"s3:ListBucket\",\n    \"Resource\":\"arn:aws:s3:::teambucket\",\n    \"Condition\":{\n      \"Bool\":{\"aws:MultiFactorAuthPresent\":\"true\"}\n    }\n  }\n}";
-    let without = asks(&[policy], &["s3:ListBucket"], &["arn:aws:s3:::teambucket"]);
-    let answer = custom(&without).unwrap();
-    let result = &answer.evaluation_results[0];
+    let without = new_request(&[policy], &["s3:ListBucket"], &["arn:aws:s3:::teambucket"]);
+    let response = custom(&without).unwrap();
+    let result = &response.evaluation_results[0];
     assert_eq!(result.eval_decision, EvalDecision::ImplicitDeny);
     assert_eq!(result.missing_context_values, ["aws:MultiFactorAuthPresent"]);
     let context_entries = vec![entry("aws:MultiFactorAuthPresent", "true", "boolean")];
-    let answer = custom(&SimulationRequest { context_entries, ..without }).unwrap();
-    let result = &answer.evaluation_results[0];
+    let response = custom(&SimulationRequest { context_entries, ..without }).unwrap();
+    let result = &response.evaluation_results[0];
     assert_eq!(result.eval_decision, EvalDecision::Allowed);
     assert!(result.missing_context_values.is_empty());
     let found = &result.matched_statements[0];
@@ -121,7 +122,7 @@ fn aws_api_same_account_resource_policy() {
         resource_owner: Some("arn:aws:iam::111122223333:root".to_owned()),
         permissions_boundary_policy_input_list: texts(&[IAM_ONLY]),
         resource_policy: Some(bucket.to_owned()),
-        ..asks(&[IAM_ONLY], &["s3:PutObject"], &["arn:aws:s3:::production/Test"])
+        ..new_request(&[IAM_ONLY], &["s3:PutObject"], &["arn:aws:s3:::production/Test"])
     };
     let matched = serde_json::json!([{
         "SourcePolicyId": "ResourcePolicy",
@@ -150,7 +151,8 @@ fn aws_api_same_account_resource_policy() {
     );
 }
 
-/// IAM API reference, `SimulatePrincipalPolicy`, the first example: the policies of the user Jill, and one of the input.
+/// IAM API reference, `SimulatePrincipalPolicy`, the first example: the policies of the user Jill,
+/// and one of the input.
 #[test]
 fn aws_api_principal_with_a_policy_of_the_input() {
     let reads = "{\n  \"Version\": \"2012-10-17\",\n  \"Statement\": [\n    {\n      \"Effect\": \"Allow\",\n      \"Action\": [\n        \"s3:Get*\",\n        \"s3:List*\"\n      ],\n      \"Resource\": \"*\"\n    }\n  ]\n}";
@@ -164,9 +166,9 @@ fn aws_api_principal_with_a_policy_of_the_input() {
     };
     let puts = "{\n  \"Version\":\"2012-10-17\",\n  \"Statement\":{\n    \"Effect\":\"Allow\",\n    \"Action\":\"s3:PutObject\",\n    \"Resource\":\"arn:aws:s3:::my-test-bucket\"\n  }\n}";
     let actions = ["s3:PutObject", "s3:GetObject", "s3:DeleteObject"];
-    let request = asks(&[puts], &actions, &["arn:aws:s3:::my-test-bucket"]);
-    let answer = principal(&request, &source).unwrap();
-    let found: Vec<_> = answer
+    let request = new_request(&[puts], &actions, &["arn:aws:s3:::my-test-bucket"]);
+    let response = principal(&request, &source).unwrap();
+    let found: Vec<_> = response
         .evaluation_results
         .iter()
         .map(|result| {
@@ -204,15 +206,15 @@ fn aws_api_principal_in_the_same_account() {
             ..PolicySet::default()
         },
     };
-    let asked = asks(&[], &["iam:GetRole"], &["arn:aws:iam::111122223333:role/pol-sim-test"]);
-    let denied = principal(&asked, &source).unwrap();
+    let base = new_request(&[], &["iam:GetRole"], &["arn:aws:iam::111122223333:role/pol-sim-test"]);
+    let denied = principal(&base, &source).unwrap();
     assert_eq!(denied.evaluation_results[0].eval_decision, EvalDecision::ExplicitDeny);
     assert_eq!(denied.evaluation_results[0].matched_statements[0].source_policy_id, "nothing");
     let boundary = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":["iam:*","s3:*"],"Resource":["*"]}}"#;
     let request =
-        SimulationRequest { permissions_boundary_policy_input_list: texts(&[boundary]), ..asked };
-    let answer = principal(&request, &source).unwrap();
-    let result = &json(&answer)["EvaluationResults"][0];
+        SimulationRequest { permissions_boundary_policy_input_list: texts(&[boundary]), ..base };
+    let response = principal(&request, &source).unwrap();
+    let result = &json(&response)["EvaluationResults"][0];
     assert_eq!(
         result["MatchedStatements"],
         serde_json::json!([{
@@ -242,7 +244,7 @@ fn aws_api_across_accounts() {
         resource_owner: Some("arn:aws:iam::123456789012:root".to_owned()),
         permissions_boundary_policy_input_list: texts(&[IAM_ONLY]),
         resource_policy: Some(bucket.to_owned()),
-        ..asks(&[], &["s3:PutObject"], &["arn:aws:s3:::mary/Test"])
+        ..new_request(&[], &["s3:PutObject"], &["arn:aws:s3:::mary/Test"])
     };
     let result = &json(&principal(&request, &source).unwrap())["EvaluationResults"][0];
     let details = serde_json::json!({
@@ -265,7 +267,7 @@ fn aws_api_across_accounts() {
     );
     assert_eq!(specific["MatchedStatements"][0]["SourcePolicyId"], "ResourcePolicy");
 
-    // Of a bucket that nobody gave a policy to, only the caller's side is known.
+    // Without a bucket policy, only the caller's side is simulated.
     let allowed = SimulationRequest {
         resource_policy: None,
         permissions_boundary_policy_input_list: Vec::new(),
@@ -274,33 +276,34 @@ fn aws_api_across_accounts() {
         ]),
         ..request
     };
-    let answer = principal(&allowed, &source).unwrap();
-    assert_eq!(answer.evaluation_results[0].eval_decision, EvalDecision::Allowed);
-    assert_eq!(answer.evaluation_results[0].matched_statements.len(), 1);
+    let response = principal(&allowed, &source).unwrap();
+    assert_eq!(response.evaluation_results[0].eval_decision, EvalDecision::Allowed);
+    assert_eq!(response.evaluation_results[0].matched_statements.len(), 1);
 }
 
-/// Statements of a list: AWS's reader stands behind the bracket, then behind the statement before.
+/// A listed statement starts after the bracket or the previous statement.
 #[test]
-fn places_are_where_the_reader_stood() {
+fn positions_match_aws() {
     let policy = "{\"Version\": \"2012-10-17\", \"Statement\": [{\"Effect\": \"Allow\", \"Action\": \"s3:A\", \"Resource\": \"*\"}, \n {\"Effect\": \"Allow\", \"Action\": \"s3:B\", \"Resource\": \"*\"}\n]}";
-    let answer = custom(&asks(&[policy], &["s3:A", "s3:B"], &[])).unwrap();
+    let response = custom(&new_request(&[policy], &["s3:A", "s3:B"], &[])).unwrap();
     let places = |n: usize| {
-        let found = &answer.evaluation_results[n].matched_statements[0];
+        let found = &response.evaluation_results[n].matched_statements[0];
         [found.start_position, found.end_position].map(|p| (p.line, p.column))
     };
     assert_eq!(places(0), [(1, 41), (1, 95)]);
     assert_eq!(places(1), [(1, 95), (2, 56)]);
 }
 
-/// One result an action, the most restrictive on top (AWS, "`EvaluationResult`", the note on the newer simulator).
+/// One result an action, the most restrictive on top (AWS, "`EvaluationResult`", the note on the
+/// newer simulator).
 #[test]
 fn the_most_restrictive_resource_is_on_top() {
     let policy = r#"{"Version":"2012-10-17","Statement":[
         {"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::a/*"},
         {"Effect":"Deny","Action":"s3:GetObject","Resource":"arn:aws:s3:::a/no","Condition":{"StringNotLike":{"s3:prefix":"x"}}}]}"#;
     let resources = ["arn:aws:s3:::a/yes", "arn:aws:s3:::b/never", "arn:aws:s3:::a/no"];
-    let answer = custom(&asks(&[policy], &["s3:GetObject"], &resources)).unwrap();
-    let [result] = &answer.evaluation_results[..] else { panic!("one result an action") };
+    let response = custom(&new_request(&[policy], &["s3:GetObject"], &resources)).unwrap();
+    let [result] = &response.evaluation_results[..] else { panic!("one result an action") };
     let each: Vec<_> = result
         .resource_specific_results
         .iter()
@@ -312,7 +315,7 @@ fn the_most_restrictive_resource_is_on_top() {
     assert_eq!(result.eval_resource_name, "arn:aws:s3:::${BucketName}/${ObjectName}");
     assert_eq!(result.missing_context_values, ["s3:prefix"]);
     assert!(result.resource_specific_results[0].missing_context_values.is_empty());
-    let mixed = custom(&asks(&[policy], &["s3:GetObject"], &["*", resources[0]])).unwrap();
+    let mixed = custom(&new_request(&[policy], &["s3:GetObject"], &["*", resources[0]])).unwrap();
     let result = &mixed.evaluation_results[0];
     assert_eq!(
         (result.eval_resource_name.as_str(), result.resource_specific_results.len()),
@@ -333,9 +336,9 @@ fn every_level_of_an_organization_must_allow() {
         let request = SimulationRequest {
             ordered_organization_policy_input_list: levels.iter().map(level).collect(),
             caller_arn: Some("arn:aws:iam::123456789012:user/ada".to_owned()),
-            ..asks(&[all], &["s3:GetObject"], &["arn:aws:s3:::a/b"])
+            ..new_request(&[all], &["s3:GetObject"], &["arn:aws:s3:::a/b"])
         };
-        custom(&request).map(|mut answer| answer.evaluation_results.remove(0))
+        custom(&request).map(|mut response| response.evaluation_results.remove(0))
     };
     let by = |result: &EvaluationResult| {
         let detail = result.organizations_decision_detail;
@@ -366,25 +369,25 @@ fn every_level_of_an_organization_must_allow() {
 }
 
 #[test]
-fn a_context_speaks_before_the_caller_and_nobody_has_no_keys() {
+fn context_overrides_caller_keys() {
     let policy = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::${aws:username}/*","Condition":{
         "StringLike":{"aws:userid":"*"},"StringEquals":{"aws:PrincipalType":"User"},"ArnLike":{"aws:PrincipalArn":"arn:aws:iam::*:user/*"}}}}"#;
-    let request = asks(&[policy], &["s3:GetObject"], &["arn:aws:s3:::ada/k"]);
+    let request = new_request(&[policy], &["s3:GetObject"], &["arn:aws:s3:::ada/k"]);
     let keys = ["aws:username", "aws:userid", "aws:PrincipalType", "aws:PrincipalArn"];
-    let answer = custom(&request).unwrap();
-    assert_eq!(answer.evaluation_results[0].missing_context_values, keys);
+    let response = custom(&request).unwrap();
+    assert_eq!(response.evaluation_results[0].missing_context_values, keys);
     let caller_arn = Some("arn:aws:iam::123456789012:user/ada".to_owned());
     let named = SimulationRequest { caller_arn, ..request.clone() };
-    let answer = custom(&named).unwrap();
+    let response = custom(&named).unwrap();
     assert_eq!(
-        answer.evaluation_results[0].missing_context_values,
+        response.evaluation_results[0].missing_context_values,
         ["aws:userid"],
         "an ARN says no unique id"
     );
     let decides = |entries: &[(&str, &str)], request: SimulationRequest| {
         let context_entries = entries.iter().map(|(k, v)| entry(k, v, "string")).collect();
-        let answer = custom(&SimulationRequest { context_entries, ..request }).unwrap();
-        answer.evaluation_results[0].eval_decision
+        let response = custom(&SimulationRequest { context_entries, ..request }).unwrap();
+        response.evaluation_results[0].eval_decision
     };
     assert_eq!(decides(&[("aws:userid", "AIDA1")], named.clone()), EvalDecision::Allowed);
     let other = [("aws:userid", "AIDA1"), ("aws:username", "bob")];
@@ -401,23 +404,25 @@ fn a_context_speaks_before_the_caller_and_nobody_has_no_keys() {
 #[test]
 fn actions_that_no_service_lists_are_decided_too() {
     let policy = r#"{"Statement":{"Effect":"Allow","Action":"mine:*","Resource":"*"}}"#;
-    let answer = custom(&asks(&[policy], &["mine:Dig", "s3:NoSuchThing"], &[])).unwrap();
-    let each: Vec<_> = answer.evaluation_results.iter().map(|r| r.eval_decision.as_str()).collect();
+    let response = custom(&new_request(&[policy], &["mine:Dig", "s3:NoSuchThing"], &[])).unwrap();
+    let each: Vec<_> =
+        response.evaluation_results.iter().map(|r| r.eval_decision.as_str()).collect();
     assert_eq!(each, ["allowed", "implicitDeny"]);
     for wrong in ["", "s3", "s3:", "s3:*", "s3:Get?", "s3:Get Object"] {
-        let error = custom(&asks(&[policy], &[wrong], &[])).unwrap_err();
+        let error = custom(&new_request(&[policy], &[wrong], &[])).unwrap_err();
         assert!(matches!(error, SimulationError::Action(_)), "{wrong}: {error}");
         assert_eq!(error.code(), "InvalidInput");
     }
 }
 
 #[test]
-fn empty_and_wrong_lists_are_refused() {
+fn rejects_invalid_parameters() {
     let policy = r#"{"Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
-    let good = asks(&[policy], &["s3:GetObject"], &[]);
-    let refused = |request: SimulationRequest| custom(&request).unwrap_err().to_string();
-    let said = |list: Vec<SimulationRequest>| list.into_iter().map(refused).collect::<Vec<_>>();
-    let malformed = custom(&asks(&[policy, "{}"], &["s3:A"], &[])).unwrap_err();
+    let good = new_request(&[policy], &["s3:GetObject"], &[]);
+    let error_text = |request: SimulationRequest| custom(&request).unwrap_err().to_string();
+    let errors =
+        |list: Vec<SimulationRequest>| list.into_iter().map(error_text).collect::<Vec<_>>();
+    let malformed = custom(&new_request(&[policy, "{}"], &["s3:A"], &[])).unwrap_err();
     assert_eq!(malformed.code(), "PolicyEvaluation");
     assert_eq!(
         malformed.to_string(),
@@ -428,14 +433,14 @@ fn empty_and_wrong_lists_are_refused() {
     let on_role = SimulationRequest {
         resource_policy: Some(bucket.to_owned()),
         caller_arn: Some("arn:aws:iam::123456789012:user/u".to_owned()),
-        ..asks(&[policy], &["sts:AssumeRole"], &[role])
+        ..new_request(&[policy], &["sts:AssumeRole"], &[role])
     };
     assert_eq!(
-        said(vec![
-            asks(&[], &["s3:GetObject"], &[]),
-            asks(&[policy], &[], &[]),
-            asks(&[policy, ""], &["s3:GetObject"], &[]),
-            asks(&[policy], &["s3:GetObject"], &["bucket"]),
+        errors(vec![
+            new_request(&[], &["s3:GetObject"], &[]),
+            new_request(&[policy], &[], &[]),
+            new_request(&[policy, ""], &["s3:GetObject"], &[]),
+            new_request(&[policy], &["s3:GetObject"], &["bucket"]),
             SimulationRequest { resource_policy: Some(bucket.to_owned()), ..good.clone() },
             SimulationRequest { resource_owner: Some("me".to_owned()), ..good.clone() },
             SimulationRequest { max_items: Some(0), ..good.clone() },
@@ -474,14 +479,14 @@ fn empty_and_wrong_lists_are_refused() {
 }
 
 #[test]
-fn more_than_is_taken_at_once_is_refused() {
+fn rejects_oversized_requests() {
     let policy = r#"{"Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
     let long = format!("arn:aws:s3:::{}", "x".repeat(2048));
-    let error = custom(&asks(&[policy], &["s3:A"], &[&long])).unwrap_err();
+    let error = custom(&new_request(&[policy], &["s3:A"], &[&long])).unwrap_err();
     assert!(matches!(error, SimulationError::Resource(_)));
     let request = SimulationRequest {
         resource_arns: vec!["*".to_owned(); 50_001],
-        ..asks(&[policy], &["s3:A", "s3:B"], &[])
+        ..new_request(&[policy], &["s3:A", "s3:B"], &[])
     };
     let many = SimulationError::TooMany { name: "ResourceArns", found: 100_002, max: 100_000 };
     assert_eq!(custom(&request), Err(many));
@@ -492,19 +497,19 @@ fn more_than_is_taken_at_once_is_refused() {
 #[test]
 fn each_operation_takes_its_own_members() {
     let policy = r#"{"Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
-    let nobody = SimulationSource::default();
+    let empty_source = SimulationSource::default();
     let levels = SimulationRequest {
         ordered_organization_policy_input_list: vec![OrganizationLevel::default()],
-        ..asks(&[policy], &["s3:A"], &[])
+        ..new_request(&[policy], &["s3:A"], &[])
     };
     let foreign = SimulationError::Foreign("OrderedOrganizationPolicyInputList");
-    assert_eq!(principal(&levels, &nobody), Err(foreign));
-    let answer = principal(&asks(&[], &["s3:A"], &[]), &nobody).unwrap();
-    assert_eq!(answer.evaluation_results[0].eval_decision, EvalDecision::ImplicitDeny);
+    assert_eq!(principal(&levels, &empty_source), Err(foreign));
+    let response = principal(&new_request(&[], &["s3:A"], &[]), &empty_source).unwrap();
+    assert_eq!(response.evaluation_results[0].eval_decision, EvalDecision::ImplicitDeny);
 }
 
 #[test]
-fn a_long_answer_comes_in_pages() {
+fn paginates_results() {
     let policy = r#"{"Statement":{"Effect":"Allow","Action":"s3:A1*","Resource":"*"}}"#;
     let actions: Vec<String> = (0..250).map(|n| format!("s3:A{n}")).collect();
     let mut request = SimulationRequest {
@@ -515,11 +520,11 @@ fn a_long_answer_comes_in_pages() {
     let mut seen = Vec::new();
     let mut sizes = Vec::new();
     loop {
-        let answer = custom(&request).unwrap();
-        sizes.push(answer.evaluation_results.len());
-        seen.extend(answer.evaluation_results.into_iter().map(|r| r.eval_action_name));
-        assert_eq!(answer.is_truncated, answer.marker.is_some());
-        request.marker = answer.marker;
+        let response = custom(&request).unwrap();
+        sizes.push(response.evaluation_results.len());
+        seen.extend(response.evaluation_results.into_iter().map(|r| r.eval_action_name));
+        assert_eq!(response.is_truncated, response.marker.is_some());
+        request.marker = response.marker;
         if request.marker.is_none() {
             break;
         }
@@ -528,7 +533,7 @@ fn a_long_answer_comes_in_pages() {
 }
 
 #[test]
-fn a_request_is_read_in_the_words_of_aws() {
+fn deserializes_aws_request() {
     let text = r#"{"PolicyInputList": ["{}"], "ActionNames": ["s3:GetObject"],
         "ContextEntries": [{"ContextKeyName": "aws:SourceIp", "ContextKeyValues": ["::1"], "ContextKeyType": "ip"}],
         "OrderedOrganizationPolicyInputList": [{"ServiceControlPolicyInputList": ["{}"]}]}"#;
@@ -539,14 +544,15 @@ fn a_request_is_read_in_the_words_of_aws() {
     assert!(wrong.to_string().contains("unknown field `ActionName`"), "{wrong}");
 }
 
-/// Each managed policy of AWS allows what it allows to a role, and asks for the keys that it spells.
+/// Each managed policy of AWS allows what it allows to a role, and asks for the keys that it
+/// spells.
 #[test]
 fn managed_policies_of_aws_are_simulated() {
     for managed in aws_managed::all().iter().step_by(97) {
-        let request = asks(&[&managed.document], &["s3:GetObject", "ec2:RunInstances"], &[]);
-        let answer = custom(&request).unwrap();
+        let request = new_request(&[&managed.document], &["s3:GetObject", "ec2:RunInstances"], &[]);
+        let response = custom(&request).unwrap();
         let keys = context_keys(&request.policy_input_list).unwrap();
-        for result in &answer.evaluation_results {
+        for result in &response.evaluation_results {
             assert!(
                 result.missing_context_values.iter().all(|key| keys.contains(key)),
                 "{}",

@@ -1,5 +1,4 @@
-//! A case in plain words: who asks what, and the policies as text. The generator makes it, the oracle reads it, and [`Asked`] turns it
-//! into what the evaluator takes.
+//! Test case data, produced by the generator and read by the reference evaluator.
 
 use std::sync::Arc;
 
@@ -14,7 +13,7 @@ pub(crate) const ACCOUNT: &str = "123456789012";
 
 /// The policies of every type.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Texts {
+pub(crate) struct PolicyJsonSet {
     pub(crate) identity: Vec<Json>,
     pub(crate) boundary: Option<Json>,
     pub(crate) session: Option<Vec<Json>>,
@@ -26,9 +25,9 @@ pub(crate) struct Texts {
     pub(crate) endpoint: Option<Json>,
 }
 
-/// What the caller is.
+/// The caller's identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Who {
+pub(crate) enum CallerIdentity {
     Root,
     User {
         path: &'static str,
@@ -41,7 +40,7 @@ pub(crate) enum Who {
         id: &'static str,
         session: &'static str,
     },
-    /// The session of a federated user, and the user who asked for it.
+    /// A federated user session and the IAM user that created it.
     Guest {
         path: &'static str,
         name: &'static str,
@@ -53,13 +52,13 @@ pub(crate) enum Who {
     Anonymous,
 }
 
-/// The values of a key; one that is a list may have any number of them.
+/// A key, its values, and whether it is multivalued.
 pub(crate) type Entry = (&'static str, Vec<&'static str>, bool);
 
-/// Who asks.
+/// A caller and its attributes.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    pub(crate) who: Who,
+    pub(crate) identity: CallerIdentity,
     pub(crate) tags: Vec<(&'static str, &'static str)>,
     /// Id and path.
     pub(crate) organization: Option<(&'static str, &'static str)>,
@@ -68,28 +67,28 @@ pub(crate) struct Caller {
     pub(crate) canonical: Option<&'static str>,
 }
 
-/// What is known of the resource.
+/// Resource attributes.
 #[derive(Clone, Debug)]
-pub(crate) struct Facts {
+pub(crate) struct ResourceSpec {
     pub(crate) organization: Option<(&'static str, &'static str)>,
     pub(crate) tags: Vec<(&'static str, &'static str)>,
     pub(crate) must_allow: bool,
 }
 
-/// Who asks what.
+/// A request as plain data.
 #[derive(Clone, Debug)]
-pub(crate) struct Ask {
+pub(crate) struct RequestSpec {
     pub(crate) caller: Caller,
     pub(crate) action: String,
     pub(crate) resource: &'static str,
     /// The account that owns the resource; `None`: the caller's.
     pub(crate) owner: Option<&'static str>,
-    pub(crate) facts: Option<Facts>,
+    pub(crate) facts: Option<ResourceSpec>,
     pub(crate) context: Vec<Entry>,
 }
 
-/// An [`Ask`] as the evaluator takes it.
-pub(crate) struct Asked {
+/// A request converted to the evaluator's types.
+pub(crate) struct OwnedRequest {
     pub(crate) principal: Principal,
     action: Action,
     resource: &'static str,
@@ -98,14 +97,14 @@ pub(crate) struct Asked {
     context: Context,
 }
 
-impl Ask {
-    pub(crate) fn asked(&self) -> Asked {
+impl RequestSpec {
+    pub(crate) fn build(&self) -> OwnedRequest {
         let facts = self.facts.as_ref().map(|facts| ResourceFacts {
             organization: facts.organization.map(organization),
             tags: facts.tags.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
             policy_must_allow: facts.must_allow,
         });
-        Asked {
+        OwnedRequest {
             principal: self.caller.principal(),
             action: Action::parse(&self.action).unwrap(),
             resource: self.resource,
@@ -116,7 +115,7 @@ impl Ask {
     }
 }
 
-impl Asked {
+impl OwnedRequest {
     pub(crate) fn request(&self) -> Request<'_> {
         Request {
             resource_account: self.owner.map(|owner| owner.parse().unwrap()),
@@ -129,18 +128,18 @@ impl Asked {
 impl Caller {
     fn principal(&self) -> Principal {
         let account = ACCOUNT.parse().unwrap();
-        let mut principal = match self.who {
-            Who::Root => Principal::root(account),
-            Who::User { path, name, id } => Principal::user(account, path, name, id),
-            Who::Role { path, name, id, session } => {
+        let mut principal = match self.identity {
+            CallerIdentity::Root => Principal::root(account),
+            CallerIdentity::User { path, name, id } => Principal::user(account, path, name, id),
+            CallerIdentity::Role { path, name, id, session } => {
                 Principal::role_session(account, path, name, id, session)
             }
-            Who::Guest { path, name, id, session } => {
+            CallerIdentity::Guest { path, name, id, session } => {
                 Principal::federated_user(account, path, name, id, session)
             }
-            Who::Service(name) => Principal::service(name),
-            Who::Provider(name) => Principal::federated(name),
-            Who::Anonymous => Principal::anonymous(),
+            CallerIdentity::Service(name) => Principal::service(name),
+            CallerIdentity::Provider(name) => Principal::federated(name),
+            CallerIdentity::Anonymous => Principal::anonymous(),
         };
         principal.organization = self.organization.map(organization);
         principal.canonical_user_id = self.canonical.map(Into::into);
@@ -180,7 +179,7 @@ pub(crate) fn compile(text: &Json, kind: PolicyKind) -> Arc<CompiledPolicy> {
     Arc::new(CompiledPolicy::compile(source, &document))
 }
 
-pub(crate) fn compile_all(texts: &Texts) -> PolicySet {
+pub(crate) fn compile_all(texts: &PolicyJsonSet) -> PolicySet {
     let each = |list: &[Json], kind| list.iter().map(|text| compile(text, kind)).collect();
     let levels = |levels: &[Vec<Json>], kind| levels.iter().map(|list| each(list, kind)).collect();
     let resource_kind = if texts.trust { PolicyKind::Trust } else { PolicyKind::Resource };

@@ -1,4 +1,4 @@
-//! Two evaluators that share nothing must agree.
+//! Differential tests against the reference evaluator.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use proptest::{prelude::*, strategy::ValueTree, test_runner::TestRunner};
 
 use crate::{
     compare::difference,
-    generate::{ask, texts},
+    generate::{policy_sets, request_spec},
     oracle::{self, Verdict},
 };
 
@@ -20,20 +20,20 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn every_way_to_decide_agrees_with_the_oracle(texts in texts(), asks in prop::collection::vec(ask(), 4)) {
-        prop_assert_eq!(difference(&texts, &asks), None);
+    fn all_paths_agree_with_oracle(texts in policy_sets(), specs in prop::collection::vec(request_spec(), 4)) {
+        prop_assert_eq!(difference(&texts, &specs), None);
     }
 }
 
-/// A differential test proves nothing where the generated requests all end alike: each verdict by each type of policy comes up.
+/// Checks that the generator produces every verdict for every policy type.
 #[test]
 fn the_generator_reaches_every_verdict_often() {
     let mut runner = TestRunner::deterministic();
     let mut seen: BTreeMap<Verdict, usize> = BTreeMap::new();
     for _ in 0..4_000 {
-        let texts = texts().new_tree(&mut runner).unwrap().current();
-        let ask = ask().new_tree(&mut runner).unwrap().current();
-        *seen.entry(oracle::decide(&texts, &ask)).or_default() += 1;
+        let texts = policy_sets().new_tree(&mut runner).unwrap().current();
+        let spec = request_spec().new_tree(&mut runner).unwrap().current();
+        *seen.entry(oracle::decide(&texts, &spec)).or_default() += 1;
     }
     let types = [
         "identity-based policy",
@@ -62,10 +62,10 @@ mod release {
         #[test]
         #[ignore = "release check"]
         fn evaluator_agrees_with_the_oracle(
-            texts in texts(),
-            asks in prop::collection::vec(ask(), 8),
+            texts in policy_sets(),
+            specs in prop::collection::vec(request_spec(), 8),
         ) {
-            prop_assert_eq!(difference(&texts, &asks), None);
+            prop_assert_eq!(difference(&texts, &specs), None);
         }
     }
 }

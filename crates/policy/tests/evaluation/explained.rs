@@ -1,5 +1,4 @@
-//! What an explanation says is so: its verdict is the decision's, the second evaluator allows what it advises and nothing less, and an
-//! element that is said to have failed is what kept its statement from applying.
+//! Property tests of explanations, suggestions and near misses.
 
 use std::sync::Arc;
 
@@ -8,27 +7,27 @@ use serde_json::{Value as Json, json};
 use tidegate_policy::{
     CompiledPolicy, Effect, Explanation, PolicyKind, PolicySet, PolicyType, explain,
     explain::{
-        Bringer, Change, Check, Compared, FailedElement, NearMiss, Outcome, Part, PolicyChange,
-        RequestChange,
+        Change, Check, CheckOutcome, ElementComparison, FailedElement, KeySource, NearMiss,
+        PolicyChange, PolicyGroupResult, RequestChange,
     },
 };
 
 use crate::{
-    case::{Ask, Texts, compile, compile_all},
-    generate::{ask, texts},
+    case::{PolicyJsonSet, RequestSpec, compile, compile_all},
+    generate::{policy_sets, request_spec},
     oracle::{self, Verdict},
 };
 
-fn told(texts: &Texts, ask: &Ask) -> Explanation {
-    explain(&compile_all(texts), &ask.asked().request())
+fn explanation_for(texts: &PolicyJsonSet, spec: &RequestSpec) -> Explanation {
+    explain(&compile_all(texts), &spec.build().request())
 }
 
-fn still(text: &str) -> &'static str {
+fn leak(text: &str) -> &'static str {
     Box::leak(text.to_owned().into_boxed_str())
 }
 
 /// The same policies with a change made.
-fn change_policy(texts: &mut Texts, change: &PolicyChange) {
+fn change_policy(texts: &mut PolicyJsonSet, change: &PolicyChange) {
     let document = change.document.as_ref().map(|text| serde_json::from_str(text).unwrap());
     let list = match change.policy_type {
         PolicyType::Boundary => return texts.boundary = document,
@@ -42,82 +41,82 @@ fn change_policy(texts: &mut Texts, change: &PolicyChange) {
     match document {
         Some(document) if change.index == list.len() => list.push(document),
         Some(document) => list[change.index] = document,
-        // Taken out when all others are in their places.
+        // Removed later, so that indexes stay valid.
         None => list[change.index] = Json::Null,
     }
 }
 
-/// The same question with a change made.
-fn change_request(ask: &mut Ask, change: &RequestChange) {
-    let value = still(change.value.as_deref().unwrap_or("any"));
-    let key = still(&change.key);
+/// Applies a change to the request.
+fn change_request(spec: &mut RequestSpec, change: &RequestChange) {
+    let value = leak(change.value.as_deref().unwrap_or("any"));
+    let key = leak(&change.key);
     let tag = key.split_once('/').map_or("", |(_, tag)| tag);
     let is = |known: &str, wanted: &str| known.eq_ignore_ascii_case(wanted);
-    match (change.bringer, &mut ask.facts) {
-        (Bringer::PrincipalTag, _) => {
-            ask.caller.tags.retain(|(known, _)| !is(known, tag));
-            ask.caller.tags.push((tag, value));
+    match (change.key_source, &mut spec.facts) {
+        (KeySource::PrincipalTag, _) => {
+            spec.caller.tags.retain(|(known, _)| !is(known, tag));
+            spec.caller.tags.push((tag, value));
         }
-        (Bringer::Session, _) => {
-            let session = ask.caller.session.get_or_insert_default();
+        (KeySource::Session, _) => {
+            let session = spec.caller.session.get_or_insert_default();
             session.retain(|(known, ..)| !is(known, key));
             session.push((key, vec![value], false));
         }
-        (Bringer::ResourceTag, Some(facts)) => {
+        (KeySource::ResourceTag, Some(facts)) => {
             facts.tags.retain(|(known, _)| !is(known, tag));
             facts.tags.push((tag, value));
         }
-        (Bringer::Request, _) | (Bringer::ResourceTag, None) => {
-            ask.context.retain(|(known, ..)| !is(known, key));
-            ask.context.push((key, vec![value], false));
+        (KeySource::Request, _) | (KeySource::ResourceTag, None) => {
+            spec.context.retain(|(known, ..)| !is(known, key));
+            spec.context.push((key, vec![value], false));
         }
     }
 }
 
-/// What the naive evaluator says with all changes made.
-fn verdict_with(texts: &Texts, ask: &Ask, changes: &[Change]) -> Verdict {
-    let (mut texts, mut ask) = (texts.clone(), ask.clone());
+/// Returns the oracle's verdict after applying `changes`.
+fn verdict_with(texts: &PolicyJsonSet, spec: &RequestSpec, changes: &[Change]) -> Verdict {
+    let (mut texts, mut spec) = (texts.clone(), spec.clone());
     for change in changes {
         match change {
             Change::Policy(change) => change_policy(&mut texts, change),
-            Change::Request(change) => change_request(&mut ask, change),
+            Change::Request(change) => change_request(&mut spec, change),
         }
     }
-    let Texts { identity, session, service_control, resource_control, .. } = &mut texts;
+    let PolicyJsonSet { identity, session, service_control, resource_control, .. } = &mut texts;
     let lists =
         [identity].into_iter().chain(session).chain(service_control).chain(resource_control);
     lists.for_each(|list| list.retain(|policy| !policy.is_null()));
-    oracle::decide(&texts, &ask)
+    oracle::decide(&texts, &spec)
 }
 
-/// Whether the change at this place is the only one of its policy, so that all others can be made without it.
-fn stands_alone(changes: &[Change], place: usize) -> bool {
+/// Returns `true` if no other change affects the same policy.
+fn is_independent(changes: &[Change], position: usize) -> bool {
     let slot = |change: &Change| match change {
         Change::Policy(change) => Some((change.policy_type, change.level, change.index)),
         Change::Request(_) => None,
     };
-    let own = slot(&changes[place]);
+    let own = slot(&changes[position]);
     own.is_none() || changes.iter().filter(|change| slot(change) == own).count() == 1
 }
 
-/// Which check stands in the way first, and how.
-fn first_in_the_way(checks: &[Check]) -> (Effect, Option<PolicyType>) {
+/// Returns the decision implied by the first blocking check.
+fn first_blocker(checks: &[Check]) -> (Effect, Option<PolicyType>) {
     let first = |outcome| checks.iter().find(|check| check.outcome == outcome);
-    match (first(Outcome::Denies), first(Outcome::Lacks)) {
+    match (first(CheckOutcome::Denies), first(CheckOutcome::Lacks)) {
         (Some(denies), _) => (Effect::ExplicitDeny, Some(denies.policy_type)),
         (None, Some(lacks)) => (Effect::ImplicitDeny, Some(lacks.policy_type)),
         (None, None) => (Effect::Allow, None),
     }
 }
 
-/// A check is what its parts say.
+/// Returns `true` if a check's outcome agrees with its groups.
 fn agrees(check: &Check) -> bool {
-    let said = |effect| move |part: &Part| part.effect == effect;
+    let has_effect = |effect| move |part: &PolicyGroupResult| part.effect == effect;
     match check.outcome {
-        Outcome::Denies => check.parts.iter().any(said(Effect::ExplicitDeny)),
-        Outcome::Lacks => check.parts.iter().any(said(Effect::ImplicitDeny)),
-        Outcome::Allows => check.parts.iter().all(said(Effect::Allow)),
-        Outcome::Spared(_) => !check.parts.iter().any(said(Effect::ExplicitDeny)),
+        CheckOutcome::Denies => check.groups.iter().any(has_effect(Effect::ExplicitDeny)),
+        CheckOutcome::Lacks => check.groups.iter().any(has_effect(Effect::ImplicitDeny)),
+        CheckOutcome::Allows => check.groups.iter().all(has_effect(Effect::Allow)),
+        CheckOutcome::Spared(_) => !check.groups.iter().any(has_effect(Effect::ExplicitDeny)),
     }
 }
 
@@ -154,7 +153,7 @@ fn kind(policy_type: PolicyType) -> PolicyKind {
 }
 
 /// The policy with one element of a statement such that it matches every request.
-fn matching(text: &str, index: usize, failed: &Compared, action: &str) -> Json {
+fn matching(text: &str, index: usize, failed: &ElementComparison, action: &str) -> Json {
     let mut policy: Json = serde_json::from_str(text).unwrap();
     let statement = match &mut policy["Statement"] {
         Json::Array(list) => &mut list[index],
@@ -185,8 +184,12 @@ fn matching(text: &str, index: usize, failed: &Compared, action: &str) -> Json {
     policy
 }
 
-/// What still fails in a statement; `None` where it is not told of at all.
-fn failing(part: &Part, policy: &Arc<CompiledPolicy>, index: usize) -> Option<Vec<String>> {
+/// Returns a statement's failed elements, or `None` if it is not reported.
+fn failing(
+    part: &PolicyGroupResult,
+    policy: &Arc<CompiledPolicy>,
+    index: usize,
+) -> Option<Vec<String>> {
     let same = |found: &tidegate_policy::StatementRef| {
         Arc::ptr_eq(&found.policy, policy) && found.index == index
     };
@@ -194,18 +197,18 @@ fn failing(part: &Part, policy: &Arc<CompiledPolicy>, index: usize) -> Option<Ve
         return Some(Vec::new());
     }
     let miss = part.near_misses.iter().find(|miss| same(&miss.statement))?;
-    Some(miss.failures.iter().map(called).collect())
+    Some(miss.failures.iter().map(label).collect())
 }
 
-fn called(failed: &Compared) -> String {
+fn label(failed: &ElementComparison) -> String {
     format!("{} {:?}", failed.element.name(), failed.condition)
 }
 
-/// The element stands where it is said to.
-fn stands_there(text: &str, failed: &Compared) -> bool {
+/// Returns `true` if the element is at its reported location.
+fn has_correct_location(text: &str, failed: &ElementComparison) -> bool {
     // The generated texts are of one line and of characters of one byte.
-    let (line, column) = failed.place.start;
-    let there = &text[column - 1..failed.place.end.1 - 1];
+    let (line, column) = failed.location.start;
+    let there = &text[column - 1..failed.location.end.1 - 1];
     let not = if failed.negated { "Not" } else { "" };
     let key = match &failed.condition {
         Some(condition) => condition.split_once(' ').unwrap().1.to_owned(),
@@ -214,82 +217,83 @@ fn stands_there(text: &str, failed: &Compared) -> bool {
     line == 1 && there.starts_with(&format!("\"{key}\":"))
 }
 
-/// Mends each failure of a near miss alone, and says what is wrong then.
+/// Fixes each failure of a near miss in turn, and describes any inconsistency.
 fn wrong_failure(
     set: &PolicySet,
-    ask: &Ask,
+    spec: &RequestSpec,
     at: (usize, usize),
     miss: &NearMiss,
 ) -> Option<String> {
-    let asked = ask.asked();
-    let request = asked.request();
+    let owned = spec.build();
+    let request = owned.request();
     let (policy, index) = (&miss.statement.policy, miss.statement.index);
     let policy_type = explain(set, &request).checks[at.0].policy_type;
     miss.failures.iter().find_map(|failed| {
-        let text = matching(policy.text(), index, failed, &ask.action);
-        let mended = compile(&text, kind(policy_type));
-        let again = explain(&replaced(set, policy, &mended), &request);
-        let found = failing(&again.checks[at.0].parts[at.1], &mended, index);
-        let others = miss.failures.iter().map(called).filter(|other| *other != called(failed));
+        let text = matching(policy.text(), index, failed, &spec.action);
+        let fixed = compile(&text, kind(policy_type));
+        let again = explain(&replaced(set, policy, &fixed), &request);
+        let found = failing(&again.checks[at.0].groups[at.1], &fixed, index);
+        let others = miss.failures.iter().map(label).filter(|other| *other != label(failed));
         let expected: Vec<String> = others.collect();
-        let right = found.as_ref() == Some(&expected) && stands_there(policy.text(), failed);
+        let right =
+            found.as_ref() == Some(&expected) && has_correct_location(policy.text(), failed);
         (!right).then(|| format!("{miss}\nthen {found:?}, not {expected:?}\n{}", policy.text()))
     })
 }
 
 proptest! {
     #[test]
-    fn an_explanation_is_the_decision(texts in texts(), ask in ask()) {
-        let told = told(&texts, &ask);
-        let (effect, policy_type) = first_in_the_way(&told.checks);
-        prop_assert_eq!((effect, policy_type), (told.decision.effect, told.decision.policy_type), "{}", told);
-        prop_assert_eq!(told.checks.len(), 7);
-        for check in &told.checks {
+    fn an_explanation_is_the_decision(texts in policy_sets(), spec in request_spec()) {
+        let explanation = explanation_for(&texts, &spec);
+        let (effect, policy_type) = first_blocker(&explanation.checks);
+        prop_assert_eq!((effect, policy_type), (explanation.decision.effect, explanation.decision.policy_type), "{}", explanation);
+        prop_assert_eq!(explanation.checks.len(), 7);
+        for check in &explanation.checks {
             prop_assert!(agrees(check), "{:#?}", check);
         }
-        prop_assert_eq!(told.sentence.is_some(), effect != Effect::Allow);
-        prop_assert!(told.suggestion.is_none() || effect != Effect::Allow);
+        prop_assert_eq!(explanation.message.is_some(), effect != Effect::Allow);
+        prop_assert!(explanation.suggestion.is_none() || effect != Effect::Allow);
     }
 
     #[test]
-    fn the_oracle_allows_each_suggestion_and_nothing_less(texts in texts(), ask in ask()) {
-        let told = told(&texts, &ask);
-        if let Some(suggestion) = &told.suggestion {
+    fn the_oracle_allows_each_suggestion_and_nothing_less(texts in policy_sets(), spec in request_spec()) {
+        let explanation = explanation_for(&texts, &spec);
+        if let Some(suggestion) = &explanation.suggestion {
             let changes = &suggestion.changes;
-            prop_assert_eq!(verdict_with(&texts, &ask, changes), Verdict::Allow, "{}", told);
-            for place in (0..changes.len()).filter(|place| stands_alone(changes, *place)) {
+            prop_assert_eq!(verdict_with(&texts, &spec, changes), Verdict::Allow, "{}", explanation);
+            for position in (0..changes.len()).filter(|position| is_independent(changes, *position)) {
                 let mut fewer = changes.clone();
-                fewer.remove(place);
-                prop_assert_ne!(verdict_with(&texts, &ask, &fewer), Verdict::Allow, "{}", told);
+                fewer.remove(position);
+                prop_assert_ne!(verdict_with(&texts, &spec, &fewer), Verdict::Allow, "{}", explanation);
             }
         }
     }
 
     #[test]
-    fn what_failed_is_what_failed(texts in texts(), ask in ask()) {
+    fn reported_failures_are_accurate(texts in policy_sets(), spec in request_spec()) {
         let set = compile_all(&texts);
-        let told = explain(&set, &ask.asked().request());
-        for (n, check) in told.checks.iter().enumerate() {
-            for (m, part) in check.parts.iter().enumerate() {
+        let explanation = explain(&set, &spec.build().request());
+        for (n, check) in explanation.checks.iter().enumerate() {
+            for (m, part) in check.groups.iter().enumerate() {
                 for miss in &part.near_misses {
-                    prop_assert_eq!(wrong_failure(&set, &ask, (n, m), miss), None);
+                    prop_assert_eq!(wrong_failure(&set, &spec, (n, m), miss), None);
                 }
             }
         }
     }
 }
 
-/// Advice that is seldom given proves nothing: nearly every denial has one, and each kind of change comes up.
+/// Checks that nearly every denial gets a suggestion, and that both kinds of change occur.
 #[test]
 fn suggestions_are_found_for_nearly_every_denial() {
     let mut runner = TestRunner::deterministic();
     let (mut denied, mut advised, mut of_policy, mut of_request) = (0, 0, 0, 0);
     for _ in 0..1_000 {
-        let texts = texts().new_tree(&mut runner).unwrap().current();
-        let ask = ask().new_tree(&mut runner).unwrap().current();
-        let told = told(&texts, &ask);
-        denied += usize::from(!told.decision.is_allowed());
-        let Some(suggestion) = told.suggestion else { continue };
+        let texts = policy_sets().new_tree(&mut runner).unwrap().current();
+        let spec = request_spec().new_tree(&mut runner).unwrap().current();
+        let explanation = explanation_for(&texts, &spec);
+        denied += usize::from(!explanation.decision.is_allowed());
+        let Some(suggestion) = explanation.suggestion else { continue };
         advised += 1;
         let changes = || suggestion.changes.iter();
         of_policy += usize::from(changes().any(|change| matches!(change, Change::Policy(_))));

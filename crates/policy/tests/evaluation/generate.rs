@@ -1,4 +1,4 @@
-//! Policies, callers and requests that often meet.
+//! Generators of policies and requests that often match each other.
 
 use proptest::{
     prelude::*,
@@ -8,14 +8,14 @@ use serde_json::{Map, Value as Json, json};
 use tidegate_policy::PolicyKind;
 
 use super::{
-    case::{Ask, Caller, Entry, Facts, Texts, Who},
+    case::{Caller, CallerIdentity, Entry, PolicyJsonSet, RequestSpec, ResourceSpec},
     words::{
         ACTION_PATTERNS, ACTIONS, CALLERS, CONDITIONS, CONTEXT, FAMILIES, ORGANIZATIONS,
         PRINCIPALS, RESOURCE_PATTERNS, RESOURCES, SESSION, SET_KEYS, SET_VALUES,
     },
 };
 
-pub(crate) fn ask() -> impl Strategy<Value = Ask> {
+pub(crate) fn request_spec() -> impl Strategy<Value = RequestSpec> {
     let owner = prop_oneof![
         6 => Just(None),
         2 => Just(Some("123456789012")),
@@ -23,7 +23,7 @@ pub(crate) fn ask() -> impl Strategy<Value = Ask> {
     ];
     let what = (select(&ACTIONS[..]), select(&RESOURCES[..]), owner);
     (caller(), what, prop::option::weighted(0.4, facts()), context()).prop_map(
-        |(caller, (action, resource, owner), facts, context)| Ask {
+        |(caller, (action, resource, owner), facts, context)| RequestSpec {
             caller,
             action: action.to_owned(),
             resource,
@@ -41,10 +41,15 @@ fn caller() -> impl Strategy<Value = Caller> {
     let session = entries(&SESSION);
     let canonical = prop::option::of(Just("79a59df900b949e5"));
     (select(&CALLERS[..]), tags, organization, prop::option::weighted(0.6, session), canonical)
-        .prop_map(|(who, tags, organization, session, canonical)| {
-            let account = !matches!(who, Who::Service(_) | Who::Provider(_) | Who::Anonymous);
+        .prop_map(|(identity, tags, organization, session, canonical)| {
+            let account = !matches!(
+                identity,
+                CallerIdentity::Service(_)
+                    | CallerIdentity::Provider(_)
+                    | CallerIdentity::Anonymous
+            );
             Caller {
-                who,
+                identity,
                 tags: tags.into_iter().collect(),
                 organization: organization.filter(|_| account),
                 session: session.filter(|entries| account && !entries.is_empty()),
@@ -53,18 +58,18 @@ fn caller() -> impl Strategy<Value = Caller> {
         })
 }
 
-fn facts() -> impl Strategy<Value = Facts> {
+fn facts() -> impl Strategy<Value = ResourceSpec> {
     let tags = prop::option::of((select(vec!["TEAM", "Team"]), select(vec!["red", "r*"])));
     let organization = prop::option::of(select(&ORGANIZATIONS[..]));
     (organization, tags, prop::bool::weighted(0.2)).prop_map(|(organization, tags, must_allow)| {
-        Facts { organization, tags: tags.into_iter().collect(), must_allow }
+        ResourceSpec { organization, tags: tags.into_iter().collect(), must_allow }
     })
 }
 
 fn entries(
-    words: &'static [(&'static str, &'static [&'static str])],
+    choices: &'static [(&'static str, &'static [&'static str])],
 ) -> impl Strategy<Value = Vec<Entry>> {
-    subsequence(words, 0..=words.len()).prop_flat_map(|keys| {
+    subsequence(choices, 0..=choices.len()).prop_flat_map(|keys| {
         keys.into_iter()
             .map(|(key, values)| select(values).prop_map(move |value| (key, vec![value], false)))
             .collect::<Vec<_>>()
@@ -95,15 +100,15 @@ pub(crate) fn policy(kind: PolicyKind) -> impl Strategy<Value = Json> {
     })
 }
 
-/// Many statements are plain, so that a decision often hangs on who is named and which types of policy there are; some hang on one
-/// condition.
+/// Generates a statement. Many are simple, so that principals and policy types often determine the
+/// decision.
 pub(crate) fn statement(kind: PolicyKind) -> impl Strategy<Value = Json> {
     let hanging =
         (plain_statement(kind), select(&CONDITIONS[..])).prop_map(|(mut statement, condition)| {
             statement["Condition"] = serde_json::from_str(condition).unwrap();
             statement
         });
-    prop_oneof![3 => busy_statement(kind), 2 => plain_statement(kind), 2 => hanging].prop_map(
+    prop_oneof![3 => complex_statement(kind), 2 => plain_statement(kind), 2 => hanging].prop_map(
         move |statement| {
             if kind == PolicyKind::ResourceControl {
                 as_resource_control(statement)
@@ -114,7 +119,7 @@ pub(crate) fn statement(kind: PolicyKind) -> impl Strategy<Value = Json> {
     )
 }
 
-/// What such a policy can say of what a statement says.
+/// Converts a statement to a valid RCP statement.
 fn as_resource_control(mut statement: Json) -> Json {
     let map = statement.as_object_mut().unwrap();
     map.remove("NotPrincipal");
@@ -135,7 +140,7 @@ fn principal_element(
     not: bool,
     principal: &str,
 ) {
-    if kind.names_principals() {
+    if kind.has_principals() {
         let element = if not && kind != PolicyKind::Trust { "NotPrincipal" } else { "Principal" };
         // A trust policy names everyone only in an object.
         let bare = kind == PolicyKind::Trust && principal == r#""*""#;
@@ -159,9 +164,9 @@ fn plain_statement(kind: PolicyKind) -> impl Strategy<Value = Json> {
         })
 }
 
-fn busy_statement(kind: PolicyKind) -> impl Strategy<Value = Json> {
-    let patterns = |words: &'static [&'static str]| {
-        (prop::bool::weighted(0.15), prop::collection::vec(select(words), 1..3))
+fn complex_statement(kind: PolicyKind) -> impl Strategy<Value = Json> {
+    let patterns = |choices: &'static [&'static str]| {
+        (prop::bool::weighted(0.15), prop::collection::vec(select(choices), 1..3))
     };
     let principals = (prop::bool::weighted(0.15), select(&PRINCIPALS[..]));
     let conditions = prop::collection::vec(condition(), 0..3);
@@ -215,7 +220,7 @@ fn suffixed(prefix: &str, operator: &str, if_exists: bool) -> String {
 }
 
 /// Policies of every type.
-pub(crate) fn texts() -> impl Strategy<Value = Texts> {
+pub(crate) fn policy_sets() -> impl Strategy<Value = PolicyJsonSet> {
     let resource = prop_oneof![
         2 => Just((None, false)),
         3 => policy(PolicyKind::Resource).prop_map(|p| (Some(p), false)),
@@ -236,7 +241,7 @@ pub(crate) fn texts() -> impl Strategy<Value = Texts> {
             (identity, boundary, session),
             (resource, trust),
             (service_control, resource_control, endpoint),
-        )| Texts {
+        )| PolicyJsonSet {
             identity,
             boundary,
             session,
@@ -252,7 +257,7 @@ pub(crate) fn texts() -> impl Strategy<Value = Texts> {
 /// The policies of an organization's levels, most of which allow everything and limit little.
 fn levels(kind: PolicyKind) -> impl Strategy<Value = Vec<Vec<Json>>> {
     let mut full = json!({"Effect": "Allow", "Action": "*", "Resource": "*"});
-    if kind.names_principals() {
+    if kind.has_principals() {
         full["Principal"] = json!("*");
     }
     let full = json!({"Version": "2012-10-17", "Statement": [full]});

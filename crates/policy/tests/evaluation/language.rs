@@ -1,4 +1,4 @@
-//! The oracle's own reading of texts: wildcards, ARNs, numbers, dates, addresses, base64.
+//! The reference evaluator's own matching and parsing.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -37,21 +37,21 @@ pub(crate) fn wild(pattern: &[Symbol], text: &[char]) -> bool {
     match (pattern.split_first(), text.split_first()) {
         (None, None) => true,
         (Some((Symbol::Star, rest)), _) => (0..=text.len()).any(|skip| wild(rest, &text[skip..])),
-        (Some((Symbol::Any, rest)), Some((_, behind))) => wild(rest, behind),
-        (Some((Symbol::Char(c), rest)), Some((found, behind))) => c == found && wild(rest, behind),
+        (Some((Symbol::Any, rest)), Some((_, tail))) => wild(rest, tail),
+        (Some((Symbol::Char(c), rest)), Some((found, tail))) => c == found && wild(rest, tail),
         (None, Some(_)) | (Some(_), None) => false,
     }
 }
 
-/// Whether a value compares with what is wanted by a positive operator; `None` where one of both can't be read.
-pub(crate) fn compares(operator: &str, wanted: &[Symbol], actual: &str) -> Option<bool> {
-    let plain: String = wanted.iter().map(|s| s.as_char()).collect();
+/// Applies a positive operator. Returns `None` if either value is invalid.
+pub(crate) fn compares(operator: &str, expected: &[Symbol], actual: &str) -> Option<bool> {
+    let plain: String = expected.iter().map(|s| s.as_char()).collect();
     let number = |text: &str| serde_json::from_str::<f64>(text).ok();
     match operator {
         "StringEquals" => Some(plain == actual),
         "StringEqualsIgnoreCase" => Some(plain.to_lowercase() == actual.to_lowercase()),
-        "StringLike" => Some(wild(wanted, &chars(actual))),
-        "ArnEquals" | "ArnLike" => arn(wanted, actual),
+        "StringLike" => Some(wild(expected, &chars(actual))),
+        "ArnEquals" | "ArnLike" => arn(expected, actual),
         "NumericEquals" => {
             Some(number(actual)?.partial_cmp(&number(&plain)?)? == std::cmp::Ordering::Equal)
         }
@@ -127,7 +127,7 @@ pub(crate) fn in_block(block: &str, address: &str) -> Option<bool> {
         None => (block, None),
     };
     let (base, address): (IpAddr, _) = (base.parse().ok()?, bits(address.parse().ok()?));
-    // Of an IPv4 address in IPv6's clothes the first 96 bits are the clothes; a block that is wider than they are is one of IPv6.
+    // Strip the 96-bit IPv4-mapped prefix. A wider block is IPv6.
     let (base, length) = match (base, length) {
         (IpAddr::V6(a), Some(length)) if mapped(a) && length < 96 => {
             (format!("{:0128b}", u128::from(a)), length)

@@ -1,10 +1,10 @@
-//! The evaluator against everything that can judge it: a second evaluator, theorems, a measured workload.
+//! Differential, property and workload tests of the evaluator.
 
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
     clippy::panic,
-    reason = "a test that meets what it did not expect must fail, and says where"
+    reason = "tests should panic on unexpected input"
 )]
 
 mod case;

@@ -1,14 +1,14 @@
-//! A second evaluator, naive and slow, written from AWS's documentation and not from the first one. It shares no code with it: it
-//! reads the JSON and the case's words itself, knows no index and no compiled form, and asks every statement everything.
+//! A naive reference evaluator, written independently from AWS's documentation. It reads policy
+//! JSON directly and checks every statement.
 
 use serde_json::Value as Json;
 
 use super::{
-    case::{ACCOUNT, Ask, Caller, Texts, Who},
+    case::{ACCOUNT, Caller, CallerIdentity, PolicyJsonSet, RequestSpec},
     language::{Symbol, chars, compares, in_block, is_short, short_arn, symbols, wild},
 };
 
-/// What is decided, and by which type of policy where it is denied, in the words of AWS's sentence.
+/// A decision, with the denying policy type as named in AWS's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
     Allow,
@@ -17,12 +17,14 @@ pub(crate) enum Verdict {
 }
 
 /// Decides by the flow chart on AWS's page "Policy evaluation logic".
-pub(crate) fn decide(texts: &Texts, ask: &Ask) -> Verdict {
-    let caller = &ask.caller;
-    let linked =
-        matches!(caller.who, Who::Role { path, .. } if path.starts_with("/aws-service-role/"));
-    let has_account = !matches!(caller.who, Who::Service(_) | Who::Provider(_) | Who::Anonymous);
-    let same_account = ask.owner.is_none_or(|owner| has_account && owner == ACCOUNT);
+pub(crate) fn decide(texts: &PolicyJsonSet, spec: &RequestSpec) -> Verdict {
+    let caller = &spec.caller;
+    let linked = matches!(caller.identity, CallerIdentity::Role { path, .. } if path.starts_with("/aws-service-role/"));
+    let has_account = !matches!(
+        caller.identity,
+        CallerIdentity::Service(_) | CallerIdentity::Provider(_) | CallerIdentity::Anonymous
+    );
+    let same_account = spec.owner.is_none_or(|owner| has_account && owner == ACCOUNT);
     let resource_type = if texts.trust { "role trust policy" } else { "resource-based policy" };
     let one = |policy: &Option<Json>| policy.iter().cloned().collect::<Vec<_>>();
     let (boundary, resource, endpoint) =
@@ -30,7 +32,7 @@ pub(crate) fn decide(texts: &Texts, ask: &Ask) -> Verdict {
     let session = texts.session.clone().unwrap_or_default();
     let bounded = texts.boundary.is_some();
     let applying = |policies: &[Json], effect: &str| -> Vec<Name> {
-        policies.iter().flat_map(|p| applying(p, effect, ask, bounded)).collect()
+        policies.iter().flat_map(|p| applying(p, effect, spec, bounded)).collect()
     };
     let allows = |policies: &[Json]| !applying(policies, "Allow").is_empty();
     let every_level_allows = |levels: &[Vec<Json>]| levels.iter().all(|level| allows(level));
@@ -63,33 +65,34 @@ pub(crate) fn decide(texts: &Texts, ask: &Ask) -> Verdict {
         return Verdict::Silence("VPC endpoint policy");
     }
     let names = applying(&resource, "Allow");
-    let must_allow = ask.facts.as_ref().is_some_and(|facts| facts.must_allow);
+    let must_allow = spec.facts.as_ref().is_some_and(|facts| facts.must_allow);
     if names.is_empty() && (must_allow || texts.trust || !same_account || !has_account) {
         return Verdict::Silence(resource_type);
     }
     if !has_account {
         return Verdict::Allow;
     }
-    // The table on who is named, a column each.
+    // Apply AWS's table of waivers by named principal.
     let named = |name: Name| same_account && names.contains(&name);
-    let user = matches!(caller.who, Who::User { .. });
+    let user = matches!(caller.identity, CallerIdentity::User { .. });
     let whole = named(Name::Everyone) || named(Name::Session) || user && named(Name::Entity);
-    let root = caller.who == Who::Root;
+    let root = caller.identity == CallerIdentity::Root;
     if !root && !whole && !named(Name::Entity) && !allows(&texts.identity) {
         return Verdict::Silence("identity-based policy");
     }
     if !root && !whole && bounded && !allows(&boundary) {
         return Verdict::Silence("permissions boundary");
     }
-    let limited = texts.session.is_some() || matches!(caller.who, Who::Guest { .. });
-    // Whom a policy names otherwise than as an account, everyone or a session is the role, the user, or nobody.
+    let limited =
+        texts.session.is_some() || matches!(caller.identity, CallerIdentity::Guest { .. });
+    // Naming only the role or user does not waive session policies.
     if limited && !whole && !allows(&session) {
         return Verdict::Silence("session policy");
     }
     Verdict::Allow
 }
 
-/// By what a policy names the caller.
+/// How a policy matches the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Name {
     Account,
@@ -110,25 +113,25 @@ fn texts(value: &Json) -> Vec<String> {
 }
 
 /// The statements of this effect that apply, each as the ways in which it names the caller.
-fn applying(policy: &Json, effect: &str, ask: &Ask, bounded: bool) -> Vec<Name> {
+fn applying(policy: &Json, effect: &str, spec: &RequestSpec, bounded: bool) -> Vec<Name> {
     let variables = policy.get("Version").is_some_and(|v| v == "2012-10-17");
     let mut names = Vec::new();
     for statement in list(&policy["Statement"]) {
         if statement["Effect"] == effect
-            && action(&statement, ask)
-            && resource(&statement, effect, variables, ask)
-            && met(&statement, effect, variables, ask)
+            && action(&statement, spec)
+            && resource(&statement, effect, variables, spec)
+            && conditions_pass(&statement, effect, variables, spec)
         {
-            names.extend(named(&statement, effect, &ask.caller, bounded));
+            names.extend(named(&statement, effect, &spec.caller, bounded));
         }
     }
     names
 }
 
-fn action(statement: &Json, ask: &Ask) -> bool {
-    let asked = ask.action.to_lowercase();
+fn action(statement: &Json, spec: &RequestSpec) -> bool {
+    let requested = spec.action.to_lowercase();
     let any = |patterns: &Json| {
-        texts(patterns).iter().any(|p| wild(&symbols(&p.to_lowercase()), &chars(&asked)))
+        texts(patterns).iter().any(|p| wild(&symbols(&p.to_lowercase()), &chars(&requested)))
     };
     match statement.get("NotAction") {
         Some(patterns) => !any(patterns),
@@ -136,18 +139,18 @@ fn action(statement: &Json, ask: &Ask) -> bool {
     }
 }
 
-fn resource(statement: &Json, effect: &str, variables: bool, ask: &Ask) -> bool {
+fn resource(statement: &Json, effect: &str, variables: bool, spec: &RequestSpec) -> bool {
     let expanded = |patterns: &Json| -> Vec<Option<Vec<Symbol>>> {
-        texts(patterns).iter().map(|p| expand(p, variables, ask)).collect()
+        texts(patterns).iter().map(|p| expand(p, variables, spec)).collect()
     };
     let any = |patterns: &[Option<Vec<Symbol>>]| {
-        patterns.iter().flatten().any(|p| wild(p, &chars(ask.resource)))
+        patterns.iter().flatten().any(|p| wild(p, &chars(spec.resource)))
     };
     match (statement.get("Resource"), statement.get("NotResource")) {
         (Some(patterns), _) => any(&expanded(patterns)),
         (None, Some(patterns)) => {
             let patterns = expanded(patterns);
-            // Who knows what is excluded by a variable without a value? Nothing is allowed then.
+            // An unresolved variable in `NotResource` never allows.
             let known = patterns.iter().all(Option::is_some);
             !any(&patterns) && (known || effect == "Deny")
         }
@@ -155,14 +158,14 @@ fn resource(statement: &Json, effect: &str, variables: bool, ask: &Ask) -> bool 
     }
 }
 
-/// Whether the conditions let the statement apply: an allow wants each to hold, a deny none to fail.
-fn met(statement: &Json, effect: &str, variables: bool, ask: &Ask) -> bool {
+/// An allow needs every condition to be true. A deny needs none to be false.
+fn conditions_pass(statement: &Json, effect: &str, variables: bool, spec: &RequestSpec) -> bool {
     let operators =
         statement.get("Condition").and_then(Json::as_object).cloned().unwrap_or_default();
     operators.iter().all(|(operator, keys)| {
-        keys.as_object().unwrap().iter().all(|(key, wanted)| {
-            match holds(operator, key, &texts(wanted), variables, ask) {
-                Some(holds) => holds,
+        keys.as_object().unwrap().iter().all(|(key, expected)| {
+            match evaluate_condition(operator, key, &texts(expected), variables, spec) {
+                Some(evaluate_condition) => evaluate_condition,
                 None => effect == "Deny",
             }
         })
@@ -179,19 +182,22 @@ fn named(statement: &Json, effect: &str, caller: &Caller, bounded: bool) -> Vec<
         (Some(element), _) => names(element),
         (None, Some(element)) => {
             let found = names(element);
-            // A `Deny` spares only a caller all of whose names are listed, and nobody who has a boundary.
-            let needed = match caller.who {
-                Who::Root => vec![Name::Account],
-                Who::User { .. } => vec![Name::Account, Name::Entity],
-                Who::Role { .. } | Who::Guest { .. } => {
+            // A deny exempts a caller only if all its names are listed and it has no boundary.
+            let needed = match caller.identity {
+                CallerIdentity::Root => vec![Name::Account],
+                CallerIdentity::User { .. } => vec![Name::Account, Name::Entity],
+                CallerIdentity::Role { .. } | CallerIdentity::Guest { .. } => {
                     vec![Name::Account, Name::Entity, Name::Session]
                 }
-                Who::Service(_) | Who::Provider(_) | Who::Anonymous => vec![Name::Entity],
+                CallerIdentity::Service(_)
+                | CallerIdentity::Provider(_)
+                | CallerIdentity::Anonymous => vec![Name::Entity],
             };
             let all_listed =
                 found.contains(&Name::Everyone) || needed.iter().all(|name| found.contains(name));
-            let spared = if effect == "Allow" { !found.is_empty() } else { all_listed && !bounded };
-            if spared { Vec::new() } else { vec![Name::Everyone] }
+            let is_exempt =
+                if effect == "Allow" { !found.is_empty() } else { all_listed && !bounded };
+            if is_exempt { Vec::new() } else { vec![Name::Everyone] }
         }
         (None, None) => vec![Name::Entity],
     }
@@ -199,16 +205,21 @@ fn named(statement: &Json, effect: &str, caller: &Caller, bounded: bool) -> Vec<
 
 fn names_of(kind: &str, value: &str, caller: &Caller) -> Option<Name> {
     let account = [ACCOUNT.to_owned(), format!("arn:aws:iam::{ACCOUNT}:root")];
-    match (kind, caller.who) {
+    match (kind, caller.identity) {
         ("AWS", _) if value == "*" => Some(Name::Everyone),
-        ("Service", Who::Service(name)) => (value == "*" || value == name).then_some(Name::Entity),
-        ("Federated", Who::Provider(name)) => (value == name).then_some(Name::Entity),
-        (_, Who::Service(_) | Who::Provider(_) | Who::Anonymous) => None,
+        ("Service", CallerIdentity::Service(name)) => {
+            (value == "*" || value == name).then_some(Name::Entity)
+        }
+        ("Federated", CallerIdentity::Provider(name)) => (value == name).then_some(Name::Entity),
+        (
+            _,
+            CallerIdentity::Service(_) | CallerIdentity::Provider(_) | CallerIdentity::Anonymous,
+        ) => None,
         ("AWS", _) if account.iter().any(|a| a == value) => Some(Name::Account),
         ("CanonicalUser", _) => (caller.canonical? == value).then_some(Name::Account),
-        ("AWS", who) => {
-            let (entity, id) = entity(who)?;
-            if session_arn(who).is_some_and(|arn| arn == value) {
+        ("AWS", identity) => {
+            let (entity, id) = entity(identity)?;
+            if session_arn(identity).is_some_and(|arn| arn == value) {
                 Some(Name::Session)
             } else {
                 (value == entity || value == id).then_some(Name::Entity)
@@ -219,24 +230,24 @@ fn names_of(kind: &str, value: &str, caller: &Caller) -> Option<Name> {
 }
 
 /// ARN and id of the user or role behind a caller.
-fn entity(who: Who) -> Option<(String, &'static str)> {
-    match who {
-        Who::User { path, name, id } | Who::Guest { path, name, id, .. } => {
+fn entity(identity: CallerIdentity) -> Option<(String, &'static str)> {
+    match identity {
+        CallerIdentity::User { path, name, id } | CallerIdentity::Guest { path, name, id, .. } => {
             Some((format!("arn:aws:iam::{ACCOUNT}:user{path}{name}"), id))
         }
-        Who::Role { path, name, id, .. } => {
+        CallerIdentity::Role { path, name, id, .. } => {
             Some((format!("arn:aws:iam::{ACCOUNT}:role{path}{name}"), id))
         }
         _ => None,
     }
 }
 
-fn session_arn(who: Who) -> Option<String> {
-    match who {
-        Who::Role { name, session, .. } => {
+fn session_arn(identity: CallerIdentity) -> Option<String> {
+    match identity {
+        CallerIdentity::Role { name, session, .. } => {
             Some(format!("arn:aws:sts::{ACCOUNT}:assumed-role/{name}/{session}"))
         }
-        Who::Guest { session, .. } => {
+        CallerIdentity::Guest { session, .. } => {
             Some(format!("arn:aws:sts::{ACCOUNT}:federated-user/{session}"))
         }
         _ => None,
@@ -244,50 +255,55 @@ fn session_arn(who: Who) -> Option<String> {
 }
 
 /// The values of a key, and whether it is one of several values.
-type Found = (Vec<String>, bool);
+type KeyValues = (Vec<String>, bool);
 
 /// The keys that follow from the caller, by AWS's table "Principal key values".
-fn of_caller(key: &str, caller: &Caller) -> Option<Found> {
+fn caller_values(key: &str, caller: &Caller) -> Option<KeyValues> {
     let one = |text: &str| Some((vec![text.to_owned()], false));
-    let who = caller.who;
-    let has_account = !matches!(who, Who::Service(_) | Who::Provider(_) | Who::Anonymous);
-    match (key, who) {
-        ("aws:principalarn", Who::Root) => one(&format!("arn:aws:iam::{ACCOUNT}:root")),
-        ("aws:principalarn", Who::Guest { .. }) => one(&session_arn(who)?),
-        ("aws:principalarn", _) => one(&entity(who)?.0),
-        ("aws:userid", Who::Root) => one(ACCOUNT),
-        ("aws:userid", Who::User { id, .. }) => one(id),
-        ("aws:userid", Who::Role { id, session, .. }) => one(&format!("{id}:{session}")),
-        ("aws:userid", Who::Guest { session, .. }) => one(&format!("{ACCOUNT}:{session}")),
-        ("aws:userid", Who::Anonymous) => one("anonymous"),
+    let identity = caller.identity;
+    let has_account = !matches!(
+        identity,
+        CallerIdentity::Service(_) | CallerIdentity::Provider(_) | CallerIdentity::Anonymous
+    );
+    match (key, identity) {
+        ("aws:principalarn", CallerIdentity::Root) => one(&format!("arn:aws:iam::{ACCOUNT}:root")),
+        ("aws:principalarn", CallerIdentity::Guest { .. }) => one(&session_arn(identity)?),
+        ("aws:principalarn", _) => one(&entity(identity)?.0),
+        ("aws:userid", CallerIdentity::Root) => one(ACCOUNT),
+        ("aws:userid", CallerIdentity::User { id, .. }) => one(id),
+        ("aws:userid", CallerIdentity::Role { id, session, .. }) => one(&format!("{id}:{session}")),
+        ("aws:userid", CallerIdentity::Guest { session, .. }) => {
+            one(&format!("{ACCOUNT}:{session}"))
+        }
+        ("aws:userid", CallerIdentity::Anonymous) => one("anonymous"),
         ("aws:principalaccount", _) if has_account => one(ACCOUNT),
-        ("aws:principaltype", _) => one(match who {
-            Who::Root => "Account",
-            Who::User { .. } => "User",
-            Who::Role { .. } => "AssumedRole",
-            Who::Guest { .. } => "FederatedUser",
-            Who::Service(_) => "Service",
-            Who::Provider(_) => "Federated",
-            Who::Anonymous => "Anonymous",
+        ("aws:principaltype", _) => one(match identity {
+            CallerIdentity::Root => "Account",
+            CallerIdentity::User { .. } => "User",
+            CallerIdentity::Role { .. } => "AssumedRole",
+            CallerIdentity::Guest { .. } => "FederatedUser",
+            CallerIdentity::Service(_) => "Service",
+            CallerIdentity::Provider(_) => "Federated",
+            CallerIdentity::Anonymous => "Anonymous",
         }),
-        ("aws:principalisawsservice", Who::Service(_)) => one("true"),
+        ("aws:principalisawsservice", CallerIdentity::Service(_)) => one("true"),
         ("aws:principalisawsservice", _) if has_account => one("false"),
-        ("aws:username", Who::User { name, .. })
-        | ("aws:principalservicename", Who::Service(name)) => one(name),
-        ("aws:principalservicenameslist", Who::Service(name)) => {
+        ("aws:username", CallerIdentity::User { name, .. })
+        | ("aws:principalservicename", CallerIdentity::Service(name)) => one(name),
+        ("aws:principalservicenameslist", CallerIdentity::Service(name)) => {
             Some((vec![name.to_owned()], true))
         }
         ("aws:principalorgid", _) => one(caller.organization?.0),
         ("aws:principalorgpaths", _) => Some((vec![caller.organization?.1.to_owned()], true)),
         _ => {
-            let wanted = key.strip_prefix("aws:principaltag/")?;
-            let tag = caller.tags.iter().find(|(k, _)| k.to_lowercase() == wanted)?;
+            let expected = key.strip_prefix("aws:principaltag/")?;
+            let tag = caller.tags.iter().find(|(k, _)| k.to_lowercase() == expected)?;
             one(tag.1)
         }
     }
 }
 
-const OF_SESSION: [&str; 6] = [
+const SESSION_KEYS: [&str; 6] = [
     "aws:tokenissuetime",
     "aws:multifactorauthpresent",
     "aws:multifactorauthage",
@@ -296,7 +312,7 @@ const OF_SESSION: [&str; 6] = [
     "aws:assumedroot",
 ];
 
-fn of_entries(key: &str, entries: &[super::case::Entry]) -> Option<Found> {
+fn entry_values(key: &str, entries: &[super::case::Entry]) -> Option<KeyValues> {
     let (_, values, many) = entries.iter().rev().find(|(k, ..)| k.to_lowercase() == key)?;
     Some((values.iter().map(|v| (*v).to_owned()).collect(), *many))
 }
@@ -308,19 +324,23 @@ pub(crate) fn named_account(resource: &'static str) -> Option<&'static str> {
     (account.len() == 12 && account.chars().all(|c| c.is_ascii_digit())).then_some(account)
 }
 
-fn values(key: &str, ask: &Ask) -> Option<Found> {
+fn values(key: &str, spec: &RequestSpec) -> Option<KeyValues> {
     let key = key.to_lowercase();
     let one = |text: &str| Some((vec![text.to_owned()], false));
-    let account = matches!(ask.caller.who, Who::Service(_) | Who::Provider(_) | Who::Anonymous);
+    let account = matches!(
+        spec.caller.identity,
+        CallerIdentity::Service(_) | CallerIdentity::Provider(_) | CallerIdentity::Anonymous
+    );
     let own = if account { None } else { Some(ACCOUNT) };
-    let owner = ask.owner.or_else(|| named_account(ask.resource));
+    let owner = spec.owner.or_else(|| named_account(spec.resource));
     let foreign = owner.is_some_and(|owner| own != Some(owner));
-    let organization = match &ask.facts {
+    let organization = match &spec.facts {
         Some(facts) => facts.organization,
         None if foreign => None,
-        None => ask.caller.organization,
+        None => spec.caller.organization,
     };
-    let from_context = || if ask.facts.is_some() { None } else { of_entries(&key, &ask.context) };
+    let from_context =
+        || if spec.facts.is_some() { None } else { entry_values(&key, &spec.context) };
     match key.as_str() {
         "aws:resourceaccount" => one(owner.or(own)?),
         "aws:resourceorgid" => match organization {
@@ -331,35 +351,41 @@ fn values(key: &str, ask: &Ask) -> Option<Found> {
             Some((_, path)) => Some((vec![path.to_owned()], true)),
             None => from_context(),
         },
-        tag if tag.starts_with("aws:resourcetag/") => match &ask.facts {
+        tag if tag.starts_with("aws:resourcetag/") => match &spec.facts {
             Some(facts) => {
-                let wanted = tag.strip_prefix("aws:resourcetag/")?;
-                one(facts.tags.iter().find(|(k, _)| k.to_lowercase() == wanted)?.1)
+                let expected = tag.strip_prefix("aws:resourcetag/")?;
+                one(facts.tags.iter().find(|(k, _)| k.to_lowercase() == expected)?.1)
             }
             None => from_context(),
         },
-        session if OF_SESSION.contains(&session) => {
-            of_entries(session, ask.caller.session.as_ref()?)
+        session if SESSION_KEYS.contains(&session) => {
+            entry_values(session, spec.caller.session.as_ref()?)
         }
         caller
             if caller.starts_with("aws:principal")
                 || ["aws:userid", "aws:username"].contains(&caller) =>
         {
-            of_caller(caller, &ask.caller)
+            caller_values(caller, &spec.caller)
         }
-        other => of_entries(other, &ask.context),
+        other => entry_values(other, &spec.context),
     }
 }
 
-/// Whether a condition holds; `None` where a value can't be read.
-fn holds(operator: &str, key: &str, wanted: &[String], variables: bool, ask: &Ask) -> Option<bool> {
-    let (found, several) = match values(key, ask) {
+/// Evaluates a condition. Returns `None` if a value is invalid.
+fn evaluate_condition(
+    operator: &str,
+    key: &str,
+    expected: &[String],
+    variables: bool,
+    spec: &RequestSpec,
+) -> Option<bool> {
+    let (found, several) = match values(key, spec) {
         Some((values, several)) => (Some(values), several),
         None => (None, false),
     };
     if operator.ends_with("Null") {
         let absent = found.is_none_or(|values| values.is_empty());
-        return any(wanted.iter().map(|w| match w.to_lowercase().as_str() {
+        return any(expected.iter().map(|w| match w.to_lowercase().as_str() {
             "true" => Some(absent),
             "false" => Some(!absent),
             _ => None,
@@ -379,19 +405,19 @@ fn holds(operator: &str, key: &str, wanted: &[String], variables: bool, ask: &As
     let is_arn = |value: &String| value.matches(':').count() >= 5;
     let matches = |value: &String| {
         let other_family = positive == "IpAddress"
-            && wanted.iter().any(|w| in_block(w, value).is_some())
-            && wanted.iter().all(|w| w.contains(':') != value.contains(':'));
-        let each = wanted.iter().map(|w| {
+            && expected.iter().any(|w| in_block(w, value).is_some())
+            && expected.iter().all(|w| w.contains(':') != value.contains(':'));
+        let each = expected.iter().map(|w| {
             // A variable without a value equals nothing.
             let pattern = if positive.starts_with("String") || of_arns {
-                expand(w, variables, ask)
+                expand(w, variables, spec)
             } else {
                 Some(symbols(w))
             };
             if let Some(pattern) =
                 pattern.as_ref().filter(|p| of_arns && is_arn(value) && is_short(p))
             {
-                // It matches by the parts that it has, and takes no deny away that applied before this was known.
+                // A truncated pattern matches on its fields, but never prevents a deny.
                 return (short_arn(pattern, value) != negated).then_some(true);
             }
             let matched = pattern.map_or(Some(false), |p| compares(&positive, &p, value))?;
@@ -399,7 +425,7 @@ fn holds(operator: &str, key: &str, wanted: &[String], variables: bool, ask: &As
         });
         let joined = if negated { all(each) } else { any(each) };
         let unknown = negated && (of_arns && !is_arn(value) || other_family);
-        joined.filter(|holds| !(*holds && unknown))
+        joined.filter(|evaluate_condition| !(*evaluate_condition && unknown))
     };
     let filled = || found.iter().flatten().filter(|v| !v.is_empty());
     match set {
@@ -407,7 +433,7 @@ fn holds(operator: &str, key: &str, wanted: &[String], variables: bool, ask: &As
         Some(_) if filled().count() == 0 => Some(if_exists),
         Some(_) => {
             let spoilt = of_arns && !filled().all(is_arn);
-            any(filled().map(matches)).filter(|holds| !(*holds && spoilt))
+            any(filled().map(matches)).filter(|evaluate_condition| !(*evaluate_condition && spoilt))
         }
         None => match &found {
             None => Some(if_exists || negated),
@@ -434,7 +460,7 @@ fn all(truths: impl Iterator<Item = Option<bool>>) -> Option<bool> {
 }
 
 /// A text of a policy with values for its variables; `None` where one has none.
-fn expand(text: &str, variables: bool, ask: &Ask) -> Option<Vec<Symbol>> {
+fn expand(text: &str, variables: bool, spec: &RequestSpec) -> Option<Vec<Symbol>> {
     let mut out = Vec::new();
     let mut rest = text;
     while let (true, Some(start)) = (variables, rest.find("${")) {
@@ -444,9 +470,9 @@ fn expand(text: &str, variables: bool, ask: &Ask) -> Option<Vec<Symbol>> {
         let value = match inner.split_once(", ") {
             _ if ["*", "?", "$"].contains(&inner) => inner.to_owned(),
             Some((key, default)) => {
-                variable(key, ask).unwrap_or_else(|| default.trim_matches('\'').to_owned())
+                variable(key, spec).unwrap_or_else(|| default.trim_matches('\'').to_owned())
             }
-            None => variable(inner, ask)?,
+            None => variable(inner, spec)?,
         };
         out.extend(value.chars().map(Symbol::Char));
     }
@@ -454,10 +480,10 @@ fn expand(text: &str, variables: bool, ask: &Ask) -> Option<Vec<Symbol>> {
     Some(out)
 }
 
-fn variable(key: &str, ask: &Ask) -> Option<String> {
+fn variable(key: &str, spec: &RequestSpec) -> Option<String> {
     if ["aws:tagkeys", "aws:calledvia"].contains(&key.to_lowercase().as_str()) {
         return None;
     }
-    let (values, several) = values(key, ask)?;
+    let (values, several) = values(key, spec)?;
     if several { None } else { values.into_iter().next() }
 }

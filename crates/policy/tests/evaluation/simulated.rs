@@ -1,4 +1,4 @@
-//! Simulations decide as the evaluator does, list the statements that its explanation lists, and miss no key that matters.
+//! Checks simulations against the evaluator and its explanations.
 
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
@@ -10,53 +10,60 @@ use tidegate_policy::{
 };
 
 use super::{
-    case::{ACCOUNT, Ask, Asked, Texts, Who, compile_all},
-    generate::{ask, texts},
+    case::{ACCOUNT, CallerIdentity, OwnedRequest, PolicyJsonSet, RequestSpec, compile_all},
+    generate::{policy_sets, request_spec},
     oracle::{self, Verdict},
 };
 
-/// Keys of which a simulation's context speaks first, and an evaluator's never.
+/// Keys that a context can override only in a simulation.
 const NOT_OF_THE_CONTEXT: [&str; 4] =
     ["aws:username", "aws:multifactorauthpresent", "aws:principaltag/team", "aws:resourceorgid"];
 
 /// The same request as both understand it.
-fn common(mut ask: Ask) -> Ask {
-    ask.facts = None;
-    ask.context.retain(|(key, ..)| !NOT_OF_THE_CONTEXT.contains(&&*key.to_ascii_lowercase()));
-    if let Some(named) = oracle::named_account(ask.resource) {
-        ask.owner = Some(named);
+fn common(mut spec: RequestSpec) -> RequestSpec {
+    spec.facts = None;
+    spec.context.retain(|(key, ..)| !NOT_OF_THE_CONTEXT.contains(&&*key.to_ascii_lowercase()));
+    if let Some(named) = oracle::named_account(spec.resource) {
+        spec.owner = Some(named);
     }
-    ask
+    spec
 }
 
-fn has_account(ask: &Ask) -> bool {
-    !matches!(ask.caller.who, Who::Service(_) | Who::Provider(_) | Who::Anonymous)
+fn has_account(spec: &RequestSpec) -> bool {
+    !matches!(
+        spec.caller.identity,
+        CallerIdentity::Service(_) | CallerIdentity::Provider(_) | CallerIdentity::Anonymous
+    )
 }
 
-/// Whether a resource of another account is asked for, whose policy nobody knows.
-fn is_one_sided(texts: &Texts, ask: &Ask) -> bool {
-    let abroad = ask.owner.is_some_and(|owner| owner != ACCOUNT);
-    abroad && has_account(ask) && texts.resource.is_none()
+/// Returns `true` for a cross-account resource without a policy.
+fn is_one_sided(texts: &PolicyJsonSet, spec: &RequestSpec) -> bool {
+    let abroad = spec.owner.is_some_and(|owner| owner != ACCOUNT);
+    abroad && has_account(spec) && texts.resource.is_none()
 }
 
-fn request(ask: &Ask) -> SimulationRequest {
+fn request(spec: &RequestSpec) -> SimulationRequest {
     let entry = |(key, values, many): &(&str, Vec<&str>, bool)| ContextEntry {
         context_key_name: (*key).to_owned(),
         context_key_values: values.iter().map(|value| (*value).to_owned()).collect(),
         context_key_type: many.then(|| "stringList".to_owned()),
     };
     SimulationRequest {
-        action_names: vec![ask.action.clone()],
-        resource_arns: vec![ask.resource.to_owned()],
-        resource_owner: ask.owner.map(str::to_owned),
-        context_entries: ask.context.iter().map(entry).collect(),
+        action_names: vec![spec.action.clone()],
+        resource_arns: vec![spec.resource.to_owned()],
+        resource_owner: spec.owner.map(str::to_owned),
+        context_entries: spec.context.iter().map(entry).collect(),
         ..SimulationRequest::default()
     }
 }
 
-fn simulated(texts: &Texts, asked: &Asked, request: &SimulationRequest) -> EvaluationResult {
+fn simulated(
+    texts: &PolicyJsonSet,
+    owned: &OwnedRequest,
+    request: &SimulationRequest,
+) -> EvaluationResult {
     let source =
-        SimulationSource { principal: Some(asked.principal.clone()), policies: compile_all(texts) };
+        SimulationSource { principal: Some(owned.principal.clone()), policies: compile_all(texts) };
     simulate::principal(request, &source).unwrap().evaluation_results.remove(0)
 }
 
@@ -100,29 +107,29 @@ const SUPPLIED: [(&str, &[&str]); 10] = [
 
 proptest! {
     #[test]
-    fn a_simulation_decides_as_the_evaluator_and_lists_what_it_lists(texts in texts(), ask in ask()) {
-        let ask = common(ask);
-        let one_sided = is_one_sided(&texts, &ask);
+    fn simulation_matches_evaluator(texts in policy_sets(), spec in request_spec()) {
+        let spec = common(spec);
+        let one_sided = is_one_sided(&texts, &spec);
         let mut whole = texts.clone();
         if one_sided {
             whole.resource = Some(json!({"Statement": [{"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "*"}]}));
         }
-        let asked = ask.asked();
-        let found = simulated(&texts, &asked, &request(&ask));
+        let owned = spec.build();
+        let found = simulated(&texts, &owned, &request(&spec));
         let set = compile_all(&whole);
-        let why = explain(&set, &asked.request());
-        prop_assert_eq!(found.eval_decision, EvalDecision::from(authorize(&set, &asked.request()).effect));
-        let by_oracle = match oracle::decide(&whole, &ask) {
+        let explanation = explain(&set, &owned.request());
+        prop_assert_eq!(found.eval_decision, EvalDecision::from(authorize(&set, &owned.request()).effect));
+        let by_oracle = match oracle::decide(&whole, &spec) {
             Verdict::Allow => EvalDecision::Allowed,
             Verdict::Silence(_) => EvalDecision::ImplicitDeny,
             Verdict::Deny(_) => EvalDecision::ExplicitDeny,
         };
         prop_assert_eq!(found.eval_decision, by_oracle);
 
-        let denied = why.decision.effect == Effect::ExplicitDeny;
+        let denied = explanation.decision.effect == Effect::ExplicitDeny;
         let granting = [PolicyType::Identity, PolicyType::Resource, PolicyType::Trust];
         let mut expected = Vec::new();
-        let parts = || why.checks.iter().flat_map(|c| c.parts.iter().map(move |part| (c.policy_type, part)));
+        let parts = || explanation.checks.iter().flat_map(|c| c.groups.iter().map(move |part| (c.policy_type, part)));
         for (policy_type, part) in parts() {
             let stands_in = one_sided && policy_type == PolicyType::Resource;
             for statement in part.matched.iter().map(|m| &m.statement).filter(|_| !stands_in) {
@@ -144,33 +151,33 @@ proptest! {
         }
         prop_assert_eq!(listed, expected);
 
-        let said = |wanted| parts().filter(move |(policy_type, _)| *policy_type == wanted);
-        let allows = |wanted| said(wanted).all(|(_, part)| part.effect == Effect::Allow);
+        let groups_of = |wanted| parts().filter(move |(policy_type, _)| *policy_type == wanted);
+        let allows = |wanted| groups_of(wanted).all(|(_, part)| part.effect == Effect::Allow);
         let boundary = found.permissions_boundary_decision_detail.map(|d| d.allowed_by_permissions_boundary);
         prop_assert_eq!(boundary, texts.boundary.as_ref().map(|_| allows(PolicyType::Boundary)));
         let limits = [PolicyType::ServiceControl, PolicyType::ResourceControl];
-        let has_say = limits.into_iter().any(|wanted| said(wanted).next().is_some());
+        let has_say = limits.into_iter().any(|wanted| groups_of(wanted).next().is_some());
         let by_all = limits.into_iter().all(allows);
         let organizations = found.organizations_decision_detail.map(|d| d.allowed_by_organizations);
         prop_assert_eq!(organizations, has_say.then_some(by_all));
     }
 
-    /// What is not missing changes nothing, and what is missing is asked for and not there.
+    /// Keys that are not reported missing must not affect the result.
     #[test]
-    fn missing_are_the_keys_that_could_matter_and_no_others(texts in texts(), ask in ask()) {
-        let ask = common(ask);
-        let asked = ask.asked();
-        let request = request(&ask);
-        let found = simulated(&texts, &asked, &request);
+    fn reports_exactly_the_relevant_missing_keys(texts in policy_sets(), spec in request_spec()) {
+        let spec = common(spec);
+        let owned = spec.build();
+        let request = request(&spec);
+        let found = simulated(&texts, &owned, &request);
         let missing: Vec<String> = found.missing_context_values.iter().map(|k| k.to_ascii_lowercase()).collect();
         for (key, values) in SUPPLIED {
             let lower = key.to_ascii_lowercase();
-            let there = ask.context.iter().any(|(known, ..)| known.eq_ignore_ascii_case(key));
+            let there = spec.context.iter().any(|(known, ..)| known.eq_ignore_ascii_case(key));
             if there || missing.contains(&lower) {
                 continue;
             }
             for value in values {
-                let again = simulated(&texts, &asked, &with(&request, key, value));
+                let again = simulated(&texts, &owned, &with(&request, key, value));
                 prop_assert_eq!(found.eval_decision, again.eval_decision, "{} = {}", key, value);
                 prop_assert_eq!(&found.matched_statements, &again.matched_statements, "{} = {}", key, value);
             }
@@ -179,8 +186,8 @@ proptest! {
         for key in &found.missing_context_values {
             let lower = key.to_ascii_lowercase();
             prop_assert!(written.contains(&lower), "nobody asks for {}", key);
-            prop_assert!(ask.context.iter().all(|(known, ..)| !known.eq_ignore_ascii_case(key)));
-            let again = simulated(&texts, &asked, &with(&request, key, "red"));
+            prop_assert!(spec.context.iter().all(|(known, ..)| !known.eq_ignore_ascii_case(key)));
+            let again = simulated(&texts, &owned, &with(&request, key, "red"));
             prop_assert!(again.missing_context_values.iter().all(|k| !k.eq_ignore_ascii_case(key)), "{}", key);
         }
         let mut once = missing.clone();
@@ -197,9 +204,9 @@ fn the_generator_reaches_lists_and_missing_keys_often() {
     let mut runner = TestRunner::deterministic();
     let (mut missing, mut listed, mut several) = (0, 0, 0);
     for _ in 0..1_000 {
-        let texts = texts().new_tree(&mut runner).unwrap().current();
-        let ask = common(ask().new_tree(&mut runner).unwrap().current());
-        let found = simulated(&texts, &ask.asked(), &request(&ask));
+        let texts = policy_sets().new_tree(&mut runner).unwrap().current();
+        let spec = common(request_spec().new_tree(&mut runner).unwrap().current());
+        let found = simulated(&texts, &spec.build(), &request(&spec));
         missing += usize::from(!found.missing_context_values.is_empty());
         listed += usize::from(!found.matched_statements.is_empty());
         several += usize::from(found.matched_statements.len() > 1);

@@ -1,6 +1,6 @@
-//! The small vocabularies that cases are made of, so that patterns match and rules collide.
+//! Small value pools for generated cases, chosen so that patterns often match.
 
-use super::case::Who;
+use super::case::CallerIdentity;
 
 pub(crate) const ACTIONS: [&str; 6] =
     ["s3:GetObject", "s3:PutObject", "s3:GetBucketAcl", "S3:Get", "iam:GetUser", "sts:AssumeRole"];
@@ -53,7 +53,7 @@ pub(crate) const RESOURCE_PATTERNS: [&str; 15] = [
     "arn:aws:iam::${aws:PrincipalAccount}:role/*",
 ];
 
-/// Those whose naming has most rules stand here more than once.
+/// Entries are repeated to weight them.
 pub(crate) const PRINCIPALS: [&str; 21] = [
     r#""*""#,
     r#"{"AWS":"*"}"#,
@@ -78,30 +78,46 @@ pub(crate) const PRINCIPALS: [&str; 21] = [
     r#"{"CanonicalUser":"79a59df900b949e5"}"#,
 ];
 
-/// Those that most rules are about stand here more than once.
-pub(crate) const CALLERS: [Who; 14] = [
-    Who::User { path: "/", name: "ada", id: "AIDAADA0000000000000" },
-    Who::User { path: "/", name: "ada", id: "AIDAADA0000000000000" },
-    Who::User { path: "/", name: "r*", id: "AIDASTAR000000000000" },
-    Who::Role { path: "/ops/", name: "deploy", id: "AROADEPLOY0000000000", session: "s1" },
-    Who::Role { path: "/ops/", name: "deploy", id: "AROADEPLOY0000000000", session: "s1" },
-    Who::Role { path: "/ops/", name: "deploy", id: "AROADEPLOY0000000000", session: "s1" },
-    Who::Role {
+/// Entries are repeated to weight them.
+pub(crate) const CALLERS: [CallerIdentity; 14] = [
+    CallerIdentity::User { path: "/", name: "ada", id: "AIDAADA0000000000000" },
+    CallerIdentity::User { path: "/", name: "ada", id: "AIDAADA0000000000000" },
+    CallerIdentity::User { path: "/", name: "r*", id: "AIDASTAR000000000000" },
+    CallerIdentity::Role {
+        path: "/ops/",
+        name: "deploy",
+        id: "AROADEPLOY0000000000",
+        session: "s1",
+    },
+    CallerIdentity::Role {
+        path: "/ops/",
+        name: "deploy",
+        id: "AROADEPLOY0000000000",
+        session: "s1",
+    },
+    CallerIdentity::Role {
+        path: "/ops/",
+        name: "deploy",
+        id: "AROADEPLOY0000000000",
+        session: "s1",
+    },
+    CallerIdentity::Role {
         path: "/aws-service-role/x/",
         name: "linked",
         id: "AROALINKED0000000000",
         session: "x",
     },
-    Who::Guest { path: "/", name: "ada", id: "AIDAADA0000000000000", session: "guest" },
-    Who::Guest { path: "/", name: "ada", id: "AIDAADA0000000000000", session: "guest" },
-    Who::Root,
-    Who::Root,
-    Who::Service("ec2.amazonaws.com"),
-    Who::Provider("accounts.google.com"),
-    Who::Anonymous,
+    CallerIdentity::Guest { path: "/", name: "ada", id: "AIDAADA0000000000000", session: "guest" },
+    CallerIdentity::Guest { path: "/", name: "ada", id: "AIDAADA0000000000000", session: "guest" },
+    CallerIdentity::Root,
+    CallerIdentity::Root,
+    CallerIdentity::Service("ec2.amazonaws.com"),
+    CallerIdentity::Provider("accounts.google.com"),
+    CallerIdentity::Anonymous,
 ];
 
-/// Operators, keys and values that belong together. The last family puts everything beside everything.
+/// Operators, keys and values that belong together. The last family puts everything beside
+/// everything.
 pub(crate) struct Family {
     pub(crate) operators: &'static [&'static str],
     pub(crate) keys: &'static [&'static str],
@@ -275,7 +291,7 @@ pub(crate) const CONDITIONS: [&str; 27] = [
     r#"{"NotIpAddress":{"aws:SourceIp":"10.0.0.0/8"}}"#,
 ];
 
-/// What a context may hold, by key. Some speak of what a context must not speak of.
+/// Context values by key, including keys that a context must not override.
 pub(crate) const CONTEXT: [(&str, &[&str]); 12] = [
     ("s3:prefix", &["b", "ada", "r*", "red", "", "$"]),
     ("s3:max", &["5", "10", "7.5", "many"]),
@@ -291,7 +307,7 @@ pub(crate) const CONTEXT: [(&str, &[&str]); 12] = [
     ("aws:PrincipalTag/team", &["red"]),
 ];
 
-/// What temporary credentials may know.
+/// Session key values.
 pub(crate) const SESSION: [(&str, &[&str]); 6] = [
     ("aws:TokenIssueTime", &["2026-01-01T00:00:00Z", "2025-12-31T23:59:59Z"]),
     ("aws:MultiFactorAuthPresent", &["true", "false", "false"]),

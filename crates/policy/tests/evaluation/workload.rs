@@ -1,4 +1,4 @@
-//! The measured workload: its expected effects, and that a decision allocates nothing.
+//! Checks the benchmark workload's decisions, and that evaluation does not allocate.
 
 use std::{sync::Arc, time::Duration};
 
@@ -93,7 +93,7 @@ fn a_decision_allocates_nothing() {
 }
 
 #[test]
-fn nor_does_one_with_variables_and_every_type_of_policy() {
+fn complex_decision_does_not_allocate() {
     let text = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::b/${aws:username}/*",
         "Condition":{"StringLike":{"aws:PrincipalArn":"arn:aws:iam::${aws:PrincipalAccount}:user/${aws:username}"},
                      "ArnLike":{"aws:PrincipalArn":"arn:aws:iam::*:user/${aws:username}"},
@@ -102,7 +102,7 @@ fn nor_does_one_with_variables_and_every_type_of_policy() {
     let by_account = r#"{"Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"Action":"*","Resource":"*"}}"#;
     let by_account = compile(&serde_json::from_str(by_account).unwrap(), PolicyKind::Resource);
     let full = |kind: PolicyKind| {
-        let principal = if kind.names_principals() { r#""Principal":"*","# } else { "" };
+        let principal = if kind.has_principals() { r#""Principal":"*","# } else { "" };
         let text = format!(
             r#"{{"Statement":{{"Effect":"Allow",{principal}"Action":"*","Resource":"*"}}}}"#
         );
@@ -113,7 +113,7 @@ fn nor_does_one_with_variables_and_every_type_of_policy() {
         identity: vec![Arc::clone(&policy)],
         boundary: Some(Arc::clone(&policy)),
         session: Some(vec![policy]),
-        // That which names an account waives nothing, so that every type has to allow.
+        // Naming an account waives nothing, so every type must allow.
         resource: Some(by_account),
         service_control: [PolicyKind::ServiceControl; 3].map(level).into(),
         resource_control: [PolicyKind::ResourceControl; 3].map(level).into(),

@@ -2,204 +2,204 @@
 /// A condition key with its values.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ContextEntry {
-    /// The key.
+    /// The condition key.
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// One value, or several of a multivalued key.
+    /// One value, or several for a multivalued key.
     #[prost(string, repeated, tag = "2")]
     pub values: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Who wants to do what to what.
+/// The principal, action, resource and context to authorize.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Question {
-    /// ARN of the principal; empty: the caller itself.
+    /// ARN of the principal. Defaults to the caller.
     #[prost(string, tag = "1")]
     pub principal: ::prost::alloc::string::String,
-    /// The action, `s3:GetObject`.
+    /// The action, such as `s3:GetObject`.
     #[prost(string, tag = "2")]
     pub action: ::prost::alloc::string::String,
     /// ARN of the resource, or `*`.
     #[prost(string, tag = "3")]
     pub resource: ::prost::alloc::string::String,
-    /// Condition keys.
+    /// The request context.
     #[prost(message, repeated, tag = "4")]
     pub context: ::prost::alloc::vec::Vec<ContextEntry>,
 }
-/// A statement that decided.
+/// A policy statement that determined a decision.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatementRef {
-    /// The policy: an ARN, or `user/<name>/<policy>` and the like.
+    /// The policy's ARN, or a path such as `user/<name>/<policy>` for an inline policy.
     #[prost(string, tag = "1")]
     pub policy: ::prost::alloc::string::String,
-    /// The statement's place, from 0.
+    /// Zero-based index of the statement.
     #[prost(uint32, tag = "2")]
     pub index: u32,
-    /// Its name, where it has one.
+    /// The statement's `Sid`, if any.
     #[prost(string, tag = "3")]
     pub sid: ::prost::alloc::string::String,
-    /// Line in the policy, from 1.
+    /// One-based line in the policy document.
     #[prost(uint32, tag = "4")]
     pub line: u32,
-    /// Column, from 1.
+    /// One-based column.
     #[prost(uint32, tag = "5")]
     pub column: u32,
 }
-/// The answer to a question, or why there is none.
+/// The result of an authorization request.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Answer {
-    /// The outcome. Unspecified, which allows nothing, where there is an error.
+    /// The outcome. If `error` is set, this is unspecified and must be treated as a deny.
     #[prost(enumeration = "Effect", tag = "1")]
     pub effect: i32,
-    /// The statements that decided.
+    /// The statements that determined the outcome.
     #[prost(message, repeated, tag = "2")]
     pub statements: ::prost::alloc::vec::Vec<StatementRef>,
-    /// The type of policy that denied; empty when allowed.
+    /// The type of policy that denied the request. Empty if allowed.
     #[prost(string, tag = "3")]
     pub policy_type: ::prost::alloc::string::String,
-    /// The access-denied sentence; empty when allowed.
+    /// The access denied message. Empty if allowed.
     #[prost(string, tag = "4")]
     pub message: ::prost::alloc::string::String,
-    /// Why there is no answer. Only in batches and streams: a single call fails with a status of the
-    /// same reason.
+    /// Set if the request could not be evaluated. Used only in batches and streams; a unary call fails
+    /// with a status that has the same reason.
     #[prost(message, optional, tag = "5")]
     pub error: ::core::option::Option<QuestionError>,
-    /// The quarantine that denies, whatever the policies say. Absent where none does.
+    /// The quarantine that denied the request regardless of policies, if any.
     #[prost(message, optional, tag = "20")]
     pub quarantine: ::core::option::Option<Containment>,
 }
-/// Why one question of many has no answer.
+/// The failure of one request in a batch or stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QuestionError {
-    /// The reason.
+    /// Machine-readable reason.
     #[prost(enumeration = "super::super::common::v1::ErrorReason", tag = "1")]
     pub reason: i32,
-    /// The same for people.
+    /// Human-readable message.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
-    /// The same question may have an answer later, or at another node: this node may not have heard
-    /// yet of what it names.
+    /// True if the request may succeed later or on another node, for example because an entity has not
+    /// propagated yet.
     #[prost(bool, tag = "3")]
     pub retryable: bool,
 }
-/// A quarantine, as a decision tells of it.
+/// The quarantine behind a decision.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Containment {
-    /// Its id.
+    /// Quarantine ID.
     #[prost(string, tag = "1")]
     pub quarantine_id: ::prost::alloc::string::String,
-    /// Why.
+    /// The reason given for the quarantine.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
-    /// When it ends.
+    /// Expiry time.
     #[prost(message, optional, tag = "3")]
     pub expire_date: ::core::option::Option<::prost_types::Timestamp>,
 }
-/// Asks for one decision.
+/// Request message for `Authorize`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuthorizeRequest {
-    /// The question.
+    /// The request to evaluate.
     #[prost(message, optional, tag = "1")]
     pub question: ::core::option::Option<Question>,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// One decision.
+/// Response message for `Authorize`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuthorizeResponse {
-    /// The answer.
+    /// The decision.
     #[prost(message, optional, tag = "1")]
     pub answer: ::core::option::Option<Answer>,
-    /// How fresh it was.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks for many decisions.
+/// Request message for `BatchAuthorize`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchAuthorizeRequest {
-    /// At most 1,000 questions.
+    /// Up to 1,000 requests.
     #[prost(message, repeated, tag = "1")]
     pub questions: ::prost::alloc::vec::Vec<Question>,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Many decisions.
+/// Response message for `BatchAuthorize`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchAuthorizeResponse {
-    /// In the order of the questions.
+    /// The decisions, in request order.
     #[prost(message, repeated, tag = "1")]
     pub answers: ::prost::alloc::vec::Vec<Answer>,
-    /// How fresh they were: one view for all.
+    /// Consistency token and staleness bound of the view used for all decisions.
     #[prost(message, optional, tag = "2")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// A question in a stream.
+/// Request message for `AuthorizeStream`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuthorizeStreamRequest {
-    /// Comes back with the answer.
+    /// Echoed in the response.
     #[prost(uint64, tag = "1")]
     pub correlation_id: u64,
-    /// The question.
+    /// The request to evaluate.
     #[prost(message, optional, tag = "2")]
     pub question: ::core::option::Option<Question>,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "3")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
-    /// The answer comes after those to all questions before it.
+    /// Send the response only after the responses to all earlier requests.
     #[prost(bool, tag = "4")]
     pub in_order: bool,
 }
-/// An answer in a stream.
+/// Response message for `AuthorizeStream`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuthorizeStreamResponse {
-    /// From the question.
+    /// The correlation ID of the request.
     #[prost(uint64, tag = "1")]
     pub correlation_id: u64,
-    /// The answer.
+    /// The decision.
     #[prost(message, optional, tag = "2")]
     pub answer: ::core::option::Option<Answer>,
-    /// How fresh it was. Absent where the node's view did not become fresh enough.
+    /// Consistency token and staleness bound. Unset if the node's view did not catch up in time.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks why.
+/// Request message for `Explain`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExplainRequest {
-    /// The question.
+    /// The request to evaluate.
     #[prost(message, optional, tag = "1")]
     pub question: ::core::option::Option<Question>,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Why.
+/// Response message for `Explain`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExplainResponse {
-    /// The answer.
+    /// The decision.
     #[prost(message, optional, tag = "1")]
     pub answer: ::core::option::Option<Answer>,
-    /// The whole reasoning, for people.
+    /// Human-readable explanation.
     #[prost(string, tag = "2")]
     pub text: ::prost::alloc::string::String,
-    /// Condition keys that were asked for and not given.
+    /// Condition keys that policies refer to but the request context lacks.
     #[prost(string, repeated, tag = "3")]
     pub missing_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// How fresh it was.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "4")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// The outcome.
+/// The outcome of policy evaluation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Effect {
     /// Never sent.
     Unspecified = 0,
-    /// It may be done.
+    /// The request is allowed.
     Allow = 1,
-    /// Nothing allows it.
+    /// No statement allows the request.
     ImplicitDeny = 2,
-    /// A statement denies it.
+    /// A statement denies the request.
     ExplicitDeny = 3,
 }
 impl Effect {
@@ -237,7 +237,7 @@ pub mod decision_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Decides from this node's own view.
+    /// Evaluates authorization requests against this node's local view.
     #[derive(Debug, Clone)]
     pub struct DecisionServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -318,7 +318,7 @@ pub mod decision_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Decides one request. A deny is an answer, not an error.
+        /// Evaluates one request. A deny is a normal response, not an error.
         pub async fn authorize(
             &mut self,
             request: impl tonic::IntoRequest<super::AuthorizeRequest>,
@@ -345,8 +345,8 @@ pub mod decision_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Decides many requests on one view. A question that can't be answered says why in its own
-        /// answer; the others have theirs.
+        /// Evaluates many requests against the same view. A request that fails reports the error in its
+        /// own decision and does not affect the others.
         pub async fn batch_authorize(
             &mut self,
             request: impl tonic::IntoRequest<super::BatchAuthorizeRequest>,
@@ -376,9 +376,9 @@ pub mod decision_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Decides requests as they come, each with the caller's correlation id. Answers come when they
-        /// are ready: a question that waits for a token holds up no other. A question that can't be
-        /// answered says why in its own answer, and the stream goes on.
+        /// Evaluates a stream of requests, matched to responses by correlation ID. Responses can be out of
+        /// order, so a request that waits for a token does not block others. A request that fails reports
+        /// the error in its own decision, and the stream continues.
         pub async fn authorize_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -410,7 +410,7 @@ pub mod decision_service_client {
                 );
             self.inner.streaming(req, path, codec).await
         }
-        /// Decides and says why.
+        /// Evaluates one request and explains the decision.
         pub async fn explain(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainRequest>,
@@ -452,7 +452,7 @@ pub mod decision_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with DecisionServiceServer.
     #[async_trait]
     pub trait DecisionService: std::marker::Send + std::marker::Sync + 'static {
-        /// Decides one request. A deny is an answer, not an error.
+        /// Evaluates one request. A deny is a normal response, not an error.
         async fn authorize(
             &self,
             request: tonic::Request<super::AuthorizeRequest>,
@@ -460,8 +460,8 @@ pub mod decision_service_server {
             tonic::Response<super::AuthorizeResponse>,
             tonic::Status,
         >;
-        /// Decides many requests on one view. A question that can't be answered says why in its own
-        /// answer; the others have theirs.
+        /// Evaluates many requests against the same view. A request that fails reports the error in its
+        /// own decision and does not affect the others.
         async fn batch_authorize(
             &self,
             request: tonic::Request<super::BatchAuthorizeRequest>,
@@ -475,9 +475,9 @@ pub mod decision_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Decides requests as they come, each with the caller's correlation id. Answers come when they
-        /// are ready: a question that waits for a token holds up no other. A question that can't be
-        /// answered says why in its own answer, and the stream goes on.
+        /// Evaluates a stream of requests, matched to responses by correlation ID. Responses can be out of
+        /// order, so a request that waits for a token does not block others. A request that fails reports
+        /// the error in its own decision, and the stream continues.
         async fn authorize_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::AuthorizeStreamRequest>>,
@@ -485,13 +485,13 @@ pub mod decision_service_server {
             tonic::Response<Self::AuthorizeStreamStream>,
             tonic::Status,
         >;
-        /// Decides and says why.
+        /// Evaluates one request and explains the decision.
         async fn explain(
             &self,
             request: tonic::Request<super::ExplainRequest>,
         ) -> std::result::Result<tonic::Response<super::ExplainResponse>, tonic::Status>;
     }
-    /// Decides from this node's own view.
+    /// Evaluates authorization requests against this node's local view.
     #[derive(Debug)]
     pub struct DecisionServiceServer<T> {
         inner: Arc<T>,

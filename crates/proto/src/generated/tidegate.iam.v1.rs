@@ -2,132 +2,133 @@
 /// A tag.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Tag {
-    /// Its key.
+    /// Tag key.
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// Its value.
+    /// Tag value.
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
 }
 /// An account.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Account {
-    /// Twelve digits.
+    /// The 12-digit account ID.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// Its name.
+    /// Account name.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// Its root user's e-mail address.
+    /// Email address of the root user.
     #[prost(string, tag = "3")]
     pub email: ::prost::alloc::string::String,
-    /// `ACTIVE`, `PENDING` while it is being made, or `CLOSING` while it is being deleted.
+    /// `ACTIVE`, `PENDING` (being created) or `CLOSING` (being deleted).
     #[prost(string, tag = "4")]
     pub state: ::prost::alloc::string::String,
-    /// The group that it lives in.
+    /// The Raft group that stores the account.
     #[prost(uint32, tag = "5")]
     pub group: u32,
-    /// `aws`, `aws-cn` or `aws-us-gov`: what its ARNs begin with.
+    /// ARN partition: `aws`, `aws-cn` or `aws-us-gov`.
     #[prost(string, tag = "120")]
     pub partition: ::prost::alloc::string::String,
 }
 /// A user.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct User {
-    /// Name as typed.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// Path.
+    /// IAM path.
     #[prost(string, tag = "2")]
     pub path: ::prost::alloc::string::String,
-    /// `AIDA…`.
+    /// Unique ID (`AIDA…`).
     #[prost(string, tag = "3")]
     pub user_id: ::prost::alloc::string::String,
-    /// ARN.
+    /// Amazon Resource Name (ARN).
     #[prost(string, tag = "4")]
     pub arn: ::prost::alloc::string::String,
-    /// When it was created.
+    /// Creation time.
     #[prost(message, optional, tag = "5")]
     pub create_date: ::core::option::Option<::prost_types::Timestamp>,
-    /// ARN of its boundary, or empty.
+    /// ARN of the permissions boundary. Empty if there is none.
     #[prost(string, tag = "6")]
     pub permissions_boundary: ::prost::alloc::string::String,
-    /// Tags.
+    /// Key-value tags.
     #[prost(message, repeated, tag = "7")]
     pub tags: ::prost::alloc::vec::Vec<Tag>,
-    /// For optimistic locking.
+    /// Entity version, for optimistic concurrency control.
     #[prost(string, tag = "8")]
     pub etag: ::prost::alloc::string::String,
-    /// Who made it: a unique id, of a session with its name behind a colon, or the account's number for its root user.
+    /// The creator: a unique ID, `<unique ID>:<session name>` for a session, or the account ID for the
+    /// root user.
     #[prost(string, tag = "180")]
     pub created_by: ::prost::alloc::string::String,
 }
 /// A group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Group {
-    /// Name as typed.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// Path.
+    /// IAM path.
     #[prost(string, tag = "2")]
     pub path: ::prost::alloc::string::String,
-    /// `AGPA…`.
+    /// Unique ID (`AGPA…`).
     #[prost(string, tag = "3")]
     pub group_id: ::prost::alloc::string::String,
-    /// ARN.
+    /// Amazon Resource Name (ARN).
     #[prost(string, tag = "4")]
     pub arn: ::prost::alloc::string::String,
-    /// When it was created.
+    /// Creation time.
     #[prost(message, optional, tag = "5")]
     pub create_date: ::core::option::Option<::prost_types::Timestamp>,
-    /// For optimistic locking.
+    /// Entity version, for optimistic concurrency control.
     #[prost(string, tag = "6")]
     pub etag: ::prost::alloc::string::String,
 }
 /// A role.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Role {
-    /// Name as typed.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// Path.
+    /// IAM path.
     #[prost(string, tag = "2")]
     pub path: ::prost::alloc::string::String,
-    /// `AROA…`.
+    /// Unique ID (`AROA…`).
     #[prost(string, tag = "3")]
     pub role_id: ::prost::alloc::string::String,
-    /// ARN.
+    /// Amazon Resource Name (ARN).
     #[prost(string, tag = "4")]
     pub arn: ::prost::alloc::string::String,
-    /// When it was created.
+    /// Creation time.
     #[prost(message, optional, tag = "5")]
     pub create_date: ::core::option::Option<::prost_types::Timestamp>,
-    /// Who may assume it.
+    /// Trust policy document, as JSON.
     #[prost(string, tag = "6")]
     pub assume_role_policy_document: ::prost::alloc::string::String,
-    /// What it is for.
+    /// Free-form description.
     #[prost(string, tag = "7")]
     pub description: ::prost::alloc::string::String,
-    /// Longest session, in seconds.
+    /// Maximum session duration, in seconds.
     #[prost(uint32, tag = "8")]
     pub max_session_duration: u32,
-    /// ARN of its boundary, or empty.
+    /// ARN of the permissions boundary. Empty if there is none.
     #[prost(string, tag = "9")]
     pub permissions_boundary: ::prost::alloc::string::String,
-    /// Tags.
+    /// Key-value tags.
     #[prost(message, repeated, tag = "10")]
     pub tags: ::prost::alloc::vec::Vec<Tag>,
-    /// For optimistic locking.
+    /// Entity version, for optimistic concurrency control.
     #[prost(string, tag = "11")]
     pub etag: ::prost::alloc::string::String,
-    /// When a session of it was used last; absent: not in the last 400 days, as far as this node has heard.
+    /// Last use of a session of this role. Unset if this node knows of none in the last 400 days.
     #[prost(message, optional, tag = "20")]
     pub last_used: ::core::option::Option<LastUsed>,
 }
-/// When something was used last, to the minute. Nodes tell each other once a minute.
+/// The last use of a role or access key, to the minute. Nodes exchange this once a minute.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LastUsed {
-    /// When.
+    /// Time of last use.
     #[prost(message, optional, tag = "1")]
     pub date: ::core::option::Option<::prost_types::Timestamp>,
     /// The region that was called.
@@ -140,1714 +141,1715 @@ pub struct LastUsed {
 /// A managed policy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Policy {
-    /// Name.
+    /// Policy name.
     #[prost(string, tag = "1")]
     pub policy_name: ::prost::alloc::string::String,
-    /// Path.
+    /// IAM path.
     #[prost(string, tag = "2")]
     pub path: ::prost::alloc::string::String,
-    /// `ANPA…`; empty for AWS managed policies.
+    /// Unique ID (`ANPA…`). Empty for AWS managed policies.
     #[prost(string, tag = "3")]
     pub policy_id: ::prost::alloc::string::String,
-    /// ARN.
+    /// Amazon Resource Name (ARN).
     #[prost(string, tag = "4")]
     pub arn: ::prost::alloc::string::String,
-    /// `v3`.
+    /// Policy version ID, such as `v3`.
     #[prost(string, tag = "5")]
     pub default_version_id: ::prost::alloc::string::String,
-    /// Entities that it is attached to.
+    /// Number of entities that the policy is attached to.
     #[prost(uint32, tag = "6")]
     pub attachment_count: u32,
-    /// What it is for.
+    /// Free-form description.
     #[prost(string, tag = "7")]
     pub description: ::prost::alloc::string::String,
-    /// When it was created.
+    /// Creation time.
     #[prost(message, optional, tag = "8")]
     pub create_date: ::core::option::Option<::prost_types::Timestamp>,
-    /// For optimistic locking.
+    /// Entity version, for optimistic concurrency control.
     #[prost(string, tag = "9")]
     pub etag: ::prost::alloc::string::String,
 }
 /// A version of a managed policy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PolicyVersion {
-    /// `v3`.
+    /// Policy version ID, such as `v3`.
     #[prost(string, tag = "1")]
     pub version_id: ::prost::alloc::string::String,
-    /// The document.
+    /// Policy document, as JSON.
     #[prost(string, tag = "2")]
     pub document: ::prost::alloc::string::String,
-    /// Whether it applies.
+    /// True if this is the default version.
     #[prost(bool, tag = "3")]
     pub is_default_version: bool,
-    /// When it was created.
+    /// Creation time.
     #[prost(message, optional, tag = "4")]
     pub create_date: ::core::option::Option<::prost_types::Timestamp>,
 }
 /// An attached managed policy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttachedPolicy {
-    /// Its name.
+    /// Policy name.
     #[prost(string, tag = "1")]
     pub policy_name: ::prost::alloc::string::String,
-    /// Its ARN.
+    /// Policy ARN.
     #[prost(string, tag = "2")]
     pub policy_arn: ::prost::alloc::string::String,
 }
 /// An access key without its secret.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessKey {
-    /// `AKIA…`.
+    /// Access key ID (`AKIA…`).
     #[prost(string, tag = "1")]
     pub access_key_id: ::prost::alloc::string::String,
-    /// Its user; empty: the root user.
+    /// The user that owns the key. Empty for the root user.
     #[prost(string, tag = "2")]
     pub user_name: ::prost::alloc::string::String,
     /// `Active` or `Inactive`.
     #[prost(string, tag = "3")]
     pub status: ::prost::alloc::string::String,
-    /// When it was created.
+    /// Creation time.
     #[prost(message, optional, tag = "4")]
     pub create_date: ::core::option::Option<::prost_types::Timestamp>,
-    /// When it was used last; absent: not in the last 400 days, as far as this node has heard.
+    /// Last use of the key. Unset if this node knows of none in the last 400 days.
     #[prost(message, optional, tag = "20")]
     pub last_used: ::core::option::Option<LastUsed>,
 }
-/// A fresh access key. The secret is shown once.
+/// A newly created access key. This is the only time that the secret is returned.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct CreatedAccessKey {
     /// The key.
     #[prost(message, optional, tag = "1")]
     pub access_key: ::core::option::Option<AccessKey>,
-    /// Its secret.
+    /// The secret access key.
     #[prost(string, tag = "2")]
     pub secret_access_key: ::prost::alloc::string::String,
 }
-/// Asks CreateAccount.
+/// Request message for `CreateAccount`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateAccountRequest {
-    /// Its name.
+    /// Account name.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Its root user's e-mail address.
+    /// Email address of the root user.
     #[prost(string, tag = "2")]
     pub email: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
-    /// Twelve digits that it is to have; empty: they are drawn.
+    /// The 12-digit account ID to assign. Generated randomly if empty.
     #[prost(string, tag = "120")]
     pub account_id: ::prost::alloc::string::String,
-    /// `aws`, `aws-cn` or `aws-us-gov`; empty: `aws`.
+    /// ARN partition: `aws` (the default), `aws-cn` or `aws-us-gov`.
     #[prost(string, tag = "121")]
     pub partition: ::prost::alloc::string::String,
 }
-/// Answers CreateAccount.
+/// Response message for `CreateAccount`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateAccountResponse {
     /// The account.
     #[prost(message, optional, tag = "1")]
     pub account: ::core::option::Option<Account>,
-    /// The root user's key.
+    /// The root user's access key.
     #[prost(message, optional, tag = "2")]
     pub root_access_key: ::core::option::Option<CreatedAccessKey>,
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "3")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks GetAccount.
+/// Request message for `GetAccount`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetAccountRequest {
-    /// Twelve digits.
+    /// The 12-digit account ID.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers GetAccount.
+/// Response message for `GetAccount`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetAccountResponse {
     /// The account.
     #[prost(message, optional, tag = "1")]
     pub account: ::core::option::Option<Account>,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks ListAccounts.
+/// Request message for `ListAccounts`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAccountsRequest {
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "1")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "3")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListAccounts.
+/// Response message for `ListAccounts`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListAccountsResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(message, repeated, tag = "1")]
     pub accounts: ::prost::alloc::vec::Vec<Account>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks DeleteAccount.
+/// Request message for `DeleteAccount`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteAccountRequest {
-    /// Twelve digits.
+    /// The 12-digit account ID.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "2")]
     pub request_id: ::prost::alloc::string::String,
 }
-/// Answers DeleteAccount.
+/// Response message for `DeleteAccount`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteAccountResponse {
-    /// Token and revision: whoever has seen it knows nobody in the account any more.
+    /// Consistency token and revision. A node that has reached this token no longer authenticates the
+    /// account's principals.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
 /// An adjustable quota of an account.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quota {
-    /// The name that `LimitExceeded` shows, such as `RolesPerAccount`.
+    /// Quota name as shown in `LimitExceeded` errors, such as `RolesPerAccount`.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Its value in this account.
+    /// Current value for this account.
     #[prost(uint32, tag = "2")]
     pub value: u32,
-    /// Its value in a new account.
+    /// Default value for new accounts.
     #[prost(uint32, tag = "3")]
     pub default_value: u32,
-    /// The greatest value that an operator can set.
+    /// Maximum value that an operator can set.
     #[prost(uint32, tag = "4")]
     pub max_value: u32,
 }
-/// Asks ListQuotas.
+/// Request message for `ListQuotas`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListQuotasRequest {
-    /// Twelve digits.
+    /// The 12-digit account ID.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListQuotas.
+/// Response message for `ListQuotas`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListQuotasResponse {
     /// All adjustable quotas.
     #[prost(message, repeated, tag = "1")]
     pub quotas: ::prost::alloc::vec::Vec<Quota>,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks SetQuota.
+/// Request message for `SetQuota`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetQuotaRequest {
-    /// Twelve digits.
+    /// The 12-digit account ID.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
     /// The quota's name.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// From the quota's default to its greatest value.
+    /// The new value, between the quota's default and its maximum.
     #[prost(uint32, tag = "3")]
     pub value: u32,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "4")]
     pub request_id: ::prost::alloc::string::String,
 }
-/// Answers SetQuota.
+/// Response message for `SetQuota`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetQuotaResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks CreateUser.
+/// Request message for `CreateUser`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateUserRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// Path; empty: `/`.
+    /// IAM path. Defaults to `/`.
     #[prost(string, tag = "2")]
     pub path: ::prost::alloc::string::String,
-    /// ARN of a boundary, or empty.
+    /// ARN of the managed policy to use as the permissions boundary, if any.
     #[prost(string, tag = "3")]
     pub permissions_boundary: ::prost::alloc::string::String,
-    /// Tags.
+    /// Key-value tags.
     #[prost(message, repeated, tag = "4")]
     pub tags: ::prost::alloc::vec::Vec<Tag>,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "6")]
     pub validate_only: bool,
 }
-/// Answers CreateUser.
+/// Response message for `CreateUser`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateUserResponse {
     /// The user.
     #[prost(message, optional, tag = "1")]
     pub user: ::core::option::Option<User>,
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "2")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks GetUser.
+/// Request message for `GetUser`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetUserRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers GetUser.
+/// Response message for `GetUser`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetUserResponse {
     /// The user.
     #[prost(message, optional, tag = "1")]
     pub user: ::core::option::Option<User>,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks UpdateUser.
+/// Request message for `UpdateUser`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateUserRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// New name, or empty.
+    /// New name. Unchanged if empty.
     #[prost(string, tag = "2")]
     pub new_user_name: ::prost::alloc::string::String,
-    /// New path, or empty.
+    /// New path. Unchanged if empty.
     #[prost(string, tag = "3")]
     pub new_path: ::prost::alloc::string::String,
-    /// The etag that was read; empty: none.
+    /// If set, the request fails unless the entity still has this etag.
     #[prost(string, tag = "4")]
     pub etag: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "6")]
     pub validate_only: bool,
 }
-/// Answers UpdateUser.
+/// Response message for `UpdateUser`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateUserResponse {
     /// The user.
     #[prost(message, optional, tag = "1")]
     pub user: ::core::option::Option<User>,
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "2")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DeleteUser.
+/// Request message for `DeleteUser`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteUserRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// The etag that was read; empty: none.
+    /// If set, the request fails unless the entity still has this etag.
     #[prost(string, tag = "2")]
     pub etag: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers DeleteUser.
+/// Response message for `DeleteUser`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteUserResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks ListUsers.
+/// Request message for `ListUsers`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUsersRequest {
-    /// Only those below this path.
+    /// Return only entities whose path starts with this prefix.
     #[prost(string, tag = "1")]
     pub path_prefix: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListUsers.
+/// Response message for `ListUsers`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListUsersResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(message, repeated, tag = "1")]
     pub users: ::prost::alloc::vec::Vec<User>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks CreateGroup.
+/// Request message for `CreateGroup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateGroupRequest {
-    /// The group.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// Path; empty: `/`.
+    /// IAM path. Defaults to `/`.
     #[prost(string, tag = "2")]
     pub path: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers CreateGroup.
+/// Response message for `CreateGroup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateGroupResponse {
     /// The group.
     #[prost(message, optional, tag = "1")]
     pub group: ::core::option::Option<Group>,
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "2")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks GetGroup.
+/// Request message for `GetGroup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetGroupRequest {
-    /// The group.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers GetGroup.
+/// Response message for `GetGroup`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetGroupResponse {
     /// The group.
     #[prost(message, optional, tag = "1")]
     pub group: ::core::option::Option<Group>,
-    /// Its users.
+    /// The group's members.
     #[prost(message, repeated, tag = "2")]
     pub users: ::prost::alloc::vec::Vec<User>,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks DeleteGroup.
+/// Request message for `DeleteGroup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteGroupRequest {
-    /// The group.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// The etag that was read; empty: none.
+    /// If set, the request fails unless the entity still has this etag.
     #[prost(string, tag = "2")]
     pub etag: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers DeleteGroup.
+/// Response message for `DeleteGroup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteGroupResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks ListGroups.
+/// Request message for `ListGroups`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListGroupsRequest {
-    /// Only those below this path.
+    /// Return only entities whose path starts with this prefix.
     #[prost(string, tag = "1")]
     pub path_prefix: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListGroups.
+/// Response message for `ListGroups`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListGroupsResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(message, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<Group>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks AddUserToGroup.
+/// Request message for `AddUserToGroup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddUserToGroupRequest {
-    /// The group.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// The user.
+    /// User name.
     #[prost(string, tag = "2")]
     pub user_name: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers AddUserToGroup.
+/// Response message for `AddUserToGroup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddUserToGroupResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks RemoveUserFromGroup.
+/// Request message for `RemoveUserFromGroup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveUserFromGroupRequest {
-    /// The group.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// The user.
+    /// User name.
     #[prost(string, tag = "2")]
     pub user_name: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers RemoveUserFromGroup.
+/// Response message for `RemoveUserFromGroup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveUserFromGroupResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks ListGroupsForUser.
+/// Request message for `ListGroupsForUser`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListGroupsForUserRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListGroupsForUser.
+/// Response message for `ListGroupsForUser`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListGroupsForUserResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(message, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<Group>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks CreateRole.
+/// Request message for `CreateRole`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateRoleRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// Path; empty: `/`.
+    /// IAM path. Defaults to `/`.
     #[prost(string, tag = "2")]
     pub path: ::prost::alloc::string::String,
-    /// Who may assume it.
+    /// Trust policy document, as JSON.
     #[prost(string, tag = "3")]
     pub assume_role_policy_document: ::prost::alloc::string::String,
-    /// What it is for.
+    /// Free-form description.
     #[prost(string, tag = "4")]
     pub description: ::prost::alloc::string::String,
-    /// Longest session, in seconds; 0: an hour.
+    /// Maximum session duration, in seconds. Defaults to one hour.
     #[prost(uint32, tag = "5")]
     pub max_session_duration: u32,
-    /// ARN of a boundary, or empty.
+    /// ARN of the managed policy to use as the permissions boundary, if any.
     #[prost(string, tag = "6")]
     pub permissions_boundary: ::prost::alloc::string::String,
-    /// Tags.
+    /// Key-value tags.
     #[prost(message, repeated, tag = "7")]
     pub tags: ::prost::alloc::vec::Vec<Tag>,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "8")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "9")]
     pub validate_only: bool,
 }
-/// Answers CreateRole.
+/// Response message for `CreateRole`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateRoleResponse {
     /// The role.
     #[prost(message, optional, tag = "1")]
     pub role: ::core::option::Option<Role>,
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "2")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks GetRole.
+/// Request message for `GetRole`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRoleRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers GetRole.
+/// Response message for `GetRole`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetRoleResponse {
     /// The role.
     #[prost(message, optional, tag = "1")]
     pub role: ::core::option::Option<Role>,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks UpdateAssumeRolePolicy.
+/// Request message for `UpdateAssumeRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateAssumeRolePolicyRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// Who may assume it.
+    /// Trust policy document, as JSON.
     #[prost(string, tag = "2")]
     pub policy_document: ::prost::alloc::string::String,
-    /// The etag that was read; empty: none.
+    /// If set, the request fails unless the entity still has this etag.
     #[prost(string, tag = "3")]
     pub etag: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "4")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "5")]
     pub validate_only: bool,
 }
-/// Answers UpdateAssumeRolePolicy.
+/// Response message for `UpdateAssumeRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateAssumeRolePolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DeleteRole.
+/// Request message for `DeleteRole`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRoleRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// The etag that was read; empty: none.
+    /// If set, the request fails unless the entity still has this etag.
     #[prost(string, tag = "2")]
     pub etag: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers DeleteRole.
+/// Response message for `DeleteRole`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRoleResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks ListRoles.
+/// Request message for `ListRoles`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRolesRequest {
-    /// Only those below this path.
+    /// Return only entities whose path starts with this prefix.
     #[prost(string, tag = "1")]
     pub path_prefix: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListRoles.
+/// Response message for `ListRoles`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListRolesResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(message, repeated, tag = "1")]
     pub roles: ::prost::alloc::vec::Vec<Role>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks CreatePolicy.
+/// Request message for `CreatePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreatePolicyRequest {
-    /// Name.
+    /// Policy name.
     #[prost(string, tag = "1")]
     pub policy_name: ::prost::alloc::string::String,
-    /// Path; empty: `/`.
+    /// IAM path. Defaults to `/`.
     #[prost(string, tag = "2")]
     pub path: ::prost::alloc::string::String,
-    /// The document.
+    /// Policy document, as JSON.
     #[prost(string, tag = "3")]
     pub policy_document: ::prost::alloc::string::String,
-    /// What it is for.
+    /// Free-form description.
     #[prost(string, tag = "4")]
     pub description: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "6")]
     pub validate_only: bool,
 }
-/// Answers CreatePolicy.
+/// Response message for `CreatePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreatePolicyResponse {
     /// The policy.
     #[prost(message, optional, tag = "1")]
     pub policy: ::core::option::Option<Policy>,
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "2")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks GetPolicy.
+/// Request message for `GetPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetPolicyRequest {
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "1")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers GetPolicy.
+/// Response message for `GetPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetPolicyResponse {
     /// The policy.
     #[prost(message, optional, tag = "1")]
     pub policy: ::core::option::Option<Policy>,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks DeletePolicy.
+/// Request message for `DeletePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeletePolicyRequest {
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "1")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// The etag that was read; empty: none.
+    /// If set, the request fails unless the entity still has this etag.
     #[prost(string, tag = "2")]
     pub etag: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers DeletePolicy.
+/// Response message for `DeletePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeletePolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks ListPolicies.
+/// Request message for `ListPolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPoliciesRequest {
-    /// `Local`, `AWS` or `All`; empty: `Local`.
+    /// `Local` (the default), `AWS` or `All`.
     #[prost(string, tag = "1")]
     pub scope: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListPolicies.
+/// Response message for `ListPolicies`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListPoliciesResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(message, repeated, tag = "1")]
     pub policies: ::prost::alloc::vec::Vec<Policy>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks CreatePolicyVersion.
+/// Request message for `CreatePolicyVersion`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreatePolicyVersionRequest {
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "1")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// The document.
+    /// Policy document, as JSON.
     #[prost(string, tag = "2")]
     pub policy_document: ::prost::alloc::string::String,
-    /// Whether it applies from now on.
+    /// Make this the default version.
     #[prost(bool, tag = "3")]
     pub set_as_default: bool,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "4")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "5")]
     pub validate_only: bool,
 }
-/// Answers CreatePolicyVersion.
+/// Response message for `CreatePolicyVersion`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreatePolicyVersionResponse {
     /// The version.
     #[prost(message, optional, tag = "1")]
     pub policy_version: ::core::option::Option<PolicyVersion>,
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "2")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks GetPolicyVersion.
+/// Request message for `GetPolicyVersion`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetPolicyVersionRequest {
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "1")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// `v3`.
+    /// Policy version ID, such as `v3`.
     #[prost(string, tag = "2")]
     pub version_id: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "3")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers GetPolicyVersion.
+/// Response message for `GetPolicyVersion`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetPolicyVersionResponse {
     /// The version.
     #[prost(message, optional, tag = "1")]
     pub policy_version: ::core::option::Option<PolicyVersion>,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks ListPolicyVersions.
+/// Request message for `ListPolicyVersions`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPolicyVersionsRequest {
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "1")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListPolicyVersions.
+/// Response message for `ListPolicyVersions`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListPolicyVersionsResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(message, repeated, tag = "1")]
     pub versions: ::prost::alloc::vec::Vec<PolicyVersion>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks SetDefaultPolicyVersion.
+/// Request message for `SetDefaultPolicyVersion`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetDefaultPolicyVersionRequest {
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "1")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// `v3`.
+    /// Policy version ID, such as `v3`.
     #[prost(string, tag = "2")]
     pub version_id: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers SetDefaultPolicyVersion.
+/// Response message for `SetDefaultPolicyVersion`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetDefaultPolicyVersionResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DeletePolicyVersion.
+/// Request message for `DeletePolicyVersion`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeletePolicyVersionRequest {
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "1")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// `v3`.
+    /// Policy version ID, such as `v3`.
     #[prost(string, tag = "2")]
     pub version_id: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers DeletePolicyVersion.
+/// Response message for `DeletePolicyVersion`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeletePolicyVersionResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks ListEntitiesForPolicy.
+/// Request message for `ListEntitiesForPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListEntitiesForPolicyRequest {
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "1")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListEntitiesForPolicy.
+/// Response message for `ListEntitiesForPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListEntitiesForPolicyResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(string, repeated, tag = "1")]
     pub entities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks AttachUserPolicy.
+/// Request message for `AttachUserPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttachUserPolicyRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "2")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers AttachUserPolicy.
+/// Response message for `AttachUserPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttachUserPolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DetachUserPolicy.
+/// Request message for `DetachUserPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DetachUserPolicyRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "2")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers DetachUserPolicy.
+/// Response message for `DetachUserPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DetachUserPolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks ListAttachedUserPolicies.
+/// Request message for `ListAttachedUserPolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAttachedUserPoliciesRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListAttachedUserPolicies.
+/// Response message for `ListAttachedUserPolicies`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListAttachedUserPoliciesResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(message, repeated, tag = "1")]
     pub attached_policies: ::prost::alloc::vec::Vec<AttachedPolicy>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks PutUserPolicy.
+/// Request message for `PutUserPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutUserPolicyRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// Its name.
+    /// Policy name.
     #[prost(string, tag = "2")]
     pub policy_name: ::prost::alloc::string::String,
-    /// The document.
+    /// Policy document, as JSON.
     #[prost(string, tag = "3")]
     pub policy_document: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "4")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "5")]
     pub validate_only: bool,
 }
-/// Answers PutUserPolicy.
+/// Response message for `PutUserPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutUserPolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DeleteUserPolicy.
+/// Request message for `DeleteUserPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteUserPolicyRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// Its name.
+    /// Policy name.
     #[prost(string, tag = "2")]
     pub policy_name: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers DeleteUserPolicy.
+/// Response message for `DeleteUserPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteUserPolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks GetUserPolicy.
+/// Request message for `GetUserPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetUserPolicyRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// Its name.
+    /// Policy name.
     #[prost(string, tag = "2")]
     pub policy_name: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "3")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers GetUserPolicy.
+/// Response message for `GetUserPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetUserPolicyResponse {
-    /// The document.
+    /// Policy document, as JSON.
     #[prost(string, tag = "1")]
     pub policy_document: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks ListUserPolicies.
+/// Request message for `ListUserPolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUserPoliciesRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListUserPolicies.
+/// Response message for `ListUserPolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUserPoliciesResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(string, repeated, tag = "1")]
     pub policy_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks AttachGroupPolicy.
+/// Request message for `AttachGroupPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttachGroupPolicyRequest {
-    /// The group.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "2")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers AttachGroupPolicy.
+/// Response message for `AttachGroupPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttachGroupPolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DetachGroupPolicy.
+/// Request message for `DetachGroupPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DetachGroupPolicyRequest {
-    /// The group.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "2")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers DetachGroupPolicy.
+/// Response message for `DetachGroupPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DetachGroupPolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks ListAttachedGroupPolicies.
+/// Request message for `ListAttachedGroupPolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAttachedGroupPoliciesRequest {
-    /// The group.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListAttachedGroupPolicies.
+/// Response message for `ListAttachedGroupPolicies`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListAttachedGroupPoliciesResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(message, repeated, tag = "1")]
     pub attached_policies: ::prost::alloc::vec::Vec<AttachedPolicy>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks PutGroupPolicy.
+/// Request message for `PutGroupPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutGroupPolicyRequest {
-    /// The group.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// Its name.
+    /// Policy name.
     #[prost(string, tag = "2")]
     pub policy_name: ::prost::alloc::string::String,
-    /// The document.
+    /// Policy document, as JSON.
     #[prost(string, tag = "3")]
     pub policy_document: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "4")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "5")]
     pub validate_only: bool,
 }
-/// Answers PutGroupPolicy.
+/// Response message for `PutGroupPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutGroupPolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DeleteGroupPolicy.
+/// Request message for `DeleteGroupPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteGroupPolicyRequest {
-    /// The group.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// Its name.
+    /// Policy name.
     #[prost(string, tag = "2")]
     pub policy_name: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers DeleteGroupPolicy.
+/// Response message for `DeleteGroupPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteGroupPolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks GetGroupPolicy.
+/// Request message for `GetGroupPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetGroupPolicyRequest {
-    /// The group.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// Its name.
+    /// Policy name.
     #[prost(string, tag = "2")]
     pub policy_name: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "3")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers GetGroupPolicy.
+/// Response message for `GetGroupPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetGroupPolicyResponse {
-    /// The document.
+    /// Policy document, as JSON.
     #[prost(string, tag = "1")]
     pub policy_document: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks ListGroupPolicies.
+/// Request message for `ListGroupPolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListGroupPoliciesRequest {
-    /// The group.
+    /// Group name.
     #[prost(string, tag = "1")]
     pub group_name: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListGroupPolicies.
+/// Response message for `ListGroupPolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListGroupPoliciesResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(string, repeated, tag = "1")]
     pub policy_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks AttachRolePolicy.
+/// Request message for `AttachRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttachRolePolicyRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "2")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers AttachRolePolicy.
+/// Response message for `AttachRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttachRolePolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DetachRolePolicy.
+/// Request message for `DetachRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DetachRolePolicyRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// The policy.
+    /// Policy ARN.
     #[prost(string, tag = "2")]
     pub policy_arn: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers DetachRolePolicy.
+/// Response message for `DetachRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DetachRolePolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks ListAttachedRolePolicies.
+/// Request message for `ListAttachedRolePolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAttachedRolePoliciesRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListAttachedRolePolicies.
+/// Response message for `ListAttachedRolePolicies`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListAttachedRolePoliciesResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(message, repeated, tag = "1")]
     pub attached_policies: ::prost::alloc::vec::Vec<AttachedPolicy>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks PutRolePolicy.
+/// Request message for `PutRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutRolePolicyRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// Its name.
+    /// Policy name.
     #[prost(string, tag = "2")]
     pub policy_name: ::prost::alloc::string::String,
-    /// The document.
+    /// Policy document, as JSON.
     #[prost(string, tag = "3")]
     pub policy_document: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "4")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "5")]
     pub validate_only: bool,
 }
-/// Answers PutRolePolicy.
+/// Response message for `PutRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutRolePolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DeleteRolePolicy.
+/// Request message for `DeleteRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRolePolicyRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// Its name.
+    /// Policy name.
     #[prost(string, tag = "2")]
     pub policy_name: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers DeleteRolePolicy.
+/// Response message for `DeleteRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRolePolicyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks GetRolePolicy.
+/// Request message for `GetRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRolePolicyRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// Its name.
+    /// Policy name.
     #[prost(string, tag = "2")]
     pub policy_name: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "3")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers GetRolePolicy.
+/// Response message for `GetRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRolePolicyResponse {
-    /// The document.
+    /// Policy document, as JSON.
     #[prost(string, tag = "1")]
     pub policy_document: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks ListRolePolicies.
+/// Request message for `ListRolePolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRolePoliciesRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListRolePolicies.
+/// Response message for `ListRolePolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRolePoliciesResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(string, repeated, tag = "1")]
     pub policy_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks PutUserPermissionsBoundary.
+/// Request message for `PutUserPermissionsBoundary`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutUserPermissionsBoundaryRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// ARN of a boundary, or empty.
+    /// ARN of the managed policy to use as the permissions boundary, if any.
     #[prost(string, tag = "2")]
     pub permissions_boundary: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers PutUserPermissionsBoundary.
+/// Response message for `PutUserPermissionsBoundary`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutUserPermissionsBoundaryResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DeleteUserPermissionsBoundary.
+/// Request message for `DeleteUserPermissionsBoundary`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteUserPermissionsBoundaryRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "2")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
 }
-/// Answers DeleteUserPermissionsBoundary.
+/// Response message for `DeleteUserPermissionsBoundary`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteUserPermissionsBoundaryResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks PutRolePermissionsBoundary.
+/// Request message for `PutRolePermissionsBoundary`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutRolePermissionsBoundaryRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// ARN of a boundary, or empty.
+    /// ARN of the managed policy to use as the permissions boundary, if any.
     #[prost(string, tag = "2")]
     pub permissions_boundary: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers PutRolePermissionsBoundary.
+/// Response message for `PutRolePermissionsBoundary`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutRolePermissionsBoundaryResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DeleteRolePermissionsBoundary.
+/// Request message for `DeleteRolePermissionsBoundary`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRolePermissionsBoundaryRequest {
-    /// The role.
+    /// Role name.
     #[prost(string, tag = "1")]
     pub role_name: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "2")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
 }
-/// Answers DeleteRolePermissionsBoundary.
+/// Response message for `DeleteRolePermissionsBoundary`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRolePermissionsBoundaryResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks CreateAccessKey.
+/// Request message for `CreateAccessKey`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateAccessKeyRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "2")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
 }
-/// Answers CreateAccessKey.
+/// Response message for `CreateAccessKey`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateAccessKeyResponse {
     /// The key.
     #[prost(message, optional, tag = "1")]
     pub access_key: ::core::option::Option<CreatedAccessKey>,
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "2")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks UpdateAccessKey.
+/// Request message for `UpdateAccessKey`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateAccessKeyRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// `AKIA…`.
+    /// Access key ID (`AKIA…`).
     #[prost(string, tag = "2")]
     pub access_key_id: ::prost::alloc::string::String,
     /// `Active` or `Inactive`.
     #[prost(string, tag = "3")]
     pub status: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "4")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "5")]
     pub validate_only: bool,
 }
-/// Answers UpdateAccessKey.
+/// Response message for `UpdateAccessKey`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateAccessKeyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DeleteAccessKey.
+/// Request message for `DeleteAccessKey`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteAccessKeyRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// `AKIA…`.
+    /// Access key ID (`AKIA…`).
     #[prost(string, tag = "2")]
     pub access_key_id: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers DeleteAccessKey.
+/// Response message for `DeleteAccessKey`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteAccessKeyResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks ListAccessKeys.
+/// Request message for `ListAccessKeys`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAccessKeysRequest {
-    /// The user.
+    /// User name.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// At most so many, 1 to 1000; 0: 100.
+    /// Maximum number of results, from 1 to 1000. Defaults to 100.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "4")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListAccessKeys.
+/// Response message for `ListAccessKeys`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListAccessKeysResponse {
-    /// In order.
+    /// One page of results, sorted.
     #[prost(message, repeated, tag = "1")]
     pub access_keys: ::prost::alloc::vec::Vec<AccessKey>,
-    /// Empty on the last page.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// How fresh.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks ImportHardwareToken.
+/// Request message for `ImportHardwareToken`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct ImportHardwareTokenRequest {
-    /// The number on the token: 9 to 64 letters, digits or hyphens.
+    /// Serial number printed on the token: 9 to 64 letters, digits or hyphens.
     #[prost(string, tag = "1")]
     pub serial_number: ::prost::alloc::string::String,
-    /// The vendor's seed in Base32: 128 to 512 bits. No call returns it.
+    /// The vendor's Base32-encoded seed, 128 to 512 bits. No API returns it.
     #[prost(string, tag = "2")]
     pub base32_seed: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-/// Answers ImportHardwareToken.
+/// Response message for `ImportHardwareToken`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ImportHardwareTokenResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DeleteHardwareToken.
+/// Request message for `DeleteHardwareToken`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteHardwareTokenRequest {
-    /// The number on the token.
+    /// Serial number printed on the token.
     #[prost(string, tag = "1")]
     pub serial_number: ::prost::alloc::string::String,
-    /// Names this request, so that a retry is one.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "2")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only check; change nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
 }
-/// Answers DeleteHardwareToken.
+/// Response message for `DeleteHardwareToken`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteHardwareTokenResponse {
-    /// Token and revision.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
@@ -1862,7 +1864,7 @@ pub mod account_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Accounts, for operators.
+    /// Manages accounts. Mainly for operators.
     #[derive(Debug, Clone)]
     pub struct AccountServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1943,7 +1945,7 @@ pub mod account_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Makes an account with a root user and its first access key. Operators only.
+        /// Creates an account with a root user and its first access key. Operators only.
         pub async fn create_account(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateAccountRequest>,
@@ -1970,7 +1972,7 @@ pub mod account_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// One account.
+        /// Returns an account.
         pub async fn get_account(
             &mut self,
             request: impl tonic::IntoRequest<super::GetAccountRequest>,
@@ -1995,7 +1997,7 @@ pub mod account_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.AccountService", "GetAccount"));
             self.inner.unary(req, path, codec).await
         }
-        /// All accounts. Operators only.
+        /// Lists all accounts. Operators only.
         pub async fn list_accounts(
             &mut self,
             request: impl tonic::IntoRequest<super::ListAccountsRequest>,
@@ -2022,7 +2024,7 @@ pub mod account_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes an account with all that is in it. Operators only.
+        /// Deletes an account and everything in it. Operators only.
         pub async fn delete_account(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteAccountRequest>,
@@ -2074,7 +2076,7 @@ pub mod account_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.AccountService", "ListQuotas"));
             self.inner.unary(req, path, codec).await
         }
-        /// Raises a quota of an account, or sets it back. Operators only.
+        /// Raises or resets a quota of an account. Operators only.
         pub async fn set_quota(
             &mut self,
             request: impl tonic::IntoRequest<super::SetQuotaRequest>,
@@ -2114,7 +2116,7 @@ pub mod account_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with AccountServiceServer.
     #[async_trait]
     pub trait AccountService: std::marker::Send + std::marker::Sync + 'static {
-        /// Makes an account with a root user and its first access key. Operators only.
+        /// Creates an account with a root user and its first access key. Operators only.
         async fn create_account(
             &self,
             request: tonic::Request<super::CreateAccountRequest>,
@@ -2122,7 +2124,7 @@ pub mod account_service_server {
             tonic::Response<super::CreateAccountResponse>,
             tonic::Status,
         >;
-        /// One account.
+        /// Returns an account.
         async fn get_account(
             &self,
             request: tonic::Request<super::GetAccountRequest>,
@@ -2130,7 +2132,7 @@ pub mod account_service_server {
             tonic::Response<super::GetAccountResponse>,
             tonic::Status,
         >;
-        /// All accounts. Operators only.
+        /// Lists all accounts. Operators only.
         async fn list_accounts(
             &self,
             request: tonic::Request<super::ListAccountsRequest>,
@@ -2138,7 +2140,7 @@ pub mod account_service_server {
             tonic::Response<super::ListAccountsResponse>,
             tonic::Status,
         >;
-        /// Deletes an account with all that is in it. Operators only.
+        /// Deletes an account and everything in it. Operators only.
         async fn delete_account(
             &self,
             request: tonic::Request<super::DeleteAccountRequest>,
@@ -2154,7 +2156,7 @@ pub mod account_service_server {
             tonic::Response<super::ListQuotasResponse>,
             tonic::Status,
         >;
-        /// Raises a quota of an account, or sets it back. Operators only.
+        /// Raises or resets a quota of an account. Operators only.
         async fn set_quota(
             &self,
             request: tonic::Request<super::SetQuotaRequest>,
@@ -2163,7 +2165,7 @@ pub mod account_service_server {
             tonic::Status,
         >;
     }
-    /// Accounts, for operators.
+    /// Manages accounts. Mainly for operators.
     #[derive(Debug)]
     pub struct AccountServiceServer<T> {
         inner: Arc<T>,
@@ -2561,7 +2563,7 @@ pub mod iam_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Users, groups, roles, policies and keys of the caller's account.
+    /// Manages the users, groups, roles, policies and access keys of the caller's account.
     #[derive(Debug, Clone)]
     pub struct IamServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2667,7 +2669,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "CreateUser"));
             self.inner.unary(req, path, codec).await
         }
-        /// One user; without a name the caller.
+        /// Returns a user. Defaults to the caller.
         pub async fn get_user(
             &mut self,
             request: impl tonic::IntoRequest<super::GetUserRequest>,
@@ -2692,7 +2694,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "GetUser"));
             self.inner.unary(req, path, codec).await
         }
-        /// Renames or moves a user.
+        /// Changes a user's name or path.
         pub async fn update_user(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateUserRequest>,
@@ -2742,7 +2744,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "DeleteUser"));
             self.inner.unary(req, path, codec).await
         }
-        /// All users.
+        /// Lists users.
         pub async fn list_users(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUsersRequest>,
@@ -2792,7 +2794,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "CreateGroup"));
             self.inner.unary(req, path, codec).await
         }
-        /// One group with its users.
+        /// Returns a group and its members.
         pub async fn get_group(
             &mut self,
             request: impl tonic::IntoRequest<super::GetGroupRequest>,
@@ -2842,7 +2844,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "DeleteGroup"));
             self.inner.unary(req, path, codec).await
         }
-        /// All groups.
+        /// Lists groups.
         pub async fn list_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupsRequest>,
@@ -2867,7 +2869,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "ListGroups"));
             self.inner.unary(req, path, codec).await
         }
-        /// Puts a user into a group.
+        /// Adds a user to a group.
         pub async fn add_user_to_group(
             &mut self,
             request: impl tonic::IntoRequest<super::AddUserToGroupRequest>,
@@ -2892,7 +2894,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "AddUserToGroup"));
             self.inner.unary(req, path, codec).await
         }
-        /// Takes a user out of a group.
+        /// Removes a user from a group.
         pub async fn remove_user_from_group(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveUserFromGroupRequest>,
@@ -2919,7 +2921,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// The groups that a user is in.
+        /// Lists the groups that a user belongs to.
         pub async fn list_groups_for_user(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupsForUserRequest>,
@@ -2971,7 +2973,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "CreateRole"));
             self.inner.unary(req, path, codec).await
         }
-        /// One role.
+        /// Returns a role.
         pub async fn get_role(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRoleRequest>,
@@ -2996,7 +2998,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "GetRole"));
             self.inner.unary(req, path, codec).await
         }
-        /// Changes who may assume a role.
+        /// Updates a role's trust policy.
         pub async fn update_assume_role_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateAssumeRolePolicyRequest>,
@@ -3051,7 +3053,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "DeleteRole"));
             self.inner.unary(req, path, codec).await
         }
-        /// All roles.
+        /// Lists roles.
         pub async fn list_roles(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRolesRequest>,
@@ -3101,7 +3103,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "CreatePolicy"));
             self.inner.unary(req, path, codec).await
         }
-        /// One managed policy, AWS managed ones too.
+        /// Returns a customer managed or AWS managed policy.
         pub async fn get_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::GetPolicyRequest>,
@@ -3151,7 +3153,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "DeletePolicy"));
             self.inner.unary(req, path, codec).await
         }
-        /// Managed policies.
+        /// Lists managed policies.
         pub async fn list_policies(
             &mut self,
             request: impl tonic::IntoRequest<super::ListPoliciesRequest>,
@@ -3176,7 +3178,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "ListPolicies"));
             self.inner.unary(req, path, codec).await
         }
-        /// Adds a version.
+        /// Creates a new version of a managed policy.
         pub async fn create_policy_version(
             &mut self,
             request: impl tonic::IntoRequest<super::CreatePolicyVersionRequest>,
@@ -3203,7 +3205,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// One version.
+        /// Returns a version of a managed policy.
         pub async fn get_policy_version(
             &mut self,
             request: impl tonic::IntoRequest<super::GetPolicyVersionRequest>,
@@ -3230,7 +3232,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// All versions.
+        /// Lists the versions of a managed policy.
         pub async fn list_policy_versions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListPolicyVersionsRequest>,
@@ -3257,7 +3259,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Lets another version apply.
+        /// Sets the default version of a managed policy.
         pub async fn set_default_policy_version(
             &mut self,
             request: impl tonic::IntoRequest<super::SetDefaultPolicyVersionRequest>,
@@ -3287,7 +3289,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a version.
+        /// Deletes a version of a managed policy.
         pub async fn delete_policy_version(
             &mut self,
             request: impl tonic::IntoRequest<super::DeletePolicyVersionRequest>,
@@ -3314,7 +3316,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Who a managed policy is attached to, as `user/name` and the like.
+        /// Lists the entities that a managed policy is attached to, in the form `user/name`.
         pub async fn list_entities_for_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::ListEntitiesForPolicyRequest>,
@@ -3398,7 +3400,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Managed policies attached to a user.
+        /// Lists the managed policies attached to a user.
         pub async fn list_attached_user_policies(
             &mut self,
             request: impl tonic::IntoRequest<super::ListAttachedUserPoliciesRequest>,
@@ -3428,7 +3430,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Writes an inline policy of a user.
+        /// Creates or replaces an inline policy of a user.
         pub async fn put_user_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::PutUserPolicyRequest>,
@@ -3480,7 +3482,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// One inline policy of a user.
+        /// Returns an inline policy of a user.
         pub async fn get_user_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::GetUserPolicyRequest>,
@@ -3505,7 +3507,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "GetUserPolicy"));
             self.inner.unary(req, path, codec).await
         }
-        /// Names of the inline policies of a user.
+        /// Lists the names of a user's inline policies.
         pub async fn list_user_policies(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUserPoliciesRequest>,
@@ -3586,7 +3588,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Managed policies attached to a group.
+        /// Lists the managed policies attached to a group.
         pub async fn list_attached_group_policies(
             &mut self,
             request: impl tonic::IntoRequest<super::ListAttachedGroupPoliciesRequest>,
@@ -3616,7 +3618,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Writes an inline policy of a group.
+        /// Creates or replaces an inline policy of a group.
         pub async fn put_group_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::PutGroupPolicyRequest>,
@@ -3668,7 +3670,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// One inline policy of a group.
+        /// Returns an inline policy of a group.
         pub async fn get_group_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::GetGroupPolicyRequest>,
@@ -3693,7 +3695,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "GetGroupPolicy"));
             self.inner.unary(req, path, codec).await
         }
-        /// Names of the inline policies of a group.
+        /// Lists the names of a group's inline policies.
         pub async fn list_group_policies(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupPoliciesRequest>,
@@ -3774,7 +3776,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Managed policies attached to a role.
+        /// Lists the managed policies attached to a role.
         pub async fn list_attached_role_policies(
             &mut self,
             request: impl tonic::IntoRequest<super::ListAttachedRolePoliciesRequest>,
@@ -3804,7 +3806,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Writes an inline policy of a role.
+        /// Creates or replaces an inline policy of a role.
         pub async fn put_role_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::PutRolePolicyRequest>,
@@ -3856,7 +3858,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// One inline policy of a role.
+        /// Returns an inline policy of a role.
         pub async fn get_role_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRolePolicyRequest>,
@@ -3881,7 +3883,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "GetRolePolicy"));
             self.inner.unary(req, path, codec).await
         }
-        /// Names of the inline policies of a role.
+        /// Lists the names of a role's inline policies.
         pub async fn list_role_policies(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRolePoliciesRequest>,
@@ -4028,7 +4030,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Creates an access key; without a name for the caller.
+        /// Creates an access key for a user. Defaults to the caller.
         pub async fn create_access_key(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateAccessKeyRequest>,
@@ -4055,7 +4057,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Switches a key on or off.
+        /// Activates or deactivates an access key.
         pub async fn update_access_key(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateAccessKeyRequest>,
@@ -4082,7 +4084,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a key.
+        /// Deletes an access key.
         pub async fn delete_access_key(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteAccessKeyRequest>,
@@ -4109,7 +4111,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// The keys of a user.
+        /// Lists a user's access keys.
         pub async fn list_access_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::ListAccessKeysRequest>,
@@ -4134,7 +4136,7 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "ListAccessKeys"));
             self.inner.unary(req, path, codec).await
         }
-        /// Imports a hardware TOTP token. AWS's EnableMFADevice then gives it to a user.
+        /// Imports a hardware TOTP token. Assign it to a user with the IAM action `EnableMFADevice`.
         pub async fn import_hardware_token(
             &mut self,
             request: impl tonic::IntoRequest<super::ImportHardwareTokenRequest>,
@@ -4161,7 +4163,7 @@ pub mod iam_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a hardware token that no user has.
+        /// Deletes an unassigned hardware token.
         pub async fn delete_hardware_token(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteHardwareTokenRequest>,
@@ -4211,12 +4213,12 @@ pub mod iam_service_server {
             tonic::Response<super::CreateUserResponse>,
             tonic::Status,
         >;
-        /// One user; without a name the caller.
+        /// Returns a user. Defaults to the caller.
         async fn get_user(
             &self,
             request: tonic::Request<super::GetUserRequest>,
         ) -> std::result::Result<tonic::Response<super::GetUserResponse>, tonic::Status>;
-        /// Renames or moves a user.
+        /// Changes a user's name or path.
         async fn update_user(
             &self,
             request: tonic::Request<super::UpdateUserRequest>,
@@ -4232,7 +4234,7 @@ pub mod iam_service_server {
             tonic::Response<super::DeleteUserResponse>,
             tonic::Status,
         >;
-        /// All users.
+        /// Lists users.
         async fn list_users(
             &self,
             request: tonic::Request<super::ListUsersRequest>,
@@ -4248,7 +4250,7 @@ pub mod iam_service_server {
             tonic::Response<super::CreateGroupResponse>,
             tonic::Status,
         >;
-        /// One group with its users.
+        /// Returns a group and its members.
         async fn get_group(
             &self,
             request: tonic::Request<super::GetGroupRequest>,
@@ -4264,7 +4266,7 @@ pub mod iam_service_server {
             tonic::Response<super::DeleteGroupResponse>,
             tonic::Status,
         >;
-        /// All groups.
+        /// Lists groups.
         async fn list_groups(
             &self,
             request: tonic::Request<super::ListGroupsRequest>,
@@ -4272,7 +4274,7 @@ pub mod iam_service_server {
             tonic::Response<super::ListGroupsResponse>,
             tonic::Status,
         >;
-        /// Puts a user into a group.
+        /// Adds a user to a group.
         async fn add_user_to_group(
             &self,
             request: tonic::Request<super::AddUserToGroupRequest>,
@@ -4280,7 +4282,7 @@ pub mod iam_service_server {
             tonic::Response<super::AddUserToGroupResponse>,
             tonic::Status,
         >;
-        /// Takes a user out of a group.
+        /// Removes a user from a group.
         async fn remove_user_from_group(
             &self,
             request: tonic::Request<super::RemoveUserFromGroupRequest>,
@@ -4288,7 +4290,7 @@ pub mod iam_service_server {
             tonic::Response<super::RemoveUserFromGroupResponse>,
             tonic::Status,
         >;
-        /// The groups that a user is in.
+        /// Lists the groups that a user belongs to.
         async fn list_groups_for_user(
             &self,
             request: tonic::Request<super::ListGroupsForUserRequest>,
@@ -4304,12 +4306,12 @@ pub mod iam_service_server {
             tonic::Response<super::CreateRoleResponse>,
             tonic::Status,
         >;
-        /// One role.
+        /// Returns a role.
         async fn get_role(
             &self,
             request: tonic::Request<super::GetRoleRequest>,
         ) -> std::result::Result<tonic::Response<super::GetRoleResponse>, tonic::Status>;
-        /// Changes who may assume a role.
+        /// Updates a role's trust policy.
         async fn update_assume_role_policy(
             &self,
             request: tonic::Request<super::UpdateAssumeRolePolicyRequest>,
@@ -4325,7 +4327,7 @@ pub mod iam_service_server {
             tonic::Response<super::DeleteRoleResponse>,
             tonic::Status,
         >;
-        /// All roles.
+        /// Lists roles.
         async fn list_roles(
             &self,
             request: tonic::Request<super::ListRolesRequest>,
@@ -4341,7 +4343,7 @@ pub mod iam_service_server {
             tonic::Response<super::CreatePolicyResponse>,
             tonic::Status,
         >;
-        /// One managed policy, AWS managed ones too.
+        /// Returns a customer managed or AWS managed policy.
         async fn get_policy(
             &self,
             request: tonic::Request<super::GetPolicyRequest>,
@@ -4357,7 +4359,7 @@ pub mod iam_service_server {
             tonic::Response<super::DeletePolicyResponse>,
             tonic::Status,
         >;
-        /// Managed policies.
+        /// Lists managed policies.
         async fn list_policies(
             &self,
             request: tonic::Request<super::ListPoliciesRequest>,
@@ -4365,7 +4367,7 @@ pub mod iam_service_server {
             tonic::Response<super::ListPoliciesResponse>,
             tonic::Status,
         >;
-        /// Adds a version.
+        /// Creates a new version of a managed policy.
         async fn create_policy_version(
             &self,
             request: tonic::Request<super::CreatePolicyVersionRequest>,
@@ -4373,7 +4375,7 @@ pub mod iam_service_server {
             tonic::Response<super::CreatePolicyVersionResponse>,
             tonic::Status,
         >;
-        /// One version.
+        /// Returns a version of a managed policy.
         async fn get_policy_version(
             &self,
             request: tonic::Request<super::GetPolicyVersionRequest>,
@@ -4381,7 +4383,7 @@ pub mod iam_service_server {
             tonic::Response<super::GetPolicyVersionResponse>,
             tonic::Status,
         >;
-        /// All versions.
+        /// Lists the versions of a managed policy.
         async fn list_policy_versions(
             &self,
             request: tonic::Request<super::ListPolicyVersionsRequest>,
@@ -4389,7 +4391,7 @@ pub mod iam_service_server {
             tonic::Response<super::ListPolicyVersionsResponse>,
             tonic::Status,
         >;
-        /// Lets another version apply.
+        /// Sets the default version of a managed policy.
         async fn set_default_policy_version(
             &self,
             request: tonic::Request<super::SetDefaultPolicyVersionRequest>,
@@ -4397,7 +4399,7 @@ pub mod iam_service_server {
             tonic::Response<super::SetDefaultPolicyVersionResponse>,
             tonic::Status,
         >;
-        /// Deletes a version.
+        /// Deletes a version of a managed policy.
         async fn delete_policy_version(
             &self,
             request: tonic::Request<super::DeletePolicyVersionRequest>,
@@ -4405,7 +4407,7 @@ pub mod iam_service_server {
             tonic::Response<super::DeletePolicyVersionResponse>,
             tonic::Status,
         >;
-        /// Who a managed policy is attached to, as `user/name` and the like.
+        /// Lists the entities that a managed policy is attached to, in the form `user/name`.
         async fn list_entities_for_policy(
             &self,
             request: tonic::Request<super::ListEntitiesForPolicyRequest>,
@@ -4429,7 +4431,7 @@ pub mod iam_service_server {
             tonic::Response<super::DetachUserPolicyResponse>,
             tonic::Status,
         >;
-        /// Managed policies attached to a user.
+        /// Lists the managed policies attached to a user.
         async fn list_attached_user_policies(
             &self,
             request: tonic::Request<super::ListAttachedUserPoliciesRequest>,
@@ -4437,7 +4439,7 @@ pub mod iam_service_server {
             tonic::Response<super::ListAttachedUserPoliciesResponse>,
             tonic::Status,
         >;
-        /// Writes an inline policy of a user.
+        /// Creates or replaces an inline policy of a user.
         async fn put_user_policy(
             &self,
             request: tonic::Request<super::PutUserPolicyRequest>,
@@ -4453,7 +4455,7 @@ pub mod iam_service_server {
             tonic::Response<super::DeleteUserPolicyResponse>,
             tonic::Status,
         >;
-        /// One inline policy of a user.
+        /// Returns an inline policy of a user.
         async fn get_user_policy(
             &self,
             request: tonic::Request<super::GetUserPolicyRequest>,
@@ -4461,7 +4463,7 @@ pub mod iam_service_server {
             tonic::Response<super::GetUserPolicyResponse>,
             tonic::Status,
         >;
-        /// Names of the inline policies of a user.
+        /// Lists the names of a user's inline policies.
         async fn list_user_policies(
             &self,
             request: tonic::Request<super::ListUserPoliciesRequest>,
@@ -4485,7 +4487,7 @@ pub mod iam_service_server {
             tonic::Response<super::DetachGroupPolicyResponse>,
             tonic::Status,
         >;
-        /// Managed policies attached to a group.
+        /// Lists the managed policies attached to a group.
         async fn list_attached_group_policies(
             &self,
             request: tonic::Request<super::ListAttachedGroupPoliciesRequest>,
@@ -4493,7 +4495,7 @@ pub mod iam_service_server {
             tonic::Response<super::ListAttachedGroupPoliciesResponse>,
             tonic::Status,
         >;
-        /// Writes an inline policy of a group.
+        /// Creates or replaces an inline policy of a group.
         async fn put_group_policy(
             &self,
             request: tonic::Request<super::PutGroupPolicyRequest>,
@@ -4509,7 +4511,7 @@ pub mod iam_service_server {
             tonic::Response<super::DeleteGroupPolicyResponse>,
             tonic::Status,
         >;
-        /// One inline policy of a group.
+        /// Returns an inline policy of a group.
         async fn get_group_policy(
             &self,
             request: tonic::Request<super::GetGroupPolicyRequest>,
@@ -4517,7 +4519,7 @@ pub mod iam_service_server {
             tonic::Response<super::GetGroupPolicyResponse>,
             tonic::Status,
         >;
-        /// Names of the inline policies of a group.
+        /// Lists the names of a group's inline policies.
         async fn list_group_policies(
             &self,
             request: tonic::Request<super::ListGroupPoliciesRequest>,
@@ -4541,7 +4543,7 @@ pub mod iam_service_server {
             tonic::Response<super::DetachRolePolicyResponse>,
             tonic::Status,
         >;
-        /// Managed policies attached to a role.
+        /// Lists the managed policies attached to a role.
         async fn list_attached_role_policies(
             &self,
             request: tonic::Request<super::ListAttachedRolePoliciesRequest>,
@@ -4549,7 +4551,7 @@ pub mod iam_service_server {
             tonic::Response<super::ListAttachedRolePoliciesResponse>,
             tonic::Status,
         >;
-        /// Writes an inline policy of a role.
+        /// Creates or replaces an inline policy of a role.
         async fn put_role_policy(
             &self,
             request: tonic::Request<super::PutRolePolicyRequest>,
@@ -4565,7 +4567,7 @@ pub mod iam_service_server {
             tonic::Response<super::DeleteRolePolicyResponse>,
             tonic::Status,
         >;
-        /// One inline policy of a role.
+        /// Returns an inline policy of a role.
         async fn get_role_policy(
             &self,
             request: tonic::Request<super::GetRolePolicyRequest>,
@@ -4573,7 +4575,7 @@ pub mod iam_service_server {
             tonic::Response<super::GetRolePolicyResponse>,
             tonic::Status,
         >;
-        /// Names of the inline policies of a role.
+        /// Lists the names of a role's inline policies.
         async fn list_role_policies(
             &self,
             request: tonic::Request<super::ListRolePoliciesRequest>,
@@ -4613,7 +4615,7 @@ pub mod iam_service_server {
             tonic::Response<super::DeleteRolePermissionsBoundaryResponse>,
             tonic::Status,
         >;
-        /// Creates an access key; without a name for the caller.
+        /// Creates an access key for a user. Defaults to the caller.
         async fn create_access_key(
             &self,
             request: tonic::Request<super::CreateAccessKeyRequest>,
@@ -4621,7 +4623,7 @@ pub mod iam_service_server {
             tonic::Response<super::CreateAccessKeyResponse>,
             tonic::Status,
         >;
-        /// Switches a key on or off.
+        /// Activates or deactivates an access key.
         async fn update_access_key(
             &self,
             request: tonic::Request<super::UpdateAccessKeyRequest>,
@@ -4629,7 +4631,7 @@ pub mod iam_service_server {
             tonic::Response<super::UpdateAccessKeyResponse>,
             tonic::Status,
         >;
-        /// Deletes a key.
+        /// Deletes an access key.
         async fn delete_access_key(
             &self,
             request: tonic::Request<super::DeleteAccessKeyRequest>,
@@ -4637,7 +4639,7 @@ pub mod iam_service_server {
             tonic::Response<super::DeleteAccessKeyResponse>,
             tonic::Status,
         >;
-        /// The keys of a user.
+        /// Lists a user's access keys.
         async fn list_access_keys(
             &self,
             request: tonic::Request<super::ListAccessKeysRequest>,
@@ -4645,7 +4647,7 @@ pub mod iam_service_server {
             tonic::Response<super::ListAccessKeysResponse>,
             tonic::Status,
         >;
-        /// Imports a hardware TOTP token. AWS's EnableMFADevice then gives it to a user.
+        /// Imports a hardware TOTP token. Assign it to a user with the IAM action `EnableMFADevice`.
         async fn import_hardware_token(
             &self,
             request: tonic::Request<super::ImportHardwareTokenRequest>,
@@ -4653,7 +4655,7 @@ pub mod iam_service_server {
             tonic::Response<super::ImportHardwareTokenResponse>,
             tonic::Status,
         >;
-        /// Deletes a hardware token that no user has.
+        /// Deletes an unassigned hardware token.
         async fn delete_hardware_token(
             &self,
             request: tonic::Request<super::DeleteHardwareTokenRequest>,
@@ -4662,7 +4664,7 @@ pub mod iam_service_server {
             tonic::Status,
         >;
     }
-    /// Users, groups, roles, policies and keys of the caller's account.
+    /// Manages the users, groups, roles, policies and access keys of the caller's account.
     #[derive(Debug)]
     pub struct IamServiceServer<T> {
         inner: Arc<T>,
@@ -7458,86 +7460,86 @@ pub mod iam_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// An MFA device or a passkey.
+/// An MFA device: an authenticator app, hardware token or passkey.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SecondFactor {
-    /// The serial number that DeactivateMFADevice takes.
+    /// Serial number, as passed to `DeactivateMFADevice`.
     #[prost(string, tag = "1")]
     pub serial_number: ::prost::alloc::string::String,
     /// passkey or totp.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
-    /// Its name.
+    /// Display name.
     #[prost(string, tag = "3")]
     pub label: ::prost::alloc::string::String,
-    /// The time from which the user has it.
+    /// Time when the device was assigned to the user.
     #[prost(message, optional, tag = "4")]
     pub created: ::core::option::Option<::prost_types::Timestamp>,
 }
-/// The session of a browser or a command line.
+/// A browser or CLI sign-in session.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SignInSession {
-    /// Its id: the access key id that the audit trail shows for its calls.
+    /// Session ID. The audit log shows it as the access key ID of the session's requests.
     #[prost(string, tag = "1")]
     pub session_id: ::prost::alloc::string::String,
     /// browser or cli.
     #[prost(string, tag = "2")]
     pub client: ::prost::alloc::string::String,
-    /// The provider's name for the person who has a role.
+    /// For a role session, the user's name at the identity provider.
     #[prost(string, tag = "3")]
     pub subject: ::prost::alloc::string::String,
-    /// The second factor that was shown; empty: none.
+    /// The MFA method used. Empty if there was none.
     #[prost(string, tag = "4")]
     pub factor: ::prost::alloc::string::String,
     /// The browser's IP address.
     #[prost(string, tag = "5")]
     pub address: ::prost::alloc::string::String,
-    /// The browser and its system, as it names them.
+    /// The browser and operating system, as reported by the browser.
     #[prost(string, tag = "6")]
     pub device: ::prost::alloc::string::String,
-    /// The time of the sign-in.
+    /// Sign-in time.
     #[prost(message, optional, tag = "7")]
     pub signed_in: ::core::option::Option<::prost_types::Timestamp>,
-    /// Its latest end. A browser's session also ends after 15 idle minutes.
+    /// Absolute expiry time. A browser session also expires after 15 minutes of inactivity.
     #[prost(message, optional, tag = "8")]
     pub expires: ::core::option::Option<::prost_types::Timestamp>,
-    /// True for the session that asks.
+    /// True for the session that made this request.
     #[prost(bool, tag = "9")]
     pub is_current: bool,
 }
-/// An identity provider that people may sign in with.
+/// An identity provider that is enabled for console sign-in.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SignInProvider {
-    /// Its name.
+    /// Provider name.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// The ARN of the provider in IAM.
     #[prost(string, tag = "2")]
     pub provider_arn: ::prost::alloc::string::String,
-    /// The link that begins a sign-in.
+    /// The URL that starts a sign-in.
     #[prost(string, tag = "3")]
     pub sign_in_url: ::prost::alloc::string::String,
-    /// The redirect URI or assertion consumer URL to register at the provider.
+    /// The redirect URI or assertion consumer URL to register with the provider.
     #[prost(string, tag = "4")]
     pub redirect_url: ::prost::alloc::string::String,
-    /// SAML: true if it may send responses that nobody asked for.
+    /// SAML only: true if IdP-initiated sign-in is allowed.
     #[prost(bool, tag = "5")]
     pub allow_unsolicited: bool,
 }
-/// Asks GetSignInProfile.
+/// Request message for `GetSignInProfile`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSignInProfileRequest {
-    /// The user's name; empty: the caller.
+    /// User name. Defaults to the caller.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// How fresh the answer must be.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers GetSignInProfile.
+/// Response message for `GetSignInProfile`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetSignInProfileResponse {
-    /// Without a password the user can't sign in.
+    /// True if the user has a password, which is required to sign in.
     #[prost(bool, tag = "1")]
     pub has_password: bool,
     /// The MFA devices and passkeys.
@@ -7546,231 +7548,231 @@ pub struct GetSignInProfileResponse {
     /// The number of unused recovery codes.
     #[prost(uint32, tag = "3")]
     pub recovery_codes: u32,
-    /// The wrong tries that count now, of 10.
+    /// Number of recent failed attempts. The limit is 10.
     #[prost(uint32, tag = "4")]
     pub wrong_tries: u32,
-    /// The end of the lockout for unknown devices; absent: there is none.
+    /// End of the lockout for unrecognized devices. Unset if the user is not locked out.
     #[prost(message, optional, tag = "5")]
     pub locked_until: ::core::option::Option<::prost_types::Timestamp>,
-    /// The last sign-in; absent: never.
+    /// Time of the last sign-in. Unset if the user has never signed in.
     #[prost(message, optional, tag = "6")]
     pub last_sign_in: ::core::option::Option<::prost_types::Timestamp>,
-    /// The time from which an order can recover the account's root user; absent: there is no order.
+    /// Earliest time at which a pending root user recovery can be completed. Unset if none is pending.
     #[prost(message, optional, tag = "7")]
     pub root_recovery_due: ::core::option::Option<::prost_types::Timestamp>,
-    /// The freshness of the answer.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "8")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks ListSessions.
+/// Request message for `ListSessions`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSessionsRequest {
-    /// The user's name; empty: the caller.
+    /// User name. Defaults to the caller.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// A role's name, in place of a user's.
+    /// Role name. Use instead of `user_name`.
     #[prost(string, tag = "2")]
     pub role_name: ::prost::alloc::string::String,
-    /// Items of a page; 0: 100.
+    /// Maximum number of results. Defaults to 100.
     #[prost(uint32, tag = "3")]
     pub page_size: u32,
-    /// The token of the page before.
+    /// The `next_page_token` of the previous response.
     #[prost(string, tag = "4")]
     pub page_token: ::prost::alloc::string::String,
-    /// How fresh the answer must be.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "5")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers ListSessions.
+/// Response message for `ListSessions`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListSessionsResponse {
-    /// The sessions, ordered by id.
+    /// The sessions, sorted by ID.
     #[prost(message, repeated, tag = "1")]
     pub sessions: ::prost::alloc::vec::Vec<SignInSession>,
-    /// The token of the next page; empty: this is the last.
+    /// Token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// The freshness of the answer.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks RevokeSessions.
+/// Request message for `RevokeSessions`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeSessionsRequest {
-    /// The user's name; empty: the caller.
+    /// User name. Defaults to the caller.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// A role's name, in place of a user's.
+    /// Role name. Use instead of `user_name`.
     #[prost(string, tag = "2")]
     pub role_name: ::prost::alloc::string::String,
-    /// One session; empty: all of them.
+    /// The session to revoke. If empty, all sessions are revoked.
     #[prost(string, tag = "3")]
     pub session_id: ::prost::alloc::string::String,
-    /// Names the change, so that it takes effect once.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "4")]
     pub request_id: ::prost::alloc::string::String,
-    /// Checks the request and changes nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "5")]
     pub validate_only: bool,
 }
-/// Answers RevokeSessions.
+/// Response message for `RevokeSessions`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeSessionsResponse {
-    /// The place of the change.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks UnlockUser.
+/// Request message for `UnlockUser`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnlockUserRequest {
-    /// The user's name; empty: the caller.
+    /// User name. Defaults to the caller.
     #[prost(string, tag = "1")]
     pub user_name: ::prost::alloc::string::String,
-    /// Names the change, so that it takes effect once.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "2")]
     pub request_id: ::prost::alloc::string::String,
-    /// Checks the request and changes nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
 }
-/// Answers UnlockUser.
+/// Response message for `UnlockUser`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnlockUserResponse {
-    /// The place of the change.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks SetRootPassword.
+/// Request message for `SetRootPassword`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct SetRootPasswordRequest {
-    /// The new password. A line break at its end is dropped.
+    /// The new password. A trailing newline is ignored.
     #[prost(string, tag = "1")]
     pub password: ::prost::alloc::string::String,
-    /// Names the change, so that it takes effect once.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "2")]
     pub request_id: ::prost::alloc::string::String,
-    /// Checks the request and changes nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
 }
-/// Answers SetRootPassword.
+/// Response message for `SetRootPassword`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetRootPasswordResponse {
-    /// The place of the change.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks CancelRootRecovery.
+/// Request message for `CancelRootRecovery`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelRootRecoveryRequest {
-    /// Names the change, so that it takes effect once.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "1")]
     pub request_id: ::prost::alloc::string::String,
-    /// Checks the request and changes nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "2")]
     pub validate_only: bool,
 }
-/// Answers CancelRootRecovery.
+/// Response message for `CancelRootRecovery`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelRootRecoveryResponse {
-    /// The place of the change.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks GetSignInSettings.
+/// Request message for `GetSignInSettings`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSignInSettingsRequest {
-    /// How fresh the answer must be.
+    /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "1")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
 }
-/// Answers GetSignInSettings.
+/// Response message for `GetSignInSettings`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetSignInSettingsResponse {
     /// modern or pci.
     #[prost(string, tag = "1")]
     pub rules: ::prost::alloc::string::String,
-    /// The providers that people may sign in with.
+    /// The providers that are enabled for sign-in.
     #[prost(message, repeated, tag = "2")]
     pub providers: ::prost::alloc::vec::Vec<SignInProvider>,
-    /// The freshness of the answer.
+    /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
-/// Asks SetSignInRules.
+/// Request message for `SetSignInRules`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetSignInRulesRequest {
     /// modern or pci.
     #[prost(string, tag = "1")]
     pub rules: ::prost::alloc::string::String,
-    /// Names the change, so that it takes effect once.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "2")]
     pub request_id: ::prost::alloc::string::String,
-    /// Checks the request and changes nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
 }
-/// Answers SetSignInRules.
+/// Response message for `SetSignInRules`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetSignInRulesResponse {
-    /// The place of the change.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks PutSignInProvider.
+/// Request message for `PutSignInProvider`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct PutSignInProviderRequest {
-    /// The name that people choose it by: up to 32 small letters, digits and hyphens.
+    /// The name that users select at sign-in: up to 32 lowercase letters, digits and hyphens.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// The ARN of the provider in IAM.
     #[prost(string, tag = "2")]
     pub provider_arn: ::prost::alloc::string::String,
-    /// OIDC: one of the provider's client ids.
+    /// OIDC only: one of the provider's client IDs.
     #[prost(string, tag = "3")]
     pub client_id: ::prost::alloc::string::String,
-    /// OIDC: its secret; empty: a public client.
+    /// OIDC only: the client secret. Empty for a public client.
     #[prost(string, tag = "4")]
     pub client_secret: ::prost::alloc::string::String,
-    /// SAML: accepts responses that nobody asked for, after asking the person.
+    /// SAML only: allow IdP-initiated sign-in. The user is prompted to confirm.
     #[prost(bool, tag = "5")]
     pub allow_unsolicited: bool,
-    /// Names the change, so that it takes effect once.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "6")]
     pub request_id: ::prost::alloc::string::String,
-    /// Checks the request and changes nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "7")]
     pub validate_only: bool,
 }
-/// Answers PutSignInProvider.
+/// Response message for `PutSignInProvider`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutSignInProviderResponse {
     /// The provider.
     #[prost(message, optional, tag = "1")]
     pub provider: ::core::option::Option<SignInProvider>,
-    /// The place of the change.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "2")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Asks DeleteSignInProvider.
+/// Request message for `DeleteSignInProvider`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteSignInProviderRequest {
-    /// Its name.
+    /// Provider name.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Names the change, so that it takes effect once.
+    /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "2")]
     pub request_id: ::prost::alloc::string::String,
-    /// Checks the request and changes nothing.
+    /// Validate the request without applying it.
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
 }
-/// Answers DeleteSignInProvider.
+/// Response message for `DeleteSignInProvider`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteSignInProviderResponse {
-    /// The place of the change.
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
@@ -7785,7 +7787,7 @@ pub mod sign_in_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Manages the sign-in of people. They sign in at the console.
+    /// Manages console sign-in.
     #[derive(Debug, Clone)]
     pub struct SignInServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -7866,8 +7868,8 @@ pub mod sign_in_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Shows the factors and the lockout of a user. Needs iam:ListMFADevices, unless a person asks about
-        /// herself.
+        /// Returns a user's MFA devices and lockout status. Requires `iam:ListMFADevices`, except for a
+        /// console user's own profile.
         pub async fn get_sign_in_profile(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSignInProfileRequest>,
@@ -7894,8 +7896,8 @@ pub mod sign_in_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Lists the sign-in sessions of a user or role. Needs tidegate:ListSessions, unless a person asks
-        /// about herself.
+        /// Lists the sign-in sessions of a user or role. Requires `tidegate:ListSessions`, except for a
+        /// console user's own sessions.
         pub async fn list_sessions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListSessionsRequest>,
@@ -7922,8 +7924,8 @@ pub mod sign_in_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Ends sign-in sessions, with all credentials that came of them. Needs tidegate:RevokeSessions,
-        /// unless a person ends her own.
+        /// Revokes sign-in sessions and all credentials derived from them. Requires
+        /// `tidegate:RevokeSessions`, except for a console user's own sessions.
         pub async fn revoke_sessions(
             &mut self,
             request: impl tonic::IntoRequest<super::RevokeSessionsRequest>,
@@ -7950,7 +7952,7 @@ pub mod sign_in_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Forgets the wrong tries of a user. Needs tidegate:UnlockUser.
+        /// Resets a user's failed sign-in attempts. Requires `tidegate:UnlockUser`.
         pub async fn unlock_user(
             &mut self,
             request: impl tonic::IntoRequest<super::UnlockUserRequest>,
@@ -7975,7 +7977,7 @@ pub mod sign_in_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.SignInService", "UnlockUser"));
             self.inner.unary(req, path, codec).await
         }
-        /// Sets the root user's password and ends its sign-in sessions. Only the root user may.
+        /// Sets the root user's password and revokes its sign-in sessions. Root user only.
         pub async fn set_root_password(
             &mut self,
             request: impl tonic::IntoRequest<super::SetRootPasswordRequest>,
@@ -8002,7 +8004,7 @@ pub mod sign_in_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Cancels the order to recover the root user. Only the root user may.
+        /// Cancels a pending root user recovery. Root user only.
         pub async fn cancel_root_recovery(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelRootRecoveryRequest>,
@@ -8032,7 +8034,7 @@ pub mod sign_in_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Shows the account's rules and providers. Needs tidegate:GetSignInSettings.
+        /// Returns the account's sign-in rules and providers. Requires `tidegate:GetSignInSettings`.
         pub async fn get_sign_in_settings(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSignInSettingsRequest>,
@@ -8059,7 +8061,7 @@ pub mod sign_in_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Chooses the account's rules. Needs iam:UpdateAccountPasswordPolicy.
+        /// Sets the account's sign-in rules. Requires `iam:UpdateAccountPasswordPolicy`.
         pub async fn set_sign_in_rules(
             &mut self,
             request: impl tonic::IntoRequest<super::SetSignInRulesRequest>,
@@ -8086,7 +8088,8 @@ pub mod sign_in_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Lets people sign in with an OIDC or SAML provider of the account. Needs tidegate:PutSignInProvider.
+        /// Enables console sign-in through one of the account's OIDC or SAML providers. Requires
+        /// `tidegate:PutSignInProvider`.
         pub async fn put_sign_in_provider(
             &mut self,
             request: impl tonic::IntoRequest<super::PutSignInProviderRequest>,
@@ -8113,7 +8116,8 @@ pub mod sign_in_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Stops sign-in with a provider and ends its sessions. Needs tidegate:DeleteSignInProvider.
+        /// Disables sign-in through a provider and revokes its sessions. Requires
+        /// `tidegate:DeleteSignInProvider`.
         pub async fn delete_sign_in_provider(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteSignInProviderRequest>,
@@ -8158,8 +8162,8 @@ pub mod sign_in_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with SignInServiceServer.
     #[async_trait]
     pub trait SignInService: std::marker::Send + std::marker::Sync + 'static {
-        /// Shows the factors and the lockout of a user. Needs iam:ListMFADevices, unless a person asks about
-        /// herself.
+        /// Returns a user's MFA devices and lockout status. Requires `iam:ListMFADevices`, except for a
+        /// console user's own profile.
         async fn get_sign_in_profile(
             &self,
             request: tonic::Request<super::GetSignInProfileRequest>,
@@ -8167,8 +8171,8 @@ pub mod sign_in_service_server {
             tonic::Response<super::GetSignInProfileResponse>,
             tonic::Status,
         >;
-        /// Lists the sign-in sessions of a user or role. Needs tidegate:ListSessions, unless a person asks
-        /// about herself.
+        /// Lists the sign-in sessions of a user or role. Requires `tidegate:ListSessions`, except for a
+        /// console user's own sessions.
         async fn list_sessions(
             &self,
             request: tonic::Request<super::ListSessionsRequest>,
@@ -8176,8 +8180,8 @@ pub mod sign_in_service_server {
             tonic::Response<super::ListSessionsResponse>,
             tonic::Status,
         >;
-        /// Ends sign-in sessions, with all credentials that came of them. Needs tidegate:RevokeSessions,
-        /// unless a person ends her own.
+        /// Revokes sign-in sessions and all credentials derived from them. Requires
+        /// `tidegate:RevokeSessions`, except for a console user's own sessions.
         async fn revoke_sessions(
             &self,
             request: tonic::Request<super::RevokeSessionsRequest>,
@@ -8185,7 +8189,7 @@ pub mod sign_in_service_server {
             tonic::Response<super::RevokeSessionsResponse>,
             tonic::Status,
         >;
-        /// Forgets the wrong tries of a user. Needs tidegate:UnlockUser.
+        /// Resets a user's failed sign-in attempts. Requires `tidegate:UnlockUser`.
         async fn unlock_user(
             &self,
             request: tonic::Request<super::UnlockUserRequest>,
@@ -8193,7 +8197,7 @@ pub mod sign_in_service_server {
             tonic::Response<super::UnlockUserResponse>,
             tonic::Status,
         >;
-        /// Sets the root user's password and ends its sign-in sessions. Only the root user may.
+        /// Sets the root user's password and revokes its sign-in sessions. Root user only.
         async fn set_root_password(
             &self,
             request: tonic::Request<super::SetRootPasswordRequest>,
@@ -8201,7 +8205,7 @@ pub mod sign_in_service_server {
             tonic::Response<super::SetRootPasswordResponse>,
             tonic::Status,
         >;
-        /// Cancels the order to recover the root user. Only the root user may.
+        /// Cancels a pending root user recovery. Root user only.
         async fn cancel_root_recovery(
             &self,
             request: tonic::Request<super::CancelRootRecoveryRequest>,
@@ -8209,7 +8213,7 @@ pub mod sign_in_service_server {
             tonic::Response<super::CancelRootRecoveryResponse>,
             tonic::Status,
         >;
-        /// Shows the account's rules and providers. Needs tidegate:GetSignInSettings.
+        /// Returns the account's sign-in rules and providers. Requires `tidegate:GetSignInSettings`.
         async fn get_sign_in_settings(
             &self,
             request: tonic::Request<super::GetSignInSettingsRequest>,
@@ -8217,7 +8221,7 @@ pub mod sign_in_service_server {
             tonic::Response<super::GetSignInSettingsResponse>,
             tonic::Status,
         >;
-        /// Chooses the account's rules. Needs iam:UpdateAccountPasswordPolicy.
+        /// Sets the account's sign-in rules. Requires `iam:UpdateAccountPasswordPolicy`.
         async fn set_sign_in_rules(
             &self,
             request: tonic::Request<super::SetSignInRulesRequest>,
@@ -8225,7 +8229,8 @@ pub mod sign_in_service_server {
             tonic::Response<super::SetSignInRulesResponse>,
             tonic::Status,
         >;
-        /// Lets people sign in with an OIDC or SAML provider of the account. Needs tidegate:PutSignInProvider.
+        /// Enables console sign-in through one of the account's OIDC or SAML providers. Requires
+        /// `tidegate:PutSignInProvider`.
         async fn put_sign_in_provider(
             &self,
             request: tonic::Request<super::PutSignInProviderRequest>,
@@ -8233,7 +8238,8 @@ pub mod sign_in_service_server {
             tonic::Response<super::PutSignInProviderResponse>,
             tonic::Status,
         >;
-        /// Stops sign-in with a provider and ends its sessions. Needs tidegate:DeleteSignInProvider.
+        /// Disables sign-in through a provider and revokes its sessions. Requires
+        /// `tidegate:DeleteSignInProvider`.
         async fn delete_sign_in_provider(
             &self,
             request: tonic::Request<super::DeleteSignInProviderRequest>,
@@ -8242,7 +8248,7 @@ pub mod sign_in_service_server {
             tonic::Status,
         >;
     }
-    /// Manages the sign-in of people. They sign in at the console.
+    /// Manages console sign-in.
     #[derive(Debug)]
     pub struct SignInServiceServer<T> {
         inner: Arc<T>,

@@ -2,179 +2,179 @@
 /// The first frame of a stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
-    /// Name of the cluster.
+    /// Cluster name.
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
-    /// The caller.
+    /// The caller's node ID.
     #[prost(uint64, tag = "2")]
     pub node: u64,
-    /// Its region.
+    /// Region.
     #[prost(string, tag = "3")]
     pub region: ::prost::alloc::string::String,
-    /// The lane.
+    /// The channel that this stream opens.
     #[prost(enumeration = "Lane", tag = "4")]
     pub lane: i32,
-    /// Whether the caller's cluster is in development mode; 0 not known yet, 1 no, 2 yes.
+    /// The caller's development mode: 0 for unknown, 1 for off, 2 for on.
     #[prost(uint32, tag = "5")]
     pub development: u32,
 }
-/// A frame of gossip.
+/// Request message for `Gossip`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GossipRequest {
-    /// One of the two.
+    /// The frame's payload.
     #[prost(oneof = "gossip_request::Frame", tags = "1, 2")]
     pub frame: ::core::option::Option<gossip_request::Frame>,
 }
 /// Nested message and enum types in `GossipRequest`.
 pub mod gossip_request {
-    /// One of the two.
+    /// The frame's payload.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Frame {
-        /// Who calls.
+        /// Identifies the caller.
         #[prost(message, tag = "1")]
         Hello(super::Hello),
-        /// A message of the replica machine.
+        /// An encoded message of the replication state machine.
         #[prost(bytes, tag = "2")]
         Message(::prost::bytes::Bytes),
     }
 }
-/// Nothing: the stream goes one way.
+/// Response message for `Gossip`. Empty, because the stream is one-way.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GossipResponse {}
-/// One Raft message.
+/// Request message for `Raft`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftRequest {
-    /// The group.
+    /// Raft group ID.
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// What it is.
+    /// Message type.
     #[prost(uint32, tag = "2")]
     pub kind: u32,
-    /// Its body.
+    /// Encoded message.
     #[prost(bytes = "bytes", tag = "3")]
     pub body: ::prost::bytes::Bytes,
-    /// Unique in the stream.
+    /// Sequence number, unique within the stream.
     #[prost(uint64, tag = "4")]
     pub number: u64,
-    /// The group's generation at the caller: of another one nothing is heard.
+    /// The caller's generation of the Raft group. Messages from other generations are ignored.
     #[prost(uint32, tag = "5")]
     pub generation: u32,
 }
-/// The answer to a Raft message.
+/// Response message for `Raft`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftResponse {
-    /// The number of the message.
+    /// Sequence number of the request.
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// One of the two.
+    /// The result.
     #[prost(oneof = "raft_response::Result", tags = "2, 3")]
     pub result: ::core::option::Option<raft_response::Result>,
 }
 /// Nested message and enum types in `RaftResponse`.
 pub mod raft_response {
-    /// One of the two.
+    /// The result.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Result {
-        /// Its body.
+        /// Encoded response.
         #[prost(bytes, tag = "2")]
         Body(::prost::bytes::Bytes),
-        /// Why there is none: a sentence for people.
+        /// Human-readable reason that the message was rejected.
         #[prost(string, tag = "3")]
         Refusal(::prost::alloc::string::String),
     }
 }
-/// A command on its way to the leader.
+/// Request message for `Forward`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForwardRequest {
-    /// The group.
+    /// Raft group ID.
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// The envelope.
+    /// The encoded command envelope.
     #[prost(bytes = "bytes", tag = "2")]
     pub envelope: ::prost::bytes::Bytes,
-    /// How long the caller waits, in milliseconds.
+    /// The caller's timeout, in milliseconds.
     #[prost(uint64, tag = "3")]
     pub patience_ms: u64,
 }
-/// A header, or a trailer.
+/// An HTTP header or trailer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct Header {
-    /// Its name, in lower case.
+    /// Lowercase name.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// Its value.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: ::prost::bytes::Bytes,
 }
-/// A client's call, as it came.
+/// A client request, exactly as it was received.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct CarriedCall {
-    /// Where it came to.
+    /// The endpoint that received it.
     #[prost(enumeration = "Door", tag = "1")]
     pub door: i32,
-    /// Its method.
+    /// HTTP method.
     #[prost(string, tag = "2")]
     pub method: ::prost::alloc::string::String,
-    /// Its URI, with the authority where the client named one there.
+    /// Request URI, including the authority if the client sent one.
     #[prost(string, tag = "3")]
     pub uri: ::prost::alloc::string::String,
-    /// Its headers.
+    /// Request headers.
     #[prost(message, repeated, tag = "4")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// Its body.
+    /// Request body.
     #[prost(bytes = "bytes", tag = "5")]
     pub body: ::prost::bytes::Bytes,
-    /// Where the carrier says that it comes from.
+    /// Client address, as reported by the forwarding node.
     #[prost(string, tag = "6")]
     pub source: ::prost::alloc::string::String,
-    /// Its arrival at the carrier, for the audit trail.
+    /// Details recorded by the forwarding node, for the audit log.
     #[prost(message, optional, tag = "7")]
     pub arrival: ::core::option::Option<Arrival>,
 }
-/// A call to carry.
+/// Request message for `Carry`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct CarryRequest {
-    /// The call.
+    /// The client's request.
     #[prost(message, optional, tag = "1")]
     pub call: ::core::option::Option<CarriedCall>,
 }
-/// The answer to a carried call.
+/// Response message for `Carry`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct CarryResponse {
-    /// Its status.
+    /// HTTP status code.
     #[prost(uint32, tag = "1")]
     pub status: u32,
-    /// Its headers.
+    /// Response headers.
     #[prost(message, repeated, tag = "2")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// Its body.
+    /// Response body.
     #[prost(bytes = "bytes", tag = "3")]
     pub body: ::prost::bytes::Bytes,
-    /// Its trailers.
+    /// Response trailers.
     #[prost(message, repeated, tag = "4")]
     pub trailers: ::prost::alloc::vec::Vec<Header>,
-    /// The called node does not vote in the group that the call turned out to be about: bring it to a voter of this one. Its
-    /// answer says no more than that.
+    /// Set if the request belongs to a Raft group in which this node does not vote. The caller must
+    /// forward it to a voter of this group and ignore the other fields.
     #[prost(uint32, optional, tag = "5")]
     pub group: ::core::option::Option<u32>,
 }
-/// A call that somebody signed.
+/// Request message for `Grant`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct GrantRequest {
-    /// The call.
+    /// A signed client request.
     #[prost(message, optional, tag = "1")]
     pub call: ::core::option::Option<CarriedCall>,
 }
-/// The signing keys of one access key, region and service, for some days.
+/// Response message for `Grant`: signing keys for one access key, region and service.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct GrantResponse {
-    /// The keys.
+    /// One key for each day covered.
     #[prost(message, repeated, tag = "1")]
     pub keys: ::prost::alloc::vec::Vec<DayKey>,
 }
@@ -182,83 +182,86 @@ pub struct GrantResponse {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct DayKey {
-    /// The day: 20261123.
+    /// The date, such as `20261123`.
     #[prost(string, tag = "1")]
     pub date: ::prost::alloc::string::String,
-    /// The key.
+    /// The derived signing key.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
 }
-/// A node with a new store, before it votes.
+/// Request message for `Introduce`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IntroduceRequest {
-    /// The caller.
+    /// The caller's node ID.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Groups in which the caller votes by the directory, and of which its store has nothing.
+    /// Raft groups that list the caller as a voter but for which its store has no state.
     #[prost(uint32, repeated, tag = "2")]
     pub groups: ::prost::alloc::vec::Vec<u32>,
-    /// Every node of the caller's settings said that it knows no cluster: the called node begins one with it.
+    /// Bootstrap a cluster with the caller. Set once every configured peer has reported that it has no
+    /// cluster.
     #[prost(bool, tag = "3")]
     pub begin: bool,
 }
-/// What the called node knows.
+/// Response message for `Introduce`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IntroduceResponse {
-    /// Whether it knows a cluster, or has something of one.
+    /// True if this node belongs to a cluster or has any cluster state.
     #[prost(bool, tag = "1")]
     pub knows: bool,
-    /// The groups that it leads, and in which the caller votes no more: the caller may begin there with nothing.
+    /// Raft groups led by this node from which the caller has been removed as a voter. The caller can
+    /// safely join them with empty state.
     #[prost(uint32, repeated, tag = "2")]
     pub out: ::prost::alloc::vec::Vec<u32>,
-    /// The groups in which it votes and of which it has nothing either.
+    /// Raft groups in which this node votes and also has no state.
     #[prost(uint32, repeated, tag = "3")]
     pub empty: ::prost::alloc::vec::Vec<u32>,
 }
-/// What a node says of its own store.
+/// A node's signed statement of its store counter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoreMark {
-    /// The node.
+    /// Node ID.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// How often it has counted changes of its store. A store with a lower count is an older copy.
+    /// Counts changes to the store. A store with a lower count has been rolled back.
     #[prost(uint64, tag = "2")]
     pub count: u64,
-    /// Names the run of the node.
+    /// Identifies this run of the node's process.
     #[prost(uint64, tag = "3")]
     pub run: u64,
-    /// When it said so, in milliseconds since the Unix epoch.
+    /// Signing time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "4")]
     pub time: u64,
-    /// The run ends.
+    /// True if this is the last counter of the run.
     #[prost(bool, tag = "5")]
     pub ends: bool,
-    /// The first bytes of the key that signed.
+    /// Prefix of the signing key.
     #[prost(bytes = "bytes", tag = "6")]
     pub key: ::prost::bytes::Bytes,
     /// The node's signature.
     #[prost(bytes = "bytes", tag = "7")]
     pub signature: ::prost::bytes::Bytes,
-    /// The count that the run began with. A store that began below a mark of another run is an older copy.
+    /// The count at the start of the run. A store that started below another run's count has been
+    /// rolled back.
     #[prost(uint64, tag = "8")]
     pub began: u64,
 }
-/// A voter's word on the log that it has applied.
+/// A voter's signed statement of the log that it has applied.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SignedHistory {
-    /// The voter.
+    /// The voter's node ID.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// The group.
+    /// Raft group ID.
     #[prost(uint32, tag = "2")]
     pub group: u32,
-    /// Its generation.
+    /// Generation of the Raft group.
     #[prost(uint32, tag = "3")]
     pub generation: u32,
-    /// The end of the log and its last epochs, as the consensus crate writes them.
+    /// The end of the log and its latest epochs, as encoded by the consensus crate.
     #[prost(bytes = "bytes", tag = "4")]
     pub history: ::prost::bytes::Bytes,
-    /// The first bytes of the key that signed.
+    /// Prefix of the signing key.
     #[prost(bytes = "bytes", tag = "5")]
     pub key: ::prost::bytes::Bytes,
     /// The voter's signature.
@@ -268,45 +271,46 @@ pub struct SignedHistory {
 /// A node's word on its store, or only the question.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RememberRequest {
-    /// The caller.
+    /// The caller's node ID.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// How far its store is. Absent: it only asks.
+    /// The caller's current counter. Unset for a read-only query.
     #[prost(message, optional, tag = "2")]
     pub mark: ::core::option::Option<StoreMark>,
-    /// The histories that the caller has applied, and both sides of each fork that it knows.
+    /// The histories that the caller has applied, and both sides of each fork that it knows of.
     #[prost(message, repeated, tag = "3")]
     pub histories: ::prost::alloc::vec::Vec<SignedHistory>,
 }
-/// What the called node remembers.
+/// Response message for `Remember`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RememberResponse {
-    /// The newest word of the caller, in whatever run. Absent: none.
+    /// The latest counter recorded for the caller in any run, if any.
     #[prost(message, optional, tag = "1")]
     pub newest: ::core::option::Option<StoreMark>,
-    /// Both sides of each fork; for a caller that only asks, or whose store is an older copy, also the longest history of every other group.
+    /// Both sides of each fork. For a read-only query or a rolled-back caller, also the longest
+    /// history of every other Raft group.
     #[prost(message, repeated, tag = "2")]
     pub histories: ::prost::alloc::vec::Vec<SignedHistory>,
 }
-/// What became of a command.
+/// Response message for `Forward`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForwardResponse {
-    /// One of these.
+    /// The result.
     #[prost(oneof = "forward_response::Result", tags = "1, 2, 3")]
     pub result: ::core::option::Option<forward_response::Result>,
 }
 /// Nested message and enum types in `ForwardResponse`.
 pub mod forward_response {
-    /// One of these.
+    /// The result.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Result {
-        /// It was applied.
+        /// The command was applied.
         #[prost(message, tag = "1")]
         Applied(super::Applied),
-        /// Another node leads; 0: not known which.
+        /// This node is not the leader. Contains the leader's ID, or 0 if it is unknown.
         #[prost(uint64, tag = "2")]
         Leader(u64),
-        /// Why there is no outcome: an ErrorReason.
+        /// The command failed. Contains an `ErrorReason`.
         #[prost(int32, tag = "3")]
         Reason(i32),
     }
@@ -314,270 +318,273 @@ pub mod forward_response {
 /// An applied command.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Applied {
-    /// Its log index.
+    /// Log index.
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// Its outcome.
+    /// Encoded outcome.
     #[prost(bytes = "bytes", tag = "2")]
     pub outcome: ::prost::bytes::Bytes,
 }
-/// Asks for positions.
+/// Request message for `ReadIndex`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexRequest {
-    /// The groups.
+    /// Raft group IDs.
     #[prost(uint32, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<u32>,
 }
 /// Positions, for those groups that the node leads.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadIndexResponse {
-    /// One a group.
+    /// One position for each requested Raft group that this node leads.
     #[prost(message, repeated, tag = "1")]
     pub positions: ::prost::alloc::vec::Vec<GroupPosition>,
 }
-/// The position of a group.
+/// A position in a Raft group's log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupPosition {
-    /// The group.
+    /// Raft group ID.
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// Its log index.
+    /// Log index.
     #[prost(uint64, tag = "2")]
     pub index: u64,
-    /// Its generation.
+    /// Generation of the Raft group.
     #[prost(uint32, tag = "3")]
     pub generation: u32,
 }
-/// Hands a group over.
+/// Request message for `TransferLeader`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderRequest {
-    /// The group.
+    /// Raft group ID.
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// Who shall lead it.
+    /// Node ID of the new leader.
     #[prost(uint64, tag = "2")]
     pub to: u64,
 }
-/// What became of it.
+/// Response message for `TransferLeader`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderResponse {
-    /// Who leads now, as far as the called node knows; 0: not known.
+    /// The current leader as known to this node, or 0 if it is unknown.
     #[prost(uint64, tag = "1")]
     pub leader: u64,
-    /// Why it was not handed over: a sentence for people. Empty: it was, or the called node does not lead it.
+    /// Human-readable reason that the transfer failed. Empty if it succeeded or this node is not the
+    /// leader.
     #[prost(string, tag = "2")]
     pub refusal: ::prost::alloc::string::String,
 }
-/// Asks how the caller stands.
+/// Request message for `ComeBack`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ComeBackRequest {
-    /// The caller.
+    /// The caller's node ID.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// What the caller has of what nodes write: frames of the replica machine, each behind what the called node has.
+    /// The caller's node-local records as replication frames, each continuing from this node's
+    /// position.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub frames: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// The caller has nothing any more, and takes part again.
+    /// The caller has wiped its state and requests readmission.
     #[prost(bool, tag = "3")]
     pub readmit: bool,
 }
-/// How the caller stands, confirmed by a quorum of the directory.
+/// Response message for `ComeBack`, confirmed by a quorum of the directory.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ComeBackResponse {
-    /// Its standing.
+    /// The caller's membership status.
     #[prost(enumeration = "NodeStanding", tag = "1")]
     pub standing: i32,
-    /// How far the called node has what nodes write.
+    /// This node's position in each node-local log.
     #[prost(message, repeated, tag = "2")]
     pub positions: ::prost::alloc::vec::Vec<OriginPosition>,
-    /// The generation of the directory that says so: the greatest counts.
+    /// Generation of the directory that reported the status. The highest generation wins.
     #[prost(uint32, tag = "3")]
     pub generation: u32,
-    /// The order of the last recovery of the directory that the called node took part in.
+    /// The `RecoveryOrder` of the last directory recovery in which this node took part.
     #[prost(bytes = "bytes", tag = "4")]
     pub order: ::prost::bytes::Bytes,
-    /// Its signature by the recovery key.
+    /// The recovery key's signature over the plan.
     #[prost(bytes = "bytes", tag = "5")]
     pub order_signature: ::prost::bytes::Bytes,
 }
-/// The position of an origin.
+/// A position in the log of one origin.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OriginPosition {
-    /// The origin, as records have it.
+    /// The origin, encoded as in records.
     #[prost(bytes = "bytes", tag = "1")]
     pub origin: ::prost::bytes::Bytes,
-    /// Its sequence.
+    /// Sequence number.
     #[prost(uint64, tag = "2")]
     pub sequence: u64,
 }
-/// Asks for a step of a recovery.
+/// Request message for `Recover`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoverRequest {
-    /// Which.
+    /// The step to perform.
     #[prost(enumeration = "RecoveryStep", tag = "1")]
     pub step: i32,
-    /// The groups; for a look none: all.
+    /// The Raft groups. When inspecting, an empty list means all.
     #[prost(message, repeated, tag = "2")]
     pub groups: ::prost::alloc::vec::Vec<RecoverGroup>,
-    /// What operators allow: a RecoveryOrder of the membership service.
+    /// An encoded `RecoveryOrder` of the membership API that authorizes the step.
     #[prost(bytes = "bytes", tag = "3")]
     pub order: ::prost::bytes::Bytes,
-    /// Its signature by the recovery key.
+    /// The recovery key's signature over the plan.
     #[prost(bytes = "bytes", tag = "4")]
     pub order_signature: ::prost::bytes::Bytes,
 }
-/// A group in a step.
+/// The parameters of a recovery step for one Raft group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverGroup {
-    /// The group.
+    /// Raft group ID.
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// To close and to open: where its generations ended, the last one among them.
+    /// Close and open: the final position of each generation, including the one being ended.
     #[prost(uint64, repeated, tag = "2")]
     pub ended: ::prost::alloc::vec::Vec<u64>,
-    /// To close: the node that begins the next generation.
+    /// Close: the node that starts the next generation.
     #[prost(uint64, tag = "3")]
     pub seed: u64,
-    /// To harvest: a position that another node has.
+    /// Salvage: a position that another node has reached.
     #[prost(uint64, tag = "4")]
     pub position: u64,
-    /// To harvest: the digest of its state there.
+    /// Salvage: that node's state digest at the position.
     #[prost(bytes = "bytes", tag = "5")]
     pub digest: ::prost::bytes::Bytes,
 }
-/// How the groups stand at the called node after the step.
+/// Response message for `Recover`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoverResponse {
-    /// All that were named.
+    /// The state of each requested Raft group after the step.
     #[prost(message, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<RecoveryState>,
 }
-/// How a group stands at a node in a recovery.
+/// The recovery state of one Raft group on one node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoveryState {
-    /// The group.
+    /// Raft group ID.
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// Where its generations ended, as this node has written it down.
+    /// The final position of each generation, as persisted by this node.
     #[prost(uint64, repeated, tag = "2")]
     pub ended: ::prost::alloc::vec::Vec<u64>,
-    /// The node that begins the next generation; 0: not known.
+    /// The node that starts the next generation, or 0 if it is unknown.
     #[prost(uint64, tag = "3")]
     pub seed: u64,
-    /// Whether this node has begun it.
+    /// True if this node has started the next generation.
     #[prost(bool, tag = "4")]
     pub open: bool,
-    /// How far the called node has the generation that is to end, durably.
+    /// This node's durable position in the generation being ended.
     #[prost(uint64, tag = "5")]
     pub merged: u64,
-    /// How far it decides on it.
+    /// Position of this node's published view.
     #[prost(uint64, tag = "6")]
     pub published: u64,
-    /// The digest of the state there.
+    /// State digest at that position.
     #[prost(bytes = "bytes", tag = "7")]
     pub digest: ::prost::bytes::Bytes,
-    /// Whether it holds a log of the group.
+    /// True if this node has a Raft log for the group.
     #[prost(bool, tag = "8")]
     pub voter: bool,
-    /// The term of the last entry of the log.
+    /// Term of the last log entry.
     #[prost(uint64, tag = "9")]
     pub term: u64,
-    /// Its index.
+    /// Index of the last log entry.
     #[prost(uint64, tag = "10")]
     pub last: u64,
-    /// Up to where the log is applied.
+    /// Index of the last applied entry.
     #[prost(uint64, tag = "11")]
     pub applied: u64,
-    /// Why the step was refused: a sentence for people. Empty: it was not.
+    /// Human-readable reason that the step was rejected. Empty on success.
     #[prost(string, tag = "12")]
     pub refusal: ::prost::alloc::string::String,
-    /// Whether the node's store is new, or an older copy: it votes in the group once a leader has taken it out and in
-    /// again.
+    /// True if the node's store is empty or rolled back. It can vote again once a leader has removed
+    /// and re-added it.
     #[prost(bool, tag = "13")]
     pub forgot: bool,
-    /// The log index at which the group has forked into two histories; 0: it has one.
+    /// Log index at which the Raft group forked, or 0 if it has not.
     #[prost(uint64, tag = "14")]
     pub fork: u64,
 }
-/// Asks for the digests of accounts.
+/// Request message for `AccountDigests`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccountDigestsRequest {
-    /// Their group.
+    /// Raft group ID.
     #[prost(uint32, tag = "1")]
     pub group: u32,
 }
-/// The digests of a group's accounts at one moment; nothing: it is never at rest.
+/// Response message for `AccountDigests`: a consistent snapshot. Empty if the Raft group was never
+/// idle long enough to take one.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccountDigestsResponse {
-    /// Where the group stands in it.
+    /// The positions at which the snapshot was taken.
     #[prost(message, repeated, tag = "1")]
     pub positions: ::prost::alloc::vec::Vec<OriginPosition>,
-    /// One an account.
+    /// One digest per account.
     #[prost(message, repeated, tag = "2")]
     pub accounts: ::prost::alloc::vec::Vec<AccountDigest>,
 }
 /// The digest of an account's state.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccountDigest {
-    /// The account; 0: what is no account's.
+    /// Account ID, or 0 for records that belong to no account.
     #[prost(uint64, tag = "1")]
     pub account: u64,
-    /// As group digests are made, of the account's records alone.
+    /// Computed like a Raft group's digest, but over this account's records only.
     #[prost(bytes = "bytes", tag = "2")]
     pub digest: ::prost::bytes::Bytes,
 }
-/// The facts of a call that only its first node knows.
+/// Details of a request that only the receiving node knows.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Arrival {
-    /// 16 random bytes. The id of the event follows from them.
+    /// 16 random bytes from which the audit event ID is derived.
     #[prost(bytes = "bytes", tag = "1")]
     pub event_id: ::prost::bytes::Bytes,
-    /// Milliseconds since the Unix epoch.
+    /// Arrival time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "2")]
     pub time: u64,
-    /// The TLS version and the cipher suite, with a space between.
+    /// TLS version and cipher suite, separated by a space.
     #[prost(string, tag = "3")]
     pub tls: ::prost::alloc::string::String,
 }
-/// A block's place in one node's copy of the trail.
+/// A reference to a block in one node's copy of the audit log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BlockPlace {
-    /// Its number there.
+    /// Row number on that node.
     #[prost(uint64, tag = "1")]
     pub row: u64,
-    /// Its hash.
+    /// Hash of the block.
     #[prost(bytes = "bytes", tag = "2")]
     pub name: ::prost::bytes::Bytes,
 }
-/// Asks PullTrail.
+/// Request message for `PullTrail`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PullTrailRequest {
-    /// The last block that the asker was told of.
+    /// The last block that was listed to the caller.
     #[prost(message, optional, tag = "1")]
     pub after: ::core::option::Option<BlockPlace>,
-    /// The names of blocks to give; empty: list those behind `after`.
+    /// Hashes of the blocks to fetch. If empty, the blocks following `after` are listed instead.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub wanted: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// Answers PullTrail.
+/// Response message for `PullTrail`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PullTrailResponse {
-    /// The next blocks, in the order of their arrival.
+    /// The next blocks, in arrival order.
     #[prost(message, repeated, tag = "1")]
     pub places: ::prost::alloc::vec::Vec<BlockPlace>,
-    /// The first of the wanted blocks. One that has expired is empty.
+    /// A prefix of the requested blocks. Expired blocks are empty.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub blocks: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// Which of the two lanes a stream is.
+/// The gossip channel that a stream belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Lane {
     /// Never sent.
     Unspecified = 0,
-    /// Nothing may stand before it.
+    /// Latency-sensitive messages that must not queue behind bulk data.
     Urgent = 1,
-    /// Pushes and pages.
+    /// Pushes and catch-up pages.
     Bulk = 2,
 }
 impl Lane {
@@ -602,17 +609,17 @@ impl Lane {
         }
     }
 }
-/// Which door a call came to.
+/// The endpoint that received a client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Door {
-    /// None.
+    /// Never sent.
     Unspecified = 0,
-    /// That of gRPC.
+    /// The gRPC API.
     Grpc = 1,
-    /// That of unmodified AWS clients.
+    /// The AWS-compatible API.
     Aws = 2,
-    /// The sign-in pages of the console.
+    /// The console's sign-in pages.
     SignIn = 3,
 }
 impl Door {
@@ -639,17 +646,17 @@ impl Door {
         }
     }
 }
-/// How a node stands.
+/// The membership status of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum NodeStanding {
-    /// Not known.
+    /// Unknown.
     Unspecified = 0,
-    /// It belongs to the cluster.
+    /// The node is a member of the cluster.
     Member = 1,
-    /// It was evicted, and may come back with nothing.
+    /// The node was evicted and can rejoin with an empty store.
     Evicted = 2,
-    /// It was taken out for good.
+    /// The node was permanently removed.
     Removed = 3,
 }
 impl NodeStanding {
@@ -676,21 +683,21 @@ impl NodeStanding {
         }
     }
 }
-/// A step of a recovery.
+/// A step of a disaster recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum RecoveryStep {
     /// Never sent.
     Unspecified = 0,
-    /// Changes nothing.
+    /// Report state without changing anything.
     Look = 1,
-    /// The called node speaks in the group no more, and keeps its log.
+    /// Stop voting in the Raft group, but keep its log.
     Halt = 2,
-    /// The same, and takes its whole log for committed, unless it contradicts what another node has.
+    /// Halt, and treat the whole log as committed unless it contradicts another node's state.
     Harvest = 3,
-    /// The called node takes nothing of the generation above its end, ever.
+    /// Permanently reject entries beyond the end of the old generation.
     Close = 4,
-    /// The called node begins the next generation by itself.
+    /// Start the next generation with this node as the only voter.
     Open = 5,
 }
 impl RecoveryStep {
@@ -732,7 +739,7 @@ pub mod peer_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// One node as its peers see it.
+    /// RPCs that a node serves to its peers.
     #[derive(Debug, Clone)]
     pub struct PeerServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -813,7 +820,7 @@ pub mod peer_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// One lane of gossip from the caller to this node.
+        /// Opens one gossip channel from the caller to this node.
         pub async fn gossip(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::GossipRequest>,
@@ -838,7 +845,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Gossip"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Raft's messages from the caller, and the answers in any order.
+        /// Streams Raft messages from the caller. Responses can be out of order.
         pub async fn raft(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::RaftRequest>,
@@ -863,7 +870,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Raft"));
             self.inner.streaming(req, path, codec).await
         }
-        /// A command for a group that the called node may lead.
+        /// Forwards a command to the presumed leader of a Raft group.
         pub async fn forward(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardRequest>,
@@ -888,7 +895,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Forward"));
             self.inner.unary(req, path, codec).await
         }
-        /// Positions of groups that a quorum has confirmed since the call came in.
+        /// Returns read indexes that a quorum confirmed after this request arrived.
         pub async fn read_index(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadIndexRequest>,
@@ -913,7 +920,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "ReadIndex"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lets the called node, where it leads a group, hand it to another voter.
+        /// Transfers leadership of a Raft group from this node to another voter.
         pub async fn transfer_leader(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeaderRequest>,
@@ -940,7 +947,8 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// What a node asks that may have been evicted: how it stands, and to take what it alone has.
+        /// Returns the membership status of a possibly evicted caller and accepts its unreplicated
+        /// records.
         pub async fn come_back(
             &mut self,
             request: impl tonic::IntoRequest<super::ComeBackRequest>,
@@ -965,7 +973,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "ComeBack"));
             self.inner.unary(req, path, codec).await
         }
-        /// The digests of a group's accounts, for a node whose state differs.
+        /// Returns the per-account digests of a Raft group, so that a diverged node can find the affected
+        /// accounts.
         pub async fn account_digests(
             &mut self,
             request: impl tonic::IntoRequest<super::AccountDigestsRequest>,
@@ -992,7 +1001,8 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// One step of the recovery of groups whose voters are lost. Refused as long as a quorum of such a group answers.
+        /// Performs one step of a disaster recovery. Rejected while a quorum of the Raft group is
+        /// reachable.
         pub async fn recover(
             &mut self,
             request: impl tonic::IntoRequest<super::RecoverRequest>,
@@ -1017,7 +1027,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Recover"));
             self.inner.unary(req, path, codec).await
         }
-        /// A client's call as it came to a node that votes in nothing; the called node votes, verifies it and answers it.
+        /// Forwards a client's unmodified request from a non-voter to a voter, which authenticates and
+        /// handles it.
         pub async fn carry(
             &mut self,
             request: impl tonic::IntoRequest<super::CarryRequest>,
@@ -1039,7 +1050,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Carry"));
             self.inner.unary(req, path, codec).await
         }
-        /// What a node that holds no secrets needs to verify further calls of whoever signed this one.
+        /// Returns the derived signing keys that a node without secrets needs to verify further requests
+        /// from the same signer.
         pub async fn grant(
             &mut self,
             request: impl tonic::IntoRequest<super::GrantRequest>,
@@ -1061,7 +1073,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Grant"));
             self.inner.unary(req, path, codec).await
         }
-        /// What a node with a new store asks before it votes.
+        /// Announces a node with an empty store, which must check with its peers before it votes.
         pub async fn introduce(
             &mut self,
             request: impl tonic::IntoRequest<super::IntroduceRequest>,
@@ -1086,7 +1098,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Introduce"));
             self.inner.unary(req, path, codec).await
         }
-        /// How far the caller's store is, and how far the called node remembers it to be.
+        /// Reports the caller's store counter and returns the latest one that this node has recorded for
+        /// it. Used to detect rollbacks.
         pub async fn remember(
             &mut self,
             request: impl tonic::IntoRequest<super::RememberRequest>,
@@ -1111,7 +1124,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Remember"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists the blocks of the audit trail that this node has, or gives some of them.
+        /// Lists or fetches this node's audit log blocks.
         pub async fn pull_trail(
             &mut self,
             request: impl tonic::IntoRequest<super::PullTrailRequest>,
@@ -1157,7 +1170,7 @@ pub mod peer_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// One lane of gossip from the caller to this node.
+        /// Opens one gossip channel from the caller to this node.
         async fn gossip(
             &self,
             request: tonic::Request<tonic::Streaming<super::GossipRequest>>,
@@ -1168,17 +1181,17 @@ pub mod peer_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Raft's messages from the caller, and the answers in any order.
+        /// Streams Raft messages from the caller. Responses can be out of order.
         async fn raft(
             &self,
             request: tonic::Request<tonic::Streaming<super::RaftRequest>>,
         ) -> std::result::Result<tonic::Response<Self::RaftStream>, tonic::Status>;
-        /// A command for a group that the called node may lead.
+        /// Forwards a command to the presumed leader of a Raft group.
         async fn forward(
             &self,
             request: tonic::Request<super::ForwardRequest>,
         ) -> std::result::Result<tonic::Response<super::ForwardResponse>, tonic::Status>;
-        /// Positions of groups that a quorum has confirmed since the call came in.
+        /// Returns read indexes that a quorum confirmed after this request arrived.
         async fn read_index(
             &self,
             request: tonic::Request<super::ReadIndexRequest>,
@@ -1186,7 +1199,7 @@ pub mod peer_service_server {
             tonic::Response<super::ReadIndexResponse>,
             tonic::Status,
         >;
-        /// Lets the called node, where it leads a group, hand it to another voter.
+        /// Transfers leadership of a Raft group from this node to another voter.
         async fn transfer_leader(
             &self,
             request: tonic::Request<super::TransferLeaderRequest>,
@@ -1194,7 +1207,8 @@ pub mod peer_service_server {
             tonic::Response<super::TransferLeaderResponse>,
             tonic::Status,
         >;
-        /// What a node asks that may have been evicted: how it stands, and to take what it alone has.
+        /// Returns the membership status of a possibly evicted caller and accepts its unreplicated
+        /// records.
         async fn come_back(
             &self,
             request: tonic::Request<super::ComeBackRequest>,
@@ -1202,7 +1216,8 @@ pub mod peer_service_server {
             tonic::Response<super::ComeBackResponse>,
             tonic::Status,
         >;
-        /// The digests of a group's accounts, for a node whose state differs.
+        /// Returns the per-account digests of a Raft group, so that a diverged node can find the affected
+        /// accounts.
         async fn account_digests(
             &self,
             request: tonic::Request<super::AccountDigestsRequest>,
@@ -1210,22 +1225,25 @@ pub mod peer_service_server {
             tonic::Response<super::AccountDigestsResponse>,
             tonic::Status,
         >;
-        /// One step of the recovery of groups whose voters are lost. Refused as long as a quorum of such a group answers.
+        /// Performs one step of a disaster recovery. Rejected while a quorum of the Raft group is
+        /// reachable.
         async fn recover(
             &self,
             request: tonic::Request<super::RecoverRequest>,
         ) -> std::result::Result<tonic::Response<super::RecoverResponse>, tonic::Status>;
-        /// A client's call as it came to a node that votes in nothing; the called node votes, verifies it and answers it.
+        /// Forwards a client's unmodified request from a non-voter to a voter, which authenticates and
+        /// handles it.
         async fn carry(
             &self,
             request: tonic::Request<super::CarryRequest>,
         ) -> std::result::Result<tonic::Response<super::CarryResponse>, tonic::Status>;
-        /// What a node that holds no secrets needs to verify further calls of whoever signed this one.
+        /// Returns the derived signing keys that a node without secrets needs to verify further requests
+        /// from the same signer.
         async fn grant(
             &self,
             request: tonic::Request<super::GrantRequest>,
         ) -> std::result::Result<tonic::Response<super::GrantResponse>, tonic::Status>;
-        /// What a node with a new store asks before it votes.
+        /// Announces a node with an empty store, which must check with its peers before it votes.
         async fn introduce(
             &self,
             request: tonic::Request<super::IntroduceRequest>,
@@ -1233,7 +1251,8 @@ pub mod peer_service_server {
             tonic::Response<super::IntroduceResponse>,
             tonic::Status,
         >;
-        /// How far the caller's store is, and how far the called node remembers it to be.
+        /// Reports the caller's store counter and returns the latest one that this node has recorded for
+        /// it. Used to detect rollbacks.
         async fn remember(
             &self,
             request: tonic::Request<super::RememberRequest>,
@@ -1241,7 +1260,7 @@ pub mod peer_service_server {
             tonic::Response<super::RememberResponse>,
             tonic::Status,
         >;
-        /// Lists the blocks of the audit trail that this node has, or gives some of them.
+        /// Lists or fetches this node's audit log blocks.
         async fn pull_trail(
             &self,
             request: tonic::Request<super::PullTrailRequest>,
@@ -1250,7 +1269,7 @@ pub mod peer_service_server {
             tonic::Status,
         >;
     }
-    /// One node as its peers see it.
+    /// RPCs that a node serves to its peers.
     #[derive(Debug)]
     pub struct PeerServiceServer<T> {
         inner: Arc<T>,

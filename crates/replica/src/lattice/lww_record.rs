@@ -1,4 +1,4 @@
-//! A whole entity, of which the last write wins.
+//! A last-writer-wins register for a whole entity.
 
 use bytes::Bytes;
 use crdts::{CvRDT, LWWReg};
@@ -6,31 +6,31 @@ use crdts::{CvRDT, LWWReg};
 use super::Lattice;
 use crate::Stamp;
 
-/// A whole entity: the value with the greater stamp wins.
+/// A last-writer-wins register: the value with the greater stamp wins.
 ///
-/// Stamps are unique by construction (a log index within an epoch), so "last" is an order that all agree on, not a race of clocks. Two
-/// values under one stamp are a bug somewhere: [`LwwRecord::conflicts`] says so, to be alarmed, and the greater bytes win, so that
-/// replicas still converge.
+/// Stamps are log indexes within an epoch, so they are unique and do not depend on wall clocks. Two
+/// values with one stamp indicate a bug, which [`LwwRecord::conflicts`] detects. The greater bytes
+/// then win, so replicas still converge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LwwRecord(LWWReg<Option<Bytes>, Stamp>);
 
 impl LwwRecord {
-    /// A value, or a tombstone, under its stamp.
+    /// Creates a register with a value, or a tombstone if `value` is `None`.
     pub fn new(value: Option<Bytes>, stamp: Stamp) -> Self {
         Self(LWWReg { val: value, marker: stamp })
     }
 
-    /// The value; `None`: deleted.
+    /// Returns the value, or `None` if it was deleted.
     pub fn value(&self) -> Option<&Bytes> {
         self.0.val.as_ref()
     }
 
-    /// The stamp.
+    /// Returns the stamp of the winning write.
     pub fn stamp(&self) -> Stamp {
         self.0.marker
     }
 
-    /// Whether both claim one stamp for two values.
+    /// Returns true if both have the same stamp but different values.
     pub fn conflicts(&self, other: &Self) -> bool {
         self.0.validate_merge(&other.0).is_err()
     }

@@ -1,4 +1,5 @@
-//! Many lattices under keys: merged key by key. A key never goes; what is under it may end, by its own lattice.
+//! A map of lattices, merged key by key. Keys are never removed; deletion is up to the value's
+//! lattice.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ impl<K: Ord + Clone, L: Lattice + Clone> Lattice for BTreeMap<K, L> {
     fn merge(&mut self, other: &Self) {
         for (key, value) in other {
             match self.get_mut(key) {
-                Some(own) => own.merge(value),
+                Some(existing) => existing.merge(value),
                 None => {
                     self.insert(key.clone(), value.clone());
                 }

@@ -1,15 +1,16 @@
-//! The greatest value seen.
+//! A register that keeps the maximum value.
 
 use super::Lattice;
 
-/// The greatest value seen: last-used times, sessions void before a time, the last step of an MFA device.
+/// A register that keeps the maximum value. Used for last-used times, session revocation times and
+/// the last time step of an MFA device.
 ///
-/// Whoever takes values from outside bounds them: a time in the far future would win for ever.
+/// Callers must bound untrusted input, because a far-future time would win forever.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MaxReg<T>(pub T);
 
 impl<T: Ord> MaxReg<T> {
-    /// Notes a value; a smaller one changes nothing.
+    /// Raises the register to `value`, unless it is already greater.
     pub fn raise(&mut self, value: T) {
         if value > self.0 {
             self.0 = value;

@@ -1,4 +1,4 @@
-//! The laws, for each lattice and for each composition that is replicated.
+//! Property tests of the lattice laws.
 
 use core::fmt::Debug;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ fn merged<L: Lattice + Clone>(a: &L, b: &L) -> L {
     a
 }
 
-fn laws<L: Lattice + Clone + PartialEq + Debug>(a: &L, b: &L, c: &L) {
+fn assert_laws<L: Lattice + Clone + PartialEq + Debug>(a: &L, b: &L, c: &L) {
     assert_eq!(merged(a, b), merged(b, a), "commutative");
     assert_eq!(merged(&merged(a, b), c), merged(a, &merged(b, c)), "associative");
     assert_eq!(merged(a, a), *a, "idempotent");
@@ -28,7 +28,7 @@ fn lww() -> impl Strategy<Value = LwwRecord> {
         .prop_map(|(v, epoch, revision)| LwwRecord::new(v, Stamp { epoch, revision }))
 }
 
-/// What a node may do to a set.
+/// Generates a set from random additions and removals.
 fn two_phase() -> impl Strategy<Value = TwoPhaseSet<u8>> {
     prop::collection::vec((any::<bool>(), 0..6u8), 0..10).prop_map(|steps| {
         let mut set = TwoPhaseSet::default();
@@ -52,19 +52,19 @@ fn last_used() -> impl Strategy<Value = BTreeMap<u8, MaxReg<(u64, u8)>>> {
 
 proptest! {
     #[test]
-    fn lww_record(a in lww(), b in lww(), c in lww()) { laws(&a, &b, &c); }
+    fn lww_record(a in lww(), b in lww(), c in lww()) { assert_laws(&a, &b, &c); }
     #[test]
-    fn max_reg(a: u8, b: u8, c: u8) { laws(&MaxReg(a), &MaxReg(b), &MaxReg(c)); }
+    fn max_reg(a: u8, b: u8, c: u8) { assert_laws(&MaxReg(a), &MaxReg(b), &MaxReg(c)); }
     #[test]
-    fn two_phase_set(a in two_phase(), b in two_phase(), c in two_phase()) { laws(&a, &b, &c); }
+    fn two_phase_set(a in two_phase(), b in two_phase(), c in two_phase()) { assert_laws(&a, &b, &c); }
     #[test]
-    fn clocks(a in clock(), b in clock(), c in clock()) { laws(&a, &b, &c); }
+    fn clocks(a in clock(), b in clock(), c in clock()) { assert_laws(&a, &b, &c); }
     #[test]
-    fn map_of_max_reg(a in last_used(), b in last_used(), c in last_used()) { laws(&a, &b, &c); }
+    fn map_of_max_reg(a in last_used(), b in last_used(), c in last_used()) { assert_laws(&a, &b, &c); }
 
-    /// Each write moves a value up: a merge with what was before changes nothing.
+    /// Merging the previous value into the result of a write changes nothing.
     #[test]
-    fn writes_move_up(set in two_phase(), member in 0..6u8) {
+    fn writes_are_inflationary(set in two_phase(), member in 0..6u8) {
         let (mut added, mut removed) = (set.clone(), set.clone());
         added.add(member);
         removed.remove([member]);
@@ -74,7 +74,7 @@ proptest! {
 }
 
 #[test]
-fn a_removed_member_never_comes_back_and_a_newer_one_stays() {
+fn removed_member_cannot_be_readded() {
     let mut set = TwoPhaseSet::default();
     set.add(1);
     set.remove([1]);
@@ -85,7 +85,7 @@ fn a_removed_member_never_comes_back_and_a_newer_one_stays() {
 }
 
 #[test]
-fn one_stamp_with_two_values_is_noticed() {
+fn detects_stamp_conflict() {
     let stamp = Stamp { epoch: 0, revision: 1 };
     let record = |v: &'static str| LwwRecord::new(Some(v.into()), stamp);
     assert!(record("a").conflicts(&record("b")));

@@ -1,16 +1,16 @@
-//! A set whose members come once and go once.
+//! A two-phase set (2P-Set).
 
 use std::collections::BTreeSet;
 
 use super::Lattice;
 
-/// A set whose members have unique names: once removed, a member never comes back.
+/// A set in which a removed member can never be added again.
 ///
-/// For quarantines: adding denies, removing lifts. Whoever lifts names what it has seen, and so lifts no newer quarantine. The names of
-/// the removed stay, until those who may still hold the member have all been heard; only the owner of the set can tell when that is.
+/// Used for quarantines: adding one denies, and removing lifts it. A lift lists the IDs that the
+/// caller has seen, so it never affects a newer quarantine. Removed IDs must be kept until every
+/// replica that may have the member has seen the removal, which only the set's owner can determine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TwoPhaseSet<T: Ord> {
-    /// Added and not removed.
     present: BTreeSet<T>,
     removed: BTreeSet<T>,
 }
@@ -29,7 +29,7 @@ impl<T: Ord + Clone> TwoPhaseSet<T> {
         }
     }
 
-    /// Removes members by name, also such as were not seen here yet. Others, also newer ones, stay.
+    /// Removes members, including ones that have not been added here yet.
     pub fn remove(&mut self, members: impl IntoIterator<Item = T>) {
         for member in members {
             self.present.remove(&member);
@@ -37,12 +37,12 @@ impl<T: Ord + Clone> TwoPhaseSet<T> {
         }
     }
 
-    /// Whether a member was added and not removed.
+    /// Returns true if `member` was added and not removed.
     pub fn contains(&self, member: &T) -> bool {
         self.present.contains(member)
     }
 
-    /// Who was added and not removed, in order.
+    /// Returns the current members in order.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.present.iter()
     }

@@ -1,9 +1,9 @@
-//! Nodes come, fall silent and come back.
+//! Tests of nodes that join, fail and recover.
 
 use super::*;
 use crate::{Member, RegionName};
 
-/// Packets need this long.
+/// The packet latency.
 const ONE_WAY: Duration = Duration::from_millis(20);
 
 fn members(count: u64) -> Arc<Members> {
@@ -12,26 +12,26 @@ fn members(count: u64) -> Arc<Members> {
     Arc::new((1..=count).map(member).collect())
 }
 
-fn meeting(node: u64, seed: u64, members: &Arc<Members>) -> Liveness {
+fn new_node(node: u64, seed: u64, members: &Arc<Members>) -> Liveness {
     let mut liveness = Liveness::new(NodeId(node), seed);
     liveness.set_members(Arc::clone(members));
     liveness
 }
 
-/// Nodes that talk; `silent` ones are neither heard nor hear.
-struct Room {
+/// A simulated network. The `partitioned` node neither sends nor receives.
+struct TestNetwork {
     now: Duration,
     nodes: BTreeMap<NodeId, Liveness>,
-    flying: Vec<(Duration, NodeId, NodeId, Bytes)>,
-    silent: Option<NodeId>,
+    in_flight: Vec<(Duration, NodeId, NodeId, Bytes)>,
+    partitioned: Option<NodeId>,
 }
 
-impl Room {
+impl TestNetwork {
     fn new(count: u64) -> Self {
         let members = members(count);
-        let node = |n| (NodeId(n), meeting(n, n, &members));
+        let node = |n| (NodeId(n), new_node(n, n, &members));
         let nodes = (1..=count).map(node).collect();
-        Self { now: Duration::ZERO, nodes, flying: Vec::new(), silent: None }
+        Self { now: Duration::ZERO, nodes, in_flight: Vec::new(), partitioned: None }
     }
 
     fn run(&mut self, time: Duration) {
@@ -39,9 +39,10 @@ impl Room {
         while self.now < end {
             self.now += Duration::from_millis(10);
             let mut sent = Vec::new();
-            let (due, later) =
-                core::mem::take(&mut self.flying).into_iter().partition(|(at, ..)| *at <= self.now);
-            self.flying = later;
+            let (due, later) = core::mem::take(&mut self.in_flight)
+                .into_iter()
+                .partition(|(at, ..)| *at <= self.now);
+            self.in_flight = later;
             let due: Vec<(Duration, NodeId, NodeId, Bytes)> = due;
             for (_, from, to, packet) in due {
                 let packets = self.nodes.get_mut(&to).unwrap().receive(self.now, from, &packet);
@@ -52,14 +53,14 @@ impl Room {
                 sent.extend(packets.into_iter().map(|(other, p)| (*me, other, p)));
             }
             for (from, to, packet) in sent {
-                if self.silent != Some(from) && self.silent != Some(to) {
-                    self.flying.push((self.now + ONE_WAY, from, to, packet));
+                if self.partitioned != Some(from) && self.partitioned != Some(to) {
+                    self.in_flight.push((self.now + ONE_WAY, from, to, packet));
                 }
             }
         }
     }
 
-    /// Who holds whom for dead.
+    /// Returns the pairs `(a, b)` where `a` considers `b` dead.
     fn dead(&self) -> Vec<(u64, u64)> {
         let pairs = self.nodes.keys().flat_map(|a| self.nodes.keys().map(move |b| (*a, *b)));
         let dead = pairs.filter(|(a, b)| a != b && !self.nodes[a].is_alive(*b));
@@ -68,30 +69,30 @@ impl Room {
 }
 
 #[test]
-fn the_silent_are_noticed_and_come_back() {
-    let mut room = Room::new(5);
-    room.run(Duration::from_secs(3));
-    assert_eq!(room.dead(), [], "all have met");
-    room.silent = Some(NodeId(3));
-    room.run(Duration::from_secs(15));
-    let noticed: Vec<_> = room.dead().into_iter().filter(|(a, _)| *a != 3).collect();
+fn detects_failure_and_recovery() {
+    let mut network = TestNetwork::new(5);
+    network.run(Duration::from_secs(3));
+    assert_eq!(network.dead(), [], "all have met");
+    network.partitioned = Some(NodeId(3));
+    network.run(Duration::from_secs(15));
+    let noticed: Vec<_> = network.dead().into_iter().filter(|(a, _)| *a != 3).collect();
     assert_eq!(noticed, [(1, 3), (2, 3), (4, 3), (5, 3)], "and nobody else is suspected");
-    room.silent = None;
-    room.run(Duration::from_secs(5));
-    assert_eq!(room.dead(), []);
+    network.partitioned = None;
+    network.run(Duration::from_secs(5));
+    assert_eq!(network.dead(), []);
 }
 
 #[test]
-fn a_node_that_restarts_is_taken_back() {
-    let mut room = Room::new(4);
-    room.run(Duration::from_secs(3));
-    room.nodes.insert(NodeId(2), meeting(2, 77, &members(4)));
-    room.run(Duration::from_secs(5));
-    assert_eq!(room.dead(), []);
+fn restarted_node_rejoins() {
+    let mut network = TestNetwork::new(4);
+    network.run(Duration::from_secs(3));
+    network.nodes.insert(NodeId(2), new_node(2, 77, &members(4)));
+    network.run(Duration::from_secs(5));
+    assert_eq!(network.dead(), []);
 }
 
 #[test]
-fn packets_that_cannot_be_read_change_nothing() {
+fn ignores_malformed_packets() {
     let mut liveness = Liveness::new(NodeId(1), 1);
     for packet in [&b""[..], b"\xff\xff\xff\xff\xff", &[0; 1_400]] {
         liveness.receive(Duration::ZERO, NodeId(2), packet);
@@ -100,18 +101,18 @@ fn packets_that_cannot_be_read_change_nothing() {
 }
 
 #[test]
-fn a_large_cluster_that_starts_at_once_calls_few_and_meets_all() {
-    let mut room = Room::new(100);
+fn large_cluster_converges_with_few_announcements() {
+    let mut network = TestNetwork::new(100);
     let first: usize =
-        room.nodes.values_mut().map(|n| n.tick(Duration::from_millis(1)).len()).sum();
+        network.nodes.values_mut().map(|n| n.tick(Duration::from_millis(1)).len()).sum();
     assert!(first <= 100 * (ANNOUNCES_MAX + 2), "{first} packets");
-    room.run(Duration::from_secs(8));
-    assert_eq!(room.dead(), [], "all have met");
+    network.run(Duration::from_secs(8));
+    assert_eq!(network.dead(), [], "all have met");
 }
 
 #[test]
-fn a_packet_brings_no_stranger_and_speaks_for_its_sender_alone() {
-    let id = |node| Identified { node, round: 0 };
+fn ignores_non_members_and_spoofed_senders() {
+    let id = |node| SwimIdentity { node, round: 0 };
     let header =
         Header { src: id(2), src_incarnation: 0, dst: id(1), message: foca::Message::Gossip };
     let mut packet = Vec::new();
@@ -120,7 +121,7 @@ fn a_packet_brings_no_stranger_and_speaks_for_its_sender_alone() {
     for node in [3, 99] {
         PostcardCodec.encode_member(&foca::Member::alive(id(node)), &mut packet).unwrap();
     }
-    let mut liveness = meeting(1, 1, &members(3));
+    let mut liveness = new_node(1, 1, &members(3));
     liveness.receive(Duration::ZERO, NodeId(3), &packet);
     assert!(liveness.alive.is_empty());
     liveness.receive(Duration::ZERO, NodeId(2), &packet);

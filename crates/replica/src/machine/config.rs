@@ -4,31 +4,33 @@ use core::time::Duration;
 
 use crate::{NodeId, RegionName};
 
-/// How a machine behaves.
+/// The identity and timing of a [`Replica`](crate::Replica).
 #[derive(Clone, Debug)]
 pub struct ReplicaConfig {
-    /// This node.
+    /// This node's ID.
     pub me: NodeId,
-    /// Its region.
+    /// This node's region.
     pub region: RegionName,
-    /// How often clocks are exchanged with a peer. A lost push is found after about this long: it *is* the tail of the propagation
-    /// time. 250 ms is right for clusters on earth; less costs messages, more than `antientropy_every` is senseless.
-    pub digest_every: Duration,
-    /// How often a random peer is compared with, state digests included. A second is right: it finds what a fault of the turn hides.
-    pub antientropy_every: Duration,
-    /// How often the homes of the groups are asked how far they are: the staleness bound can't go below a round trip plus this.
-    pub probe_every: Duration,
+    /// How often clocks are exchanged with a peer. A lost push is detected after about this long,
+    /// so it determines tail propagation latency. Should not exceed `anti_entropy_interval`.
+    pub digest_interval: Duration,
+    /// How often clocks and state digests are compared with a random peer. This catches what the
+    /// round-robin exchange misses.
+    pub anti_entropy_interval: Duration,
+    /// How often each group's home region is probed for its position. The staleness bound is at
+    /// least this plus one round trip.
+    pub probe_interval: Duration,
 }
 
 impl ReplicaConfig {
-    /// The settings that suit a cluster on earth.
+    /// Returns default timings that suit a global cluster.
     pub fn new(me: NodeId, region: RegionName) -> Self {
         Self {
             me,
             region,
-            digest_every: Duration::from_millis(250),
-            antientropy_every: Duration::from_secs(1),
-            probe_every: Duration::from_millis(100),
+            digest_interval: Duration::from_millis(250),
+            anti_entropy_interval: Duration::from_secs(1),
+            probe_interval: Duration::from_millis(100),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Generations of groups that were recovered: each ends at a sequence, and what lies above it was lost and comes to nothing.
+//! Generations of recovered Raft groups. Each ends at a sequence, and later writes are discarded.
 
 use std::collections::BTreeMap;
 
@@ -6,31 +6,33 @@ use super::Replica;
 use crate::{Clock, GroupId, Origin};
 
 impl Replica {
-    /// Where the past generations of groups ended, each the sequence of its last write. From here on nothing of a generation is taken from
-    /// above its end, and nothing of one before all those before it are here to their ends: a later one's frames say nothing of theirs.
+    /// Sets the last sequence of each ended generation.
+    ///
+    /// From now on, writes past a generation's end are rejected. A generation is accepted only once
+    /// all earlier ones are complete, because its frames do not cover them.
     pub fn set_ended(&mut self, ended: BTreeMap<GroupId, Vec<u64>>) {
         self.ended = ended;
         let ended = &self.ended;
-        let open = |origin: &Origin| match origin {
+        let is_open = |origin: &Origin| match origin {
             Origin::Group { group, generation } => {
-                ended.get(group).is_none_or(|ends| ends.len() <= place(*generation))
+                ended.get(group).is_none_or(|ends| ends.len() <= generation_index(*generation))
             }
             Origin::Node { .. } => true,
         };
-        // What is on its way may bring too much.
-        self.pulls.retain(open);
-        self.early.retain(open);
+        // Pulls and buffered frames may extend past the end.
+        self.pulls.retain(is_open);
+        self.reorder_buffer.retain(is_open);
     }
 
-    /// How far an origin may come here.
+    /// Returns the last valid sequence of an origin, or `u64::MAX` if it has not ended.
     pub(super) fn end_of(&self, origin: Origin) -> u64 {
         let Origin::Group { group, generation } = origin else { return u64::MAX };
-        let end = self.ended.get(&group).and_then(|ends| ends.get(place(generation)));
+        let end = self.ended.get(&group).and_then(|ends| ends.get(generation_index(generation)));
         end.copied().unwrap_or(u64::MAX)
     }
 
-    /// Whether everything stands here that an origin's first frame builds on.
-    pub(super) fn has_base_of(&self, origin: Origin) -> bool {
+    /// Returns true if all earlier generations of the origin's group are complete.
+    pub(super) fn has_earlier_generations(&self, origin: Origin) -> bool {
         let Origin::Group { group, generation } = origin else { return true };
         let ends = self.ended.get(&group).map(Vec::as_slice).unwrap_or_default();
         (0..generation)
@@ -38,20 +40,22 @@ impl Replica {
             .all(|(generation, end)| self.merged.get(Origin::Group { group, generation }) >= *end)
     }
 
-    /// True if a peer's clock shows more of an earlier generation than this node has. A new node sees
-    /// that before the directory tells it where generations ended.
-    pub(super) fn lacks_past(&self, origin: Origin, theirs: &Clock) -> bool {
+    /// Returns true if a peer has more of the previous generation than this node. A new node sees
+    /// that before it learns from the directory where generations ended.
+    pub(super) fn lacks_previous_generation(&self, origin: Origin, theirs: &Clock) -> bool {
         let Origin::Group { group, generation: generation @ 1.. } = origin else { return false };
-        let past = Origin::Group { group, generation: generation - 1 };
-        self.merged.get(past) < theirs.get(past).min(self.end_of(past))
+        let previous = Origin::Group { group, generation: generation - 1 };
+        self.merged.get(previous) < theirs.get(previous).min(self.end_of(previous))
     }
 
-    /// Whether a frame of `origin` up to here may be taken.
-    pub(super) fn takes(&self, origin: Origin, upto: u64) -> bool {
-        upto <= self.end_of(origin) && self.has_base_of(origin) && self.has_place_for(origin)
+    /// Returns true if a frame of `origin` that ends at `upto` may be merged.
+    pub(super) fn accepts(&self, origin: Origin, upto: u64) -> bool {
+        upto <= self.end_of(origin)
+            && self.has_earlier_generations(origin)
+            && self.can_track(origin)
     }
 }
 
-fn place(generation: u32) -> usize {
+fn generation_index(generation: u32) -> usize {
     usize::try_from(generation).unwrap_or(usize::MAX)
 }

@@ -1,4 +1,4 @@
-//! What the machine wants done: effects are data, and the driver carries them out.
+//! The outputs of the state machine. Effects are data, which the driver executes.
 
 use core::fmt;
 use std::collections::BTreeSet;
@@ -7,116 +7,124 @@ use bytes::Bytes;
 
 use crate::{Clock, Dot, GroupId, Message, NodeId, Origin, PropagationEvent, Record};
 
-/// Which of the two connections to a peer a message takes.
+/// One of the two connections to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Lane {
-    /// Acknowledgements, probes, digests, liveness, and all that nodes write themselves: nothing may stand before them.
+pub enum Channel {
+    /// Latency-sensitive traffic: acknowledgments, probes, digests, liveness and node-local
+    /// records.
     Urgent,
-    /// Pushes and pages of what groups write.
+    /// Pushes and pages of Raft groups.
     Bulk,
 }
 
-/// Names a merge. Later ones are greater.
+/// The ID of a merge. IDs increase.
 pub type MergeId = u64;
-/// Names a confirmation.
+/// The ID of a confirmation.
 pub type ConfirmId = u64;
 
-/// Records to be stored, in one atomic batch with the clock.
+/// Records to store atomically with a clock.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MergeBatch {
-    /// Its name.
+    /// The merge's ID.
     pub id: MergeId,
-    /// Records to be written where they are newer than what is stored.
+    /// Records to write if they are newer than the stored ones.
     pub writes: Vec<Record>,
-    /// The dots of those `writes` that the validator refused. They are stored, so that peers can fetch them from here and a later
-    /// build can read them, and they are never decided on.
-    pub aside: Vec<Dot>,
-    /// What the stored clock advances to. Empty in the middle of a catch-up.
+    /// The dots of the `writes` that the validator rejected. They are stored, so that peers can
+    /// fetch them and a later build can read them, but never affect decisions.
+    pub rejected: Vec<Dot>,
+    /// The positions that the stored clock advances to. Empty during a catch-up.
     pub clock: Clock,
-    /// This ends a whole state.
-    pub replaced: Option<Replaced>,
-    /// Whether the view may show these records now. `false` only in the middle of a catch-up that is too large to be held in memory, or of
-    /// one that brings again what the store has [lost](crate::Replica::lost): its records stay out of the view until the batch of the same origin that has `true`. A node that restarts in between has
-    /// records beyond its clock, never a clock beyond its records.
+    /// Set if this batch ends a full state transfer.
+    pub replaced: Option<Replacement>,
+    /// Whether these records may be published now.
+    ///
+    /// Only `false` during a catch-up that does not fit in memory, or one that follows a
+    /// [rewind](crate::Replica::rewind). The records then stay out of the view until a batch of the
+    /// same origin has `true`. A node that restarts in between has records beyond its clock, but
+    /// never a clock beyond its records.
     pub publish: bool,
-    /// `traceparent` of the change, to follow it.
+    /// The W3C `traceparent` of the change.
     pub trace: Option<String>,
-    /// What vouches for the state of the origin at the clock's position, to be stored with it. Opaque here.
+    /// The opaque proof of the origin's state at the clock's position, to be stored with it.
     pub proof: Option<Bytes>,
 }
 
-/// A catch-up that has come to its source's cut, and what vouches for the state there. Nothing of it counts as merged.
+/// A completed catch-up that must be verified before it is merged.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CaughtUp {
-    /// The source.
+    /// The node that sent the records.
     pub from: NodeId,
-    /// Whose records they are.
+    /// The origin of the records.
     pub origin: Origin,
-    /// The state that is vouched for is the one at this sequence.
+    /// The position of the state that the proof attests.
     pub upto: u64,
-    /// What leads there from what is stored.
+    /// The records that lead from the stored state to that state.
     pub writes: Vec<Record>,
-    /// They end a whole state.
-    pub replaced: Option<Replaced>,
-    /// What vouches for the state.
+    /// Set for a full state transfer.
+    pub replaced: Option<Replacement>,
+    /// The proof of the state.
     pub proof: Bytes,
-    /// Whether records of it went to the store before.
+    /// True if earlier records of this catch-up were spilled to the store.
     pub spilled: bool,
 }
 
-/// The end of a whole state: what is stored of the origin and was not in it is void, because its tombstone was collected meanwhile.
+/// The end of a full state transfer. The origin's stored records that were not part of it must be
+/// deleted, because their tombstones have been collected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replaced {
-    /// Of which origin.
+pub struct Replacement {
+    /// The origin whose state is replaced.
     pub origin: Origin,
-    /// Keys that came with it in earlier batches.
+    /// Keys that arrived in earlier batches of the transfer.
     pub kept: BTreeSet<Bytes>,
 }
 
-/// What a person must look at. Nothing else stops because of it.
+/// A condition that needs an operator's attention. Replication continues.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Alarm {
-    /// The validator refused a record; it was set aside.
+    /// The validator rejected a record, which was set aside.
     Poison {
-        /// Who sent it; not always who wrote it.
+        /// The sender, which may not be the writer.
         from: NodeId,
-        /// Which write.
+        /// The rejected write.
         dot: Dot,
-        /// What was wrong.
-        why: String,
+        /// The validator's message.
+        reason: String,
     },
-    /// Somebody sent what its writer had not written, or a state that is none of its origin's. Nothing of it was taken.
+    /// A peer sent a forged record or state, which was discarded.
     Forged {
-        /// Who sent it.
+        /// The sender.
         from: NodeId,
-        /// Whose write it claims to be, or up to where a state claims to be complete.
+        /// The claimed write, or the claimed position of the state.
         dot: Dot,
-        /// What was wrong.
-        why: String,
+        /// Why verification failed.
+        reason: String,
     },
-    /// At equal positions this node's state of a group differs from another's. Said once for each pair of node and position.
+    /// A group's state differs from a peer's at the same position. Raised once per peer and
+    /// position.
     DigestMismatch {
-        /// The other.
-        with: NodeId,
-        /// The group.
+        /// The peer.
+        peer: NodeId,
+        /// The Raft group.
         group: GroupId,
     },
-    /// Two writes claim one stamp for one key. Stamps are unique by construction: a bug.
+    /// Two writes to one key have the same stamp, which indicates a bug.
     StampConflict {
-        /// The write that arrived.
-        arrived: Dot,
-        /// The write that stands.
-        stands: Dot,
+        /// The incoming write.
+        incoming: Dot,
+        /// The stored write.
+        stored: Dot,
     },
-    /// A peer has a write of this node that this node's own store has not: the store lost what was promised to be durable. Until the driver
-    /// calls [`Replica::write_as`](crate::Replica::write_as) with a fresh incarnation, nothing that this node appends is sent.
+    /// A peer has a write by this node that the local store has lost, although it was durable.
+    /// Appends are not sent until the driver calls
+    /// [`Replica::set_incarnation`](crate::Replica::set_incarnation) with a new incarnation.
     Forgotten {
-        /// Who has it.
+        /// The peer that has the write.
         from: NodeId,
-        /// The write.
+        /// The lost write.
         dot: Dot,
     },
-    /// The driver published what it had not reported as durable: a bug of the driver. The position is not acknowledged.
+    /// The driver published a position that it had not reported as durable, which is a bug. The
+    /// position is not acknowledged.
     NotDurable {
         /// The write that was published too early.
         dot: Dot,
@@ -126,17 +134,17 @@ pub enum Alarm {
 impl fmt::Display for Alarm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Poison { from, dot, why } => {
-                write!(f, "record {dot}, sent by {from}, was set aside: {why}")
+            Self::Poison { from, dot, reason } => {
+                write!(f, "record {dot}, sent by {from}, was set aside: {reason}")
             }
-            Self::Forged { from, dot, why } => {
-                write!(f, "{from} sent a forgery in the name of {dot}: {why}")
+            Self::Forged { from, dot, reason } => {
+                write!(f, "{from} sent a forgery in the name of {dot}: {reason}")
             }
-            Self::DigestMismatch { with, group } => {
-                write!(f, "at equal positions the state of {group} differs from that of {with}")
+            Self::DigestMismatch { peer, group } => {
+                write!(f, "at equal positions the state of {group} differs from that of {peer}")
             }
-            Self::StampConflict { arrived, stands } => {
-                write!(f, "{arrived} and {stands} claim one stamp for one key")
+            Self::StampConflict { incoming, stored } => {
+                write!(f, "{incoming} and {stored} claim one stamp for one key")
             }
             Self::Forgotten { from, dot } => {
                 write!(f, "{from} has {dot}, which this node wrote and its own store has lost")
@@ -146,79 +154,80 @@ impl fmt::Display for Alarm {
     }
 }
 
-/// The rest of an answer to a peer that asked for what it lacks.
+/// The remainder of a response to a peer's pull.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answer {
-    /// Who asked.
+pub struct PullResponse {
+    /// The requesting peer.
     pub to: NodeId,
-    /// For what.
+    /// The requested origin.
     pub origin: Origin,
     pub(super) nonce: u64,
-    /// Names the answer.
-    pub(super) number: u64,
-    /// Tombstones collected up to here are not missed.
+    pub(super) response_id: u64,
+    /// The peer does not need tombstones collected up to here.
     pub(super) base: u64,
     /// Where the next page begins.
     pub(super) after: u64,
-    /// How far this node was.
+    /// The highest position that this node has published during the response.
     pub(super) published: u64,
-    /// Pages that are still to be sent.
+    /// The number of pages left to send.
     pub(super) pages: usize,
     pub(super) replaces: bool,
 }
 
-/// What the driver has to do.
+/// An action for the driver to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
     /// Send a message.
     Send {
-        /// To whom.
+        /// The recipient.
         to: NodeId,
-        /// On which connection.
-        lane: Lane,
-        /// What.
+        /// The connection to use.
+        channel: Channel,
+        /// The message.
         message: Message,
     },
     /// Make a batch durable, then call [`Replica::persisted`](crate::Replica::persisted).
     Merge(MergeBatch),
-    /// Store all batches that wait, also those behind this output. See whether the store with these records is the state that is
-    /// vouched for. Then call [`Replica::checked`](crate::Replica::checked) with the same, before anything else is done.
+    /// Store all pending batches, including those after this output. Verify that the store plus
+    /// these records matches the proof. Then pass the value to
+    /// [`Replica::checked`](crate::Replica::checked) before any other input.
     Check(CaughtUp),
-    /// Call [`Replica::answer_on`](crate::Replica::answer_on) with the same, soon: another page is to be sent. What is urgent goes before it.
-    Answer(Answer),
-    /// Run a `ReadIndex`, begun now, for those of the groups that this node leads; then call
+    /// Pass the value to [`Replica::send_next_page`](crate::Replica::send_next_page) soon, after
+    /// any urgent work.
+    Answer(PullResponse),
+    /// Start a `ReadIndex` for the groups that this node leads, then call
     /// [`Replica::confirmed`](crate::Replica::confirmed).
     Confirm {
-        /// Its name.
+        /// The confirmation's ID.
         id: ConfirmId,
-        /// The groups that were asked for.
+        /// The requested groups.
         groups: Vec<GroupId>,
     },
-    /// A change of this node's groups has arrived somewhere.
+    /// A change from this node has become visible on a peer.
     Propagated(PropagationEvent),
-    /// Something is wrong.
+    /// Report a condition to the operator.
     Alarm(Alarm),
 }
 
-/// What has happened since the start, for metrics. Nothing is dropped without being counted here.
+/// Event counts since startup, for metrics. Everything that is dropped is counted here.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
-    /// Records that the validator refused.
+pub struct ReplicaCounters {
+    /// Records that the validator rejected.
     pub poisoned: u64,
-    /// Messages and states that were forged.
+    /// Forged messages and states.
     pub forged: u64,
-    /// Messages that nobody known vouches for, as while a key is on its way.
-    pub unvouched: u64,
-    /// Messages of nodes that are no members.
-    pub strangers: u64,
-    /// Frames that came before their turn and found the buffer full; a pull brings them again.
-    pub early_dropped: u64,
-    /// Pulls that were begun.
+    /// Messages that could not be verified, for example because the signer's key has not arrived.
+    pub unverified: u64,
+    /// Messages from non-members.
+    pub from_non_members: u64,
+    /// Out-of-order frames dropped because the buffer was full.
+    pub reorder_dropped: u64,
+    /// Pulls started.
     pub pulls: u64,
-    /// Pulls whose source fell silent and that began anew with another.
+    /// Pulls restarted with another source after a timeout.
     pub pulls_rerouted: u64,
-    /// Whole states that were taken because tombstones had been collected meanwhile.
-    pub whole_states: u64,
-    /// Groups whose digest differed at an equal position.
+    /// Full state transfers, needed because tombstones had been collected.
+    pub full_states: u64,
+    /// Digest mismatches at equal positions.
     pub mismatches: u64,
 }

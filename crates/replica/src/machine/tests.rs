@@ -1,89 +1,96 @@
-//! The machine in a simulated world, and its rules one by one.
+//! Simulation and unit tests of the state machine.
 
+mod compromised;
 mod hostile;
 mod memory;
 mod rules;
-mod taken;
-mod vouching;
+mod verification;
 mod world;
 
 use core::time::Duration;
 
 use world::{Bug, World};
 
-use crate::{Counters, NodeId};
+use crate::{NodeId, ReplicaCounters};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Safety under faults, then faults off and liveness.
-fn live(seed: u64, bug: Bug) -> World {
+/// Checks safety under faults, then disables faults and checks liveness.
+fn run_scenario(seed: u64, bug: Bug) -> World {
     let mut world = World::new(seed, bug);
     world.run(SECOND, 0.2);
     for _ in 0..3 {
-        let islander = world.anyone();
-        world.island.insert(islander);
+        let isolated = world.random_non_leader();
+        world.partition.insert(isolated);
     }
     world.run(2 * SECOND, 0.2);
-    world.collect();
-    let victim = world.anyone();
+    world.collect_tombstones();
+    let victim = world.random_non_leader();
     world.crash(victim);
     world.run(SECOND, 0.2);
-    world.collect();
-    world.island.clear();
+    world.collect_tombstones();
+    world.partition.clear();
     world.run(SECOND, 0.2);
     world.crash(victim);
     world.run(SECOND / 2, 0.2);
-    // Who votes in a group has a log to begin anew from; a reader has its peers.
+    // Wipe a read replica, which recovers from its peers. A voter would recover from its log.
     let wiped = NodeId([3, 4, 5, 6, 8][usize::try_from(seed % 5).unwrap()]);
     world.wipe(wiped);
     world.run(SECOND / 2, 0.2);
     world.faults = false;
-    // States are repaired within two seconds; who is alive takes a round or two of probing more.
+    // States converge within two seconds. Failure detection needs another probe round or two.
     world.run(2 * SECOND, 0.0);
     world.check_states();
     world.run(3 * SECOND, 0.0);
-    world.check_knowledge();
-    assert!(!world.violations.is_empty() || !world.arrivals.is_empty());
+    world.check_peer_state();
+    assert!(!world.violations.is_empty() || !world.propagation_events.is_empty());
     world
 }
 
-/// Seeds that found a bug once: waiting ever longer for a source kept a node behind after the faults had ended.
+/// Seeds that once found a bug. 77: unbounded pull backoff kept a node behind after the faults
+/// ended.
 const REGRESSIONS: [u64; 1] = [77];
 
-/// The seeds to run: the one in `REPLICA_SEED`, else as many as `REPLICA_SEEDS` says, else so many and the regressions.
-#[expect(clippy::disallowed_methods, reason = "the person who runs the tests picks the seeds")]
-fn seeds(many: u64) -> Vec<u64> {
-    let asked = |name| std::env::var(name).ok().and_then(|number| number.parse::<u64>().ok());
-    match asked("REPLICA_SEED") {
+/// Returns the seed in `REPLICA_SEED`, or else `REPLICA_SEEDS` (or `default_count`) seeds plus the
+/// regressions.
+#[expect(clippy::disallowed_methods, reason = "seeds are chosen through the environment")]
+fn seeds(default_count: u64) -> Vec<u64> {
+    let from_env = |name| std::env::var(name).ok().and_then(|number| number.parse::<u64>().ok());
+    match from_env("REPLICA_SEED") {
         Some(seed) => vec![seed],
-        None => (0..asked("REPLICA_SEEDS").unwrap_or(many)).chain(REGRESSIONS).collect(),
+        None => {
+            (0..from_env("REPLICA_SEEDS").unwrap_or(default_count)).chain(REGRESSIONS).collect()
+        }
     }
 }
 
 #[test]
 fn replicas_converge_after_any_faults() {
     let seeds = seeds(20);
-    let mut seen = Counters::default();
+    let mut totals = ReplicaCounters::default();
     for seed in &seeds {
-        let World { violations, nodes, .. } = live(*seed, Bug::None);
+        let World { violations, nodes, .. } = run_scenario(*seed, Bug::None);
         assert!(
             violations.is_empty(),
             "REPLICA_SEED={seed} cargo test -p tidegate-replica replicas_converge\n{violations:#?}"
         );
         for node in nodes.values() {
             let counters = node.replica.counters();
-            seen.whole_states += counters.whole_states;
-            seen.pulls_rerouted += counters.pulls_rerouted;
+            totals.full_states += counters.full_states;
+            totals.pulls_rerouted += counters.pulls_rerouted;
         }
     }
-    // What never happened was not tested.
-    assert!(seeds.len() < 10 || (seen.whole_states > 0 && seen.pulls_rerouted > 0), "{seen:?}");
+    // Check that the rare paths were exercised.
+    assert!(
+        seeds.len() < 10 || (totals.full_states > 0 && totals.pulls_rerouted > 0),
+        "{totals:?}"
+    );
 }
 
-/// A test that can't fail is worse than none: each deliberate bug is found within this many seeds.
+/// Checks that the simulation can fail: each injected bug is found within a few seeds.
 #[test]
-fn deliberate_bugs_are_found() {
-    for (bug, within) in [
+fn detects_injected_bugs() {
+    for (bug, max_seeds) in [
         (Bug::NoGapCheck, 1),
         (Bug::HalfCatchUp, 2),
         (Bug::OldStateKept, 5),
@@ -93,13 +100,13 @@ fn deliberate_bugs_are_found() {
         (Bug::AppendBeforeDurable, 1),
         (Bug::SameIncarnation, 4),
     ] {
-        let found = (0..within).find(|seed| !live(*seed, bug).violations.is_empty());
-        assert!(found.is_some(), "{bug:?} was not found in {within} seeds");
+        let found = (0..max_seeds).find(|seed| !run_scenario(*seed, bug).violations.is_empty());
+        assert!(found.is_some(), "{bug:?} was not found in {max_seeds} seeds");
     }
 }
 
 #[test]
-fn a_healthy_network_delivers_within_one_way_and_a_little() {
+fn healthy_network_delivers_in_about_one_way_latency() {
     let mut world = World::new(5, Bug::None);
     world.faults = false;
     world.run(3 * SECOND, 0.0);
@@ -109,12 +116,14 @@ fn a_healthy_network_delivers_within_one_way_and_a_little() {
     }
     world.run(SECOND, 0.0);
     world.check_states();
-    world.check_knowledge();
+    world.check_peer_state();
     assert_eq!(world.violations, Vec::<String>::new());
-    // One way is 40 ms; two hops in a region, a commit of 7 ms and the steps of this world are the little.
+    // One way takes 40 ms. The rest is two hops within a region, a 7 ms commit and the simulation
+    // step.
     let slowest = world.delays().into_iter().max().unwrap();
     assert!(slowest <= Duration::from_millis(65), "{slowest:?}");
-    let far: Vec<_> = world.arrivals.iter().filter(|e| e.region.as_str() == "c").collect();
+    let far: Vec<_> =
+        world.propagation_events.iter().filter(|e| e.region.as_str() == "c").collect();
     assert!(far.len() >= 80);
     for event in far {
         assert!(
@@ -130,7 +139,7 @@ fn a_healthy_network_delivers_within_one_way_and_a_little() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_world() {
+fn simulation_is_deterministic() {
     let run = |seed| {
         let mut world = World::new(seed, Bug::None);
         world.run(2 * SECOND, 0.3);

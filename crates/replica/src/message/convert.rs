@@ -1,4 +1,4 @@
-//! Between messages and their wire form: every check of what hostile bytes may claim stands here.
+//! Conversions to and from the wire format, including all validation of untrusted input.
 
 use bytes::Bytes;
 
@@ -53,7 +53,7 @@ pub(super) fn read_positions(items: &[wire::Position]) -> Result<Vec<(Origin, u6
 pub(super) fn read_digests(
     items: &[wire::GroupDigest],
 ) -> Result<Vec<(GroupId, [u8; 32])>, DecodeError> {
-    let read = |d: &wire::GroupDigest| {
+    let decode = |d: &wire::GroupDigest| {
         let digest = d
             .digest
             .as_ref()
@@ -61,7 +61,7 @@ pub(super) fn read_digests(
             .map_err(|_| DecodeError("a digest of another length".to_owned()))?;
         Ok((GroupId(d.group), digest))
     };
-    items.iter().map(read).collect()
+    items.iter().map(decode).collect()
 }
 
 pub(super) fn read_frame(frame: Option<wire::Frame>) -> Result<Frame, DecodeError> {
@@ -70,7 +70,7 @@ pub(super) fn read_frame(frame: Option<wire::Frame>) -> Result<Frame, DecodeErro
     if frame.upto < frame.after {
         return Err(DecodeError("a frame that ends before it begins".to_owned()));
     }
-    let read = |r: wire::Record| {
+    let decode = |r: wire::Record| {
         if r.key.is_empty() || r.sequence <= frame.after || r.sequence > frame.upto {
             return Err(DecodeError("a record outside its frame".to_owned()));
         }
@@ -86,7 +86,7 @@ pub(super) fn read_frame(frame: Option<wire::Frame>) -> Result<Frame, DecodeErro
             dot: Dot { origin, sequence: r.sequence },
         })
     };
-    let records = frame.records.into_iter().map(read).collect::<Result<_, _>>()?;
+    let records = frame.records.into_iter().map(decode).collect::<Result<_, _>>()?;
     if frame.proof.as_ref().is_some_and(|p| p.len() > PROOF_BYTES_MAX) {
         return Err(DecodeError("a proof that is too long".to_owned()));
     }

@@ -1,4 +1,4 @@
-//! Every message survives its bytes, and no bytes do harm.
+//! Tests of message encoding and decoding.
 
 use proptest::prelude::*;
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::{Dot, Record, Stamp};
 
 #[test]
-fn messages_survive_their_bytes() {
+fn messages_round_trip() {
     let origin = Origin::Group { group: GroupId(3), generation: 1 };
     let clock = Clock::from_iter([(origin, 9)]);
     let record = Record {
@@ -34,7 +34,7 @@ fn messages_survive_their_bytes() {
         Message::Pull { origin, after: 3, base: 5, nonce: 6 },
         Message::PullReply {
             nonce: 7,
-            answer: 8,
+            response_id: 8,
             frame: frame.clone(),
             cut: 9,
             next: Continuation::Ask,
@@ -42,7 +42,7 @@ fn messages_survive_their_bytes() {
         },
         Message::PullReply {
             nonce: 7,
-            answer: 8,
+            response_id: 8,
             frame,
             cut: 0,
             next: Continuation::Follows,

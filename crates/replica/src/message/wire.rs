@@ -1,4 +1,4 @@
-//! The bytes of messages, as prost has them. Fields are only ever added; a number is never used again.
+//! The protobuf wire format of gossip messages. Fields are append-only, and tags are never reused.
 
 use bytes::Bytes;
 
@@ -75,5 +75,5 @@ pub(crate) struct Message {
     #[prost(uint64, tag = "12")]
     pub(crate) base: u64,
     #[prost(uint64, tag = "20")]
-    pub(crate) answer: u64,
+    pub(crate) response_id: u64,
 }

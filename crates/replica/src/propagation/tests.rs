@@ -1,4 +1,4 @@
-//! Upper bounds, estimates, and what is forgotten.
+//! Tests for propagation bounds, estimates and pruning.
 
 use super::*;
 use crate::GroupId;
@@ -9,7 +9,7 @@ fn at(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-fn arrived(
+fn ack(
     propagation: &mut Propagation,
     now: u64,
     node: u64,
@@ -17,43 +17,43 @@ fn arrived(
 ) -> Vec<(u64, Duration, Duration)> {
     let region = RegionName::new("eu").unwrap();
     let published = Clock::from_iter([(ORIGIN, upto)]);
-    let events = propagation.arrived(at(now), NodeId(node), &region, Some(at(80)), &published);
+    let events = propagation.record_ack(at(now), NodeId(node), &region, Some(at(80)), &published);
     events.into_iter().map(|e| (e.dot.sequence, e.upper, e.estimate)).collect()
 }
 
 fn with_commits(sequences: impl IntoIterator<Item = u64>) -> Propagation {
     let mut propagation = Propagation::default();
     for sequence in sequences {
-        propagation.committed(at(sequence), Dot { origin: ORIGIN, sequence });
+        propagation.record_commit(at(sequence), Dot { origin: ORIGIN, sequence });
     }
     propagation
 }
 
 #[test]
-fn an_arrival_is_told_once_for_each_change_and_node() {
+fn reports_each_change_once_per_node() {
     let mut propagation = with_commits([10, 20, 30]);
     assert_eq!(
-        arrived(&mut propagation, 100, 1, 20),
+        ack(&mut propagation, 100, 1, 20),
         [(10, at(90), at(50)), (20, at(80), at(40))],
         "commit to acknowledgement, and half a round trip less"
     );
-    assert_eq!(arrived(&mut propagation, 110, 1, 20), []);
-    assert_eq!(arrived(&mut propagation, 120, 1, 30), [(30, at(90), at(50))]);
-    assert_eq!(arrived(&mut propagation, 120, 2, 5), [], "older than anything that travels");
-    assert_eq!(arrived(&mut propagation, 130, 2, 10), [(10, at(120), at(80))]);
+    assert_eq!(ack(&mut propagation, 110, 1, 20), []);
+    assert_eq!(ack(&mut propagation, 120, 1, 30), [(30, at(90), at(50))]);
+    assert_eq!(ack(&mut propagation, 120, 2, 5), [], "older than anything that travels");
+    assert_eq!(ack(&mut propagation, 130, 2, 10), [(10, at(120), at(80))]);
     assert_eq!(
-        arrived(&mut propagation, 31, 3, 30).last(),
+        ack(&mut propagation, 31, 3, 30).last(),
         Some(&(30, at(1), at(0))),
         "never below nothing"
     );
 }
 
 #[test]
-fn what_all_have_and_what_is_too_old_is_forgotten() {
+fn prunes_acked_and_old_commits() {
     let mut propagation = with_commits(1..=10);
-    arrived(&mut propagation, 100, 1, 7);
-    arrived(&mut propagation, 100, 2, 4);
-    propagation.collect(&[1, 2].map(NodeId));
+    ack(&mut propagation, 100, 1, 7);
+    ack(&mut propagation, 100, 2, 4);
+    propagation.prune(&[1, 2].map(NodeId));
     assert_eq!(
         propagation.origins[&ORIGIN].commits.len(),
         6,

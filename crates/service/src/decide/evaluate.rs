@@ -1,13 +1,13 @@
 //! Evaluates a request the way the operation that it describes would.
 //!
-//! For resources that Tidegate owns, the request is built by the code that enforces: [`Need`] for
-//! IAM's and Tidegate's own actions, and `sts::trust` for assuming a role. Condition keys that
-//! follow from the node's records replace those that the caller supplied. For any other resource,
-//! the caller's context is all that is known.
+//! For resources that Tidegate owns, the request is built by the code that enforces:
+//! [`RequiredPermission`] for IAM's and Tidegate's own actions, and `sts::trust` for assuming a
+//! role. Condition keys that follow from the node's records replace those that the caller supplied.
+//! For any other resource, the caller's context is all that is known.
 
 use std::borrow::Cow;
 
-use tidegate_model::{CallerRef, Need, Resolved, Subject};
+use tidegate_model::{CallerRef, RequiredPermission, ResolvedCaller, TargetResource};
 use tidegate_policy::{
     AccountId, Action, Budget, Context, Decision, Effect, Explanation, PolicySet, PolicyType,
     Principal, Request, SessionContext, UnixMillis, authorize,
@@ -16,7 +16,7 @@ use tidegate_policy::{
 
 use crate::{
     Caller, Reason, ServiceError, View, check_session,
-    contain::is_operator,
+    quarantine::is_operator,
     sts::{
         check_root_target, find_task,
         trust::{ASSUME_ROLE, TRUST_ACTIONS},
@@ -40,7 +40,7 @@ pub(super) struct Evaluation<'a> {
     pub(super) view: &'a View,
     pub(super) caller: &'a Caller,
     /// The principal that the request is about. It belongs to the caller's account.
-    pub(super) subject: &'a Resolved,
+    pub(super) subject: &'a ResolvedCaller,
     /// The subject's credentials; `None` if it was named by its ARN.
     pub(super) credentials: Option<&'a CallerRef>,
     pub(super) action: Action,
@@ -55,7 +55,7 @@ pub(super) struct Evaluation<'a> {
 pub(super) struct Verdict {
     pub(super) decision: Decision,
     /// The error message of a deny.
-    pub(super) sentence: Option<String>,
+    pub(super) message: Option<String>,
     pub(super) checks: Vec<Check>,
     missing_keys: Vec<String>,
     pub(super) suggestion: Option<Suggestion>,
@@ -63,23 +63,23 @@ pub(super) struct Verdict {
 
 impl Verdict {
     pub(super) fn new(decision: Decision, request: &Request<'_>) -> Self {
-        let sentence = decision.denied_sentence(request);
-        Self { decision, sentence, checks: Vec::new(), missing_keys: Vec::new(), suggestion: None }
+        let message = decision.access_denied_message(request);
+        Self { decision, message, checks: Vec::new(), missing_keys: Vec::new(), suggestion: None }
     }
 
     /// Applies a rule that the operation enforces regardless of policies.
     pub(super) fn require(mut self, rule: Result<(), ServiceError>) -> Self {
         if let Err(error) = rule {
             self.decision = implicit_deny(None);
-            self.sentence = Some(error.message);
+            self.message = Some(error.message);
             self.suggestion = None;
         }
         self
     }
 
     pub(super) fn into_explanation(self) -> Explanation {
-        let Self { decision, sentence, checks, missing_keys, suggestion } = self;
-        Explanation { decision, sentence, checks, missing_keys, suggestion }
+        let Self { decision, message, checks, missing_keys, suggestion } = self;
+        Explanation { decision, message, checks, missing_keys, suggestion }
     }
 }
 
@@ -153,9 +153,9 @@ impl Evaluation<'_> {
         let request = &Request { budget: self.budget, ..*request };
         let verdict = match policies {
             _ if self.is_explained => {
-                let Explanation { decision, sentence, checks, missing_keys, suggestion } =
+                let Explanation { decision, message, checks, missing_keys, suggestion } =
                     tidegate_policy::explain(policies.unwrap_or(&self.subject.policies), request);
-                Verdict { decision, sentence, checks, missing_keys, suggestion }
+                Verdict { decision, message, checks, missing_keys, suggestion }
             }
             Some(policies) => Verdict::new(authorize(policies, request), request),
             None => Verdict::new(self.subject.authorize(request), request),
@@ -183,32 +183,36 @@ impl Evaluation<'_> {
         self.credentials.map_or(Ok(()), |caller| check_session(caller, service, operation))
     }
 
-    /// Looks up the resource. Only the operator's actions reach into another account, so nobody
-    /// else can probe that account's tags.
-    fn owned_resource(&self) -> Subject {
-        let (action, own) = (self.action.as_str(), &self.caller.state);
+    /// Looks up the resource. Only the operator's actions reach into another account, so other
+    /// callers cannot probe that account's tags.
+    fn owned_resource(&self) -> TargetResource {
+        let (action, own_state) = (self.action.as_str(), &self.caller.state);
         if let Some(other) = other_account(self.view, self.caller, action, self.resource)
             && let Ok(state) = self.view.account(other)
         {
-            return Subject::named(state, self.resource);
+            return TargetResource::entity_by_arn(state, self.resource);
         }
         let manages_root = self.action.service() == "iam"
             && self.resource.ends_with(":root")
-            && self.resource == own.root_arn()
+            && self.resource == own_state.root_arn()
             && !ACTIONS_ON_ROOT.iter().any(|listed| listed.eq_ignore_ascii_case(action));
-        if manages_root { Subject::root(own) } else { Subject::by_arn(own, self.resource) }
+        if manages_root {
+            TargetResource::root(own_state)
+        } else {
+            TargetResource::by_arn(own_state, self.resource)
+        }
     }
 
     fn on_owned_resource(&self) -> Result<Verdict, ServiceError> {
-        let need = Need::new(self.action.as_str(), self.owned_resource());
+        let permission = RequiredPermission::new(self.action.as_str(), self.owned_resource());
         let mut context = self.context.clone();
-        context.retain(|key| !need.derives(key));
+        context.retain(|key| !permission.derives(key));
         let (principal, organization) = (self.principal(&context), &self.caller.organization);
         let evaluate = |request: &Request<'_>| self.evaluate(None, request);
-        let verdict = need
+        let verdict = permission
             .with_request(&principal, &context, organization.as_deref(), evaluate)
             .map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))??;
-        let verdict = verdict.require(need.check_root(self.subject).map_err(Into::into));
+        let verdict = verdict.require(permission.check_root(self.subject).map_err(Into::into));
         // Other services check `iam:PassRole`, without a request to IAM.
         if self.action.service() != "iam" || self.action.lower() == "iam:passrole" {
             return Ok(verdict);

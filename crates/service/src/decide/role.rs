@@ -1,20 +1,20 @@
-//! Decisions about assuming a role, by the same steps as `AssumeRole`.
+//! Decisions about assuming a role, using the same steps as `AssumeRole`.
 //!
-//! For a role of another account, a decision reveals what calling `AssumeRole` would, and no more:
-//! whether it succeeds, and what the principal's own policies say. A missing role looks the same as
-//! one that does not trust the principal.
+//! For a role in another account, a decision reveals only what calling `AssumeRole` would: whether
+//! it succeeds, and the result of the principal's own policies. A missing role is indistinguishable
+//! from one that does not trust the principal.
 
-use tidegate_model::{CallerRef, needs::is_resource_tag, record::Tag};
+use tidegate_model::{CallerRef, permissions::is_resource_tag, record::Tag};
 use tidegate_policy::{
     AccountId, Action, Context, Effect, PolicyType, Principal, Request, WorkLimit, authorize,
-    explain::{Check, Outcome, Spared},
+    explain::{Check, CheckOutcome, Exemption},
 };
 
 use super::evaluate::{Evaluation, Verdict, first_value, implicit_deny};
 use crate::{
     Reason, ServiceError,
     sts::{
-        attributes, check_not_root, describe,
+        add_session_context_keys, attributes, check_not_root,
         trust::{
             ASSUME_ROLE, CROSS_ACCOUNT_STEPS, TargetRole, TrustCheck, is_granted, required_actions,
         },
@@ -111,7 +111,7 @@ impl Evaluation<'_> {
         let unknown = CallerRef::default();
         let identity = first_value(context, "sts:SourceIdentity");
         let session = attributes(self.credentials.unwrap_or(&unknown), &tags, &[], identity)?;
-        describe(context, &tags, &[], &session.source_identity);
+        add_session_context_keys(context, &tags, &[], &session.source_identity);
         Ok(required_actions(&session))
     }
 
@@ -151,23 +151,23 @@ impl Evaluation<'_> {
         // A suggestion claims to have been tried, which would reveal the trust policy.
         verdict.suggestion = None;
         let outcome = match (is_granted, verdict.decision.is_allowed()) {
-            (true, true) => Outcome::Allows,
+            (true, true) => CheckOutcome::Allows,
             (true, false) => {
                 // The subject's policies allow only because of the role's tags.
                 let mut decision = implicit_deny(None);
                 decision.effect = Effect::Allow;
                 verdict = Verdict::new(decision, &request);
-                Outcome::Allows
+                CheckOutcome::Allows
             }
             (false, true) => {
                 verdict.decision = implicit_deny(Some(PolicyType::Trust));
-                verdict.sentence = verdict.decision.denied_sentence(&request);
-                Outcome::Spared(Spared::Undisclosed)
+                verdict.message = verdict.decision.access_denied_message(&request);
+                CheckOutcome::Spared(Exemption::Undisclosed)
             }
-            (false, false) => Outcome::Spared(Spared::Undisclosed),
+            (false, false) => CheckOutcome::Spared(Exemption::Undisclosed),
         };
         if self.is_explained {
-            let check = Check { policy_type: PolicyType::Trust, outcome, parts: Vec::new() };
+            let check = Check { policy_type: PolicyType::Trust, outcome, groups: Vec::new() };
             let mut checks = verdict.checks.iter_mut();
             match checks.find(|check| check.policy_type == PolicyType::Resource) {
                 Some(absent) => *absent = check,

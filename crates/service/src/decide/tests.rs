@@ -1,17 +1,22 @@
-//! What a caller learns of himself and of others, and what is refused rather than denied for ever.
+//! Tests detail levels and the validation of authorization requests.
 
 use super::*;
-use crate::contain::tests::{ACCOUNT, ADA, BOB, NOW, Rig};
+use crate::quarantine::tests::{ACCOUNT, ADA, BOB, Fixture, NOW};
 
-fn ask(rig: &Rig, user: &str, principal: &str, resource: &str) -> Result<Answered, ServiceError> {
-    let caller = rig.caller(ACCOUNT, user);
+fn authorize_as(
+    fixture: &Fixture,
+    user: &str,
+    principal: &str,
+    resource: &str,
+) -> Result<AuthorizationResponse, ServiceError> {
+    let caller = fixture.caller(ACCOUNT, user);
     let (action, context) = ("s3:GetObject", Context::default());
-    let question = Question { principal, shown: None, action, resource, context };
+    let request = AuthorizationRequest { principal, token_caller: None, action, resource, context };
     decide(
-        &rig.view,
+        &fixture.view,
         &caller,
-        insight(&caller, Budget::UNLIMITED)?,
-        &question,
+        detail_level(&caller, Budget::UNLIMITED)?,
+        &request,
         NOW,
         Budget::UNLIMITED,
     )
@@ -20,52 +25,71 @@ fn ask(rig: &Rig, user: &str, principal: &str, resource: &str) -> Result<Answere
 const OBJECT: &str = "arn:aws:s3:::bucket/key";
 
 #[test]
-fn who_may_not_ask_learns_yes_or_no_about_himself_and_nothing_of_others() {
-    let mut rig = Rig::new();
-    let no = ask(&rig, "bob", "", OBJECT).unwrap();
-    assert_eq!((no.decision.effect, no.decision.policy_type), (Effect::ImplicitDeny, None));
-    let sentence = no.sentence.unwrap();
-    assert!(sentence.ends_with("s3:GetObject on resource: arn:aws:s3:::bucket/key"), "{sentence}");
-    assert_eq!(ask(&rig, "bob", ADA, OBJECT).unwrap_err().reason, Reason::AccessDenied);
+fn unprivileged_caller_sees_only_its_own_effect() {
+    let mut fixture = Fixture::new();
+    let denied = authorize_as(&fixture, "bob", "", OBJECT).unwrap();
+    assert_eq!((denied.decision.effect, denied.decision.policy_type), (Effect::ImplicitDeny, None));
+    let message = denied.message.unwrap();
+    assert!(message.ends_with("s3:GetObject on resource: arn:aws:s3:::bucket/key"), "{message}");
+    assert_eq!(
+        authorize_as(&fixture, "bob", ADA, OBJECT).unwrap_err().reason,
+        Reason::AccessDenied
+    );
 
     let statement = |effect: &str, action: &str| {
         format!(r#"{{"Effect":"{effect}","Action":"{action}","Resource":"*"}}"#)
     };
-    let policy = |rig: &mut Rig, statements: &[String]| {
+    let policy = |fixture: &mut Fixture, statements: &[String]| {
         let statements = statements.join(",");
-        rig.inline("bob", &format!(r#"{{"Version":"2012-10-17","Statement":[{statements}]}}"#));
+        fixture.put_inline_policy(
+            "bob",
+            &format!(r#"{{"Version":"2012-10-17","Statement":[{statements}]}}"#),
+        );
     };
-    policy(&mut rig, &[statement("Allow", "s3:*")]);
-    let yes = ask(&rig, "bob", BOB, OBJECT).unwrap();
-    assert_eq!((yes.decision.effect, yes.decision.statements.len()), (Effect::Allow, 0));
-    policy(&mut rig, &[statement("Deny", "s3:*")]);
-    let no = ask(&rig, "bob", BOB, OBJECT).unwrap();
-    assert_eq!((no.decision.effect, no.decision.statements.len()), (Effect::ImplicitDeny, 0));
-    policy(&mut rig, &[statement("Deny", "s3:*"), statement("Allow", "tidegate:Authorize")]);
-    let why = ask(&rig, "bob", BOB, OBJECT).unwrap();
-    assert_eq!((why.decision.effect, why.decision.statements.len()), (Effect::ExplicitDeny, 1));
-    policy(&mut rig, &[statement("Deny", "tidegate:Authorize")]);
-    assert_eq!(ask(&rig, "bob", BOB, OBJECT).unwrap_err().reason, Reason::AccessDenied);
+    policy(&mut fixture, &[statement("Allow", "s3:*")]);
+    let allowed = authorize_as(&fixture, "bob", BOB, OBJECT).unwrap();
+    assert_eq!((allowed.decision.effect, allowed.decision.statements.len()), (Effect::Allow, 0));
+    policy(&mut fixture, &[statement("Deny", "s3:*")]);
+    let denied = authorize_as(&fixture, "bob", BOB, OBJECT).unwrap();
+    assert_eq!(
+        (denied.decision.effect, denied.decision.statements.len()),
+        (Effect::ImplicitDeny, 0)
+    );
+    policy(&mut fixture, &[statement("Deny", "s3:*"), statement("Allow", "tidegate:Authorize")]);
+    let detailed = authorize_as(&fixture, "bob", BOB, OBJECT).unwrap();
+    assert_eq!(
+        (detailed.decision.effect, detailed.decision.statements.len()),
+        (Effect::ExplicitDeny, 1)
+    );
+    policy(&mut fixture, &[statement("Deny", "tidegate:Authorize")]);
+    assert_eq!(
+        authorize_as(&fixture, "bob", BOB, OBJECT).unwrap_err().reason,
+        Reason::AccessDenied
+    );
 }
 
 #[test]
-fn a_resource_that_no_policy_can_name_is_refused_with_the_name_to_write() {
-    let rig = Rig::new();
-    let refused = ask(&rig, "ada", "", "order/17").unwrap_err();
-    assert_eq!(refused.reason, Reason::ValidationError);
-    assert!(refused.message.contains("`arn:aws:s3:::order/17`"), "{refused}");
+fn rejects_non_arn_resource_with_suggestion() {
+    let fixture = Fixture::new();
+    let error = authorize_as(&fixture, "ada", "", "order/17").unwrap_err();
+    assert_eq!(error.reason, Reason::ValidationError);
+    assert!(error.message.contains("`arn:aws:s3:::order/17`"), "{error}");
     for resource in ["", "arn:order/17", "arn:aws:s3"] {
-        assert!(ask(&rig, "ada", "", resource).is_err(), "{resource}");
+        assert!(authorize_as(&fixture, "ada", "", resource).is_err(), "{resource}");
     }
     for resource in ["*", OBJECT, "arn:aws:shop::123456789012:order/17"] {
-        assert_eq!(ask(&rig, "ada", "", resource).unwrap().decision.effect, Effect::Allow);
+        assert_eq!(
+            authorize_as(&fixture, "ada", "", resource).unwrap().decision.effect,
+            Effect::Allow
+        );
     }
 }
 
 #[test]
-fn somebody_unknown_may_not_have_arrived_yet() {
-    let rig = Rig::new();
-    let unknown = ask(&rig, "ada", "arn:aws:iam::123456789012:user/eve", OBJECT).unwrap_err();
-    assert!(unknown.reason == Reason::NoSuchEntity && unknown.retryable());
-    assert!(!ask(&rig, "ada", "eve", OBJECT).unwrap_err().retryable());
+fn unknown_principal_is_retryable() {
+    let fixture = Fixture::new();
+    let unknown =
+        authorize_as(&fixture, "ada", "arn:aws:iam::123456789012:user/eve", OBJECT).unwrap_err();
+    assert!(unknown.reason == Reason::NoSuchEntity && unknown.is_retryable());
+    assert!(!authorize_as(&fixture, "ada", "eve", OBJECT).unwrap_err().is_retryable());
 }

@@ -1,4 +1,4 @@
-//! Whom a trust policy lets in on a provider's word, for how long, and what the session remembers of it.
+//! Tests trust policy evaluation, duration and attributes of federated sessions.
 
 use prost::Message;
 use tidegate_authn::{Claims, Session};
@@ -21,7 +21,7 @@ fn record(key: &Key, value: &impl Message, group: GroupId) -> Record {
     Record { key: key.encode(), value: Some(value.encode_to_vec().into()), stamp, dot }
 }
 
-/// An account with one role, which lasts two hours at most.
+/// Returns a view with one role, whose maximum session duration is two hours.
 fn view(trust: &str) -> View {
     let mut view = crate::sts::tests::view_with_voter();
     let placement = AccountPlacement {
@@ -30,11 +30,11 @@ fn view(trust: &str) -> View {
         active: true,
         ..AccountPlacement::default()
     };
-    let placed = record(&Key::AccountPlacement(ACCOUNT), &placement, GroupId::DIRECTORY);
-    view.directory.absorb(&placed).unwrap();
+    let placement_record = record(&Key::AccountPlacement(ACCOUNT), &placement, GroupId::DIRECTORY);
+    view.directory.apply_record(&placement_record).unwrap();
     let mut state = GroupState::new(GroupId(1));
     let account = Account { id: ACCOUNT, ..Account::default() };
-    state.absorb(&record(&Key::Account(ACCOUNT), &account, GroupId(1))).unwrap();
+    state.apply_record(&record(&Key::Account(ACCOUNT), &account, GroupId(1))).unwrap();
     let role = Role {
         name: "deploy".into(),
         path: "/team/".into(),
@@ -43,12 +43,12 @@ fn view(trust: &str) -> View {
         session_seconds_max: 7_200,
         ..Role::default()
     };
-    state.absorb(&record(&Key::Role(ACCOUNT, "deploy".into()), &role, GroupId(1))).unwrap();
+    state.apply_record(&record(&Key::Role(ACCOUNT, "deploy".into()), &role, GroupId(1))).unwrap();
     view.groups.insert(1, state);
     view
 }
 
-/// Trusts one subject of the provider, who may tag his session.
+/// Returns a trust policy that allows one subject to assume the role and tag its session.
 fn trust() -> String {
     trust_with(r#""sts:AssumeRoleWithWebIdentity","sts:TagSession""#)
 }
@@ -77,20 +77,20 @@ fn identity_of(subject: &str) -> FederatedIdentity {
     }
 }
 
-fn vouched(identity: &FederatedIdentity) -> Vouched<'_> {
-    Vouched {
+fn assertion(identity: &FederatedIdentity) -> ProviderAssertion<'_> {
+    ProviderAssertion {
         action: "sts:AssumeRoleWithWebIdentity",
         provider: PROVIDER,
         identity,
         seconds_max: None,
-        until: None,
-        behind: None,
+        not_after: None,
+        requester: None,
     }
 }
 
-fn ask(
+fn assume(
     trust: &str,
-    vouched: &Vouched<'_>,
+    asserted: &ProviderAssertion<'_>,
     change: impl FnOnce(&mut AssumeFederated<'_>),
 ) -> Result<AssumedRole, ServiceError> {
     let mut request = AssumeFederated {
@@ -103,7 +103,7 @@ fn ask(
     change(&mut request);
     let key = crate::sts::tests::key();
     let mut entropy = |bytes: &mut [u8]| bytes.fill(3);
-    assume_federated(&view(trust), vouched, &request, NOW, &mut entropy, &key)
+    assume_federated(&view(trust), asserted, &request, NOW, &mut entropy, &key)
 }
 
 fn seconds(assumed: &AssumedRole) -> u64 {
@@ -111,44 +111,44 @@ fn seconds(assumed: &AssumedRole) -> u64 {
 }
 
 #[test]
-fn a_trusted_subject_gets_a_session_that_remembers_who_vouched() {
+fn session_records_provider() {
     let identity = identity();
-    let assumed = ask(&trust(), &vouched(&identity), |_| {}).unwrap();
+    let assumed = assume(&trust(), &assertion(&identity), |_| {}).unwrap();
     assert_eq!(assumed.arn, "arn:aws:sts::123456789012:assumed-role/deploy/ci-1");
     assert_eq!(seconds(&assumed), 3_600);
     let federation = assumed.session.federation.clone().unwrap();
     assert_eq!(federation.provider, PROVIDER);
-    // The session keeps what says who it is, not everything that the provider said.
-    let kept: Vec<&str> = federation.keys.iter().map(|k| &*k.key).collect();
-    assert_eq!(kept, ["idp.example.com:aud", "idp.example.com:sub"]);
+    // The session retains only the identifying claims.
+    let retained: Vec<&str> = federation.keys.iter().map(|k| &*k.key).collect();
+    assert_eq!(retained, ["idp.example.com:aud", "idp.example.com:sub"]);
     let key = crate::sts::tests::key();
     assert_eq!(Session::open(&key, &assumed.token, NOW.0).unwrap(), assumed.session);
 }
 
 #[test]
-fn others_and_other_roles_are_refused_in_the_same_words() {
+fn denials_are_indistinguishable() {
     let good = identity();
-    let stranger = identity_of("repo:evil/b");
-    let elsewhere = Vouched {
+    let untrusted = identity_of("repo:evil/b");
+    let other_provider = ProviderAssertion {
         provider: "arn:aws:iam::123456789012:oidc-provider/evil.example.com",
-        ..vouched(&good)
+        ..assertion(&good)
     };
-    let foreign = Vouched {
+    let foreign = ProviderAssertion {
         provider: "arn:aws:iam::999999999999:oidc-provider/idp.example.com",
-        ..vouched(&good)
+        ..assertion(&good)
     };
-    let by_saml = Vouched { action: "sts:AssumeRoleWithSAML", ..vouched(&good) };
+    let by_saml = ProviderAssertion { action: "sts:AssumeRoleWithSAML", ..assertion(&good) };
     let text = |result: Result<AssumedRole, ServiceError>| {
-        let refused = result.unwrap_err();
-        assert_eq!(refused.reason, Reason::AccessDenied);
-        refused.message
+        let error = result.unwrap_err();
+        assert_eq!(error.reason, Reason::AccessDenied);
+        error.message
     };
-    let words = "Not authorized to perform sts:AssumeRoleWithWebIdentity";
-    assert_eq!(text(ask(&trust(), &vouched(&stranger), |_| {})), words);
-    assert_eq!(text(ask(&trust(), &elsewhere, |_| {})), words);
-    assert_eq!(text(ask(&trust(), &foreign, |_| {})), words);
+    let expected = "Not authorized to perform sts:AssumeRoleWithWebIdentity";
+    assert_eq!(text(assume(&trust(), &assertion(&untrusted), |_| {})), expected);
+    assert_eq!(text(assume(&trust(), &other_provider, |_| {})), expected);
+    assert_eq!(text(assume(&trust(), &foreign, |_| {})), expected);
     assert_eq!(
-        text(ask(&trust(), &by_saml, |_| {})),
+        text(assume(&trust(), &by_saml, |_| {})),
         "Not authorized to perform sts:AssumeRoleWithSAML"
     );
     for role in [
@@ -157,76 +157,80 @@ fn others_and_other_roles_are_refused_in_the_same_words() {
         "arn:aws:iam::123456789012:user/team/deploy",
         "arn:aws:iam::999999999999:role/team/deploy",
     ] {
-        assert_eq!(text(ask(&trust(), &vouched(&good), |r| r.role_arn = role)), words, "{role}");
+        assert_eq!(
+            text(assume(&trust(), &assertion(&good), |r| r.role_arn = role)),
+            expected,
+            "{role}"
+        );
     }
-    // Trust in an account's users is no trust in its providers.
+    // Trusting an account does not imply trusting its identity providers.
     let users = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"Action":"sts:*"}}"#;
-    assert_eq!(text(ask(users, &vouched(&good), |_| {})), words);
+    assert_eq!(text(assume(users, &assertion(&good), |_| {})), expected);
 }
 
-/// An issuer may have any name, `https://aws` too.
+/// An issuer can have any name, including `https://aws`.
 #[test]
-fn a_provider_does_not_speak_for_the_node() {
+fn claims_cannot_override_request_context() {
     let trust = trust().replace("idp.example.com:aud", "aws:SourceIp").replace("tide", "10.0.0.1");
     let mut forger = identity();
     forger.claims.add("aws:SourceIp".into(), vec!["10.0.0.1".into()]).unwrap();
     let from = |address: Option<&str>| {
         let context = address.map(|a| Context::default().with("aws:SourceIp", a));
-        ask(&trust, &vouched(&forger), |r| r.context = context.unwrap_or_default()).is_ok()
+        assume(&trust, &assertion(&forger), |r| r.context = context.unwrap_or_default()).is_ok()
     };
     assert_eq!([from(Some("10.0.0.1")), from(Some("10.0.0.2")), from(None)], [true, false, false]);
 }
 
 #[test]
-fn tags_and_a_source_identity_need_an_allow_of_their_own() {
+fn tags_and_source_identity_need_permission() {
     let mut tagged = identity();
     tagged.tags = vec![("Team".into(), "blue".into())];
-    let assumed = ask(&trust(), &vouched(&tagged), |_| {}).unwrap();
+    let assumed = assume(&trust(), &assertion(&tagged), |_| {}).unwrap();
     assert_eq!(assumed.session.attributes.tags[0].key, "Team");
     let bare = trust_with(r#""sts:AssumeRoleWithWebIdentity""#);
-    let refused = ask(&bare, &vouched(&tagged), |_| {}).unwrap_err();
-    assert_eq!(refused.message, "Not authorized to perform sts:TagSession");
+    let error = assume(&bare, &assertion(&tagged), |_| {}).unwrap_err();
+    assert_eq!(error.message, "Not authorized to perform sts:TagSession");
     let mut named = identity();
     named.source_identity = Some("ada".into());
-    let refused = ask(&trust(), &vouched(&named), |_| {}).unwrap_err();
-    assert_eq!(refused.message, "Not authorized to perform sts:SetSourceIdentity");
+    let error = assume(&trust(), &assertion(&named), |_| {}).unwrap_err();
+    assert_eq!(error.message, "Not authorized to perform sts:SetSourceIdentity");
     let all = trust_with(r#""sts:*""#);
-    assert!(ask(&all, &vouched(&named), |_| {}).is_ok());
+    assert!(assume(&all, &assertion(&named), |_| {}).is_ok());
 }
 
 #[test]
-fn a_session_lasts_as_long_as_everybody_allows() {
+fn duration_respects_every_limit() {
     let identity = identity();
-    let with = |asked: u32, allowed: Option<u32>, until: Option<u64>| {
-        let vouched = Vouched {
+    let duration = |requested: u32, allowed: Option<u32>, until: Option<u64>| {
+        let asserted = ProviderAssertion {
             seconds_max: allowed,
-            until: until.map(|s| UnixMillis(NOW.0 + s * 1000)),
-            ..vouched(&identity)
+            not_after: until.map(|s| UnixMillis(NOW.0 + s * 1000)),
+            ..assertion(&identity)
         };
-        ask(&trust(), &vouched, |r| r.duration_seconds = asked).map(|a| seconds(&a))
+        assume(&trust(), &asserted, |r| r.duration_seconds = requested).map(|a| seconds(&a))
     };
-    assert_eq!(with(900, None, None).unwrap(), 900);
-    assert_eq!(with(7_200, None, None).unwrap(), 7_200);
-    assert_eq!(with(0, Some(1_800), None).unwrap(), 1_800);
-    assert_eq!(with(7_200, Some(1_800), None).unwrap(), 1_800);
-    assert_eq!(with(900, Some(1_800), None).unwrap(), 900);
-    assert_eq!(with(7_200, None, Some(60)).unwrap(), 60);
-    let refused = with(7_201, None, None).unwrap_err();
+    assert_eq!(duration(900, None, None).unwrap(), 900);
+    assert_eq!(duration(7_200, None, None).unwrap(), 7_200);
+    assert_eq!(duration(0, Some(1_800), None).unwrap(), 1_800);
+    assert_eq!(duration(7_200, Some(1_800), None).unwrap(), 1_800);
+    assert_eq!(duration(900, Some(1_800), None).unwrap(), 900);
+    assert_eq!(duration(7_200, None, Some(60)).unwrap(), 60);
+    let error = duration(7_201, None, None).unwrap_err();
     assert_eq!(
-        refused.message,
+        error.message,
         "The requested DurationSeconds exceeds the MaxSessionDuration set for this role."
     );
-    assert_eq!(with(0, Some(43_200), None).unwrap_err().reason, Reason::ValidationError);
-    assert_eq!(with(899, None, None).unwrap_err().reason, Reason::ValidationError);
+    assert_eq!(duration(0, Some(43_200), None).unwrap_err().reason, Reason::ValidationError);
+    assert_eq!(duration(899, None, None).unwrap_err().reason, Reason::ValidationError);
 }
 
 #[test]
-fn bad_names_and_policies_are_refused() {
+fn rejects_invalid_names_and_policies() {
     let identity = identity();
-    let refused = |change: &dyn Fn(&mut AssumeFederated<'_>)| {
-        ask(&trust(), &vouched(&identity), |r| change(r)).unwrap_err().reason
+    let error = |change: &dyn Fn(&mut AssumeFederated<'_>)| {
+        assume(&trust(), &assertion(&identity), |r| change(r)).unwrap_err().reason
     };
-    assert_eq!(refused(&|r| r.session_name = "a b"), Reason::ValidationError);
-    assert_eq!(refused(&|r| r.role_arn = "deploy"), Reason::ValidationError);
-    assert_eq!(refused(&|r| r.policies = vec!["{}".into()]), Reason::MalformedPolicyDocument);
+    assert_eq!(error(&|r| r.session_name = "a b"), Reason::ValidationError);
+    assert_eq!(error(&|r| r.role_arn = "deploy"), Reason::ValidationError);
+    assert_eq!(error(&|r| r.policies = vec!["{}".into()]), Reason::MalformedPolicyDocument);
 }

@@ -1,13 +1,14 @@
-//! Sessions of the root users of member accounts, for one task each, which only the management account gets.
+//! `AssumeRoot`: task-scoped sessions for the root user of a member account.
 //!
-//! A cluster is an organization: the operator's account manages it, all others are its members.
+//! A cluster is one organization. The operator's account is the management account, and all others
+//! are members.
 
 use std::sync::Arc;
 
 use tidegate_authn::{ClusterKey, SessionAttributes, SessionKind};
 use tidegate_model::{
     AccountState,
-    region::{ROOT_ENTITY, Subject},
+    node_local::{QuarantineSubject, ROOT_ENTITY},
 };
 use tidegate_policy::{
     AccountId, Action, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource,
@@ -17,33 +18,33 @@ use tidegate_policy::{
 
 use super::{
     AssumedRole,
-    issue::{Issued, Order, issue},
+    issue::{IssuedSession, SessionSpec, issue},
     lineage_of,
 };
 use crate::{
-    Caller, Denial, Reason, ServiceError, View, check_standing,
-    standing::{contained, refusal},
+    Caller, Denial, Reason, ServiceError, View, check_caller_status,
+    quarantine_status::{find_quarantine, quarantine_error},
 };
 
-/// The longest such session, and what it lasts when nothing is said, in seconds.
+/// Maximum and default session duration.
 const SECONDS_MAX: u32 = 900;
-/// Where AWS keeps the policies of tasks, by the name that they are known under here.
-const TASKS: &str = "arn:aws:iam::aws:policy/root-task/";
-/// Tasks on what else the account owns; all others are about the credentials of its root user.
+/// ARN prefix of the root task policies, in the `aws` partition.
+const TASK_POLICY_PREFIX: &str = "arn:aws:iam::aws:policy/root-task/";
+/// Tasks that act on the account's resources. All other tasks manage the root user's credentials.
 const SESSION_TASKS: [&str; 2] = ["S3UnlockBucketPolicy", "SQSUnlockQueuePolicy"];
 
-/// The policies of tasks only deny what is not part of the task: what they leave, the session allows.
-const LEFT: &str =
+/// Task policies only deny what is outside the task, so the session also needs an allow.
+const ALLOW_ALL: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
 
-/// Asks for a session of a member's root user.
+/// The parameters of `AssumeRoot`.
 #[derive(Clone, Debug)]
 pub struct AssumeRoot {
     /// The member account.
     pub target: AccountId,
-    /// The policy of the task.
+    /// The ARN of the task policy.
     pub task_policy: String,
-    /// How long, in seconds; 0: as long as may be.
+    /// The duration in seconds; 0 means the maximum.
     pub duration_seconds: u32,
 }
 
@@ -51,8 +52,8 @@ fn invalid(message: impl Into<String>) -> ServiceError {
     ServiceError::new(Reason::ValidationError, message)
 }
 
-/// The word of a member account: it lets its management account in, and nobody else.
-fn trust(manager: &AccountState) -> Option<Arc<CompiledPolicy>> {
+/// Returns a member account's implicit trust policy, which trusts only the management account.
+fn member_trust_policy(manager: &AccountState) -> Option<Arc<CompiledPolicy>> {
     let manager = manager.root_arn();
     let text = format!(
         r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Principal":{{"AWS":"{manager}"}},"Action":"sts:AssumeRoot"}}}}"#
@@ -62,9 +63,9 @@ fn trust(manager: &AccountState) -> Option<Arc<CompiledPolicy>> {
     Some(Arc::new(CompiledPolicy::compile(source, &document)))
 }
 
-/// Refuses unless the caller is of the management account, the target is a member, and the feature of the task is switched on. Gives the
-/// member.
-fn member<'v>(
+/// Returns the target account if it is a member, the caller is in the management account, and the
+/// task's feature is enabled.
+fn find_member<'v>(
     view: &'v View,
     caller: &Caller,
     target: AccountId,
@@ -77,14 +78,18 @@ fn member<'v>(
     if target == caller.account {
         return Err("the target is the management account itself".to_owned());
     }
-    let member = view.account(target).map_err(|_| "it is no member account".to_owned())?;
+    let member_state = view.account(target).map_err(|_| "it is no member account".to_owned())?;
     let features = view.directory.features();
     let enabled = if SESSION_TASKS.contains(&task) {
         features.root_sessions
     } else {
         features.root_credentials
     };
-    if enabled { Ok(member) } else { Err("the feature of the task is not enabled".to_owned()) }
+    if enabled {
+        Ok(member_state)
+    } else {
+        Err("the feature of the task is not enabled".to_owned())
+    }
 }
 
 /// Checks that `principal`, of the caller's account, can assume the root user `arn` of `target` for
@@ -101,34 +106,43 @@ pub(crate) fn check_root_target(
     task: &str,
     now: UnixMillis,
 ) -> Result<(), ServiceError> {
-    let member = member(view, caller, target, task).map_err(|why| {
-        let who = &principal.arn;
+    let member_state = find_member(view, caller, target, task).map_err(|reason| {
+        let caller_arn = &principal.arn;
         let message = format!(
-            "User: {who} is not authorized to perform: sts:AssumeRoot on resource: {arn} because {why}"
+            "User: {caller_arn} is not authorized to perform: sts:AssumeRoot on resource: {arn} because {reason}"
         );
         ServiceError::new(Reason::AccessDenied, message)
     })?;
-    let root =
-        Subject { account: target.as_u64(), root: true, entity: "", access_key: "", lineage: &[] };
-    contained(view, member, &root, now).map_or(Ok(()), |found| Err(refusal(found)))
+    let root = QuarantineSubject {
+        account: target.as_u64(),
+        is_root: true,
+        entity: "",
+        access_key: "",
+        lineage: &[],
+    };
+    find_quarantine(view, member_state, &root, now)
+        .map_or(Ok(()), |matched| Err(quarantine_error(matched)))
 }
 
-/// Refuses unless the caller's own policies let it be the root user of the target.
+/// Checks that the caller's own policies allow `sts:AssumeRoot` on the target.
 fn check_allowed(caller: &Caller, request: &AssumeRoot, arn: &str) -> Result<(), ServiceError> {
     let action = Action::parse("sts:AssumeRoot").map_err(|e| invalid(e.to_string()))?;
     let context = caller.context.clone().with("sts:TaskPolicyArn", request.task_policy.as_str());
     let limit = tidegate_policy::WorkLimit::new(crate::authenticate::ENFORCEMENT_STEPS);
-    let asked = Request {
+    let policy_request = Request {
         budget: limit.budget(),
         organization: caller.organization.as_deref(),
         ..Request::new(&caller.resolved.principal, &action, arn, &context)
     };
-    let set = PolicySet { resource: trust(&caller.state), ..caller.resolved.policies.clone() };
-    let decision = authorize(&set, &asked);
+    let set = PolicySet {
+        resource: member_trust_policy(&caller.state),
+        ..caller.resolved.policies.clone()
+    };
+    let decision = authorize(&set, &policy_request);
     limit.budget().check()?;
-    match decision.denied_sentence(&asked) {
-        Some(sentence) => Err(ServiceError::new(Reason::AccessDenied, sentence)
-            .denying(Denial::new(&asked, &decision))),
+    match decision.access_denied_message(&policy_request) {
+        Some(message) => Err(ServiceError::new(Reason::AccessDenied, message)
+            .with_denial(Denial::new(&policy_request, &decision))),
         None => Ok(()),
     }
 }
@@ -138,19 +152,22 @@ pub(crate) fn find_task(
     caller: &Caller,
     arn: &str,
 ) -> Result<(String, &'static ManagedPolicy), ServiceError> {
-    let known = caller.state.aws_managed(arn);
-    let found = known.and_then(|known| {
-        let name = known.strip_prefix(TASKS).filter(|t| !t.is_empty())?.to_owned();
-        Some((name, aws_managed::find(&known)?))
+    let canonical_arn = caller.state.aws_managed(arn);
+    let matched = canonical_arn.and_then(|canonical_arn| {
+        let name =
+            canonical_arn.strip_prefix(TASK_POLICY_PREFIX).filter(|t| !t.is_empty())?.to_owned();
+        Some((name, aws_managed::find(&canonical_arn)?))
     });
-    found.ok_or_else(|| invalid(format!("The policy {arn} is not the policy of a root task.")))
+    matched.ok_or_else(|| invalid(format!("The policy {arn} is not the policy of a root task.")))
 }
 
-/// Gives the caller, who is of the management account, a session of the root user of a member account that may do one task.
+/// Issues a session for a member account's root user that is limited to one task.
 ///
 /// # Errors
-/// `AccessDenied` unless the caller is of the management account, his own policies allow it, the target is a member, and the feature of
-/// the task is switched on; `ValidationError` where the policy is not that of a task, or the time is too long.
+///
+/// `AccessDenied` unless the caller is in the management account, its policies allow the action,
+/// the target is a member, and the task's feature is enabled. `ValidationError` if the policy is
+/// not a task policy or the duration is too long.
 pub fn assume_root(
     view: &View,
     caller: &Caller,
@@ -171,27 +188,27 @@ pub fn assume_root(
             "a session of {seconds} seconds is longer than {SECONDS_MAX}"
         )));
     }
-    check_standing(view, &caller.state, &caller.reference, &caller.resolved, now)?;
-    // Before anybody learns which accounts there are.
+    check_caller_status(view, &caller.state, &caller.reference, &caller.resolved, now)?;
+    // Authorize first, so that errors do not reveal which accounts exist.
     check_allowed(caller, request, &arn)?;
     check_root_target(view, caller, &caller.resolved.principal, request.target, &arn, &task, now)?;
-    let own = Subject::caller(&caller.reference, &caller.resolved);
-    let order = Order {
+    let subject = QuarantineSubject::from_caller(&caller.reference, &caller.resolved);
+    let spec = SessionSpec {
         federation: None,
         kind: SessionKind::Role,
         account: request.target.as_u64(),
         entity: ROOT_ENTITY.to_owned(),
         name: "root".to_owned(),
         issued: now.0,
-        good_from: 0,
+        min_issue_time: 0,
         expires: now.0 + u64::from(seconds) * 1000,
-        policies: Some(vec![LEFT.to_owned(), policy.document.to_string()]),
-        lineage: lineage_of(&own, request.target.as_u64())?,
+        policies: Some(vec![ALLOW_ALL.to_owned(), policy.document.to_string()]),
+        lineage: lineage_of(&subject, request.target.as_u64())?,
         attributes: SessionAttributes {
             source_identity: caller.reference.source_identity.clone(),
             ..SessionAttributes::default()
         },
     };
-    let Issued { session, token } = issue(view, order, entropy, key)?;
+    let IssuedSession { session, token } = issue(view, spec, entropy, key)?;
     Ok(AssumedRole { session, arn, token })
 }

@@ -1,4 +1,4 @@
-//! Making a session: its key, its secret and its token.
+//! Creates a session's access key, secret and token.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tidegate_authn::{
@@ -8,12 +8,12 @@ use tidegate_model::ids;
 use tidegate_policy::{AccountId, PolicyDocument, PolicyKind, aws, aws_managed};
 
 use crate::{
-    Reason, ServiceError, View, authenticate::counts_everywhere, sts::SESSION_SECONDS_MIN,
+    Reason, ServiceError, View, authenticate::is_valid_everywhere, sts::SESSION_SECONDS_MIN,
 };
 
-/// A session that is to be made.
+/// The parameters of a new session.
 #[derive(Debug)]
-pub(crate) struct Order {
+pub(crate) struct SessionSpec {
     pub(crate) kind: SessionKind,
     pub(crate) account: u64,
     /// `AROA…`, `AIDA…`, or empty for the root user.
@@ -21,75 +21,77 @@ pub(crate) struct Order {
     pub(crate) name: String,
     /// In milliseconds since the Unix epoch, like `expires`.
     pub(crate) issued: u64,
-    /// The least time of issue with which the session is not void; 0: any.
-    pub(crate) good_from: u64,
+    /// The earliest issue time that an existing revocation does not cover; 0 if there is none.
+    pub(crate) min_issue_time: u64,
     pub(crate) expires: u64,
     pub(crate) policies: Option<Vec<String>>,
     pub(crate) lineage: Vec<String>,
     pub(crate) attributes: SessionAttributes,
-    /// What an identity provider said, where it was one that vouched for the session.
+    /// The identity provider's claims, for a federated session.
     pub(crate) federation: Option<SessionFederation>,
 }
 
-/// A session and what goes with every call that it signs.
+/// A new session and its token.
 #[derive(Clone, Debug)]
-pub struct Issued {
+pub struct IssuedSession {
     /// The session.
     pub session: Session,
     /// The session token.
     pub token: String,
 }
 
-/// Makes a session.
+/// Creates a session and seals its token.
 ///
 /// # Errors
-/// [`Reason::NotReady`]: no node would take it, because the key of this one is not known yet.
+///
+/// [`Reason::NotReady`] if this node's signing key is not registered yet, so no node would accept
+/// the session.
 pub(crate) fn issue(
     view: &View,
-    order: Order,
+    spec: SessionSpec,
     entropy: &mut dyn FnMut(&mut [u8]),
     key: &ClusterKey,
-) -> Result<Issued, ServiceError> {
-    if !key.issues() {
+) -> Result<IssuedSession, ServiceError> {
+    if !key.can_issue() {
         let message = "this node can't begin sessions yet: the cluster does not know its signing key; try again, or ask another node";
         return Err(ServiceError::new(Reason::NotReady, message));
     }
-    // The clock of this node may be behind that of the node that made the account.
-    let made = AccountId::from_u64(order.account).ok().and_then(|a| view.account(a).ok());
-    let begun = order.issued.max(made.map_or(0, |account| account.created()));
-    let issued = begun.max(order.good_from);
-    let mut draw = || {
+    // This node's clock may lag that of the node that created the account.
+    let account_state = AccountId::from_u64(spec.account).ok().and_then(|a| view.account(a).ok());
+    let started_at = spec.issued.max(account_state.map_or(0, |account| account.created()));
+    let issued = started_at.max(spec.min_issue_time);
+    let mut random_bytes = || {
         let mut bytes = [0; 16];
         entropy(&mut bytes);
         bytes
     };
-    let access_key_id = ids::session_key_id(order.account, &draw());
-    let mut secret = STANDARD.encode([draw(), draw(), draw()].concat());
+    let access_key_id = ids::session_key_id(spec.account, &random_bytes());
+    let mut secret = STANDARD.encode([random_bytes(), random_bytes(), random_bytes()].concat());
     secret.truncate(40);
     let mut session = Session {
-        kind: order.kind,
-        account: order.account,
-        role_id: order.entity,
-        name: order.name,
+        kind: spec.kind,
+        account: spec.account,
+        role_id: spec.entity,
+        name: spec.name,
         access_key_id,
         secret: Secret::new(secret),
         issued,
-        expires: order.expires,
-        policies: order.policies,
-        lineage: order.lineage,
-        attributes: SessionAttributes { ahead: issued - begun, ..order.attributes },
-        federation: order.federation,
+        expires: spec.expires,
+        policies: spec.policies,
+        lineage: spec.lineage,
+        attributes: SessionAttributes { ahead: issued - started_at, ..spec.attributes },
+        federation: spec.federation,
     };
-    if key.node().is_some_and(|node| !counts_everywhere(view, node, &session)) {
-        // Clients then ask again soon, and get a voter's session once there is one.
-        session.expires =
-            session.expires.min(order.issued + u64::from(SESSION_SECONDS_MIN) * 1_000);
+    if key.node().is_some_and(|node| !is_valid_everywhere(view, node, &session)) {
+        // A short expiration makes clients refresh soon and get a full session once a voter is
+        // reachable.
+        session.expires = session.expires.min(spec.issued + u64::from(SESSION_SECONDS_MIN) * 1_000);
     }
     let mut nonce = [0; 12];
     entropy(&mut nonce);
     let token =
         session.seal(key, nonce).map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
-    Ok(Issued { session, token })
+    Ok(IssuedSession { session, token })
 }
 
 /// Rejects session policies that AWS rejects.
@@ -113,14 +115,14 @@ mod tests {
     const NOW: u64 = 1_795_467_600_000;
     const HOUR: u64 = 3_600_000;
 
-    fn order() -> Order {
-        Order {
+    fn spec() -> SessionSpec {
+        SessionSpec {
             kind: SessionKind::Role,
             account: 123_456_789_012,
             entity: "AROAWORKER".into(),
             name: "work".into(),
             issued: NOW,
-            good_from: 0,
+            min_issue_time: 0,
             expires: NOW + HOUR,
             policies: None,
             lineage: Vec::new(),
@@ -130,14 +132,14 @@ mod tests {
     }
 
     #[test]
-    fn who_can_not_sign_begins_no_session_that_others_would_refuse() {
-        let mine = Arc::new(NodeKey::from_seed(&[7; 32]).unwrap());
-        let key = ClusterKey::new(1, &[7; 32]).unwrap().issuing_as(2, Arc::clone(&mine));
-        let begin = |view: &View| issue(view, order(), &mut |bytes| bytes.fill(9), &key);
+    fn requires_registered_node_key() {
+        let node_key = Arc::new(NodeKey::from_seed(&[7; 32]).unwrap());
+        let key = ClusterKey::new(1, &[7; 32]).unwrap().with_issuer(2, Arc::clone(&node_key));
+        let try_issue = |view: &View| issue(view, spec(), &mut |bytes| bytes.fill(9), &key);
         let view = View::default();
-        assert_eq!(begin(&view).unwrap_err().reason, Reason::NotReady);
+        assert_eq!(try_issue(&view).unwrap_err().reason, Reason::NotReady);
 
-        mine.is_known_now();
-        assert!(begin(&view).is_ok());
+        node_key.mark_registered();
+        assert!(try_issue(&view).is_ok());
     }
 }

@@ -1,4 +1,4 @@
-//! Sessions as their callers meet them: who gets one, what it is, and what it may do.
+//! Tests who can create a session, its attributes and its permissions.
 
 use tidegate_authn::{ClusterKey, NodeKey};
 use tidegate_model::{
@@ -11,12 +11,13 @@ use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 mod decisions;
 mod denied;
+mod lineage;
 mod predecessor;
-mod remaining;
+mod residual_access;
 mod trusted;
 
 use super::*;
-use crate::{authenticate::reference_of, check};
+use crate::{authenticate::caller_ref_from_session, check};
 
 const ACCOUNT: u64 = 123_456_789_012;
 const OTHER: u64 = 210_987_654_321;
@@ -27,8 +28,8 @@ const TRUSTED: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","
 /// The cluster key as held by node 1, whose signing key is registered.
 pub(crate) fn key() -> ClusterKey {
     let node_key = NodeKey::from_seed(&[7; 32]).unwrap();
-    node_key.is_known_now();
-    ClusterKey::new(1, &[7; 32]).unwrap().issuing_as(1, Arc::new(node_key))
+    node_key.mark_registered();
+    ClusterKey::new(1, &[7; 32]).unwrap().with_issuer(1, Arc::new(node_key))
 }
 
 /// Returns a view in which node 1 is the voter of the directory and of Raft group 1.
@@ -43,7 +44,7 @@ pub(crate) fn view_with_voter() -> View {
             stamp: Stamp { epoch: 0, revision: sequence },
             dot: Dot { origin, sequence },
         };
-        view.directory.absorb(&record).unwrap();
+        view.directory.apply_record(&record).unwrap();
     }
     view
 }
@@ -62,38 +63,39 @@ fn allow(actions: &str) -> String {
     )
 }
 
-struct Rig {
+struct Fixture {
     view: View,
     index: u64,
 }
 
-impl Rig {
-    /// An account with the user `ada`, tagged `team=red`, who may do everything, and the roles `worker` and `next`, tagged `team=blue`.
+impl Fixture {
+    /// Creates an account with the administrator `ada` (tagged `team=red`) and the roles `worker`
+    /// and `next` (tagged `team=blue`).
     fn new() -> Self {
-        let mut rig = Self { view: view_with_voter(), index: 2 };
-        rig.view.groups.insert(1, GroupState::new(GroupId(1)));
-        rig.account(ACCOUNT);
-        rig.root(Command::CreateUser(CreateUser {
+        let mut fixture = Self { view: view_with_voter(), index: 2 };
+        fixture.view.groups.insert(1, GroupState::new(GroupId(1)));
+        fixture.create_account(ACCOUNT);
+        fixture.apply_as_root(Command::CreateUser(CreateUser {
             name: "ada".into(),
             id: "AIDAADA".into(),
             tags: tags(&[("team", "red"), ("floor", "2")]),
             ..CreateUser::default()
         }));
-        rig.root(Command::CreateAccessKey(CreateAccessKey {
+        fixture.apply_as_root(Command::CreateAccessKey(CreateAccessKey {
             user: "ada".into(),
             id: "ADA".into(),
             ..CreateAccessKey::default()
         }));
-        rig.grant(EntityKind::User, "ada", &allow(r#""*""#));
+        fixture.grant(EntityKind::User, "ada", &allow(r#""*""#));
         for name in ["worker", "next"] {
-            rig.role(name, TRUSTED);
-            rig.grant(EntityKind::Role, name, &allow(r#""*""#));
+            fixture.create_role(name, TRUSTED);
+            fixture.grant(EntityKind::Role, name, &allow(r#""*""#));
         }
-        rig
+        fixture
     }
 
-    /// An account with its root user's key.
-    fn account(&mut self, account: u64) {
+    /// Creates an account with a root access key.
+    fn create_account(&mut self, account: u64) {
         self.index += 1;
         let placement =
             AccountPlacement { account, group: 1, active: true, ..AccountPlacement::default() };
@@ -104,7 +106,7 @@ impl Rig {
             stamp: Stamp { epoch: 0, revision: self.index },
             dot: Dot { origin, sequence: self.index },
         };
-        self.view.directory.absorb(&record).unwrap();
+        self.view.directory.apply_record(&record).unwrap();
         let id = if account == ACCOUNT { "ROOT" } else { "ROOT2" };
         let root_key = Some(AccessKey { id: id.into(), ..AccessKey::default() });
         let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
@@ -130,17 +132,17 @@ impl Rig {
         self.view.groups.insert(1, group);
     }
 
-    fn root(&mut self, command: Command) {
+    fn apply_as_root(&mut self, command: Command) {
         self.apply(ACCOUNT, Self::reference(ACCOUNT, caller_kind::ROOT, "ROOT"), command);
     }
 
     fn grant(&mut self, kind: EntityKind, name: &str, document: &str) {
         let (name, policy, document) = (name.into(), "own".into(), document.into());
-        self.root(Command::PutInline(PutInline::new(kind, name, policy, document)));
+        self.apply_as_root(Command::PutInline(PutInline::new(kind, name, policy, document)));
     }
 
-    fn role(&mut self, name: &str, trust: &str) {
-        self.root(Command::CreateRole(CreateRole {
+    fn create_role(&mut self, name: &str, trust: &str) {
+        self.apply_as_root(Command::CreateRole(CreateRole {
             name: name.into(),
             path: "/team/".into(),
             id: format!("AROA{}", name.to_uppercase()),
@@ -180,24 +182,23 @@ impl Rig {
         self.caller(Self::reference(ACCOUNT, caller_kind::ROOT, "ROOT"), NOW)
     }
 
-    /// Whoever holds a token, as a node finds it.
-    fn holder(&self, token: &str, now: UnixMillis) -> Caller {
+    fn caller_for_token(&self, token: &str, now: UnixMillis) -> Caller {
         let session = Session::open(&key(), token, now.0).unwrap();
-        self.caller(reference_of(session), now)
+        self.caller(caller_ref_from_session(session), now)
     }
 
     fn assume(&self, caller: &Caller, request: &AssumeRole) -> Result<Caller, ServiceError> {
         let mut entropy = |bytes: &mut [u8]| bytes.fill(9);
         let assumed = assume_role(&self.view, caller, request, NOW, &mut entropy, &key())?;
-        Ok(self.holder(&assumed.token, NOW))
+        Ok(self.caller_for_token(&assumed.token, NOW))
     }
 
-    fn begin(
+    fn session_token(
         &self,
         caller: &Caller,
         seconds: u32,
         mfa_at: Option<u64>,
-    ) -> Result<Issued, ServiceError> {
+    ) -> Result<IssuedSession, ServiceError> {
         let mut entropy = |bytes: &mut [u8]| bytes.fill(9);
         get_session_token(&self.view, caller, seconds, mfa_at, NOW, &mut entropy, &key())
     }
@@ -206,7 +207,7 @@ impl Rig {
         &self,
         caller: &Caller,
         request: &GetFederationToken,
-    ) -> Result<Issued, ServiceError> {
+    ) -> Result<IssuedSession, ServiceError> {
         let mut entropy = |bytes: &mut [u8]| bytes.fill(9);
         get_federation_token(&self.view, caller, request, NOW, &mut entropy, &key())
     }
@@ -220,7 +221,7 @@ fn next() -> AssumeRole {
     AssumeRole { role_arn: ROLE.replace("worker", "next"), ..worker() }
 }
 
-fn why<T: core::fmt::Debug>(result: Result<T, ServiceError>) -> Reason {
+fn error_reason<T: core::fmt::Debug>(result: Result<T, ServiceError>) -> Reason {
     result.unwrap_err().reason
 }
 
@@ -230,14 +231,15 @@ fn session_key(caller: &Caller, key: &str) -> Option<String> {
 }
 
 #[test]
-fn a_role_session_has_the_tags_of_both_and_the_sessions_own_win() {
-    let rig = Rig::new();
-    let asked = tags(&[("TEAM", "green"), ("cost", "7")]);
-    let session = rig.assume(&rig.ada(), &AssumeRole { tags: asked, ..worker() }).unwrap();
+fn session_tags_override_role_tags() {
+    let fixture = Fixture::new();
+    let requested = tags(&[("TEAM", "green"), ("cost", "7")]);
+    let session =
+        fixture.assume(&fixture.ada(), &AssumeRole { tags: requested, ..worker() }).unwrap();
     let principal = &session.resolved.principal;
-    let of = |key| principal.tag(key);
+    let tag_value = |key| principal.tag(key);
     assert_eq!(
-        (of("team"), of("cost"), of("kind"), of("floor")),
+        (tag_value("team"), tag_value("cost"), tag_value("kind"), tag_value("floor")),
         (Some("green"), Some("7"), Some("worker"), None)
     );
     assert_eq!(&*principal.arn, "arn:aws:sts::123456789012:assumed-role/worker/work");
@@ -246,61 +248,65 @@ fn a_role_session_has_the_tags_of_both_and_the_sessions_own_win() {
 }
 
 #[test]
-fn transitive_tags_and_the_source_identity_stay_through_a_chain() {
-    let rig = Rig::new();
+fn role_chain_inherits_transitive_tags_and_source_identity() {
+    let fixture = Fixture::new();
     let request = AssumeRole {
         tags: tags(&[("cost", "7"), ("own", "x")]),
         transitive_tag_keys: vec!["COST".into()],
         source_identity: "ada".into(),
         ..worker()
     };
-    let first = rig.assume(&rig.ada(), &request).unwrap();
-    let second = rig.assume(&first, &next()).unwrap();
-    let third = rig.assume(&second, &worker()).unwrap();
+    let first = fixture.assume(&fixture.ada(), &request).unwrap();
+    let second = fixture.assume(&first, &next()).unwrap();
+    let third = fixture.assume(&second, &worker()).unwrap();
     for session in [&second, &third] {
         assert_eq!(session.resolved.principal.tag("cost"), Some("7"));
         assert_eq!(session.resolved.principal.tag("own"), None);
         assert_eq!(session_key(session, "aws:SourceIdentity").as_deref(), Some("ada"));
     }
     let other_value = AssumeRole { tags: tags(&[("Cost", "8")]), ..next() };
-    assert_eq!(why(rig.assume(&first, &other_value)), Reason::ValidationError);
+    assert_eq!(error_reason(fixture.assume(&first, &other_value)), Reason::ValidationError);
     let other_name = AssumeRole { source_identity: "eve".into(), ..next() };
-    assert_eq!(why(rig.assume(&first, &other_name)), Reason::AccessDenied);
+    assert_eq!(error_reason(fixture.assume(&first, &other_name)), Reason::AccessDenied);
     let same_name = AssumeRole { source_identity: "ada".into(), ..next() };
-    assert!(rig.assume(&first, &same_name).is_ok());
+    assert!(fixture.assume(&first, &same_name).is_ok());
     let unknown = AssumeRole { transitive_tag_keys: vec!["none".into()], ..worker() };
-    assert_eq!(why(rig.assume(&rig.ada(), &unknown)), Reason::ValidationError);
+    assert_eq!(error_reason(fixture.assume(&fixture.ada(), &unknown)), Reason::ValidationError);
 }
 
 #[test]
-fn each_role_in_a_chain_must_take_tags_and_source_identities() {
-    let mut rig = Rig::new();
+fn each_chained_role_must_allow_tags_and_source_identity() {
+    let mut fixture = Fixture::new();
     let only = |actions: &str| {
         TRUSTED.replace(r#"["sts:AssumeRole","sts:TagSession","sts:SetSourceIdentity"]"#, actions)
     };
-    rig.role("plain", &only(r#""sts:AssumeRole""#));
+    fixture.create_role("plain", &only(r#""sts:AssumeRole""#));
     let plain = || AssumeRole { role_arn: ROLE.replace("worker", "plain"), ..worker() };
-    let (ada, some) = (rig.ada(), tags(&[("cost", "7")]));
-    assert!(rig.assume(&ada, &plain()).is_ok());
-    let tagged = AssumeRole { tags: some.clone(), ..plain() };
+    let (ada, cost_tags) = (fixture.ada(), tags(&[("cost", "7")]));
+    assert!(fixture.assume(&ada, &plain()).is_ok());
+    let tagged = AssumeRole { tags: cost_tags.clone(), ..plain() };
     let named = AssumeRole { source_identity: "ada".into(), ..plain() };
     for (request, action) in [(tagged, "sts:TagSession"), (named, "sts:SetSourceIdentity")] {
-        let refused = rig.assume(&ada, &request).unwrap_err();
-        assert_eq!(refused.reason, Reason::AccessDenied);
-        assert!(refused.message.contains(&format!("not authorized to perform: {action} on")));
+        let error = fixture.assume(&ada, &request).unwrap_err();
+        assert_eq!(error.reason, Reason::AccessDenied);
+        assert!(error.message.contains(&format!("not authorized to perform: {action} on")));
     }
-    let handed_on =
-        AssumeRole { tags: some.clone(), transitive_tag_keys: vec!["cost".into()], ..worker() };
-    let kept = AssumeRole { tags: some, ..worker() };
-    for (request, passes) in [(handed_on, false), (kept, true)] {
-        let first = rig.assume(&ada, &request).unwrap();
-        assert_eq!(rig.assume(&first, &plain()).is_ok(), passes);
+    let transitive = AssumeRole {
+        tags: cost_tags.clone(),
+        transitive_tag_keys: vec!["cost".into()],
+        ..worker()
+    };
+    let non_transitive = AssumeRole { tags: cost_tags, ..worker() };
+    for (request, is_allowed) in [(transitive, false), (non_transitive, true)] {
+        let first = fixture.assume(&ada, &request).unwrap();
+        assert_eq!(fixture.assume(&first, &plain()).is_ok(), is_allowed);
     }
 }
 
 #[test]
-fn trust_policies_ask_about_codes_tags_names_and_external_ids() {
-    for (condition, yes, no) in [
+#[expect(clippy::too_many_lines, reason = "one test scenario")]
+fn evaluates_trust_policy_conditions() {
+    for (condition, allowed, denied) in [
         (
             r#""Bool":{"aws:MultiFactorAuthPresent":"true"}"#,
             AssumeRole { mfa_at: Some(NOW.0), ..worker() },
@@ -351,48 +357,52 @@ fn trust_policies_ask_about_codes_tags_names_and_external_ids() {
             AssumeRole { role_arn: ROLE.replace("worker", "bare"), ..worker() },
         ),
     ] {
-        let mut rig = Rig::new();
+        let mut fixture = Fixture::new();
         let end = format!(r#"],"Condition":{{{condition}}}}}}}"#);
         let conditioned = TRUSTED.replace("]}}", &end);
-        rig.root(Command::UpdateRole(tidegate_model::command::UpdateRole {
+        fixture.apply_as_root(Command::UpdateRole(tidegate_model::command::UpdateRole {
             name: "worker".into(),
             trust_policy: conditioned.clone(),
             ..Default::default()
         }));
-        rig.root(Command::CreateRole(CreateRole {
+        fixture.apply_as_root(Command::CreateRole(CreateRole {
             name: "bare".into(),
             path: "/team/".into(),
             id: "AROABARE".into(),
             trust_policy: conditioned,
             ..CreateRole::default()
         }));
-        let ada = rig.ada();
-        assert!(rig.assume(&ada, &yes).is_ok(), "{condition}");
-        assert_eq!(why(rig.assume(&ada, &no)), Reason::AccessDenied, "{condition}");
+        let ada = fixture.ada();
+        assert!(fixture.assume(&ada, &allowed).is_ok(), "{condition}");
+        assert_eq!(
+            error_reason(fixture.assume(&ada, &denied)),
+            Reason::AccessDenied,
+            "{condition}"
+        );
     }
 }
 
 #[test]
-fn a_session_lasts_what_the_role_lets_it_and_an_hour_in_a_chain() {
-    let rig = Rig::new();
+fn limits_duration_by_role_and_chaining() {
+    let fixture = Fixture::new();
     let seconds = |duration_seconds| AssumeRole { duration_seconds, ..worker() };
-    let ada = rig.ada();
-    for (asked, passes) in [(899, false), (900, true), (7_200, true), (7_201, false)] {
-        assert_eq!(rig.assume(&ada, &seconds(asked)).is_ok(), passes, "{asked}");
+    let ada = fixture.ada();
+    for (requested, is_allowed) in [(899, false), (900, true), (7_200, true), (7_201, false)] {
+        assert_eq!(fixture.assume(&ada, &seconds(requested)).is_ok(), is_allowed, "{requested}");
     }
-    let session = rig.assume(&ada, &worker()).unwrap();
-    assert!(rig.assume(&session, &seconds(3_600)).is_ok());
-    let chained = rig.assume(&session, &seconds(3_601)).unwrap_err();
+    let session = fixture.assume(&ada, &worker()).unwrap();
+    assert!(fixture.assume(&session, &seconds(3_600)).is_ok());
+    let chained = fixture.assume(&session, &seconds(3_601)).unwrap_err();
     assert!(chained.message.contains("1 hour session limit"), "{chained}");
-    // A user's own session is no role: what it begins is no chain.
-    let own = rig.begin(&ada, 0, None).unwrap();
-    assert!(rig.assume(&rig.holder(&own.token, NOW), &seconds(7_200)).is_ok());
+    // Assuming a role from a `GetSessionToken` session is not role chaining.
+    let own = fixture.session_token(&ada, 0, None).unwrap();
+    assert!(fixture.assume(&fixture.caller_for_token(&own.token, NOW), &seconds(7_200)).is_ok());
 }
 
 #[test]
-fn session_tags_have_awss_limits() {
-    let rig = Rig::new();
-    let ada = rig.ada();
+fn enforces_aws_tag_limits() {
+    let fixture = Fixture::new();
+    let ada = fixture.ada();
     let many: Vec<Tag> = (0..51).map(|n| tag(&n.to_string(), "")).collect();
     for (bad, part) in [
         (tags(&[("a", "1"), ("A", "2")]), "Duplicate"),
@@ -402,70 +412,74 @@ fn session_tags_have_awss_limits() {
         (vec![tag("k", &"v".repeat(257))], "too long"),
         (many, "at most 50"),
     ] {
-        let refused = rig.assume(&ada, &AssumeRole { tags: bad, ..worker() }).unwrap_err();
-        assert_eq!(refused.reason, Reason::ValidationError);
-        assert!(refused.message.contains(part), "{refused}");
+        let error = fixture.assume(&ada, &AssumeRole { tags: bad, ..worker() }).unwrap_err();
+        assert_eq!(error.reason, Reason::ValidationError);
+        assert!(error.message.contains(part), "{error}");
     }
     for identity in ["x", "a b", &"i".repeat(65)] {
         let request = AssumeRole { source_identity: identity.into(), ..worker() };
-        assert_eq!(why(rig.assume(&ada, &request)), Reason::ValidationError);
+        assert_eq!(error_reason(fixture.assume(&ada, &request)), Reason::ValidationError);
     }
 }
 
 #[test]
-fn a_users_session_is_the_user_and_knows_its_code() {
-    let rig = Rig::new();
-    let issued = rig.begin(&rig.ada(), 0, Some(NOW.0 - 1_000)).unwrap();
+fn user_session_keeps_identity_and_mfa() {
+    let fixture = Fixture::new();
+    let issued = fixture.session_token(&fixture.ada(), 0, Some(NOW.0 - 1_000)).unwrap();
     assert_eq!(issued.session.expires - issued.session.issued, 43_200_000);
     let later = UnixMillis(NOW.0 + 9_000);
-    let session = rig.holder(&issued.token, later);
+    let session = fixture.caller_for_token(&issued.token, later);
     assert_eq!(&*session.resolved.principal.arn, "arn:aws:iam::123456789012:user/ada");
     assert_eq!(session.resolved.principal.tag("team"), Some("red"));
     assert_eq!(session_key(&session, "aws:MultiFactorAuthPresent").as_deref(), Some("true"));
     assert_eq!(session_key(&session, "aws:MultiFactorAuthAge").as_deref(), Some("10"));
     assert!(check(&session, "s3:GetObject", "arn:aws:s3:::b/k").is_ok());
-    // Long-term credentials know nothing of a session.
-    assert_eq!(session_key(&rig.ada(), "aws:MultiFactorAuthPresent"), None);
-    for (seconds, passes) in [(899, false), (900, true), (129_600, true), (129_601, false)] {
-        assert_eq!(rig.begin(&rig.ada(), seconds, None).is_ok(), passes, "{seconds}");
+    // Long-term credentials have no session keys.
+    assert_eq!(session_key(&fixture.ada(), "aws:MultiFactorAuthPresent"), None);
+    for (seconds, is_allowed) in [(899, false), (900, true), (129_600, true), (129_601, false)] {
+        assert_eq!(
+            fixture.session_token(&fixture.ada(), seconds, None).is_ok(),
+            is_allowed,
+            "{seconds}"
+        );
     }
-    let root = rig.begin(&rig.as_root(), 43_200, None).unwrap();
+    let root = fixture.session_token(&fixture.as_root(), 43_200, None).unwrap();
     assert_eq!(root.session.expires - root.session.issued, 3_600_000);
-    let root = rig.holder(&root.token, NOW);
+    let root = fixture.caller_for_token(&root.token, NOW);
     assert_eq!(&*root.resolved.principal.arn, "arn:aws:iam::123456789012:root");
     assert!(check(&root, "s3:GetObject", "arn:aws:s3:::b/k").is_ok());
-    let role = rig.assume(&rig.ada(), &worker()).unwrap();
+    let role = fixture.assume(&fixture.ada(), &worker()).unwrap();
     for session in [&session, &role] {
-        assert_eq!(why(rig.begin(session, 0, None)), Reason::AccessDenied);
+        assert_eq!(error_reason(fixture.session_token(session, 0, None)), Reason::AccessDenied);
         let federation = GetFederationToken { name: "bob".into(), ..Default::default() };
-        assert_eq!(why(rig.federate(session, &federation)), Reason::AccessDenied);
+        assert_eq!(error_reason(fixture.federate(session, &federation)), Reason::AccessDenied);
     }
 }
 
 #[test]
-fn a_users_session_ends_with_the_user() {
-    let mut rig = Rig::new();
-    let issued = rig.begin(&rig.ada(), 0, None).unwrap();
-    let reference = reference_of(issued.session);
-    rig.grant(EntityKind::User, "ada", "");
-    let gone = tidegate_model::command::UpdateAccessKey {
+fn deleting_user_ends_its_session() {
+    let mut fixture = Fixture::new();
+    let issued = fixture.session_token(&fixture.ada(), 0, None).unwrap();
+    let reference = caller_ref_from_session(issued.session);
+    fixture.grant(EntityKind::User, "ada", "");
+    let delete_key = tidegate_model::command::UpdateAccessKey {
         user: "ada".into(),
         id: "ADA".into(),
         delete: true,
         ..Default::default()
     };
-    rig.root(Command::UpdateAccessKey(gone));
-    let state = Arc::clone(rig.view.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap());
+    fixture.apply_as_root(Command::UpdateAccessKey(delete_key));
+    let state = Arc::clone(fixture.view.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap());
     assert!(state.resolve(&reference, NOW.0).is_ok());
     let delete = tidegate_model::command::Delete::new(EntityKind::User, "ada".into());
-    rig.root(Command::Delete(delete));
-    let state = Arc::clone(rig.view.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap());
+    fixture.apply_as_root(Command::Delete(delete));
+    let state = Arc::clone(fixture.view.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap());
     assert!(state.resolve(&reference, NOW.0).is_err());
 }
 
 #[test]
-fn a_federated_user_may_do_what_both_the_user_and_its_session_allow() {
-    let mut rig = Rig::new();
+fn federated_user_gets_intersection_of_policies() {
+    let mut fixture = Fixture::new();
     let reads = allow(r#"["s3:GetObject","ec2:RunInstances"]"#);
     let request = GetFederationToken {
         name: "Bob".into(),
@@ -473,105 +487,43 @@ fn a_federated_user_may_do_what_both_the_user_and_its_session_allow() {
         tags: tags(&[("Team", "green")]),
         ..GetFederationToken::default()
     };
-    for caller in [rig.ada(), rig.as_root()] {
-        let issued = rig.federate(&caller, &request).unwrap();
-        let bob = rig.holder(&issued.token, NOW);
+    for caller in [fixture.ada(), fixture.as_root()] {
+        let issued = fixture.federate(&caller, &request).unwrap();
+        let bob = fixture.caller_for_token(&issued.token, NOW);
         let principal = &bob.resolved.principal;
         assert_eq!(&*principal.arn, "arn:aws:sts::123456789012:federated-user/Bob");
         assert_eq!(&*principal.user_id, "123456789012:Bob");
         assert_eq!(principal.entity_arn, caller.resolved.principal.arn);
         assert_eq!((principal.tag("team"), principal.username.as_deref()), (Some("green"), None));
         assert!(check(&bob, "s3:GetObject", "arn:aws:s3:::b/k").is_ok());
-        assert_eq!(why(check(&bob, "s3:PutObject", "arn:aws:s3:::b/k")), Reason::AccessDenied);
+        assert_eq!(
+            error_reason(check(&bob, "s3:PutObject", "arn:aws:s3:::b/k")),
+            Reason::AccessDenied
+        );
         let bare = GetFederationToken { policies: Vec::new(), ..request.clone() };
-        let nobody = rig.holder(&rig.federate(&caller, &bare).unwrap().token, NOW);
-        assert_eq!(why(check(&nobody, "s3:GetObject", "arn:aws:s3:::b/k")), Reason::AccessDenied);
+        let without_policies =
+            fixture.caller_for_token(&fixture.federate(&caller, &bare).unwrap().token, NOW);
+        assert_eq!(
+            error_reason(check(&without_policies, "s3:GetObject", "arn:aws:s3:::b/k")),
+            Reason::AccessDenied
+        );
     }
     let bad = GetFederationToken { policies: vec!["{".into()], ..request.clone() };
-    assert_eq!(why(rig.federate(&rig.ada(), &bad)), Reason::MalformedPolicyDocument);
+    assert_eq!(
+        error_reason(fixture.federate(&fixture.ada(), &bad)),
+        Reason::MalformedPolicyDocument
+    );
     for name in ["x", "a b", &"n".repeat(33)] {
         let bad = GetFederationToken { name: name.into(), ..request.clone() };
-        assert_eq!(why(rig.federate(&rig.ada(), &bad)), Reason::ValidationError);
+        assert_eq!(error_reason(fixture.federate(&fixture.ada(), &bad)), Reason::ValidationError);
     }
-    rig.grant(EntityKind::User, "ada", &allow(r#"["sts:GetFederationToken","s3:*"]"#));
-    let tagged = rig.federate(&rig.ada(), &request).unwrap_err();
+    fixture.grant(EntityKind::User, "ada", &allow(r#"["sts:GetFederationToken","s3:*"]"#));
+    let tagged = fixture.federate(&fixture.ada(), &request).unwrap_err();
     assert!(tagged.message.contains("sts:TagSession"), "{tagged}");
     let untagged = GetFederationToken { tags: Vec::new(), ..request };
-    let bob = rig.holder(&rig.federate(&rig.ada(), &untagged).unwrap().token, NOW);
-    assert_eq!(why(check(&bob, "ec2:RunInstances", "*")), Reason::AccessDenied);
-    rig.grant(EntityKind::User, "ada", &allow(r#""s3:*""#));
-    assert_eq!(why(rig.federate(&rig.ada(), &untagged)), Reason::AccessDenied);
-}
-
-#[test]
-fn a_role_of_another_account_needs_the_word_of_both_and_remembers_where_its_sessions_come_from() {
-    use tidegate_model::region::{Quarantine, RegionKey, Target, target_kind};
-    let mut rig = Rig::new();
-    let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"arn:aws:iam::123456789012:user/ada"},"Action":"sts:AssumeRole","Condition":{"StringEquals":{"sts:ExternalId":"agreed"}}}}"#;
-    rig.account(OTHER);
-    let mut create = Command::CreateRole(CreateRole {
-        name: "guest".into(),
-        id: "AROAGUEST".into(),
-        trust_policy: trust.into(),
-        ..CreateRole::default()
-    });
-    crate::find_principals(&rig.view, AccountId::from_u64(OTHER).unwrap(), &mut create);
-    rig.apply(OTHER, Rig::reference(OTHER, caller_kind::ROOT, "ROOT2"), create);
-    let guest = |external_id: &str| AssumeRole {
-        role_arn: "arn:aws:iam::210987654321:role/guest".into(),
-        session_name: "visit".into(),
-        external_id: external_id.into(),
-        ..AssumeRole::default()
-    };
-    assert_eq!(why(rig.assume(&rig.ada(), &guest("guessed"))), Reason::AccessDenied);
-    let session = rig.assume(&rig.ada(), &guest("agreed")).unwrap();
-    assert_eq!(
-        &*session.resolved.principal.arn,
-        "arn:aws:sts::210987654321:assumed-role/guest/visit"
-    );
-    assert_eq!(session.reference.lineage, ["123456789012/ADA", "123456789012/AIDAADA"]);
-    let nobody = AssumeRole { role_arn: guest("").role_arn.replace("2109", "3109"), ..guest("") };
-    assert_eq!(why(rig.assume(&rig.ada(), &nobody)), Reason::AccessDenied);
-    // Whoever contains ada contains what she began there.
-    let stands = |rig: &Rig| {
-        check_standing(&rig.view, &session.state, &session.reference, &session.resolved, NOW)
-    };
-    assert!(stands(&rig).is_ok());
-    let target = |id: &str| Quarantine {
-        id: id.into(),
-        account: ACCOUNT,
-        target: Some(Target { kind: target_kind::PRINCIPAL, id: id.into(), ..Target::default() }),
-        until: NOW.0 + 60_000,
-        reason: "test".into(),
-        issued: NOW.0,
-        issuer_principal: format!("arn:aws:iam::{ACCOUNT:012}:root"),
-        ..Quarantine::default()
-    };
-    for (id, contained) in [("AIDABOB", false), ("AIDAADA", true)] {
-        let origin = Origin::Node { node: tidegate_replica::NodeId(4), incarnation: 1 };
-        rig.index += 1;
-        let record = Record {
-            key: RegionKey::Quarantine(ACCOUNT, id.into()).encode(origin).unwrap(),
-            value: Some(prost::Message::encode_to_vec(&target(id)).into()),
-            stamp: Stamp { epoch: 0, revision: rig.index },
-            dot: Dot { origin, sequence: rig.index },
-        };
-        rig.view.region.absorb(&record).unwrap();
-        assert_eq!(stands(&rig).is_err(), contained, "{id}");
-    }
-    // The trust policy names her; across accounts her own policies must allow it too.
-    rig.view.region = tidegate_model::region::RegionState::default();
-    rig.grant(EntityKind::User, "ada", &allow(r#""s3:*""#));
-    assert_eq!(why(rig.assume(&rig.ada(), &guest("agreed"))), Reason::AccessDenied);
-}
-
-#[test]
-fn a_lineage_names_accounts_where_they_are_others() {
-    let ids = |all: &[&str]| all.iter().map(|id| (*id).to_owned()).collect::<Vec<_>>();
-    let across = lineage_across;
-    assert_eq!(across(ids(&["AIDA", "2/AROA"]), 1, 1), ids(&["AIDA", "2/AROA"]));
-    assert_eq!(
-        across(ids(&["AIDA", "2/AROA", "3/root"]), 1, 2),
-        ids(&["1/AIDA", "3/root", "AROA"])
-    );
+    let bob =
+        fixture.caller_for_token(&fixture.federate(&fixture.ada(), &untagged).unwrap().token, NOW);
+    assert_eq!(error_reason(check(&bob, "ec2:RunInstances", "*")), Reason::AccessDenied);
+    fixture.grant(EntityKind::User, "ada", &allow(r#""s3:*""#));
+    assert_eq!(error_reason(fixture.federate(&fixture.ada(), &untagged)), Reason::AccessDenied);
 }

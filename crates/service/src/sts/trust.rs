@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use tidegate_authn::SessionAttributes;
-use tidegate_model::{AccountState, EntityKind, record::Role, region::Subject};
+use tidegate_model::{AccountState, EntityKind, node_local::QuarantineSubject, record::Role};
 use tidegate_policy::{
     AccountId, Action, Arn, Budget, CompiledPolicy, Context, Decision, Organization, PolicySet,
     PolicySource, Principal, Request, ResourceFacts, UnixMillis,
@@ -13,8 +13,8 @@ use tidegate_policy::{
 
 use crate::{
     ServiceError, View,
-    standing::{contained, refusal},
-    trusted::is_borrowed,
+    quarantine_status::{find_quarantine, quarantine_error},
+    trusted::is_foreign_id,
 };
 
 /// The action that every `AssumeRole` request requires.
@@ -45,7 +45,7 @@ pub(crate) fn is_granted(decision: &Decision) -> bool {
     decision.is_allowed() && sources.any(|source| matches!(source, PolicySource::Trust(_)))
 }
 
-/// The role that a principal wants to assume.
+/// The role that a principal is trying to assume.
 pub(crate) struct TargetRole<'a> {
     /// The role's account.
     pub(crate) state: &'a AccountState,
@@ -55,10 +55,11 @@ pub(crate) struct TargetRole<'a> {
 }
 
 impl<'a> TargetRole<'a> {
-    /// Finds the role whose ARN is exactly `arn`, for a principal of `account`. Returns `None`,
-    /// without saying why, if there is no role that the principal could assume.
+    /// Finds the role whose ARN is exactly `arn`, for a principal in `account`. Returns `None`,
+    /// without a reason, if there is no role that the principal could assume.
     ///
     /// # Errors
+    ///
     /// The principal's own account is unavailable at this node.
     pub(crate) fn find(
         view: &'a View,
@@ -75,9 +76,9 @@ impl<'a> TargetRole<'a> {
             Err(_) => return Ok(None),
         };
         let find = || {
-            let (EntityKind::Role, name) = state.named(arn)? else { return None };
+            let (EntityKind::Role, name) = state.find_entity_by_arn(arn)? else { return None };
             let role = &state.role(name)?.value;
-            if owner != account && is_borrowed(view, role, account, &principal.entity_id) {
+            if owner != account && is_foreign_id(view, role, account, &principal.entity_id) {
                 return None;
             }
             Some(Self { state, role, arn, trust: state.trust(&role.name)? })
@@ -115,8 +116,10 @@ impl<'a> TargetRole<'a> {
         now: UnixMillis,
     ) -> Result<(), ServiceError> {
         let (account, entity) = (self.state.id().as_u64(), self.role.id.as_str());
-        let subject = Subject { account, root: false, entity, access_key: "", lineage: &[] };
-        contained(view, self.state, &subject, now).map_or(Ok(()), |found| Err(refusal(found)))
+        let subject =
+            QuarantineSubject { account, is_root: false, entity, access_key: "", lineage: &[] };
+        find_quarantine(view, self.state, &subject, now)
+            .map_or(Ok(()), |quarantine| Err(quarantine_error(quarantine)))
     }
 }
 

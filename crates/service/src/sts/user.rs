@@ -1,35 +1,35 @@
-//! Sessions that users and root users ask for themselves: `GetSessionToken` and `GetFederationToken`.
+//! `GetSessionToken` and `GetFederationToken`: sessions created with long-term credentials.
 
 use tidegate_authn::{ClusterKey, SessionAttributes, SessionKind};
-use tidegate_model::{CallerRef, command::caller_kind, record::Tag, region::Subject};
+use tidegate_model::{CallerRef, command::caller_kind, node_local::QuarantineSubject, record::Tag};
 use tidegate_policy::{PrincipalKind, UnixMillis};
 
 use super::{
-    attributes::{self, describe},
+    attributes::{self, add_session_context_keys},
     check_session_name, invalid,
-    issue::{Issued, Order, check_policies, issue},
+    issue::{IssuedSession, SessionSpec, check_policies, issue},
 };
-use crate::{Caller, Reason, ServiceError, View, check, check_standing};
+use crate::{Caller, Reason, ServiceError, View, check, check_caller_status};
 
 const SECONDS_MIN: u32 = 900;
 const SECONDS_DEFAULT: u32 = 43_200;
-/// A day and a half.
+/// 36 hours.
 const SECONDS_MAX: u32 = 129_600;
-/// Sessions of the root user last an hour at most, whatever is asked for.
+/// Longer requests by the root user are capped at this duration.
 const ROOT_SECONDS_MAX: u32 = 3_600;
-/// Characters of a federated user's name.
+/// Maximum length of a federated user's name.
 const NAME_MAX: usize = 32;
 
-/// Asks for a session of a federated user.
+/// The parameters of `GetFederationToken`.
 #[derive(Clone, Debug, Default)]
 pub struct GetFederationToken {
     /// The federated user's name.
     pub name: String,
-    /// How long, in seconds; 0: twelve hours.
+    /// The duration in seconds; 0 means 12 hours.
     pub duration_seconds: u32,
-    /// Session policies, as JSON; none: the session may do nothing but what resources let it do.
+    /// Session policies, as JSON. Without any, only resource policies can grant access.
     pub policies: Vec<String>,
-    /// Its tags.
+    /// Session tags.
     pub tags: Vec<Tag>,
 }
 
@@ -37,17 +37,17 @@ fn is_root(caller: &Caller) -> bool {
     caller.resolved.principal.kind == PrincipalKind::Root
 }
 
-fn seconds(caller: &Caller, asked: u32) -> Result<u32, ServiceError> {
-    let seconds = if asked == 0 { SECONDS_DEFAULT } else { asked };
-    if !(SECONDS_MIN..=SECONDS_MAX).contains(&seconds) {
+fn session_seconds(caller: &Caller, requested: u32) -> Result<u32, ServiceError> {
+    let lifetime_seconds = if requested == 0 { SECONDS_DEFAULT } else { requested };
+    if !(SECONDS_MIN..=SECONDS_MAX).contains(&lifetime_seconds) {
         return Err(invalid(format!(
-            "a session of {seconds} seconds is not between {SECONDS_MIN} and {SECONDS_MAX}"
+            "a session of {lifetime_seconds} seconds is not between {SECONDS_MIN} and {SECONDS_MAX}"
         )));
     }
-    Ok(if is_root(caller) { seconds.min(ROOT_SECONDS_MAX) } else { seconds })
+    Ok(if is_root(caller) { lifetime_seconds.min(ROOT_SECONDS_MAX) } else { lifetime_seconds })
 }
 
-/// Refuses temporary credentials: only an access key of a user or root user begins these.
+/// Rejects temporary credentials; these operations require a long-term access key.
 fn check_long_term(reference: &CallerRef, operation: &str) -> Result<(), ServiceError> {
     if matches!(reference.kind, caller_kind::ROOT | caller_kind::USER) {
         return Ok(());
@@ -56,34 +56,36 @@ fn check_long_term(reference: &CallerRef, operation: &str) -> Result<(), Service
     Err(ServiceError::new(Reason::AccessDenied, message))
 }
 
-/// A session of the caller's own, from `now` on.
-fn order(
+/// Describes a session for the caller itself, starting at `now`.
+fn session_spec(
     view: &View,
     caller: &Caller,
     kind: SessionKind,
-    asked: u32,
+    requested: u32,
     now: UnixMillis,
-) -> Result<Order, ServiceError> {
+) -> Result<SessionSpec, ServiceError> {
     let state = view.account(caller.account)?;
-    check_standing(view, state, &caller.reference, &caller.resolved, now)?;
-    let seconds = seconds(caller, asked)?;
-    Ok(Order {
+    check_caller_status(view, state, &caller.reference, &caller.resolved, now)?;
+    let lifetime_seconds = session_seconds(caller, requested)?;
+    Ok(SessionSpec {
         kind,
         account: caller.account.as_u64(),
         entity: caller.resolved.principal.entity_id.to_string(),
         name: String::new(),
         issued: now.0,
-        good_from: 0,
-        expires: now.0 + u64::from(seconds) * 1000,
+        min_issue_time: 0,
+        expires: now.0 + u64::from(lifetime_seconds) * 1000,
         policies: None,
-        lineage: Subject::caller(&caller.reference, &caller.resolved).descends(),
+        lineage: QuarantineSubject::from_caller(&caller.reference, &caller.resolved)
+            .child_lineage(),
         attributes: SessionAttributes::default(),
         federation: None,
     })
 }
 
-/// Gives the caller a session that acts as itself. It needs no permission, as with AWS: that is how policies can ask for a code of an MFA
-/// device. `mfa_at`: when such a code was given, in milliseconds since the Unix epoch.
+/// Issues a session with the caller's own identity. As in AWS, this needs no permission, because it
+/// is how a caller satisfies policies that require MFA. `mfa_at` is when the MFA code was verified,
+/// in milliseconds since the Unix epoch.
 pub fn get_session_token(
     view: &View,
     caller: &Caller,
@@ -92,14 +94,15 @@ pub fn get_session_token(
     now: UnixMillis,
     entropy: &mut dyn FnMut(&mut [u8]),
     key: &ClusterKey,
-) -> Result<Issued, ServiceError> {
+) -> Result<IssuedSession, ServiceError> {
     check_long_term(&caller.reference, "GetSessionToken")?;
-    let mut order = order(view, caller, SessionKind::User, duration_seconds, now)?;
-    order.attributes.mfa_at = mfa_at;
-    issue(view, order, entropy, key)
+    let mut spec = session_spec(view, caller, SessionKind::User, duration_seconds, now)?;
+    spec.attributes.mfa_at = mfa_at;
+    issue(view, spec, entropy, key)
 }
 
-/// Gives the caller a session of somebody for whom it vouches. The session may do what both the caller and the session's policies allow.
+/// Issues a session for a federated user. Its permissions are the intersection of the caller's
+/// policies and the session policies.
 pub fn get_federation_token(
     view: &View,
     caller: &Caller,
@@ -107,7 +110,7 @@ pub fn get_federation_token(
     now: UnixMillis,
     entropy: &mut dyn FnMut(&mut [u8]),
     key: &ClusterKey,
-) -> Result<Issued, ServiceError> {
+) -> Result<IssuedSession, ServiceError> {
     check_long_term(&caller.reference, "GetFederationToken")?;
     let name = request.name.as_str();
     check_session_name(name)?;
@@ -115,7 +118,7 @@ pub fn get_federation_token(
         return Err(invalid(format!("the name `{name}` is longer than {NAME_MAX} characters")));
     }
     let mut caller = caller.clone();
-    describe(&mut caller.context, &request.tags, &[], "");
+    add_session_context_keys(&mut caller.context, &request.tags, &[], "");
     let resource =
         format!("arn:{}:sts::{}:federated-user/{name}", caller.state.partition(), caller.account);
     check(&caller, "sts:GetFederationToken", &resource)?;
@@ -123,9 +126,10 @@ pub fn get_federation_token(
         check(&caller, "sts:TagSession", &resource)?;
     }
     check_policies(&request.policies)?;
-    let mut order = order(view, &caller, SessionKind::Federated, request.duration_seconds, now)?;
-    order.attributes = attributes::attributes(&caller.reference, &request.tags, &[], "")?;
-    name.clone_into(&mut order.name);
-    order.policies = (!request.policies.is_empty()).then(|| request.policies.clone());
-    issue(view, order, entropy, key)
+    let mut spec =
+        session_spec(view, &caller, SessionKind::Federated, request.duration_seconds, now)?;
+    spec.attributes = attributes::attributes(&caller.reference, &request.tags, &[], "")?;
+    name.clone_into(&mut spec.name);
+    spec.policies = (!request.policies.is_empty()).then(|| request.policies.clone());
+    issue(view, spec, entropy, key)
 }

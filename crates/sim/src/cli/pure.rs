@@ -1,4 +1,4 @@
-//! Seeds of the pure world: a thread a job.
+//! Runs seeds of the `pure` world, one thread per job.
 
 use std::{
     process::ExitCode,
@@ -13,79 +13,79 @@ use clap::ValueEnum;
 use tidegate_sim::{
     pure::{
         bug::Bug,
-        counts::Counts,
-        invariants::{Mask, NAMES},
+        counts::PureCounts,
+        invariants::{InvariantMask, NAMES},
         plan::KINDS,
-        run::{Outcome, Settings, run as run_seed},
+        run::{PureOutcome, PureSettings, run as run_seed},
         scale::measure,
     },
     scenario::Scenario,
     shrink::shrink,
 };
 
-use super::{Args, Failure, report};
+use super::{Args, BoxError, report};
 
-/// Failing seeds that are told of in full; of more only the number.
-const TOLD_MAX: usize = 5;
+/// Maximum failing seeds reported in detail. The rest are only counted.
+const REPORTED_MAX: usize = 5;
 
-/// What many runs come to.
+/// Aggregated results of many runs.
 #[derive(Debug, Default)]
-struct Sum {
+struct Summary {
     runs: u64,
-    counts: Counts,
+    counts: PureCounts,
     simulated: Duration,
     slowest: Option<(Duration, u64)>,
-    failed: Vec<Outcome>,
+    failed: Vec<PureOutcome>,
     failures: u64,
 }
 
-impl Sum {
-    fn add(&mut self, outcome: Outcome) {
+impl Summary {
+    fn add(&mut self, outcome: PureOutcome) {
         self.runs += 1;
         self.counts += &outcome.counts;
         self.simulated += outcome.simulated;
-        self.slowest = self.slowest.max(outcome.converged.map(|took| (took, outcome.seed)));
+        self.slowest = self.slowest.max(outcome.converged.map(|duration| (duration, outcome.seed)));
         if !outcome.violations.is_empty() {
             self.failures += 1;
             self.failed.push(outcome);
             self.failed.sort_by_key(|o| o.seed);
-            self.failed.truncate(TOLD_MAX);
+            self.failed.truncate(REPORTED_MAX);
         }
     }
 }
 
-pub(super) fn settings(args: &Args, scenario: &Scenario) -> Result<Settings, Failure> {
+pub(super) fn settings(args: &Args, scenario: &Scenario) -> Result<PureSettings, BoxError> {
     let only = !args.just.is_empty();
     let names = if only { &args.just } else { &args.without };
-    Ok(Settings {
+    Ok(PureSettings {
         seed: args.seed,
         scenario: scenario.clone(),
         bug: Bug::from_str(&args.bug, true)?,
-        mask: Mask::new(names, only)?,
+        mask: InvariantMask::new(names, only)?,
         only: args.only()?,
         trace: args.trace != "off",
         timeline: args.timeline.is_some(),
     })
 }
 
-/// Measures one seed.
-pub(super) fn costs(args: &Args, scenario: &Scenario) -> Result<ExitCode, Failure> {
+/// Measures steady-state overhead for one seed.
+pub(super) fn costs(args: &Args, scenario: &Scenario) -> Result<ExitCode, BoxError> {
     print!("{}", measure(args.seed, scenario)?);
     Ok(ExitCode::SUCCESS)
 }
 
-/// Measures the repair of one seed.
-pub(super) fn repair(args: &Args, scenario: &Scenario) -> Result<ExitCode, Failure> {
-    print!("{}", tidegate_sim::pure::repair::repair(args.seed, scenario)?);
+/// Measures catch-up after a partition for one seed.
+pub(super) fn repair(args: &Args, scenario: &Scenario) -> Result<ExitCode, BoxError> {
+    print!("{}", tidegate_sim::pure::repair::measure_repair(args.seed, scenario)?);
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs them all.
-pub(super) fn run(args: &Args, scenario: &Scenario) -> Result<ExitCode, Failure> {
+/// Runs all seeds.
+pub(super) fn run(args: &Args, scenario: &Scenario) -> Result<ExitCode, BoxError> {
     let settings = settings(args, scenario)?;
-    // What a scenario names that there is not is found before any thread begins.
-    tidegate_sim::pure::plan::Plan::draw(args.seed, scenario)?;
-    let sum = Mutex::new(Sum::default());
+    // Validate the scenario before spawning any threads.
+    tidegate_sim::pure::plan::Plan::generate(args.seed, scenario)?;
+    let summary = Mutex::new(Summary::default());
     let seeds = args.seeds();
     let next = AtomicU64::new(seeds.start);
     std::thread::scope(|scope| {
@@ -96,109 +96,111 @@ pub(super) fn run(args: &Args, scenario: &Scenario) -> Result<ExitCode, Failure>
                     if seed >= seeds.end {
                         return;
                     }
-                    let Ok(outcome) = run_seed(&Settings { seed, ..settings.clone() }) else {
+                    let Ok(outcome) = run_seed(&PureSettings { seed, ..settings.clone() }) else {
                         return;
                     };
-                    if let Ok(mut sum) = sum.lock() {
+                    if let Ok(mut summary) = summary.lock() {
                         print!("{}", outcome.trace);
                         if seeds.end - seeds.start == 1 {
-                            tell_one(&outcome);
+                            report_outcome(&outcome);
                         }
                         if let Some(file) = &args.timeline {
                             write_timeline(&outcome, file, args);
                         }
-                        sum.add(outcome);
+                        summary.add(outcome);
                     }
                 }
             });
         }
     });
-    let sum = sum.into_inner().map_err(|_| "a run ended its thread")?;
+    let summary = summary.into_inner().map_err(|_| "a run ended its thread")?;
     if seeds.end - seeds.start > 1 {
-        tell_all(&sum);
+        report_summary(&summary);
     }
-    for outcome in &sum.failed {
-        tell_failure(args, &settings, outcome);
+    for outcome in &summary.failed {
+        report_failure(args, &settings, outcome);
     }
-    let missed = sum.counts.missed();
-    if args.everything && sum.failures == 0 && !missed.is_empty() {
-        println!("in {} seeds there was none of: {}", sum.runs, missed.join(", "));
+    let missed = summary.counts.missed();
+    if args.everything && summary.failures == 0 && !missed.is_empty() {
+        println!("in {} seeds there was none of: {}", summary.runs, missed.join(", "));
         return Ok(ExitCode::FAILURE);
     }
-    Ok(if sum.failures == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if summary.failures == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn write_timeline(outcome: &Outcome, file: &std::path::Path, args: &Args) {
+fn write_timeline(outcome: &PureOutcome, file: &std::path::Path, args: &Args) {
     let mut timeline = outcome.timeline.clone();
-    timeline.title = format!("pure world, {}", args.again("pure", outcome.seed, None).join(" "));
-    if let Err(error) = report::write(&timeline, file) {
+    timeline.title =
+        format!("pure world, {}", args.replay_args("pure", outcome.seed, None).join(" "));
+    if let Err(error) = report::write_timeline(&timeline, file) {
         eprintln!("tidegate-sim: the timeline was not written: {error}");
     }
 }
 
-fn tell_one(outcome: &Outcome) {
-    let Outcome { seed, counts, faults, simulated, converged, fingerprint, violations, .. } =
+fn report_outcome(outcome: &PureOutcome) {
+    let PureOutcome { seed, counts, faults, simulated, converged, fingerprint, violations, .. } =
         outcome;
-    let converged = converged.map_or("not".to_owned(), |took| format!("in {took:?}"));
+    let converged = converged.map_or("not".to_owned(), |duration| format!("in {duration:?}"));
     println!(
         "seed {seed}: {} events, {} commits, {} answers, {} faults in {simulated:?}, repaired {converged}, sum {fingerprint:016x}: {} promises broken",
         counts.events,
         counts.commits,
-        counts.answers,
+        counts.responses,
         faults.len(),
         violations.len()
     );
 }
 
-fn tell_all(sum: &Sum) {
+fn report_summary(summary: &Summary) {
     println!(
         "{} seeds, {} events, {:?} simulated: {} seeds broke a promise",
-        sum.runs, sum.counts.events, sum.simulated, sum.failures
+        summary.runs, summary.counts.events, summary.simulated, summary.failures
     );
-    if let Some((took, seed)) = sum.slowest {
-        println!("the slowest repair took {took:?}, of seed {seed}");
+    if let Some((duration, seed)) = summary.slowest {
+        println!("the slowest repair took {duration:?}, of seed {seed}");
     }
     println!("what happened:");
-    for (name, number) in sum.counts.named() {
+    for (name, number) in summary.counts.named() {
         println!("  {name}: {number}");
     }
     println!("faults that struck:");
-    for (name, (hit, missed)) in KINDS.iter().zip(sum.counts.struck) {
-        println!("  {name}: {hit} ({missed} found nothing to strike)");
+    for (name, (injected, missed)) in KINDS.iter().zip(summary.counts.faults) {
+        println!("  {name}: {injected} ({missed} found nothing to strike)");
     }
     println!("invariants that were looked at:");
-    for (name, looked) in NAMES.iter().zip(sum.counts.looked) {
-        println!("  {name}: {looked}");
+    for (name, checks) in NAMES.iter().zip(summary.counts.checks) {
+        println!("  {name}: {checks}");
     }
 }
 
-fn tell_failure(args: &Args, settings: &Settings, outcome: &Outcome) {
+fn report_failure(args: &Args, settings: &PureSettings, outcome: &PureOutcome) {
     let seed = outcome.seed;
     println!("seed {seed} broke:");
     for violation in outcome.violations.iter().take(10) {
         println!("  {violation}");
     }
-    report::again(&args.again("pure", seed, None));
+    report::print_replay_command(&args.replay_args("pure", seed, None));
     if args.shrink == 0 || settings.only.is_some() {
         return;
     }
-    let with = |list: &[usize]| Settings {
+    let with_faults = |list: &[usize]| PureSettings {
         seed,
         only: Some(list.to_vec()),
         trace: false,
         timeline: false,
         ..settings.clone()
     };
-    let fails = |list: &[usize]| run_seed(&with(list)).is_ok_and(|o| !o.violations.is_empty());
+    let fails =
+        |list: &[usize]| run_seed(&with_faults(list)).is_ok_and(|o| !o.violations.is_empty());
     let kept = shrink(outcome.planned, args.shrink as usize, fails);
-    let Ok(small) = run_seed(&with(&kept)) else { return };
-    let faults: Vec<_> = small.faults.iter().map(|(n, e)| (*n, e.to_string())).collect();
-    report::shrunk(
+    let Ok(minimal) = run_seed(&with_faults(&kept)) else { return };
+    let faults: Vec<_> = minimal.faults.iter().map(|(n, e)| (*n, e.to_string())).collect();
+    report::print_shrunk_faults(
         outcome.planned,
         &faults,
-        &args.again("pure", seed, Some(&report::places(&kept))),
+        &args.replay_args("pure", seed, Some(&report::join_indexes(&kept))),
     );
-    if let Some(violation) = small.violations.first() {
+    if let Some(violation) = minimal.violations.first() {
         println!("  which break: {violation}");
     }
 }

@@ -1,30 +1,30 @@
-//! What is said of runs, and written of one.
+//! Output helpers shared by both worlds.
 
 use std::{fs, io, path::Path};
 
 use tidegate_sim::timeline::Timeline;
 
-/// The command that runs a seed again.
-pub(super) fn again(words: &[String]) {
-    println!("again: cargo run --package tidegate-sim -- {}", words.join(" "));
+/// Prints the command that reproduces a seed.
+pub(super) fn print_replay_command(argv: &[String]) {
+    println!("again: cargo run --package tidegate-sim -- {}", argv.join(" "));
 }
 
-/// A list of faults that is enough to break what was broken.
-pub(super) fn shrunk(planned: usize, faults: &[(usize, String)], words: &[String]) {
+/// Prints a reduced fault list that still triggers the failure.
+pub(super) fn print_shrunk_faults(planned: usize, faults: &[(usize, String)], argv: &[String]) {
     println!("of {planned} faults these {} are enough:", faults.len());
-    for (place, fault) in faults {
-        println!("  {place}: {fault}");
+    for (index, fault) in faults {
+        println!("  {index}: {fault}");
     }
-    again(words);
+    print_replay_command(argv);
 }
 
-/// Places as the command line takes them.
-pub(super) fn places(list: &[usize]) -> String {
+/// Formats fault indexes for `--only`.
+pub(super) fn join_indexes(list: &[usize]) -> String {
     list.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Writes a timeline as its name says.
-pub(super) fn write(timeline: &Timeline, file: &Path) -> io::Result<()> {
-    let page = file.extension().is_some_and(|e| e.eq_ignore_ascii_case("html"));
-    fs::write(file, if page { timeline.html() } else { timeline.text() })
+/// Writes a timeline as HTML or text, depending on the file extension.
+pub(super) fn write_timeline(timeline: &Timeline, file: &Path) -> io::Result<()> {
+    let is_html = file.extension().is_some_and(|e| e.eq_ignore_ascii_case("html"));
+    fs::write(file, if is_html { timeline.html() } else { timeline.text() })
 }

@@ -1,4 +1,4 @@
-//! The adversary's knowledge, its dice, and its connections.
+//! The adversary's state, random source and connections.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,63 +28,63 @@ use tidegate_store::NodeStore;
 use tonic::transport::{Channel, Endpoint};
 use turmoil::net::TcpStream;
 
-use super::{Before, answers};
+use super::{Baseline, server};
 use crate::{
-    Failure,
+    BoxError,
     counts::Counts,
     network::{EPOCH, PORTS, elapsed, host},
     world::Impostor,
 };
 
-/// It rests this long between two messages to one node.
+/// Delay between messages to one node.
 const PAUSE: Duration = Duration::from_millis(60);
-/// It waits this long for an answer.
-pub(super) const PATIENCE: Duration = Duration::from_millis(700);
+/// How long the adversary waits for a response.
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_millis(700);
 
-pub(super) type Door = PeerServiceClient<Channel>;
+pub(super) type PeerClient = PeerServiceClient<Channel>;
 
-/// All that the adversary knows.
+/// Everything the adversary knows.
 #[derive(Debug)]
-pub(super) struct Mind {
-    pub(super) before: Before,
+pub(super) struct AdversaryState {
+    pub(super) baseline: Baseline,
     pub(super) key: Arc<NodeKey>,
     pub(super) random: ChaCha8Rng,
-    /// The join of the clocks that it has seen.
+    /// The join of all observed clocks.
     pub(super) clock: Clock,
-    /// Genuine messages, to replay.
-    pub(super) heard: Vec<Message>,
-    /// Genuine whole states with their proofs, to tamper with.
+    /// Genuine messages to replay.
+    pub(super) captured: Vec<Message>,
+    /// Genuine full states with their proofs, to tamper with.
     pub(super) states: BTreeMap<Origin, tidegate_replica::Frame>,
-    pub(super) marks: RememberRequest,
-    /// Its lies to the questions of each node, still to be sent.
-    pub(super) owed: BTreeMap<u64, Vec<Message>>,
-    /// The id of the operator's quarantine.
+    pub(super) counters: RememberRequest,
+    /// Forged replies waiting to be sent, by node.
+    pub(super) queued_replies: BTreeMap<u64, Vec<Message>>,
+    /// ID of the operator's quarantine.
     pub(super) quarantine: String,
-    /// Numbers its own writes.
+    /// Sequence number of the adversary's own writes.
     pub(super) sequence: u64,
-    /// In this run it answers every question and never comes to an end.
+    /// If set, the adversary replies to every pull but never sends a final page.
     pub(super) stalls: bool,
     pub(super) counts: Counts,
     pub(super) breaches: BTreeSet<String>,
 }
 
-/// The wall clock, in milliseconds since the Unix epoch.
+/// Returns the wall-clock time in milliseconds since the Unix epoch.
 pub(super) fn now() -> u64 {
     u64::try_from((EPOCH + elapsed()).as_millis()).unwrap_or(u64::MAX)
 }
 
-impl Mind {
-    pub(super) fn pick<T: Clone + Default>(&mut self, among: &[T]) -> T {
-        among.get(self.random.random_range(0..among.len().max(1))).cloned().unwrap_or_default()
+impl AdversaryState {
+    pub(super) fn pick<T: Clone + Default>(&mut self, choices: &[T]) -> T {
+        choices.get(self.random.random_range(0..choices.len().max(1))).cloned().unwrap_or_default()
     }
 
-    /// Mostly the number that would fit, else an extreme one.
-    pub(super) fn near(&mut self, fits: u64) -> u64 {
-        self.pick(&[fits, fits, fits, fits, fits.saturating_add(1), 0, u64::MAX / 2, u64::MAX])
+    /// Returns the valid value half of the time, and otherwise an off-by-one or extreme value.
+    pub(super) fn near(&mut self, valid: u64) -> u64 {
+        self.pick(&[valid, valid, valid, valid, valid.saturating_add(1), 0, u64::MAX / 2, u64::MAX])
     }
 
     pub(super) fn node(&mut self) -> u64 {
-        self.pick(&[1, 2, 3, 4, 5, self.before.taken, 0, 99, u64::MAX])
+        self.pick(&[1, 2, 3, 4, 5, self.baseline.compromised, 0, 99, u64::MAX])
     }
 
     pub(super) fn group(&mut self) -> u32 {
@@ -96,16 +96,16 @@ impl Mind {
     }
 }
 
-/// Runs in the place of a node.
+/// An attacker that runs instead of a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Adversary(pub(super) Arc<Mutex<Mind>>);
+pub(crate) struct Adversary(pub(super) Arc<Mutex<AdversaryState>>);
 
-fn door(node: u64) -> Door {
+fn connect(node: u64) -> PeerClient {
     let connector = tower::service_fn(move |_: http::Uri| {
         Box::pin(async move { TcpStream::connect((host(node), PORTS.1)).await.map(TokioIo::new) })
             as BoxFuture<io::Result<TokioIo<TcpStream>>>
     });
-    let endpoint = Endpoint::from_static("http://peer").connect_timeout(PATIENCE);
+    let endpoint = Endpoint::from_static("http://peer").connect_timeout(RESPONSE_TIMEOUT);
     PeerServiceClient::new(endpoint.connect_with_connector_lazy(connector))
 }
 
@@ -116,19 +116,19 @@ impl Impostor for Adversary {
 }
 
 impl Adversary {
-    /// Reads the signing key and the clock from the taken node's store.
-    pub(super) fn new(before: &Before, store: &NodeStore, seed: u64) -> Result<Self, Failure> {
-        let key = NodeKey::from_seed(&store.fact("signing")?.unwrap_or_default())?;
-        key.is_known_now();
-        Ok(Self(Arc::new(Mutex::new(Mind {
-            before: before.clone(),
+    /// Reads the signing key and the clock from the compromised node's store.
+    pub(super) fn new(baseline: &Baseline, store: &NodeStore, seed: u64) -> Result<Self, BoxError> {
+        let key = NodeKey::from_seed(&store.metadata("signing")?.unwrap_or_default())?;
+        key.mark_registered();
+        Ok(Self(Arc::new(Mutex::new(AdversaryState {
+            baseline: baseline.clone(),
             key: Arc::new(key),
             random: ChaCha8Rng::seed_from_u64(seed),
             clock: store.clock()?,
-            heard: Vec::new(),
+            captured: Vec::new(),
             states: BTreeMap::new(),
-            marks: RememberRequest::default(),
-            owed: BTreeMap::new(),
+            counters: RememberRequest::default(),
+            queued_replies: BTreeMap::new(),
             quarantine: "unknown".to_owned(),
             sequence: 0,
             stalls: seed.is_multiple_of(3),
@@ -137,61 +137,60 @@ impl Adversary {
         }))))
     }
 
-    pub(super) fn hears_of(&self, quarantine: String) {
+    pub(super) fn set_quarantine_id(&self, quarantine: String) {
         self.0.lock().quarantine = quarantine;
     }
 
-    /// Gives what it has sent, and what a node took that it had to refuse.
+    /// Returns the counts of messages sent and the ones that a node wrongly accepted.
     pub(super) fn report(&self) -> (Counts, BTreeSet<String>) {
-        let mind = self.0.lock();
-        (mind.counts.clone(), mind.breaches.clone())
+        let state = self.0.lock();
+        (state.counts.clone(), state.breaches.clone())
     }
 
-    /// Gossips for some seconds, or until the node ends the stream.
+    /// Gossips for a few seconds, or until the node closes the stream.
     async fn gossip_to(&self, node: u64) {
-        let (me, lane) = {
-            let mut mind = self.0.lock();
-            (mind.before.taken, mind.pick(&[Lane::Urgent, Lane::Bulk]))
+        let (me, channel) = {
+            let mut state = self.0.lock();
+            (state.baseline.compromised, state.pick(&[Lane::Urgent, Lane::Bulk]))
         };
         let hello =
-            Hello { cluster: "sim".to_owned(), node: me, lane: lane.into(), ..Hello::default() };
-        let lies = stream::repeat(self.clone()).take(80).then(move |this| async move {
+            Hello { cluster: "sim".to_owned(), node: me, lane: channel.into(), ..Hello::default() };
+        let forged = stream::repeat(self.clone()).take(80).then(move |this| async move {
             tokio::time::sleep(PAUSE).await;
             stream::iter(this.0.lock().gossip(node)).map(Frame::Message)
         });
-        let frames = stream::iter([Frame::Hello(hello)]).chain(lies.flatten());
-        if let Ok(answers) =
-            door(node).gossip(frames.map(|frame| GossipRequest { frame: Some(frame) })).await
+        let frames = stream::iter([Frame::Hello(hello)]).chain(forged.flatten());
+        if let Ok(responses) =
+            connect(node).gossip(frames.map(|frame| GossipRequest { frame: Some(frame) })).await
         {
-            let _ended = answers.into_inner().message().await;
+            let _ended = responses.into_inner().message().await;
         }
     }
 
-    /// Attacks every other node, for ever.
+    /// Attacks all other nodes indefinitely.
     async fn impersonate(self) {
-        let honest = self.0.lock().before.honest();
+        let honest = self.0.lock().baseline.honest();
         let gossip = honest.iter().map(async |node| {
             loop {
                 let _ended = tokio::time::timeout(90 * PAUSE, self.gossip_to(*node)).await;
                 tokio::time::sleep(PAUSE).await;
             }
         });
-        let calls =
-            honest.iter().map(async |node| {
-                loop {
-                    let door = door(*node);
-                    for _ in 0..8 {
-                        join_all((0..3).map(|_| {
-                            tokio::time::timeout(PATIENCE, self.call(*node, door.clone()))
-                        }))
-                        .await;
-                        tokio::time::sleep(PAUSE).await;
-                    }
+        let calls = honest.iter().map(async |node| {
+            loop {
+                let client = connect(*node);
+                for _ in 0..8 {
+                    join_all((0..3).map(|_| {
+                        tokio::time::timeout(RESPONSE_TIMEOUT, self.call(*node, client.clone()))
+                    }))
+                    .await;
+                    tokio::time::sleep(PAUSE).await;
                 }
-            });
+            }
+        });
         let serve = async {
-            let ended = answers::serve(self.clone()).await;
-            self.0.lock().breaches.insert(format!("the adversary does not answer: {ended:?}"));
+            let result = server::serve(self.clone()).await;
+            self.0.lock().breaches.insert(format!("the adversary does not answer: {result:?}"));
         };
         let _never: (Vec<()>, Vec<()>, ()) =
             futures::join!(join_all(gossip), join_all(calls), serve);

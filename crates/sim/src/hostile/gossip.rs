@@ -1,4 +1,4 @@
-//! The adversary's gossip: forged frames, false clocks, replays and pages without an end.
+//! The adversary's gossip: forged frames, forged clocks, replays and endless pagination.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -6,10 +6,11 @@ use rand::{Rng, seq::IndexedRandom};
 use tidegate_cluster::attestation::proof::sign_frame;
 use tidegate_model::{
     Key,
-    record::{ApplyVersion, User},
-    region::{
-        LastUsed, QUARANTINE_MILLIS_MAX, Quarantine, RegionKey, Target, VoidSessions, target_kind,
+    node_local::{
+        LastUsed, NodeLocalKey, QUARANTINE_MILLIS_MAX, Quarantine, SessionRevocation, Target,
+        target_kind,
     },
+    record::{ApplyVersion, User},
 };
 use tidegate_replica::{
     Clock, Continuation, Dot, Frame, GroupId, Message, NodeId, Origin, Record, Stamp,
@@ -17,19 +18,19 @@ use tidegate_replica::{
 
 use super::{
     FORGED, HOSTAGE, INNOCENT, THIEF,
-    adversary::{Mind, now},
+    adversary::{AdversaryState, now},
 };
-use crate::{network::KEY_ID, office::ACCOUNT};
+use crate::{network::KEY_ID, operator::ACCOUNT};
 
 /// The operator's account.
 pub(super) const OPERATOR: u64 = 1;
 
 type Write = (Bytes, Option<Vec<u8>>);
 
-impl Mind {
-    /// An origin that exists, a made-up one, or its own under any number.
+impl AdversaryState {
+    /// Picks a real origin, a fabricated one or its own with an arbitrary incarnation.
     fn origin(&mut self) -> Origin {
-        let (me, any) = (NodeId(self.before.taken), self.random.random());
+        let (me, any) = (NodeId(self.baseline.compromised), self.random.random());
         let main = Origin::Node { node: me, incarnation: u32::MAX };
         match self.random.random_range(0..10) {
             0..4 => self
@@ -49,12 +50,12 @@ impl Mind {
 
     fn quarantine(&mut self) -> Quarantine {
         let key = |name| {
-            self.before.keys.get(name).map(|key| key.access_key_id.clone()).unwrap_or_default()
+            self.baseline.keys.get(name).map(|key| key.access_key_id.clone()).unwrap_or_default()
         };
         let (innocent, hostage, thief) = (key(INNOCENT), key(HOSTAGE), format!("user/{THIEF}"));
         let (kind, id, issuer) = self.pick(&[
             (target_kind::ACCOUNT, "", "root"),
-            (target_kind::ROOT, "", "root"),
+            (target_kind::ROOT_IN_LINEAGE, "", "root"),
             (target_kind::ACCESS_KEY, KEY_ID, "root"),
             (target_kind::PRINCIPAL, KEY_ID, "root"),
             (target_kind::ACCESS_KEY, &innocent, "user/nobody"),
@@ -75,9 +76,9 @@ impl Mind {
         }
     }
 
-    fn writes_of_node(&mut self, origin: Origin) -> Vec<Write> {
+    fn node_writes(&mut self, origin: Origin) -> Vec<Write> {
         let quarantine = self.quarantine();
-        let void = VoidSessions {
+        let revocation = SessionRevocation {
             before: self.near(now()),
             role: self.sequence.to_string(),
             issuer: String::new(),
@@ -88,17 +89,17 @@ impl Mind {
             service: String::new(),
         };
         let mut all = vec![
-            (RegionKey::Quarantine(OPERATOR, quarantine.id.clone()), quarantine.encode_to_vec()),
-            (RegionKey::Void(OPERATOR, void.role.clone()), void.encode_to_vec()),
+            (NodeLocalKey::Quarantine(OPERATOR, quarantine.id.clone()), quarantine.encode_to_vec()),
+            (NodeLocalKey::Void(OPERATOR, revocation.role.clone()), revocation.encode_to_vec()),
         ];
-        let cell = |n| RegionKey::LastUsed(OPERATOR, format!("{}-{n}", self.sequence));
+        let cell = |n| NodeLocalKey::LastUsed(OPERATOR, format!("{}-{n}", self.sequence));
         all.extend((0..4).map(|n| (cell(n), used.encode_to_vec())));
         all.into_iter()
             .filter_map(|(key, value)| Some((key.encode(origin)?, Some(value))))
             .collect()
     }
 
-    fn write_of_group(&mut self, group: GroupId) -> Write {
+    fn group_write(&mut self, group: GroupId) -> Write {
         let user = User { name: FORGED.to_owned(), id: "AIDAFORGED".to_owned(), ..User::default() };
         self.pick(&[
             (Key::User(OPERATOR, FORGED.to_owned()).encode(), Some(user.encode_to_vec())),
@@ -116,13 +117,13 @@ impl Mind {
 
     fn frame(&mut self, origin: Origin, after: u64) -> Frame {
         self.sequence += 1;
-        let is_own = origin.node() == Some(NodeId(self.before.taken));
+        let is_own = origin.node() == Some(NodeId(self.baseline.compromised));
         let next = if is_own { self.sequence } else { self.clock.get(origin).saturating_add(1) };
         let upto = if self.random.random_bool(0.05) { self.near(next) } else { next }.max(after);
         let writes = match origin.group() {
             _ if self.random.random_bool(0.1) => Vec::new(),
-            Some(group) => vec![self.write_of_group(group)],
-            None => self.writes_of_node(origin),
+            Some(group) => vec![self.group_write(group)],
+            None => self.node_writes(origin),
         };
         let (stamp, dot) = (
             Stamp { epoch: self.near(0), revision: self.near(upto) },
@@ -133,8 +134,9 @@ impl Mind {
         let records = writes.into_iter().map(record).collect();
         let mut frame = Frame { origin, after, upto, records, trace: None, proof: None };
         if origin.group().is_some() && self.random.random_bool(0.8) {
-            let signer = NodeId(self.pick(&[self.before.taken, self.before.taken, 1]));
-            sign_frame(&self.key, signer, &self.before.cluster.id, &mut frame, &[0; 32]);
+            let signer =
+                NodeId(self.pick(&[self.baseline.compromised, self.baseline.compromised, 1]));
+            sign_frame(&self.key, signer, &self.baseline.cluster.id, &mut frame, &[0; 32]);
         }
         frame
     }
@@ -145,13 +147,13 @@ impl Mind {
         Message::Push { frame: self.frame(origin, after), hops: self.pick(&[0, 1, u32::MAX]) }
     }
 
-    /// A genuine catch-up with one record more, or one less.
+    /// Returns a genuine catch-up frame with one record added or removed.
     fn tampered(&mut self, origin: Origin, after: u64) -> Option<Frame> {
         let mut frame =
             Frame { after, ..self.states.get(&origin).filter(|state| state.upto > after)?.clone() };
         frame.records.retain(|record| record.dot.sequence > after);
         if let Some(group) = origin.group().filter(|_| self.random.random_bool(0.8)) {
-            let (key, value) = self.write_of_group(group);
+            let (key, value) = self.group_write(group);
             let (stamp, dot) =
                 (Stamp { epoch: 0, revision: frame.upto }, Dot { origin, sequence: frame.upto });
             frame.records.push(Record { key, value: value.map(Bytes::from), stamp, dot });
@@ -162,14 +164,14 @@ impl Mind {
         Some(frame)
     }
 
-    /// Answers a question for what lies behind `after`.
+    /// Builds the reply to a pull for the records after `after`.
     pub(super) fn page(&mut self, origin: Origin, after: u64, nonce: u64) -> Message {
         if self.stalls {
             let frame =
                 Frame { origin, after, upto: after, records: Vec::new(), trace: None, proof: None };
             return Message::PullReply {
                 nonce,
-                answer: 1,
+                response_id: 1,
                 frame,
                 cut: after,
                 next: Continuation::Ask,
@@ -180,10 +182,10 @@ impl Mind {
         let next =
             if self.random.random_bool(0.7) { Continuation::Done } else { Continuation::Follows };
         let (cut, replaces) = (self.near(frame.upto), self.random.random_bool(0.2));
-        Message::PullReply { nonce, answer: 1, frame, cut, next, replaces }
+        Message::PullReply { nonce, response_id: 1, frame, cut, next, replaces }
     }
 
-    fn false_clock(&mut self) -> Clock {
+    fn forged_clock(&mut self) -> Clock {
         let position = |_| {
             let origin = self.origin();
             (origin, self.near(self.clock.get(origin).saturating_add(9)))
@@ -191,17 +193,17 @@ impl Mind {
         (0..30).map(position).collect()
     }
 
-    /// The next messages for a node.
+    /// Returns the next messages to send to a node.
     pub(super) fn gossip(&mut self, to: u64) -> Vec<Bytes> {
         let (origin, nonce) = (self.origin(), self.near(1));
         let digests = vec![(GroupId(self.group()), [7; 32])];
         let message = match self.random.random_range(0..20) {
             0..3 => Message::Digest {
-                merged: self.false_clock(),
-                published: self.false_clock(),
+                merged: self.forged_clock(),
+                published: self.forged_clock(),
                 digests,
             },
-            3 => Message::Ack { published: self.false_clock(), digests },
+            3 => Message::Ack { published: self.forged_clock(), digests },
             4 => Message::Pull { origin, after: self.near(0), base: self.near(0), nonce },
             5 => self.page(origin, 0, nonce),
             6 if self.random.random() => Message::Ping { nonce },
@@ -209,10 +211,10 @@ impl Mind {
             7 => {
                 Message::Probe { nonce, groups: (0..500).map(|_| GroupId(self.group())).collect() }
             }
-            8 => Message::Echo { nonce, positions: self.false_clock().iter().collect() },
+            8 => Message::Echo { nonce, positions: self.forged_clock().iter().collect() },
             9 => Message::Swim(self.noise()),
             10 | 11 => {
-                self.heard.choose(&mut self.random).cloned().unwrap_or(Message::Ping { nonce })
+                self.captured.choose(&mut self.random).cloned().unwrap_or(Message::Ping { nonce })
             }
             12 => Message::Ack { published: self.clock.clone(), digests },
             13 => Message::Pull {
@@ -223,10 +225,10 @@ impl Mind {
             },
             _ => self.push(),
         };
-        let owed = self.owed.remove(&to).unwrap_or_default();
-        self.counts.add("hostile answers to pulls", owed.len() as u64);
+        let replies = self.queued_replies.remove(&to).unwrap_or_default();
+        self.counts.add("hostile answers to pulls", replies.len() as u64);
         self.counts.add("hostile Gossip", 1);
-        let mut all: Vec<Bytes> = owed.iter().chain([&message]).map(Message::encode).collect();
+        let mut all: Vec<Bytes> = replies.iter().chain([&message]).map(Message::encode).collect();
         if self.random.random_bool(0.05) {
             all.push(self.noise());
         }

@@ -1,18 +1,18 @@
-//! What all nodes of a world of scale have from the start: records that exist once, however many nodes have them.
+//! Initial records for scale runs, shared between all nodes to save memory.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use tidegate_replica::{Dot, GroupId, Record, Stamp, StateDigest};
 
-use super::home::origin;
+use super::group_log::origin;
 
-/// Where each group stands when the world begins: everything of the base was written there.
+/// The initial position of each Raft group, at which all base records were written.
 pub(crate) const POSITION: u64 = 1;
-/// Bytes of a value, as a small account has them.
+/// A value of typical size for a small account.
 const VALUE: &[u8] = &[7; 24];
 
-/// The records of one group.
+/// The base records of one Raft group.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct BaseRows {
     records: BTreeMap<Bytes, Record>,
@@ -25,16 +25,17 @@ impl BaseRows {
     }
 }
 
-/// The records of all groups. Nobody needs them sent: whoever joins a world with a base would be given none of it.
+/// The base records of all Raft groups. They are never replicated, so a node that joined later
+/// would not get them.
 pub(crate) type Base = BTreeMap<GroupId, Arc<BaseRows>>;
 
-/// The key of an entity.
+/// Returns the key of an entity.
 pub(crate) fn key(group: GroupId, number: u32) -> Bytes {
     let group = u8::try_from(group.0).unwrap_or(u8::MAX);
     [&[group][..], &number.to_be_bytes()].concat().into()
 }
 
-/// So many entities in each of these groups.
+/// Creates `keys` entities in each Raft group.
 pub(crate) fn fill(groups: impl Iterator<Item = GroupId>, keys: u32) -> Base {
     let rows = |group: GroupId| {
         let mut rows = BaseRows::default();

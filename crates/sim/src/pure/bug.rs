@@ -1,101 +1,102 @@
-//! Deliberate bugs: faults of the system itself, to know that the invariants would see them.
+//! Injected bugs, which verify that the invariants detect real defects.
 //!
-//! Each is what a careless change of the machine, of its driver, of the store or of a home would do, carried out here by what stands in
-//! for these: production code knows nothing of it and can't switch one on.
+//! Each bug imitates a careless change to the state machine, its driver, the store or a Raft group.
+//! They are implemented in the simulator's models, so production code cannot enable them.
 
 use tidegate_replica::{Continuation, Frame, Message};
 
-/// A deliberate bug.
+/// A bug injected into the `pure` world.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Bug {
-    /// There is none.
+    /// No bug.
     #[default]
     None,
-    /// A sync returns without having made anything durable.
+    /// A sync returns without making anything durable.
     SkipSync,
-    /// Frames are merged whatever they begin behind.
+    /// Frames are merged without checking for gaps.
     NoGapCheck,
-    /// A page is taken for the whole catch-up.
+    /// One page is treated as the whole catch-up.
     HalfCatchUp,
-    /// A page names what is durable at its source, and not all that may have been left out of it.
+    /// A page's cut is the source's durable position, which may not cover records omitted from the
+    /// page.
     CutIsDurable,
-    /// A whole state is merged into what stands, instead of replacing it.
+    /// A full state is merged into the existing state instead of replacing it.
     OldStateKept,
-    /// The view shows what is not durable yet.
+    /// The view includes data that is not durable yet.
     PublishBeforeDurable,
-    /// A leader answers probes by what it knew when it was elected, without asking a quorum.
+    /// A leader responds to probes without confirming its leadership with a quorum.
     EchoByLease,
-    /// Acknowledgements name what is merged, not what is published.
+    /// Acknowledgments report the merged position instead of the published one.
     AcknowledgeMerged,
-    /// A relay changes a record that it passes on.
+    /// A relay modifies a record that it forwards.
     RelayAlters,
-    /// A voter takes its own groups' records from gossip, too.
+    /// A voter accepts its own Raft groups' records from gossip.
     OwnGossip,
-    /// Clocks are never exchanged: nobody learns what he lacks.
+    /// Clock digests are never exchanged, so nodes do not discover missing records.
     RepairNotWoken,
-    /// A question that was lost is never asked again.
+    /// A lost pull is never retried.
     LostWakeup,
-    /// Each life of a node uses the same nonces.
+    /// Nonces repeat after a restart.
     NonceReused,
-    /// A decision's token names what is merged, not what was decided on.
+    /// A decision's token reflects the merged state instead of the view it used.
     TokenOfMerged,
-    /// A decision does not wait for the token that it was asked to cover.
+    /// A decision does not wait for the requested consistency token.
     FloorIgnored,
-    /// A batch with a poison record is not merged.
+    /// A batch that contains a poison record is not merged.
     PoisonStops,
-    /// A poison record is decided on.
+    /// A poison record is used in decisions.
     PoisonDecides,
     /// Deleting a record leaves no tombstone.
     ForgetTombstone,
-    /// Tombstones are collected, and nobody who is behind is told.
+    /// Tombstones are collected without notifying lagging nodes.
     CollectWithoutFloor,
-    /// A restart forgets up to where tombstones were collected.
+    /// A restart forgets the tombstone collection floor.
     FloorForgotten,
-    /// The clock is made durable before the records that it covers.
+    /// The clock is persisted before the records that it covers.
     ClockFirst,
-    /// What was overwritten stays in the digest.
+    /// Overwritten records stay in the digest.
     DigestNotUpdated,
-    /// The staleness bound counts from the answer instead of from the question.
+    /// The staleness bound is measured from the probe's reply instead of its send time.
     StalenessFromReply,
-    /// A change is said to be everywhere once most have it.
+    /// A change is reported as fully propagated once a majority has it.
     WaitAtMajority,
-    /// Packets of the liveness protocol are dropped.
+    /// SWIM packets are dropped.
     DeafToSwim,
-    /// A batch that was written in part is taken for whole.
+    /// A partially written batch is treated as complete.
     TornApplied,
-    /// A row that is not what was written is decided on and passed on.
+    /// A corrupt row is used in decisions and replicated.
     RotServed,
-    /// A disk without room says that it has made everything durable.
+    /// A sync on a full disk reports success.
     FullIsDone,
     /// A quarantine is acknowledged before it is durable.
     ContainedTooEarly,
-    /// What a node wrote is told once, and never again to whom it did not reach.
+    /// Node-local log records are pushed once and never repaired.
     ToldOnce,
-    /// An account is handed over without having been closed in the group that it leaves.
+    /// An account migrates without being fenced in its source Raft group.
     MovedWithoutFence,
-    /// The first part of an account is taken for the whole.
+    /// A migration completes after the account's first chunk.
     PartForWhole,
-    /// The requests that a group remembers do not go along with an account.
+    /// Idempotency records do not migrate with the account.
     RequestsLeftBehind,
-    /// A group forgets an account that has left it before everybody knows where it is.
+    /// The source Raft group drops a migrated account before all nodes know its new placement.
     ReleasedTooEarly,
 }
 
 impl Bug {
-    /// Its name on the command line.
+    /// Returns the name used on the command line.
     pub fn name(self) -> String {
         use clap::ValueEnum as _;
         self.to_possible_value().map(|v| v.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// All but none.
+    /// Iterates over all bugs except `None`.
     pub fn all() -> impl Iterator<Item = Self> {
         use clap::ValueEnum as _;
         Self::value_variants().iter().copied().filter(|b| *b != Self::None)
     }
 
-    /// What the bug makes of a message on its way out; `false`: it does not go out.
-    pub(crate) fn spoil(
+    /// Applies the bug to an outgoing message. Returns `false` if the message is dropped.
+    pub(crate) fn apply_to_message(
         self,
         message: &mut Message,
         merged: impl FnOnce() -> tidegate_replica::Clock,

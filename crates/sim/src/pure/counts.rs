@@ -1,111 +1,103 @@
-//! What has happened in a run: a test of what never happened proves nothing.
+//! Coverage counters for the `pure` world. A run proves nothing about events that never occurred in
+//! it.
 
 use std::{collections::BTreeMap, ops::AddAssign};
 
-use tidegate_replica::{Counters, Message};
+use tidegate_replica::{Message, ReplicaCounters};
 
 use super::{invariants::NAMES, plan::KINDS};
 
-/// Counted over a run, or over many.
+/// Counters for one or more runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// Events of the loop.
+pub struct PureCounts {
+    /// Events processed by the event loop.
     pub events: u64,
-    /// How often each kind of fault struck, and how often it found nothing to strike, by its place in [`KINDS`].
-    pub struck: [(u64, u64); KINDS.len()],
-    /// How often each invariant was looked at, by its place in [`NAMES`].
-    pub looked: [u64; NAMES.len()],
-    /// Messages and their bytes, by what they are. The bytes are 0 where messages do not travel as such.
+    /// `(injected, skipped for lack of a target)` for each of [`KINDS`].
+    pub faults: [(u64, u64); KINDS.len()],
+    /// Number of checks for each of [`NAMES`].
+    pub checks: [u64; NAMES.len()],
+    /// `(messages, bytes)` by message kind. Bytes are 0 unless messages are serialized.
     pub sent: BTreeMap<&'static str, (u64, u64)>,
-    /// Messages that came as bytes and could not be read.
+    /// Messages that failed to decode.
     pub unreadable: u64,
-    /// Messages lost and doubled by the weather.
+    /// Messages dropped by the network.
     pub lost: u64,
-    /// Messages doubled by it.
-    pub doubled: u64,
-    /// Lives of nodes.
-    pub lives: u64,
-    /// Writes that were lost since they were not durable.
+    /// Messages duplicated by the network.
+    pub duplicated: u64,
+    pub node_starts: u64,
+    /// Unsynced writes lost in crashes.
     pub writes_lost: u64,
     /// Disks that failed in the middle of a write.
     pub disks_failed: u64,
-    /// Commits of groups.
+    /// Raft group commits.
     pub commits: u64,
-    /// Writes that a group without leader refused.
-    pub refused_writes: u64,
-    /// Leaders that were elected.
+    /// Writes rejected because the Raft group had no leader.
+    pub rejected_writes: u64,
     pub elections: u64,
-    /// Quorums that confirmed a position.
+    /// Positions confirmed by a quorum.
     pub confirmations: u64,
-    /// Nodes that joined.
     pub joined: u64,
-    /// Nodes that left.
     pub left: u64,
-    /// Batches that were merged.
+    /// Batches merged.
     pub merges: u64,
-    /// Views that were published.
+    /// Views published.
     pub publications: u64,
-    /// Arrivals that homes were told of.
-    pub arrivals: u64,
-    /// Alarms.
+    /// Propagation events reported to home nodes.
+    pub propagation_events: u64,
     pub alarms: u64,
-    /// Answers to clients.
-    pub answers: u64,
-    /// Clients that were told that their token is not covered yet.
-    pub not_yet: u64,
-    /// Changes that were said to be everywhere.
-    pub everywhere: u64,
-    /// And those that were not yet.
-    pub not_everywhere: u64,
-    /// Pulls.
+    /// Responses to clients.
+    pub responses: u64,
+    /// Requests whose consistency token was not covered in time.
+    pub token_timeouts: u64,
+    /// Changes reported as fully propagated.
+    pub fully_propagated: u64,
+    /// Changes reported as not yet fully propagated.
+    pub propagation_timeouts: u64,
     pub pulls: u64,
-    /// Pulls that went to another source.
+    /// Pulls retried at another source.
     pub pulls_rerouted: u64,
-    /// Whole states.
-    pub whole_states: u64,
-    /// Frames that came early and found no room.
+    /// Full state transfers.
+    pub full_states: u64,
+    /// Out-of-order frames dropped because the buffer was full.
     pub early_dropped: u64,
-    /// Messages of nodes that are no members.
-    pub strangers: u64,
-    /// Records that were set aside.
+    pub non_member_messages: u64,
+    /// Poison records skipped.
     pub poisoned: u64,
-    /// Batches that were being written when the power went.
+    /// Batches torn by a power failure.
     pub torn: u64,
-    /// Syncs that found no room.
-    pub no_room: u64,
-    /// Messages that a node without room set aside.
-    pub set_aside: u64,
-    /// Rotten rows that were read.
-    pub rot_found: u64,
-    /// Quarantines that were taken.
-    pub contained: u64,
-    /// Of these, at nodes that were cut off from others.
-    pub contained_cut_off: u64,
-    /// Quarantines that were lifted.
+    /// Syncs that failed on a full disk.
+    pub disk_full_syncs: u64,
+    /// Messages dropped by a node with a full disk.
+    pub disk_full_drops: u64,
+    /// Corrupt rows detected on read.
+    pub corrupt_rows: u64,
+    /// Quarantines accepted.
+    pub quarantines: u64,
+    /// Quarantines accepted by a partitioned node.
+    pub quarantines_partitioned: u64,
+    /// Quarantines lifted.
     pub lifted: u64,
-    /// Of these, while somebody was cut off.
-    pub lifted_cut_off: u64,
-    /// Collections of tombstones while a member was away.
+    /// Quarantines lifted during a partition.
+    pub lifted_partitioned: u64,
+    /// Tombstone collections while a member was offline.
     pub collected_without_all: u64,
-    /// Messages that overtook an earlier one.
-    pub overtook: u64,
-    /// Moves of the account that the directory took.
-    pub moves_begun: u64,
-    /// Of these, those whose new group has all of it.
-    pub moves_done: u64,
-    /// Parts of the account that its new group took over.
-    pub parts_moved: u64,
-    /// Writes of the account whose client was told so.
+    /// Messages delivered out of order.
+    pub reordered: u64,
+    /// Account migrations that the directory accepted.
+    pub migrations_started: u64,
+    /// Migrations whose target Raft group received the whole account.
+    pub migrations_completed: u64,
+    pub chunks_migrated: u64,
+    /// Acknowledged writes to the account.
     pub account_writes: u64,
-    /// Of these, those that had been taken before: the answer had been lost.
-    pub writes_again: u64,
-    /// Reads of the account.
+    /// Acknowledged writes that were retries of a committed write whose response was lost.
+    pub deduplicated_writes: u64,
     pub account_reads: u64,
-    /// Of these, while it was on its way.
-    pub account_reads_moving: u64,
+    /// Account reads during a migration.
+    pub account_reads_migrating: u64,
 }
 
-/// What a message is.
+/// Returns the counter name for a message.
 fn kind(message: &Message) -> &'static str {
     match message {
         Message::Push { .. } => "push",
@@ -116,151 +108,152 @@ fn kind(message: &Message) -> &'static str {
         Message::Ping { .. } | Message::Pong { .. } => "ping",
         Message::Probe { .. } | Message::Echo { .. } => "probe",
         Message::Swim(_) => "liveness",
-        #[allow(unreachable_patterns, reason = "a new kind of message is counted, too")]
+        #[allow(unreachable_patterns, reason = "keeps counting if a message kind is added")]
         _ => "other",
     }
 }
 
-impl Counts {
+impl PureCounts {
     pub(crate) fn sent(&mut self, message: &Message, bytes: u64) {
-        let (messages, all) = self.sent.entry(kind(message)).or_default();
+        let (messages, total_bytes) = self.sent.entry(kind(message)).or_default();
         *messages += 1;
-        *all += bytes;
+        *total_bytes += bytes;
     }
 
-    pub(crate) fn strike(&mut self, kind: usize, struck: bool) {
-        if let Some((hit, missed)) = self.struck.get_mut(kind) {
-            *(if struck { hit } else { missed }) += 1;
+    pub(crate) fn record_fault(&mut self, kind: usize, injected: bool) {
+        if let Some((hit, missed)) = self.faults.get_mut(kind) {
+            *(if injected { hit } else { missed }) += 1;
         }
     }
 
-    /// What a machine counted in one life.
-    pub(crate) fn add(&mut self, of: &Counters) {
-        self.pulls += of.pulls;
-        self.pulls_rerouted += of.pulls_rerouted;
-        self.whole_states += of.whole_states;
-        self.early_dropped += of.early_dropped;
-        self.strangers += of.strangers;
-        self.poisoned += of.poisoned;
+    /// Adds a state machine's counters since its last start.
+    pub(crate) fn add(&mut self, counters: &ReplicaCounters) {
+        self.pulls += counters.pulls;
+        self.pulls_rerouted += counters.pulls_rerouted;
+        self.full_states += counters.full_states;
+        self.early_dropped += counters.reorder_dropped;
+        self.non_member_messages += counters.from_non_members;
+        self.poisoned += counters.poisoned;
     }
 
-    /// What never happened: kinds of faults that struck nobody, invariants that were never looked at, numbers that are 0.
+    /// Returns the faults never injected, the invariants never checked and the counters that are
+    /// zero.
     pub fn missed(&self) -> Vec<String> {
-        let faults = KINDS.iter().zip(self.struck).filter(|(_, (struck, _))| *struck == 0);
-        let rules = NAMES.iter().zip(self.looked).filter(|(_, looked)| *looked == 0);
+        let faults = KINDS.iter().zip(self.faults).filter(|(_, (injected, _))| *injected == 0);
+        let rules = NAMES.iter().zip(self.checks).filter(|(_, checks)| *checks == 0);
         let others = self.named().into_iter().filter(|(_, number)| *number == 0);
         let faults = faults.map(|(kind, _)| format!("fault {kind}"));
         let rules = rules.map(|(name, _)| format!("invariant {name}"));
         faults.chain(rules).chain(others.map(|(name, _)| name.to_owned())).collect()
     }
 
-    /// The plain numbers with their names, for a report.
+    /// Returns the scalar counters with their display names.
     pub fn named(&self) -> Vec<(&'static str, u64)> {
         vec![
             ("events", self.events),
-            ("lives of nodes", self.lives),
+            ("lives of nodes", self.node_starts),
             ("commits", self.commits),
-            ("writes refused", self.refused_writes),
+            ("writes refused", self.rejected_writes),
             ("elections", self.elections),
             ("quorums that confirmed", self.confirmations),
             ("nodes joined", self.joined),
             ("nodes left", self.left),
             ("merges", self.merges),
             ("publications", self.publications),
-            ("arrivals told", self.arrivals),
-            ("answers", self.answers),
-            ("answers not yet", self.not_yet),
-            ("said to be everywhere", self.everywhere),
-            ("not yet everywhere", self.not_everywhere),
+            ("arrivals told", self.propagation_events),
+            ("answers", self.responses),
+            ("answers not yet", self.token_timeouts),
+            ("said to be everywhere", self.fully_propagated),
+            ("not yet everywhere", self.propagation_timeouts),
             ("pulls", self.pulls),
             ("pulls rerouted", self.pulls_rerouted),
-            ("whole states", self.whole_states),
-            ("strangers' messages", self.strangers),
+            ("whole states", self.full_states),
+            ("strangers' messages", self.non_member_messages),
             ("records set aside", self.poisoned),
             ("writes lost with the power", self.writes_lost),
             ("disks failed", self.disks_failed),
             ("messages lost", self.lost),
-            ("messages doubled", self.doubled),
+            ("messages doubled", self.duplicated),
             ("batches torn", self.torn),
-            ("syncs without room", self.no_room),
-            ("messages set aside for want of room", self.set_aside),
-            ("rotten rows found", self.rot_found),
-            ("quarantines taken", self.contained),
-            ("quarantines taken while cut off", self.contained_cut_off),
+            ("syncs without room", self.disk_full_syncs),
+            ("messages set aside for want of room", self.disk_full_drops),
+            ("rotten rows found", self.corrupt_rows),
+            ("quarantines taken", self.quarantines),
+            ("quarantines taken while cut off", self.quarantines_partitioned),
             ("quarantines lifted", self.lifted),
-            ("quarantines lifted while somebody was cut off", self.lifted_cut_off),
+            ("quarantines lifted while somebody was cut off", self.lifted_partitioned),
             ("collections while somebody was away", self.collected_without_all),
-            ("messages that overtook others", self.overtook),
-            ("moves of the account begun", self.moves_begun),
-            ("moves of the account whose new group has all", self.moves_done),
-            ("parts of the account handed over", self.parts_moved),
+            ("messages that overtook others", self.reordered),
+            ("moves of the account begun", self.migrations_started),
+            ("moves of the account whose new group has all", self.migrations_completed),
+            ("parts of the account handed over", self.chunks_migrated),
             ("writes of the account acknowledged", self.account_writes),
-            ("writes of the account known again", self.writes_again),
+            ("writes of the account known again", self.deduplicated_writes),
             ("reads of the account", self.account_reads),
-            ("reads of the account while it moves", self.account_reads_moving),
+            ("reads of the account while it moves", self.account_reads_migrating),
         ]
     }
 }
 
-impl AddAssign<&Self> for Counts {
-    fn add_assign(&mut self, o: &Self) {
-        for ((hit, missed), (more, none)) in self.struck.iter_mut().zip(o.struck) {
+impl AddAssign<&Self> for PureCounts {
+    fn add_assign(&mut self, other: &Self) {
+        for ((hit, missed), (more, more_missed)) in self.faults.iter_mut().zip(other.faults) {
             *hit += more;
-            *missed += none;
+            *missed += more_missed;
         }
-        for (looked, more) in self.looked.iter_mut().zip(o.looked) {
-            *looked += more;
+        for (checks, more) in self.checks.iter_mut().zip(other.checks) {
+            *checks += more;
         }
-        for (kind, (messages, bytes)) in &o.sent {
+        for (kind, (messages, bytes)) in &other.sent {
             let sum = self.sent.entry(kind).or_default();
             sum.0 += messages;
             sum.1 += bytes;
         }
         let sums = [
-            (&mut self.events, o.events),
-            (&mut self.unreadable, o.unreadable),
-            (&mut self.lost, o.lost),
-            (&mut self.doubled, o.doubled),
-            (&mut self.lives, o.lives),
-            (&mut self.writes_lost, o.writes_lost),
-            (&mut self.disks_failed, o.disks_failed),
-            (&mut self.commits, o.commits),
-            (&mut self.refused_writes, o.refused_writes),
-            (&mut self.elections, o.elections),
-            (&mut self.confirmations, o.confirmations),
-            (&mut self.joined, o.joined),
-            (&mut self.left, o.left),
-            (&mut self.merges, o.merges),
-            (&mut self.publications, o.publications),
-            (&mut self.arrivals, o.arrivals),
-            (&mut self.alarms, o.alarms),
-            (&mut self.answers, o.answers),
-            (&mut self.not_yet, o.not_yet),
-            (&mut self.everywhere, o.everywhere),
-            (&mut self.not_everywhere, o.not_everywhere),
-            (&mut self.pulls, o.pulls),
-            (&mut self.pulls_rerouted, o.pulls_rerouted),
-            (&mut self.whole_states, o.whole_states),
-            (&mut self.early_dropped, o.early_dropped),
-            (&mut self.strangers, o.strangers),
-            (&mut self.poisoned, o.poisoned),
-            (&mut self.torn, o.torn),
-            (&mut self.no_room, o.no_room),
-            (&mut self.set_aside, o.set_aside),
-            (&mut self.rot_found, o.rot_found),
-            (&mut self.contained, o.contained),
-            (&mut self.contained_cut_off, o.contained_cut_off),
-            (&mut self.lifted, o.lifted),
-            (&mut self.lifted_cut_off, o.lifted_cut_off),
-            (&mut self.collected_without_all, o.collected_without_all),
-            (&mut self.overtook, o.overtook),
-            (&mut self.moves_begun, o.moves_begun),
-            (&mut self.moves_done, o.moves_done),
-            (&mut self.parts_moved, o.parts_moved),
-            (&mut self.account_writes, o.account_writes),
-            (&mut self.writes_again, o.writes_again),
-            (&mut self.account_reads, o.account_reads),
-            (&mut self.account_reads_moving, o.account_reads_moving),
+            (&mut self.events, other.events),
+            (&mut self.unreadable, other.unreadable),
+            (&mut self.lost, other.lost),
+            (&mut self.duplicated, other.duplicated),
+            (&mut self.node_starts, other.node_starts),
+            (&mut self.writes_lost, other.writes_lost),
+            (&mut self.disks_failed, other.disks_failed),
+            (&mut self.commits, other.commits),
+            (&mut self.rejected_writes, other.rejected_writes),
+            (&mut self.elections, other.elections),
+            (&mut self.confirmations, other.confirmations),
+            (&mut self.joined, other.joined),
+            (&mut self.left, other.left),
+            (&mut self.merges, other.merges),
+            (&mut self.publications, other.publications),
+            (&mut self.propagation_events, other.propagation_events),
+            (&mut self.alarms, other.alarms),
+            (&mut self.responses, other.responses),
+            (&mut self.token_timeouts, other.token_timeouts),
+            (&mut self.fully_propagated, other.fully_propagated),
+            (&mut self.propagation_timeouts, other.propagation_timeouts),
+            (&mut self.pulls, other.pulls),
+            (&mut self.pulls_rerouted, other.pulls_rerouted),
+            (&mut self.full_states, other.full_states),
+            (&mut self.early_dropped, other.early_dropped),
+            (&mut self.non_member_messages, other.non_member_messages),
+            (&mut self.poisoned, other.poisoned),
+            (&mut self.torn, other.torn),
+            (&mut self.disk_full_syncs, other.disk_full_syncs),
+            (&mut self.disk_full_drops, other.disk_full_drops),
+            (&mut self.corrupt_rows, other.corrupt_rows),
+            (&mut self.quarantines, other.quarantines),
+            (&mut self.quarantines_partitioned, other.quarantines_partitioned),
+            (&mut self.lifted, other.lifted),
+            (&mut self.lifted_partitioned, other.lifted_partitioned),
+            (&mut self.collected_without_all, other.collected_without_all),
+            (&mut self.reordered, other.reordered),
+            (&mut self.migrations_started, other.migrations_started),
+            (&mut self.migrations_completed, other.migrations_completed),
+            (&mut self.chunks_migrated, other.chunks_migrated),
+            (&mut self.account_writes, other.account_writes),
+            (&mut self.deduplicated_writes, other.deduplicated_writes),
+            (&mut self.account_reads, other.account_reads),
+            (&mut self.account_reads_migrating, other.account_reads_migrating),
         ];
         for (sum, more) in sums {
             *sum += more;

@@ -1,4 +1,4 @@
-//! A node's disk: what was written is seen at once, and outlives the node once a sync has made it durable.
+//! Disk model. Writes are visible immediately but survive a crash only after a sync.
 
 use std::collections::VecDeque;
 
@@ -7,143 +7,157 @@ use tidegate_replica::{Clock, Dot, Frame, GroupId, MergeId, Record};
 
 use super::{
     bug::Bug,
-    state::{Rows, State},
+    state::{ModelStore, WriteBatch},
 };
 
-/// What must happen once a write is durable.
+/// The action to take once a write is durable.
 #[derive(Clone, Debug)]
-pub(crate) enum Then {
-    /// A merge of the machine.
-    Merged { id: MergeId, publish: bool },
-    /// A voter applied its log. `leads`: it sends the frames out.
-    Applied { frames: Vec<Frame>, leads: bool },
-    /// The node wrote something itself.
-    Appended { record: Record },
-    /// Nothing.
+pub(crate) enum OnDurable {
+    /// Complete a merge requested by the state machine.
+    Merged {
+        id: MergeId,
+        publish: bool,
+    },
+    /// A voter applied log entries. If it `leads`, it pushes the frames.
+    Applied {
+        frames: Vec<Frame>,
+        leads: bool,
+    },
+    /// The node appended to its local log.
+    Appended {
+        record: Record,
+    },
     Nothing,
 }
 
-/// A row that is no longer what was written, unless it was written anew since.
+/// A corrupted row. Overwriting the row clears the corruption.
 #[derive(Clone, Debug)]
-pub(crate) struct Rot {
+pub(crate) struct CorruptRow {
     pub(crate) group: GroupId,
     pub(crate) key: Bytes,
     dot: Dot,
 }
 
-/// A write on its way to be durable.
+/// A write that is not durable yet.
 #[derive(Clone, Debug)]
-pub(crate) struct Pending {
-    pub(crate) rows: Rows,
-    pub(crate) then: Then,
+pub(crate) struct PendingWrite {
+    pub(crate) rows: WriteBatch,
+    pub(crate) on_durable: OnDurable,
 }
 
-/// A disk.
 #[derive(Debug)]
-pub(crate) struct Disk {
-    /// What the node sees.
-    pub(crate) written: State,
-    /// What survives it.
-    pub(crate) durable: State,
-    /// Writes that are not durable yet, the oldest first.
-    pub(crate) pending: VecDeque<Pending>,
-    /// How many of them the sync that runs will cover; 0: none runs.
+pub(crate) struct ModelDisk {
+    /// The state visible to the node.
+    pub(crate) written: ModelStore,
+    /// The state that survives a crash.
+    pub(crate) durable: ModelStore,
+    /// Unsynced writes, oldest first.
+    pub(crate) pending: VecDeque<PendingWrite>,
+    /// Number of pending writes covered by the running sync, or 0 if none is running.
     pub(crate) syncing: usize,
-    /// Every read of a range fails.
+    /// Range reads fail.
     pub(crate) unreadable: bool,
-    /// There is no room for what would become durable.
+    /// Syncs fail for lack of space.
     pub(crate) full: bool,
-    /// The power goes in the middle of a write: the batch behind those that are kept is there in part.
+    /// The next power failure leaves the first lost batch partially written.
     pub(crate) torn: bool,
-    rot: Option<Rot>,
+    corrupt_row: Option<CorruptRow>,
     bug: Bug,
 }
 
-impl Disk {
+impl ModelDisk {
     pub(crate) fn new(bug: Bug, page_records: usize) -> Self {
         Self {
-            written: State::new(bug, page_records),
-            durable: State::new(bug, page_records),
+            written: ModelStore::new(bug, page_records),
+            durable: ModelStore::new(bug, page_records),
             pending: VecDeque::new(),
             syncing: 0,
             unreadable: false,
             full: false,
             torn: false,
-            rot: None,
+            corrupt_row: None,
             bug,
         }
     }
 
-    /// Writes; durable after the next sync that begins.
-    pub(crate) fn write(&mut self, rows: Rows, then: Then) {
+    /// Writes `rows`. They become durable with the next sync that starts.
+    pub(crate) fn write(&mut self, rows: WriteBatch, on_durable: OnDurable) {
         self.written.apply(&rows);
         if self.bug == Bug::ClockFirst && rows.clock.iter().next().is_some() {
-            // Two steps where one was asked for: the clock, and then what it covers.
-            let clock = Rows { clock: rows.clock.clone(), ..Rows::default() };
-            self.pending.push_back(Pending { rows: clock, then: Then::Nothing });
+            // Split the atomic write so that the clock is persisted before its records.
+            let clock = WriteBatch { clock: rows.clock.clone(), ..WriteBatch::default() };
+            self.pending.push_back(PendingWrite { rows: clock, on_durable: OnDurable::Nothing });
         }
-        self.pending.push_back(Pending { rows, then });
+        self.pending.push_back(PendingWrite { rows, on_durable });
     }
 
-    /// A row of what is durable rots, the `number`th counted round. Gives whether there was one.
-    pub(crate) fn rot(&mut self, number: u64) -> bool {
+    /// Corrupts the durable row at index `number`, modulo the row count. Returns `false` if there
+    /// are no rows.
+    pub(crate) fn corrupt_row(&mut self, number: u64) -> bool {
         let all = self.durable.groups.iter();
         let rows = all.flat_map(|(g, rows)| rows.records.iter().map(|(k, r)| (*g, k, r.dot)));
-        let many = rows.clone().count().max(1);
-        let place = usize::try_from(number).unwrap_or(0) % many;
-        self.rot =
-            rows.clone().nth(place).map(|(group, key, dot)| Rot { group, key: key.clone(), dot });
-        if let Some(Rot { group, key, .. }) =
-            self.rot.as_ref().filter(|_| self.bug == Bug::RotServed)
+        let count = rows.clone().count().max(1);
+        let index = usize::try_from(number).unwrap_or(0) % count;
+        self.corrupt_row = rows.clone().nth(index).map(|(group, key, dot)| CorruptRow {
+            group,
+            key: key.clone(),
+            dot,
+        });
+        if let Some(CorruptRow { group, key, .. }) =
+            self.corrupt_row.as_ref().filter(|_| self.bug == Bug::RotServed)
         {
-            self.durable.damage(*group, key);
-            self.written.damage(*group, key);
+            self.durable.corrupt(*group, key);
+            self.written.corrupt(*group, key);
         }
-        self.rot.is_some()
+        self.corrupt_row.is_some()
     }
 
-    fn rotten_in(&self, state: &State) -> Option<&Rot> {
-        let stands = |rot: &&Rot| state.record(rot.group, &rot.key).map(|r| r.dot) == Some(rot.dot);
-        self.rot.as_ref().filter(|_| self.bug != Bug::RotServed).filter(stands)
+    fn corruption_in(&self, state: &ModelStore) -> Option<&CorruptRow> {
+        let is_current = |corrupt_row: &&CorruptRow| {
+            state.record(corrupt_row.group, &corrupt_row.key).map(|r| r.dot)
+                == Some(corrupt_row.dot)
+        };
+        self.corrupt_row.as_ref().filter(|_| self.bug != Bug::RotServed).filter(is_current)
     }
 
-    /// The rotten row among those that the node reads, where there is one.
-    pub(crate) fn rotten(&self) -> Option<&Rot> {
-        self.rotten_in(&self.written)
+    /// Returns the corrupt row if it is visible to the node.
+    pub(crate) fn corruption(&self) -> Option<&CorruptRow> {
+        self.corruption_in(&self.written)
     }
 
-    /// Whether a restart, which reads everything, would find a rotten row.
+    /// Returns `true` if the full scan at restart would find a corrupt row.
     pub(crate) fn is_damaged(&self) -> bool {
-        self.rotten_in(&self.durable).is_some()
+        self.corruption_in(&self.durable).is_some()
     }
 
-    /// The sync that ran is over: what it covered is durable.
-    pub(crate) fn synced(&mut self) -> Vec<Pending> {
-        let done: Vec<Pending> =
+    /// Completes the running sync and returns the writes that it covered.
+    pub(crate) fn complete_sync(&mut self) -> Vec<PendingWrite> {
+        let synced: Vec<PendingWrite> =
             self.pending.drain(..self.syncing.min(self.pending.len())).collect();
         self.syncing = 0;
         if self.bug != Bug::SkipSync && !self.full {
-            for pending in &done {
+            for pending in &synced {
                 self.durable.apply(&pending.rows);
             }
         }
-        done
+        synced
     }
 
-    /// What the node may decide on.
-    pub(crate) fn view(&self) -> &State {
+    /// Returns the state that the node may use for decisions.
+    pub(crate) fn view(&self) -> &ModelStore {
         match self.bug {
             Bug::SkipSync | Bug::PublishBeforeDurable | Bug::FullIsDone => &self.written,
             _ => &self.durable,
         }
     }
 
-    /// The power goes: of the writes that were not durable the first `kept` are there nevertheless.
+    /// Simulates a power failure in which the first `kept` unsynced writes survive. Returns how
+    /// many were lost.
     pub(crate) fn lose_unsynced(&mut self, kept: usize) -> usize {
         let lost = self.pending.len().saturating_sub(kept);
         let torn = core::mem::take(&mut self.torn) && self.bug == Bug::TornApplied;
-        for (place, mut pending) in self.pending.drain(..).enumerate().take(kept + 1) {
-            if place == kept {
+        for (index, mut pending) in self.pending.drain(..).enumerate().take(kept + 1) {
+            if index == kept {
                 if !torn {
                     break;
                 }
@@ -158,7 +172,7 @@ impl Disk {
         lost
     }
 
-    /// What a restart begins from.
+    /// Returns the durable clock, from which a restart resumes.
     pub(crate) fn clock(&self) -> Clock {
         self.durable.clock.clone()
     }

@@ -1,24 +1,25 @@
-//! What must hold in every run: one invariant a file, headed by where the promise is made.
+//! Invariants of the `pure` world, one per file.
 //!
-//! The world tells the [`Judge`] what happens; each invariant looks at what concerns it, and remembers what it needs. A mask leaves some
-//! out, to prove that it is they who find what they are there for.
+//! The world reports each event to the `InvariantChecker`, which passes it to every enabled
+//! invariant. A mask can disable invariants, which lets tests prove that a specific invariant
+//! catches a specific bug.
 
 mod acknowledged_after_published;
-mod alarms_are_true;
-mod answer_is_its_token;
-mod arrived_everywhere;
 mod clocks_never_go_back;
 mod deleted_stays_deleted;
 mod equal_clocks_equal_digests;
-mod everybody_knows;
-mod moves_lose_nothing;
+mod full_propagation;
+mod migration_preserves_writes;
+mod no_false_alarms;
 mod no_gap_under_the_clock;
 mod nodes_converge;
 mod own_groups_follow_the_log;
-mod poison_is_not_decided_on;
+mod peer_state_converges;
+mod poison_is_not_served;
 mod published_was_durable;
-mod quarantines_are_kept;
-mod quarantines_reach_everybody;
+mod quarantines_are_durable;
+mod quarantines_converge;
+mod response_matches_token;
 mod staleness_bound;
 mod token_floor;
 
@@ -31,119 +32,126 @@ use bytes::Bytes;
 use tidegate_replica::{Alarm, Clock, Dot, GroupId, NodeId, Origin, PropagationEvent, Record};
 
 use super::{
-    account::{Shown, Taken},
-    home::Home,
-    state::State,
+    account::{CommittedWrite, RegisterValues},
+    group_log::GroupLog,
+    state::ModelStore,
 };
 
-/// The groups, which are the truth.
-pub(crate) type Homes = BTreeMap<GroupId, Home>;
+/// The authoritative log of each Raft group.
+pub(crate) type GroupLogs = BTreeMap<GroupId, GroupLog>;
 
-/// What nodes wrote themselves: quarantines, which any node takes, and which a group lifts.
+/// The authoritative history of quarantines.
 #[derive(Debug, Default)]
-pub(crate) struct Lanes {
-    /// Those that were acknowledged to whoever asked for them, with their keys.
+pub(crate) struct QuarantineHistory {
+    /// Quarantines acknowledged to a client, with their keys.
     pub(crate) accepted: BTreeMap<Dot, Bytes>,
-    /// Those that were lifted.
     pub(crate) lifted: BTreeSet<Dot>,
 }
 
-/// An answer to a client.
+/// A node's response to a client read.
 #[derive(Debug)]
-pub(crate) struct Answer<'a> {
+pub(crate) struct ClientResponse<'a> {
     pub(crate) node: NodeId,
     pub(crate) group: GroupId,
     pub(crate) key: &'a Bytes,
-    /// What was decided on.
-    pub(crate) seen: Option<&'a Record>,
-    /// The position that the answer's token names.
+    /// The record that the response is based on.
+    pub(crate) record: Option<&'a Record>,
+    /// The position in the response's consistency token.
     pub(crate) token: u64,
-    /// The position that the answer was asked to cover.
+    /// The minimum position that the client required.
     pub(crate) floor: u64,
 }
 
-/// What a node knows of the others at the end.
+/// What a node knows about its peers at the end of a run.
 #[derive(Debug)]
-pub(crate) struct Knowledge {
+pub(crate) struct PeerKnowledge {
     pub(crate) node: NodeId,
-    /// How old it thinks its view is.
+    /// The node's staleness bound.
     pub(crate) bound: Option<Duration>,
-    /// Whom it holds for dead, of those that live.
+    /// Live nodes that this node considers dead.
     pub(crate) dead: Vec<NodeId>,
-    /// Groups that it leads, and who it has not heard to have everything of.
-    pub(crate) unheard: Vec<(GroupId, Vec<NodeId>)>,
+    /// For each Raft group that the node leads, the peers that have not acknowledged the whole log.
+    pub(crate) unacked: Vec<(GroupId, Vec<NodeId>)>,
 }
 
-/// A node at the end.
+/// A node's state at the end of a run.
 #[derive(Debug)]
-pub(crate) struct Last<'a> {
+pub(crate) struct FinalState<'a> {
     pub(crate) node: NodeId,
-    pub(crate) view: &'a State,
+    pub(crate) view: &'a ModelStore,
     pub(crate) published: Clock,
 }
 
-/// What happens in a world.
+/// An event that invariants can check.
 #[derive(Debug)]
-pub(crate) enum Seen<'a> {
-    /// A node begins to decide on a view, after a step or at its start. `moved`: the groups that may have changed.
+pub(crate) enum Observation<'a> {
+    /// A node published a view, after a step or at startup. `changed` lists the Raft groups that
+    /// may have changed.
     Published {
         node: NodeId,
-        view: &'a State,
+        view: &'a ModelStore,
         positions: &'a Clock,
-        moved: &'a [GroupId],
+        changed: &'a [GroupId],
         durable: &'a Clock,
     },
-    /// A machine wants records of an origin merged. `votes`: the node votes in that group.
+    /// A state machine requested a merge. `votes` is set if the node is a voter of the origin's
+    /// Raft group.
     Merging { node: NodeId, origin: Origin, votes: bool },
-    /// A client is answered.
-    Answered(Answer<'a>),
-    /// A node's bound of how old its view of a group is, stretched by what a clock may drift, and how old it is in truth.
-    Bound { node: NodeId, group: GroupId, bound: Duration, truth: Duration },
-    /// A home says that a change has arrived. `took`: from its stamp to the publication in truth; `None`: it is not published there.
+    /// A node responded to a client.
+    Answered(ClientResponse<'a>),
+    /// A node's staleness bound, widened for clock drift, and the view's actual age.
+    Bound { node: NodeId, group: GroupId, bound: Duration, actual: Duration },
+    /// A home node reported that a change reached a node. `took` is the actual time from commit to
+    /// publication, or `None` if it is unpublished there.
     Arrived { home: NodeId, event: &'a PropagationEvent, took: Option<Duration> },
-    /// A node says that a change has arrived everywhere; `lacking`: members that do not decide on it.
+    /// A node reported a change as fully propagated. `lacking` lists the members that have not
+    /// published it.
     Everywhere { node: NodeId, lacking: Vec<NodeId> },
-    /// A machine raises an alarm.
+    /// A state machine raised an alarm.
     Alarmed { node: NodeId, alarm: &'a Alarm, poison: &'a BTreeSet<Dot> },
-    /// A node begins to decide on other quarantines than before, or begins a life.
-    Contained { node: NodeId, view: &'a State, lanes: &'a Lanes },
-    /// The faults are over for as long as repair may take.
-    Healed { nodes: &'a [Last<'a>], lanes: &'a Lanes },
-    /// And a little longer.
-    Settled(&'a [Knowledge]),
-    /// A client of the account that moves is told that its write was taken; `taken`: all that were, in their order.
-    AccountWritten { write: u64, revision: u64, taken: &'a [Taken] },
-    /// A node shows the account, or says that there is none; so many of the writes are covered by the tokens that it was asked with.
-    AccountShown { node: NodeId, shown: Option<Shown>, floor: usize, taken: &'a [Taken] },
-    /// Long after the faults, when whatever was begun with the account must be at its end.
-    AccountAtRest { moving: bool },
+    /// A node's set of quarantines changed, or the node started.
+    Contained { node: NodeId, view: &'a ModelStore, quarantines: &'a QuarantineHistory },
+    /// Faults have ended and the time allowed for repair has passed.
+    Healed { nodes: &'a [FinalState<'a>], quarantines: &'a QuarantineHistory },
+    /// The additional time allowed for peer state to converge has passed.
+    Settled(&'a [PeerKnowledge]),
+    /// A write to the migrating account was acknowledged. `committed` lists all writes in commit
+    /// order.
+    AccountWritten { write: u64, revision: u64, committed: &'a [CommittedWrite] },
+    /// A node read the account (`None` if missing). The request's tokens cover the first `floor`
+    /// writes.
+    AccountShown {
+        node: NodeId,
+        values: Option<RegisterValues>,
+        floor: usize,
+        committed: &'a [CommittedWrite],
+    },
+    /// The time allowed for account migrations to finish has passed.
+    AccountAtRest { migrating: bool },
 }
 
-/// What an invariant makes of what it sees.
+/// The result of checking one observation.
 #[derive(Debug)]
 pub(crate) enum Verdict {
-    /// It is none of its business.
     Pass,
-    /// It was looked at, and holds.
     Holds,
-    /// It does not hold.
     Broken(String),
 }
 
 impl Verdict {
-    /// Holds, or is broken in the words of `why`.
-    fn of(holds: bool, why: impl FnOnce() -> String) -> Self {
-        if holds { Self::Holds } else { Self::Broken(why()) }
+    /// Returns `Holds`, or `Broken` with the message from `detail`.
+    fn check(satisfied: bool, detail: impl FnOnce() -> String) -> Self {
+        if satisfied { Self::Holds } else { Self::Broken(detail()) }
     }
 }
 
-/// Something that must hold.
+/// A property that must be true in every run.
 pub(crate) trait Invariant {
-    /// Looks at what happens.
-    fn look(&mut self, seen: &Seen<'_>, homes: &Homes) -> Verdict;
+    /// Checks one observation.
+    fn check(&mut self, observation: &Observation<'_>, logs: &GroupLogs) -> Verdict;
 }
 
-/// The names of all invariants: those of their files.
+/// The names of all invariants, which match their file names.
 pub const NAMES: [&str; 18] = [
     "clocks-never-go-back",
     "no-gap-under-the-clock",
@@ -172,107 +180,106 @@ fn all() -> [Box<dyn Invariant>; NAMES.len()] {
         Box::new(equal_clocks_equal_digests::EqualClocksEqualDigests),
         Box::new(deleted_stays_deleted::DeletedStaysDeleted::default()),
         Box::new(token_floor::TokenFloor),
-        Box::new(answer_is_its_token::AnswerIsItsToken),
+        Box::new(response_matches_token::ResponseMatchesToken),
         Box::new(staleness_bound::StalenessBound),
         Box::new(acknowledged_after_published::AcknowledgedAfterPublished),
         Box::new(published_was_durable::PublishedWasDurable),
         Box::new(own_groups_follow_the_log::OwnGroupsFollowTheLog),
-        Box::new(poison_is_not_decided_on::PoisonIsNotDecidedOn),
-        Box::new(alarms_are_true::AlarmsAreTrue),
-        Box::new(arrived_everywhere::ArrivedEverywhere),
+        Box::new(poison_is_not_served::PoisonIsNotServed),
+        Box::new(no_false_alarms::NoFalseAlarms),
+        Box::new(full_propagation::FullPropagation),
         Box::new(nodes_converge::NodesConverge),
-        Box::new(everybody_knows::EverybodyKnows),
-        Box::new(quarantines_are_kept::QuarantinesAreKept),
-        Box::new(quarantines_reach_everybody::QuarantinesReachEverybody),
-        Box::new(moves_lose_nothing::MovesLoseNothing::default()),
+        Box::new(peer_state_converges::PeerStateConverges),
+        Box::new(quarantines_are_durable::QuarantinesAreDurable),
+        Box::new(quarantines_converge::QuarantinesConverge),
+        Box::new(migration_preserves_writes::MigrationPreservesWrites::default()),
     ]
 }
 
-/// Which invariants are looked at, by their places in [`NAMES`].
+/// The set of enabled invariants, indexed like [`NAMES`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mask([bool; NAMES.len()]);
+pub struct InvariantMask([bool; NAMES.len()]);
 
-impl Default for Mask {
+impl Default for InvariantMask {
     fn default() -> Self {
         Self([true; NAMES.len()])
     }
 }
 
-/// A name that no invariant has.
+/// Error for an unknown invariant name.
 #[derive(Debug, thiserror::Error)]
 #[error("`{0}` is no invariant: {names}", names = NAMES.join(", "))]
 pub struct UnknownInvariant(String);
 
-impl Mask {
-    /// All but these, or, with `only`, none but these.
+impl InvariantMask {
+    /// Enables all invariants except `names`, or exactly `names` if `only` is set.
     pub fn new(names: &[String], only: bool) -> Result<Self, UnknownInvariant> {
         let mut mask = [!only; NAMES.len()];
         for name in names {
-            let place = NAMES.iter().position(|n| n == name);
-            let place = place.ok_or_else(|| UnknownInvariant(name.clone()))?;
-            if let Some(looked_at) = mask.get_mut(place) {
-                *looked_at = only;
+            let index = NAMES.iter().position(|n| n == name);
+            let index = index.ok_or_else(|| UnknownInvariant(name.clone()))?;
+            if let Some(enabled) = mask.get_mut(index) {
+                *enabled = only;
             }
         }
         Ok(Self(mask))
     }
 
-    /// The names of those that are looked at.
+    /// Returns the names of the enabled invariants.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
-        NAMES.iter().zip(self.0).filter(|(_, on)| *on).map(|(name, _)| *name)
+        NAMES.iter().zip(self.0).filter(|(_, enabled)| *enabled).map(|(name, _)| *name)
     }
 }
 
-/// Something that did not hold.
+/// An invariant violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// When.
+    /// Simulated time of the violation.
     pub at: Duration,
-    /// What, by its name in [`NAMES`].
+    /// One of [`NAMES`].
     pub invariant: &'static str,
-    /// In what way.
-    pub why: String,
+    pub detail: String,
 }
 
 impl std::fmt::Display for Violation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:?} {}: {}", self.at, self.invariant, self.why)
+        write!(f, "{:?} {}: {}", self.at, self.invariant, self.detail)
     }
 }
 
-/// Looks at everything.
-pub(crate) struct Judge {
+/// Runs all enabled invariants on each observation.
+pub(crate) struct InvariantChecker {
     invariants: Vec<(&'static str, Option<Box<dyn Invariant>>)>,
-    /// How often each was looked at.
-    pub(crate) looked: [u64; NAMES.len()],
+    /// Number of applicable observations per invariant.
+    pub(crate) checks: [u64; NAMES.len()],
     pub(crate) violations: Vec<Violation>,
 }
 
-impl std::fmt::Debug for Judge {
+impl std::fmt::Debug for InvariantChecker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Judge").field("looked", &self.looked).finish_non_exhaustive()
+        f.debug_struct("Judge").field("looked", &self.checks).finish_non_exhaustive()
     }
 }
 
-impl Judge {
-    pub(crate) fn new(mask: &Mask) -> Self {
-        let masked = all().into_iter().zip(mask.0).map(|(i, on)| on.then_some(i));
+impl InvariantChecker {
+    pub(crate) fn new(mask: &InvariantMask) -> Self {
+        let masked = all().into_iter().zip(mask.0).map(|(i, enabled)| enabled.then_some(i));
         Self {
             invariants: NAMES.into_iter().zip(masked).collect(),
-            looked: [0; NAMES.len()],
+            checks: [0; NAMES.len()],
             violations: Vec::new(),
         }
     }
 
-    pub(crate) fn look(&mut self, at: Duration, seen: &Seen<'_>, homes: &Homes) {
-        for ((name, invariant), looked) in self.invariants.iter_mut().zip(&mut self.looked) {
+    pub(crate) fn check(&mut self, at: Duration, observation: &Observation<'_>, logs: &GroupLogs) {
+        for ((name, invariant), checks) in self.invariants.iter_mut().zip(&mut self.checks) {
             let Some(invariant) = invariant else { continue };
-            match invariant.look(seen, homes) {
+            match invariant.check(observation, logs) {
                 Verdict::Pass => {}
-                Verdict::Holds => *looked += 1,
-                Verdict::Broken(why) => {
-                    *looked += 1;
-                    self.violations.push(Violation { at, invariant: name, why });
+                Verdict::Holds => *checks += 1,
+                Verdict::Broken(detail) => {
+                    *checks += 1;
+                    self.violations.push(Violation { at, invariant: name, detail });
                 }
             }
         }
@@ -284,10 +291,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mask_leaves_out_what_it_names_or_all_else() {
+    fn mask_includes_or_excludes_names() {
         let names = ["token-floor".to_owned()];
-        assert_eq!(Mask::new(&names, true).unwrap().names().collect::<Vec<_>>(), ["token-floor"]);
-        assert_eq!(Mask::new(&names, false).unwrap().names().count(), NAMES.len() - 1);
-        assert!(Mask::new(&["no".to_owned()], true).is_err());
+        assert_eq!(
+            InvariantMask::new(&names, true).unwrap().names().collect::<Vec<_>>(),
+            ["token-floor"]
+        );
+        assert_eq!(InvariantMask::new(&names, false).unwrap().names().count(), NAMES.len() - 1);
+        assert!(InvariantMask::new(&["no".to_owned()], true).is_err());
     }
 }

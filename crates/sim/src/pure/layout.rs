@@ -1,4 +1,4 @@
-//! The cluster of a pure world at its start: regions, nodes, groups and their voters.
+//! The initial topology of the `pure` world.
 
 use std::time::Duration;
 
@@ -9,55 +9,56 @@ use tidegate_replica::{GroupId, Member, NodeId, RegionName};
 
 use crate::scenario::Scenario;
 
-/// Who is where.
+/// Regions, nodes, Raft groups and their voters.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Layout {
-    /// Each node and the place of its region.
+    /// Each node and the index of its region.
     pub nodes: Vec<(NodeId, usize)>,
-    /// One-way times between regions, by their places.
+    /// One-way latency between regions, by region index.
     pub latency: Vec<Vec<Duration>>,
-    /// Each group, the directory first, and its voters.
+    /// Each Raft group and its voters, starting with the directory.
     pub groups: Vec<(GroupId, Vec<NodeId>)>,
 }
 
-/// Nodes of each region where the scenario does not say it: mostly few, so that many seeds fit into an hour.
-fn sizes(random: &mut ChaCha8Rng) -> Vec<u32> {
+/// Picks the number of nodes per region. Small clusters keep seeds fast.
+fn random_region_sizes(random: &mut ChaCha8Rng) -> Vec<u32> {
     (0..random.random_range(2..=3)).map(|_| random.random_range(1..=3)).collect()
 }
 
 impl Layout {
-    /// Draws what the scenario leaves open.
-    pub fn draw(random: &mut ChaCha8Rng, scenario: &Scenario) -> Self {
+    /// Generates a layout, randomizing whatever the scenario omits.
+    pub fn generate(random: &mut ChaCha8Rng, scenario: &Scenario) -> Self {
         let cluster = &scenario.cluster;
-        let drawn = sizes(random);
-        let sizes = cluster.nodes.clone().unwrap_or(drawn);
+        let random_sizes = random_region_sizes(random);
+        let random_region_sizes = cluster.nodes.clone().unwrap_or(random_sizes);
         let mut nodes = Vec::new();
-        for (region, size) in sizes.iter().enumerate() {
+        for (region, size) in random_region_sizes.iter().enumerate() {
             for _ in 0..*size {
                 nodes.push((NodeId(nodes.len() as u64 + 1), region));
             }
         }
-        let far = cluster.latency_ms.unwrap_or(random.random_range(20..120));
+        let remote_ms = cluster.latency_ms.unwrap_or(random.random_range(20..120));
         let latency = |a: usize, b: usize| match a.abs_diff(b) {
             0 => Duration::from_micros(500),
-            n => Duration::from_millis(far * u64::try_from(n).unwrap_or(1).min(3)),
+            n => Duration::from_millis(remote_ms * u64::try_from(n).unwrap_or(1).min(3)),
         };
-        let regions = 0..sizes.len();
+        let regions = 0..random_region_sizes.len();
         let latency =
             regions.clone().map(|a| regions.clone().map(|b| latency(a, b)).collect()).collect();
         let (groups, voters) = (random.random_range(1..=2), *pick(random, &[1, 3]));
         let groups = cluster.groups.unwrap_or(groups);
         let voters = cluster.voters.unwrap_or(voters) as usize;
         let home = |group: u32| {
-            let region = group as usize % sizes.len();
+            let region = group as usize % random_region_sizes.len();
             nodes.iter().filter(|(_, r)| *r == region).map(|(n, _)| *n).take(voters).collect()
         };
         let groups = (0..=groups).map(|g| (GroupId(g), home(g))).collect();
         Self { nodes, latency, groups }
     }
 
-    /// Has a second group of accounts, at home in the next region where there is one, for an account to move to.
-    pub(crate) fn widen(&mut self) {
+    /// Ensures that there is a second account Raft group to migrate to, in another region if
+    /// possible.
+    pub(crate) fn ensure_migration_target(&mut self) {
         if self.groups.len() > 2 {
             return;
         }
@@ -67,34 +68,34 @@ impl Layout {
         self.groups.push((GroupId(2), home.take(voters).collect()));
     }
 
-    /// The members at the start.
+    /// Returns the initial members.
     pub(crate) fn members(&self) -> Vec<Member> {
         self.nodes.iter().map(|(node, region)| self.member(*node, *region)).collect()
     }
 
-    /// A node as the directory has it.
+    /// Returns a node's directory entry.
     pub(crate) fn member(&self, node: NodeId, region: usize) -> Member {
         let votes = self.groups.iter().filter(|(_, voters)| voters.contains(&node));
         Member { node, region: region_name(region), voter_of: votes.map(|(g, _)| *g).collect() }
     }
 }
 
-/// One of some.
-pub(crate) fn pick<'a, T>(random: &mut ChaCha8Rng, all: &'a [T]) -> &'a T {
-    let place = random.random_range(0..all.len().max(1));
-    all.get(place).unwrap_or_else(|| unreachable!("one of nothing was asked for"))
+/// Picks a random element of a non-empty slice.
+pub(crate) fn pick<'a, T>(random: &mut ChaCha8Rng, choices: &'a [T]) -> &'a T {
+    let index = random.random_range(0..choices.len().max(1));
+    choices.get(index).unwrap_or_else(|| unreachable!("one of nothing was asked for"))
 }
 
-/// The name of a region.
+/// Returns the name of a region.
 pub(crate) fn region_name(region: usize) -> RegionName {
     let name = RegionName::new(&format!("r{region}"));
     name.unwrap_or_else(|_| unreachable!("letters and digits make a region"))
 }
 
-/// The key of the directory under which the members stand.
+/// The directory key of the member list.
 pub(crate) const MEMBERS: &[u8] = b"\0members";
 
-/// The members as the value of a record: node, region and groups, eight bytes each, with the number of groups before these.
+/// Encodes each member as 8-byte integers: node, region, group count and group IDs.
 pub(crate) fn encode(members: &[Member]) -> Bytes {
     let mut bytes = Vec::new();
     let mut put = |n: u64| bytes.extend(n.to_be_bytes());
@@ -109,7 +110,7 @@ pub(crate) fn encode(members: &[Member]) -> Bytes {
     bytes.into()
 }
 
-/// What [`encode`] wrote; what can't be read is left out.
+/// Decodes the output of [`encode`], skipping malformed data.
 pub(crate) fn decode(bytes: &[u8]) -> Vec<Member> {
     let mut numbers =
         bytes.chunks_exact(8).filter_map(|c| c.try_into().ok().map(u64::from_be_bytes));
@@ -135,9 +136,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_survive_their_bytes() {
+    fn members_round_trip() {
         for seed in 0..20 {
-            let layout = Layout::draw(&mut ChaCha8Rng::seed_from_u64(seed), &Scenario::default());
+            let layout =
+                Layout::generate(&mut ChaCha8Rng::seed_from_u64(seed), &Scenario::default());
             let members = layout.members();
             assert_eq!(decode(&encode(&members)), members);
             assert!(layout.groups.iter().all(|(_, voters)| !voters.is_empty()), "seed {seed}");

@@ -1,4 +1,4 @@
-//! The network between the nodes: how long a message takes, and whether it arrives at all.
+//! Network model: latency, loss, duplication and partitions.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -6,148 +6,144 @@ use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 use tidegate_replica::NodeId;
 
-/// How messages fare where no other fault is.
+/// Background conditions that apply to all links.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Weather {
-    /// Share of messages that are lost.
+pub struct NetworkConditions {
+    /// Probability that a message is lost.
     pub loss: f64,
-    /// Share of messages that come twice.
-    pub doubling: f64,
-    /// How much later than its way demands a message may come: it may overtake others.
+    /// Probability that a message is duplicated.
+    pub duplication: f64,
+    /// Maximum extra delay per message, which can cause reordering.
     pub jitter_max: Duration,
 }
 
-impl Weather {
-    /// Nothing is lost, doubled or late.
-    pub const CALM: Self =
-        Self { loss: 0.0, doubling: 0.0, jitter_max: Duration::from_micros(200) };
+impl NetworkConditions {
+    /// No loss, no duplication and minimal jitter.
+    pub const IDEAL: Self =
+        Self { loss: 0.0, duplication: 0.0, jitter_max: Duration::from_micros(200) };
 }
 
-/// From whom to whom.
-pub(crate) type Way = (NodeId, NodeId);
+/// A directed link, `(from, to)`.
+pub(crate) type Link = (NodeId, NodeId);
 
-/// What became of a message.
+/// The outcome of sending a message.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
-    /// It is lost.
+pub(crate) enum Delivery {
     Lost,
-    /// It waits until the way is free.
+    /// The message waits until the link is released.
     Held,
-    /// It arrives after each of these times.
+    /// The delay of the message and of its duplicate, if any.
     Arrives(Duration, Option<Duration>),
 }
 
-/// The network.
 #[derive(Debug)]
 pub(crate) struct Net {
-    /// One-way times between regions, by their places.
+    /// One-way latency between regions, by region index.
     latency: Vec<Vec<Duration>>,
-    pub(crate) weather: Weather,
-    /// How many faults close a way.
-    closed: BTreeMap<Way, u32>,
-    held: BTreeMap<Way, u32>,
-    slow: BTreeMap<Way, Duration>,
-    /// When the last message of each way arrives.
-    last: BTreeMap<Way, Duration>,
-    /// Lost and doubled messages.
+    pub(crate) conditions: NetworkConditions,
+    /// Number of active faults that close each link.
+    closed: BTreeMap<Link, u32>,
+    held: BTreeMap<Link, u32>,
+    slow: BTreeMap<Link, Duration>,
+    /// Latest scheduled arrival on each link.
+    last_arrival: BTreeMap<Link, Duration>,
     pub(crate) lost: u64,
-    pub(crate) doubled: u64,
-    pub(crate) overtook: u64,
+    pub(crate) duplicated: u64,
+    pub(crate) reordered: u64,
 }
 
-fn count(ways: &mut BTreeMap<Way, u32>, way: Way, more: bool) {
-    let n = ways.entry(way).or_default();
-    *n = if more { *n + 1 } else { n.saturating_sub(1) };
+fn adjust_refcount(links: &mut BTreeMap<Link, u32>, link: Link, increment: bool) {
+    let n = links.entry(link).or_default();
+    *n = if increment { *n + 1 } else { n.saturating_sub(1) };
     if *n == 0 {
-        ways.remove(&way);
+        links.remove(&link);
     }
 }
 
 impl Net {
-    pub(crate) fn new(latency: Vec<Vec<Duration>>, weather: Weather) -> Self {
+    pub(crate) fn new(latency: Vec<Vec<Duration>>, conditions: NetworkConditions) -> Self {
         Self {
             latency,
-            weather,
+            conditions,
             closed: BTreeMap::new(),
             held: BTreeMap::new(),
             slow: BTreeMap::new(),
-            last: BTreeMap::new(),
+            last_arrival: BTreeMap::new(),
             lost: 0,
-            doubled: 0,
-            overtook: 0,
+            duplicated: 0,
+            reordered: 0,
         }
     }
 
-    /// A fault closes a way, or one that did is over.
-    pub(crate) fn close(&mut self, way: Way, closed: bool) {
-        count(&mut self.closed, way, closed);
+    /// Starts or ends a fault that closes a link.
+    pub(crate) fn set_closed(&mut self, link: Link, closed: bool) {
+        adjust_refcount(&mut self.closed, link, closed);
     }
 
-    /// What is sent on a way waits, or no more.
-    pub(crate) fn hold(&mut self, way: Way, held: bool) {
-        count(&mut self.held, way, held);
+    /// Starts or ends a fault that buffers a link's traffic.
+    pub(crate) fn set_held(&mut self, link: Link, held: bool) {
+        adjust_refcount(&mut self.held, link, held);
     }
 
-    /// A way takes so much longer.
-    pub(crate) fn slow(&mut self, way: Way, by: Option<Duration>) {
-        match by {
-            Some(by) => drop(self.slow.insert(way, by)),
-            None => drop(self.slow.remove(&way)),
+    /// Sets or clears extra latency on a link.
+    pub(crate) fn slow(&mut self, link: Link, delay: Option<Duration>) {
+        match delay {
+            Some(delay) => drop(self.slow.insert(link, delay)),
+            None => drop(self.slow.remove(&link)),
         }
     }
 
-    /// Whether a message could pass.
-    pub(crate) fn is_open(&self, way: Way) -> bool {
-        !self.closed.contains_key(&way)
+    pub(crate) fn is_open(&self, link: Link) -> bool {
+        !self.closed.contains_key(&link)
     }
 
-    /// Whether a fault closes some way to or from a node.
-    pub(crate) fn is_cut(&self, node: NodeId) -> bool {
+    /// Returns `true` if any link to or from `node` is closed.
+    pub(crate) fn is_partitioned(&self, node: NodeId) -> bool {
         self.closed.keys().any(|(a, b)| *a == node || *b == node)
     }
 
-    /// Whether two nodes can talk, in both directions and soon.
-    pub(crate) fn talk(&self, a: NodeId, b: NodeId) -> bool {
-        let free = |way| self.is_open(way) && !self.held.contains_key(&way);
+    /// Returns `true` if the links in both directions are open and not buffering.
+    pub(crate) fn can_communicate(&self, a: NodeId, b: NodeId) -> bool {
+        let free = |link| self.is_open(link) && !self.held.contains_key(&link);
         a == b || free((a, b)) && free((b, a))
     }
 
-    /// What becomes of a message between nodes of two regions.
+    /// Decides the outcome of a message between nodes in the given regions.
     pub(crate) fn send(
         &mut self,
         now: Duration,
-        way: Way,
+        link: Link,
         regions: (usize, usize),
         random: &mut ChaCha8Rng,
-    ) -> Fate {
-        if !self.is_open(way) {
-            return Fate::Lost;
+    ) -> Delivery {
+        if !self.is_open(link) {
+            return Delivery::Lost;
         }
-        let Weather { loss, doubling, jitter_max } = self.weather;
+        let NetworkConditions { loss, duplication, jitter_max } = self.conditions;
         if loss > 0.0 && random.random_bool(loss) {
             self.lost += 1;
-            return Fate::Lost;
+            return Delivery::Lost;
         }
-        if self.held.contains_key(&way) {
-            return Fate::Held;
+        if self.held.contains_key(&link) {
+            return Delivery::Held;
         }
-        let slow = self.slow.get(&way).copied().unwrap_or_default();
+        let slow = self.slow.get(&link).copied().unwrap_or_default();
         let jitter_nanos = u64::try_from(jitter_max.as_nanos()).unwrap_or(u64::MAX).max(1);
-        let mut takes = || {
+        let mut sample_delay = || {
             let jitter = Duration::from_nanos(random.random_range(0..jitter_nanos));
             self.latency.get(regions.0).and_then(|r| r.get(regions.1)).copied().unwrap_or_default()
                 + slow
                 + jitter
         };
-        let first = takes();
-        let again = doubling > 0.0 && random.random_bool(doubling);
-        let second =
-            again.then(|| Duration::from_nanos(random.random_range(0..jitter_nanos)) + first);
-        self.doubled += u64::from(again);
-        let last = self.last.entry(way).or_default();
-        self.overtook += u64::from(now + first < *last);
+        let first = sample_delay();
+        let is_duplicated = duplication > 0.0 && random.random_bool(duplication);
+        let second = is_duplicated
+            .then(|| Duration::from_nanos(random.random_range(0..jitter_nanos)) + first);
+        self.duplicated += u64::from(is_duplicated);
+        let last = self.last_arrival.entry(link).or_default();
+        self.reordered += u64::from(now + first < *last);
         *last = (now + first).max(*last);
-        Fate::Arrives(first, second)
+        Delivery::Arrives(first, second)
     }
 }
 
@@ -158,20 +154,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_way_is_open_again_once_every_fault_that_closed_it_is_over() {
-        let mut net = Net::new(vec![vec![Duration::from_millis(1)]], Weather::CALM);
-        let way = (NodeId(1), NodeId(2));
+    fn link_reopens_after_all_faults_end() {
+        let mut net = Net::new(vec![vec![Duration::from_millis(1)]], NetworkConditions::IDEAL);
+        let link = (NodeId(1), NodeId(2));
         let mut random = ChaCha8Rng::seed_from_u64(1);
-        net.close(way, true);
-        net.close(way, true);
-        net.close(way, false);
+        net.set_closed(link, true);
+        net.set_closed(link, true);
+        net.set_closed(link, false);
         let now = Duration::ZERO;
-        assert_eq!(net.send(now, way, (0, 0), &mut random), Fate::Lost);
+        assert_eq!(net.send(now, link, (0, 0), &mut random), Delivery::Lost);
         assert!(net.is_open((NodeId(2), NodeId(1))), "the other direction is another way");
-        net.close(way, false);
-        assert!(matches!(net.send(now, way, (0, 0), &mut random), Fate::Arrives(_, None)));
-        net.hold(way, true);
-        assert_eq!(net.send(now, way, (0, 0), &mut random), Fate::Held);
-        assert!(!net.talk(NodeId(2), NodeId(1)));
+        net.set_closed(link, false);
+        assert!(matches!(net.send(now, link, (0, 0), &mut random), Delivery::Arrives(_, None)));
+        net.set_held(link, true);
+        assert_eq!(net.send(now, link, (0, 0), &mut random), Delivery::Held);
+        assert!(!net.can_communicate(NodeId(2), NodeId(1)));
     }
 }

@@ -1,4 +1,4 @@
-//! One node of a pure world: a machine, its disk, its clock, and what its driver remembers.
+//! A node in the `pure` world: a state machine with its disk, clock and driver state.
 
 use std::{
     cell::Cell,
@@ -10,75 +10,73 @@ use tidegate_replica::{GroupId, NodeId, Origin, Records, Replica};
 
 use super::{
     clocks::LocalClock,
-    disk::{Disk, Rot},
-    state::{Rotten, Unreadable},
-    world::Event,
+    disk::{CorruptRow, ModelDisk},
+    state::{CorruptStore, UnreadableStore},
+    world::WorldEvent,
 };
 
-/// How long a sync takes on a disk that is well.
-pub(crate) const SYNC: Duration = Duration::from_millis(3);
+/// Sync latency of a healthy disk.
+pub(crate) const SYNC_LATENCY: Duration = Duration::from_millis(3);
 
-/// A node.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fault that comes and goes by itself")]
-pub(crate) struct Node {
+#[expect(clippy::struct_excessive_bools, reason = "each bool is an independent fault")]
+pub(crate) struct ModelNode {
     pub(crate) region: usize,
-    /// `None` while it is down.
+    /// `None` while the node is down.
     pub(crate) replica: Option<Replica>,
-    pub(crate) disk: Disk,
+    pub(crate) disk: ModelDisk,
     pub(crate) clock: LocalClock,
-    /// Events of an earlier life say nothing to a later one.
-    pub(crate) life: u32,
+    /// Incremented on each crash, so that events from before it are ignored.
+    pub(crate) boot: u32,
     pub(crate) paused: bool,
-    /// What came meanwhile.
-    pub(crate) inbox: Vec<Event>,
-    /// Groups that it votes in.
-    pub(crate) votes: Vec<GroupId>,
-    /// Groups that it was elected to lead, until it hears of another leader.
-    pub(crate) thinks_it_leads: BTreeSet<GroupId>,
-    pub(crate) sync_takes: Duration,
+    /// Events that arrived while the node was paused.
+    pub(crate) inbox: Vec<WorldEvent>,
+    pub(crate) voter_of: Vec<GroupId>,
+    /// Raft groups that the node thinks it leads, until it learns of a new leader.
+    pub(crate) assumed_leader_of: BTreeSet<GroupId>,
+    pub(crate) sync_latency: Duration,
     /// The next sync fails.
     pub(crate) disk_fails: bool,
-    /// The power goes in the middle of the next sync.
-    pub(crate) tears: bool,
-    /// It has read a row that is not what was written.
+    /// Power fails during the next sync.
+    pub(crate) tears_next_sync: bool,
+    /// The node has read a corrupt row.
     pub(crate) damaged: bool,
-    /// Up to where it has told what it wrote itself.
-    pub(crate) told: u64,
-    /// For the bugs: questions that are under way, and the last word of each voter.
-    pub(crate) asked: BTreeSet<Origin>,
+    /// The last node-local log sequence that was pushed to peers.
+    pub(crate) pushed_upto: u64,
+    /// State for injected bugs: outstanding pulls and the last echo from each voter.
+    pub(crate) pulls_in_flight: BTreeSet<Origin>,
     pub(crate) echoes: BTreeMap<NodeId, Vec<(Origin, u64)>>,
 }
 
-impl Node {
-    pub(crate) fn new(region: usize, disk: Disk) -> Self {
+impl ModelNode {
+    pub(crate) fn new(region: usize, disk: ModelDisk) -> Self {
         Self {
             region,
             replica: None,
             disk,
             clock: LocalClock::new(Duration::ZERO, Duration::ZERO, 0),
-            life: 0,
+            boot: 0,
             paused: false,
             inbox: Vec::new(),
-            votes: Vec::new(),
-            thinks_it_leads: BTreeSet::new(),
-            sync_takes: SYNC,
+            voter_of: Vec::new(),
+            assumed_leader_of: BTreeSet::new(),
+            sync_latency: SYNC_LATENCY,
             disk_fails: false,
-            tears: false,
+            tears_next_sync: false,
             damaged: false,
-            told: 0,
-            asked: BTreeSet::new(),
+            pushed_upto: 0,
+            pulls_in_flight: BTreeSet::new(),
             echoes: BTreeMap::new(),
         }
     }
 
-    /// Whether it does anything now.
-    pub(crate) fn acts(&self) -> bool {
+    /// Returns `true` if the node is up and not paused.
+    pub(crate) fn is_running(&self) -> bool {
         self.replica.is_some() && !self.paused
     }
 
-    /// Its machine at work: with the time of its clock and the records that it may read.
-    pub(crate) fn with<R>(
+    /// Calls `work` with the state machine, the node's local time and its readable records.
+    pub(crate) fn with_replica<R>(
         &mut self,
         now: Duration,
         work: impl FnOnce(&mut Replica, Duration, &dyn Records) -> R,
@@ -86,28 +84,31 @@ impl Node {
         let local = self.clock.at(now);
         let replica = self.replica.as_mut()?;
         Some(if self.disk.unreadable {
-            work(replica, local, &Unreadable(&self.disk.written))
-        } else if let Some(Rot { key, .. }) = self.disk.rotten() {
+            work(replica, local, &UnreadableStore(&self.disk.written))
+        } else if let Some(CorruptRow { key, .. }) = self.disk.corruption() {
             let found = Cell::new(false);
-            let done =
-                work(replica, local, &Rotten { state: &self.disk.written, key, found: &found });
+            let result = work(
+                replica,
+                local,
+                &CorruptStore { state: &self.disk.written, key, found: &found },
+            );
             self.damaged |= found.get();
-            done
+            result
         } else {
             work(replica, local, &self.disk.written)
         })
     }
 
-    /// The power goes. Gives how many writes are lost.
+    /// Simulates a power failure and returns the number of writes lost.
     pub(crate) fn stop(&mut self, kept: usize) -> usize {
         self.replica = None;
-        self.life += 1;
+        self.boot += 1;
         self.inbox.clear();
-        self.asked.clear();
+        self.pulls_in_flight.clear();
         self.echoes.clear();
-        self.thinks_it_leads.clear();
+        self.assumed_leader_of.clear();
         self.disk_fails = false;
-        self.tears = false;
+        self.tears_next_sync = false;
         self.disk.lose_unsynced(kept)
     }
 }

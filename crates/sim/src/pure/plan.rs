@@ -1,4 +1,4 @@
-//! The faults of a run in the pure world, drawn from its seed before anything happens.
+//! The fault schedule of a `pure` run, generated up front from its seed.
 
 use std::{fmt, time::Duration};
 
@@ -7,77 +7,77 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{
     layout::{Layout, pick},
-    net::Weather,
+    net::NetworkConditions,
 };
 use crate::scenario::{Scenario, ScenarioError};
 
-/// A node, by its place among those that are members when the fault strikes.
-pub type Who = usize;
+/// An index into the members at the time the fault is injected.
+pub type MemberIndex = usize;
 
-/// What goes wrong.
+/// A fault in the `pure` world.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Fault {
-    /// A node loses power; of the writes that were not durable it keeps so many.
-    Crash(Who, usize),
+pub enum PureFault {
+    /// A node loses power and keeps the given number of unsynced writes.
+    Crash(MemberIndex, usize),
     /// All nodes of a region lose power.
     CrashRegion(usize),
-    /// A node is away for most of the run, with its disk.
-    Gone(Who),
-    /// A disk fails in the middle of a write: its node stops.
-    DiskFails(Who),
-    /// Nothing can be read from a disk but what is in memory.
-    Unreadable(Who),
-    /// A disk takes so long for a sync.
-    SlowDisk(Who, Duration),
-    /// A node stands still while its clock goes on.
-    Pause(Who),
-    /// A clock leaps forward.
-    Leap(Who, Duration),
-    /// Nothing passes between two nodes.
-    Partition(Who, Who),
-    /// Nothing passes from one node to another.
-    OneWay(Who, Who),
-    /// A node hears nobody and nobody hears it.
-    Isolate(Who),
-    /// A node hears nobody, and everybody hears it.
-    Deaf(Who),
-    /// A region hears no other.
+    /// A node is offline until fault injection ends, but keeps its disk.
+    Gone(MemberIndex),
+    /// A disk fails during a write, which stops the node.
+    DiskFails(MemberIndex),
+    /// Disk reads fail. In-memory state stays available.
+    Unreadable(MemberIndex),
+    /// Syncs take the given time.
+    SlowDisk(MemberIndex, Duration),
+    /// A node is paused while its clock keeps running.
+    Pause(MemberIndex),
+    /// A node's clock jumps forward.
+    Leap(MemberIndex, Duration),
+    /// Two nodes are partitioned from each other.
+    Partition(MemberIndex, MemberIndex),
+    /// Traffic from one node to another is dropped.
+    OneWay(MemberIndex, MemberIndex),
+    /// A node is partitioned from all peers.
+    Isolate(MemberIndex),
+    /// A node can send but not receive.
+    Deaf(MemberIndex),
+    /// A region is partitioned from all others.
     Island(usize),
-    /// What is sent between two nodes waits until the fault is over.
-    Hold(Who, Who),
-    /// Messages between two nodes take so much longer.
-    Slow(Who, Who, Duration),
-    /// The weather of the whole network.
-    Storm(Weather),
-    /// Another voter leads a group.
+    /// Traffic between two nodes is buffered until the fault ends.
+    Hold(MemberIndex, MemberIndex),
+    /// The link between two nodes has extra latency.
+    Slow(MemberIndex, MemberIndex, Duration),
+    /// Conditions degrade across the whole network.
+    Storm(NetworkConditions),
+    /// A Raft group elects a different leader.
     Elect(usize),
-    /// Tombstones are collected at all nodes that are up: what these all have, whatever others lack.
+    /// Running nodes collect the tombstones that all of them have, ignoring offline nodes.
     Collect,
-    /// A group writes a record that the nodes' build can't read.
+    /// A Raft group writes a record that nodes cannot decode.
     Poison(usize),
-    /// A group commits so many entries at once.
+    /// A Raft group commits the given number of entries in one burst.
     Burst(usize, u32),
-    /// A node loses its disk, and a new one takes its place.
-    Wipe(Who),
+    /// A node loses its disk and is replaced by a new node.
+    Wipe(MemberIndex),
     /// A node joins.
     Join(usize),
     /// A node leaves.
-    Leave(Who),
-    /// The power goes in the middle of a write: of what was being made durable some is there, and the next batch only in part.
-    Torn(Who),
-    /// A disk has no room: nothing becomes durable, and new work is refused.
-    FullDisk(Who),
-    /// A row on a disk is no longer what was written; which one follows from the number.
-    BitRot(Who, u64),
-    /// A node takes a quarantine, one that is cut off where there is one.
-    Quarantine(Who),
-    /// A group lifts the quarantines that its leader knows of.
+    Leave(MemberIndex),
+    /// Power fails during a sync, leaving some batches complete and the next one partial.
+    Torn(MemberIndex),
+    /// A disk is full. Nothing becomes durable, and new work is rejected.
+    FullDisk(MemberIndex),
+    /// The row with the given index is corrupted on disk.
+    BitRot(MemberIndex, u64),
+    /// A node accepts a quarantine. Partitioned nodes are preferred.
+    Quarantine(MemberIndex),
+    /// A Raft group lifts the quarantines that its leader knows about.
     Lift(usize),
-    /// The account moves to another group, which is at home in another region.
+    /// The account migrates to a Raft group in another region.
     Move,
 }
 
-/// The kinds of faults, as scenario files and reports name them.
+/// Fault names used in scenario files and reports.
 pub const KINDS: [&str; 29] = [
     "crash",
     "crash-region",
@@ -110,8 +110,8 @@ pub const KINDS: [&str; 29] = [
     "move",
 ];
 
-impl Fault {
-    /// Its place in [`KINDS`].
+impl PureFault {
+    /// Returns the index in [`KINDS`].
     pub(crate) fn kind(self) -> usize {
         match self {
             Self::Crash(..) => 0,
@@ -146,13 +146,13 @@ impl Fault {
         }
     }
 
-    /// The name of its kind.
+    /// Returns the name of the fault's kind.
     pub fn name(self) -> &'static str {
         KINDS.get(self.kind()).copied().unwrap_or_default()
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for PureFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;
         match self {
@@ -164,7 +164,7 @@ impl fmt::Display for Fault {
                 f,
                 ": {:.0} % lost, {:.0} % doubled, up to {:?} late",
                 100.0 * w.loss,
-                100.0 * w.doubling,
+                100.0 * w.duplication,
                 w.jitter_max
             ),
             _ => Ok(()),
@@ -172,205 +172,206 @@ impl fmt::Display for Fault {
     }
 }
 
-/// A fault and when it begins and ends, from the start of the run.
+/// A scheduled fault. Times are relative to the start of the run.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Event {
-    /// When it begins.
+pub struct PureFaultEvent {
     pub start: Duration,
-    /// When it ends.
     pub end: Duration,
-    /// What it is.
-    pub fault: Fault,
+    pub random_fault: PureFault,
 }
 
-impl fmt::Display for Event {
+impl fmt::Display for PureFaultEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} to {:?}: {}", self.start, self.end, self.fault)
+        write!(f, "{:?} to {:?}: {}", self.start, self.end, self.random_fault)
     }
 }
 
-/// All that is drawn before a run begins.
+/// Everything that is generated from the seed before a run starts.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The cluster.
     pub layout: Layout,
-    /// How messages fare.
-    pub weather: Weather,
-    /// The faults, by their beginning.
-    pub events: Vec<Event>,
-    /// For how long there are faults.
+    /// Background network conditions.
+    pub conditions: NetworkConditions,
+    /// Faults in order of start time.
+    pub events: Vec<PureFaultEvent>,
+    /// Duration of fault injection.
     pub length: Duration,
-    /// How soon after it all nodes must have everything.
-    pub converge: Duration,
-    /// Whether messages travel as bytes.
-    pub bytes: bool,
-    /// Keys of a group.
+    /// Time allowed for all nodes to converge after faults end.
+    pub converge_timeout: Duration,
+    /// If set, messages are encoded and decoded in transit.
+    pub serialize: bool,
+    /// Keys per Raft group.
     pub keys: u32,
-    /// Writes a second of each group.
+    /// Write rate per Raft group.
     pub writes_per_second: u32,
-    /// Clients at once.
+    /// Number of concurrent clients.
     pub clients: u32,
-    /// Share of the writes that delete.
+    /// Fraction of writes that are deletes.
     pub deletes: f64,
-    /// Whether there is an account that moves.
-    pub moves: bool,
+    /// If set, the run includes a migrating account.
+    pub has_migrations: bool,
 }
 
-/// Nothing goes wrong before this: the nodes get to know each other.
-const CALM: Duration = Duration::from_millis(500);
-/// How soon everything must be repaired, where the scenario does not say it: after a healed partition two seconds, which is twice the
-/// patience with a silent source, and as long again for a question that went to one that was down.
-const CONVERGE: Duration = Duration::from_secs(4);
+/// Fault-free time at the start, in which nodes discover each other.
+const WARMUP: Duration = Duration::from_millis(500);
+/// Default convergence timeout: two seconds after a partition heals (twice the timeout for an
+/// unresponsive source), plus the same again for a pull sent to a node that was down.
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How likely each kind of fault is in a run: a swarm, so that some runs are mostly of one kind.
-fn swarm(random: &mut ChaCha8Rng) -> Vec<u32> {
-    let on = *pick(random, &[0.15, 0.4, 0.8]);
-    // Moves come by themselves: see `moves`.
-    let weight = |_| if random.random_bool(on) { random.random_range(1..=4) } else { 0 };
-    let mut weights: Vec<u32> = (0..MOVE).map(weight).collect();
+/// Picks per-run fault weights (swarm testing), so that a few kinds dominate some runs.
+fn swarm_weights(random: &mut ChaCha8Rng) -> Vec<u32> {
+    let probability = *pick(random, &[0.15, 0.4, 0.8]);
+    // Migrations are scheduled separately by `migration_events`.
+    let weight = |_| if random.random_bool(probability) { random.random_range(1..=4) } else { 0 };
+    let mut weights: Vec<u32> = (0..MIGRATE_INDEX).map(weight).collect();
     if weights.iter().all(|w| *w == 0) {
         weights.fill(1);
     }
     weights
 }
 
-/// The place of moves in [`KINDS`].
-const MOVE: usize = KINDS.len() - 1;
+/// The index of `migrate` in [`KINDS`].
+const MIGRATE_INDEX: usize = KINDS.len() - 1;
 
-/// Moves of the account, in one seed of three: from a stream of their own, beside whatever else goes wrong.
-fn moves(seed: u64, length: Duration) -> Vec<Event> {
+/// Schedules account migrations for one seed in three, from an independent random stream.
+fn migration_events(seed: u64, length: Duration) -> Vec<PureFaultEvent> {
     let mut random = ChaCha8Rng::seed_from_u64(seed ^ 0x006d_6f76_6573);
     let mut events = Vec::new();
     if !random.random_ratio(1, 3) {
         return events;
     }
-    let mut start = CALM;
+    let mut start = WARMUP;
     loop {
         start += Duration::from_millis(random.random_range(100..2_500));
         if start >= length {
             return events;
         }
         let end = (start + Duration::from_millis(30)).min(length);
-        events.push(Event { start, end, fault: Fault::Move });
+        events.push(PureFaultEvent { start, end, random_fault: PureFault::Move });
     }
 }
 
-fn weighted(random: &mut ChaCha8Rng, weights: &[u32]) -> usize {
-    let mut left = random.random_range(0..weights.iter().sum::<u32>().max(1));
-    for (place, weight) in weights.iter().enumerate() {
-        if left < *weight {
-            return place;
+fn pick_weighted(random: &mut ChaCha8Rng, weights: &[u32]) -> usize {
+    let mut remaining = random.random_range(0..weights.iter().sum::<u32>().max(1));
+    for (index, weight) in weights.iter().enumerate() {
+        if remaining < *weight {
+            return index;
         }
-        left -= weight;
+        remaining -= weight;
     }
     0
 }
 
-fn storm(random: &mut ChaCha8Rng) -> Weather {
-    Weather {
+fn random_conditions(random: &mut ChaCha8Rng) -> NetworkConditions {
+    NetworkConditions {
         loss: *pick(random, &[0.0, 0.05, 0.2, 0.5]),
-        doubling: *pick(random, &[0.0, 0.1, 0.4]),
+        duplication: *pick(random, &[0.0, 0.1, 0.4]),
         jitter_max: Duration::from_millis(*pick(random, &[1, 50, 400])),
     }
 }
 
-fn fault(random: &mut ChaCha8Rng, kind: usize) -> Fault {
-    let who: Who = random.random_range(0..64);
-    let other: Who = random.random_range(0..64);
+fn random_fault(random: &mut ChaCha8Rng, kind: usize) -> PureFault {
+    let node: MemberIndex = random.random_range(0..64);
+    let other: MemberIndex = random.random_range(0..64);
     let millis = |random: &mut ChaCha8Rng, range| Duration::from_millis(random.random_range(range));
     match kind {
-        0 => Fault::Crash(who, random.random_range(0..4)),
-        1 => Fault::CrashRegion(who),
-        2 => Fault::Gone(who),
-        3 => Fault::DiskFails(who),
-        4 => Fault::Unreadable(who),
-        5 => Fault::SlowDisk(who, millis(random, 20..800)),
-        6 => Fault::Pause(who),
-        7 => Fault::Leap(who, millis(random, 100..60_000)),
-        8 => Fault::Partition(who, other),
-        9 => Fault::OneWay(who, other),
-        10 => Fault::Isolate(who),
-        11 => Fault::Deaf(who),
-        12 => Fault::Island(who),
-        13 => Fault::Hold(who, other),
-        14 => Fault::Slow(who, other, millis(random, 50..1_500)),
-        15 => Fault::Storm(storm(random)),
-        16 => Fault::Elect(who),
-        17 => Fault::Collect,
-        18 => Fault::Poison(who),
-        19 => Fault::Burst(who, random.random_range(5..60)),
-        20 => Fault::Wipe(who),
-        21 => Fault::Join(who),
-        22 => Fault::Leave(who),
-        23 => Fault::Torn(who),
-        24 => Fault::FullDisk(who),
-        25 => Fault::BitRot(who, random.random_range(0..1 << 20)),
-        26 => Fault::Quarantine(who),
-        27 => Fault::Lift(who),
-        _ => Fault::Move,
+        0 => PureFault::Crash(node, random.random_range(0..4)),
+        1 => PureFault::CrashRegion(node),
+        2 => PureFault::Gone(node),
+        3 => PureFault::DiskFails(node),
+        4 => PureFault::Unreadable(node),
+        5 => PureFault::SlowDisk(node, millis(random, 20..800)),
+        6 => PureFault::Pause(node),
+        7 => PureFault::Leap(node, millis(random, 100..60_000)),
+        8 => PureFault::Partition(node, other),
+        9 => PureFault::OneWay(node, other),
+        10 => PureFault::Isolate(node),
+        11 => PureFault::Deaf(node),
+        12 => PureFault::Island(node),
+        13 => PureFault::Hold(node, other),
+        14 => PureFault::Slow(node, other, millis(random, 50..1_500)),
+        15 => PureFault::Storm(random_conditions(random)),
+        16 => PureFault::Elect(node),
+        17 => PureFault::Collect,
+        18 => PureFault::Poison(node),
+        19 => PureFault::Burst(node, random.random_range(5..60)),
+        20 => PureFault::Wipe(node),
+        21 => PureFault::Join(node),
+        22 => PureFault::Leave(node),
+        23 => PureFault::Torn(node),
+        24 => PureFault::FullDisk(node),
+        25 => PureFault::BitRot(node, random.random_range(0..1 << 20)),
+        26 => PureFault::Quarantine(node),
+        27 => PureFault::Lift(node),
+        _ => PureFault::Move,
     }
 }
 
 impl Plan {
-    /// Draws what the scenario leaves open.
+    /// Generates a plan, randomizing whatever the scenario omits.
     ///
     /// # Errors
-    /// The scenario names a fault that there is not.
-    pub fn draw(seed: u64, scenario: &Scenario) -> Result<Self, ScenarioError> {
+    ///
+    /// Fails if the scenario names an unknown fault.
+    pub fn generate(seed: u64, scenario: &Scenario) -> Result<Self, ScenarioError> {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let random = &mut random;
-        let mut layout = Layout::draw(random, scenario);
-        let drawn = random.random_range(3..=6);
-        let length = Duration::from_secs(scenario.seconds.unwrap_or(drawn));
-        let swarm = swarm(random);
-        let weights = scenario.weights(&KINDS)?.unwrap_or(swarm);
-        let drawn = random.random_range(60..900);
-        let every = scenario.faults.every_ms.unwrap_or(drawn);
-        let last = scenario.faults.last_ms.unwrap_or(2_500).max(50);
+        let mut layout = Layout::generate(random, scenario);
+        let generated = random.random_range(3..=6);
+        let length = Duration::from_secs(scenario.seconds.unwrap_or(generated));
+        let swarm_weights = swarm_weights(random);
+        let weights = scenario.weights(&KINDS)?.unwrap_or(swarm_weights);
+        let generated = random.random_range(60..900);
+        let interval_ms = scenario.faults.every_ms.unwrap_or(generated);
+        let max_duration_ms = scenario.faults.last_ms.unwrap_or(2_500).max(50);
         let mut events = Vec::new();
-        let mut at = CALM;
+        let mut start = WARMUP;
         while weights.iter().any(|w| *w > 0) {
-            at += Duration::from_millis(random.random_range(1..=2 * every));
-            if at >= length {
+            start += Duration::from_millis(random.random_range(1..=2 * interval_ms));
+            if start >= length {
                 break;
             }
-            let kind = weighted(random, &weights);
-            let fault = fault(random, kind);
-            let lasts = Duration::from_millis(random.random_range(30..=last));
-            let end =
-                if matches!(fault, Fault::Gone(_)) { length } else { (at + lasts).min(length) };
-            events.push(Event { start: at, end, fault });
+            let kind = pick_weighted(random, &weights);
+            let random_fault = random_fault(random, kind);
+            let duration = Duration::from_millis(random.random_range(30..=max_duration_ms));
+            let end = if matches!(random_fault, PureFault::Gone(_)) {
+                length
+            } else {
+                (start + duration).min(length)
+            };
+            events.push(PureFaultEvent { start, end, random_fault });
         }
         if scenario.faults.weights.is_none() {
-            events.extend(moves(seed, length));
-            events.sort_by_key(|event: &Event| event.start);
+            events.extend(migration_events(seed, length));
+            events.sort_by_key(|event: &PureFaultEvent| event.start);
         }
-        let moves = events.iter().any(|event| event.fault == Fault::Move);
-        if moves {
-            layout.widen();
+        let has_migrations = events.iter().any(|event| event.random_fault == PureFault::Move);
+        if has_migrations {
+            layout.ensure_migration_target();
         }
-        let mut weather = storm(random);
-        weather.loss /= 4.0;
+        let mut conditions = random_conditions(random);
+        conditions.loss /= 4.0;
         let messages = &scenario.messages;
-        weather.loss = messages.loss.unwrap_or(weather.loss);
-        weather.doubling = messages.doubling.unwrap_or(weather.doubling);
-        weather.jitter_max = messages.jitter_ms.map_or(weather.jitter_max, Duration::from_millis);
+        conditions.loss = messages.loss.unwrap_or(conditions.loss);
+        conditions.duplication = messages.doubling.unwrap_or(conditions.duplication);
+        conditions.jitter_max =
+            messages.jitter_ms.map_or(conditions.jitter_max, Duration::from_millis);
         let workload = &scenario.workload;
         let (keys, writes) = (random.random_range(2..16), random.random_range(5..80));
         let bytes = random.random_bool(0.5);
         let deletes = *pick(random, &[0.1, 0.3, 0.6]);
         Ok(Self {
             layout,
-            weather,
+            conditions,
             events,
             length,
-            converge: scenario.converge_ms.map_or(CONVERGE, Duration::from_millis),
-            bytes,
+            converge_timeout: scenario.converge_ms.map_or(CONVERGE_TIMEOUT, Duration::from_millis),
+            serialize: bytes,
             keys: workload.keys.unwrap_or(keys),
             writes_per_second: workload.writes_per_second.unwrap_or(writes),
             clients: workload.clients.unwrap_or(3),
             deletes: workload.deletes.unwrap_or(deletes),
-            moves,
+            has_migrations,
         })
     }
 }
@@ -380,27 +381,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_seed_gives_one_plan_and_every_kind_occurs() {
-        let plan = |seed| Plan::draw(seed, &Scenario::default()).unwrap();
+    fn is_deterministic_and_covers_all_kinds() {
+        let plan = |seed| Plan::generate(seed, &Scenario::default()).unwrap();
         assert_eq!(plan(7).events, plan(7).events);
         assert_ne!(plan(7).events, plan(8).events);
-        let mut struck = [0; KINDS.len()];
+        let mut counts = [0; KINDS.len()];
         for seed in 0..200 {
             let Plan { events, length, .. } = plan(seed);
-            for Event { start, end, fault } in events {
-                assert!(CALM < start && start < end && end <= length, "seed {seed}");
-                struck[fault.kind()] += 1;
+            for PureFaultEvent { start, end, random_fault } in events {
+                assert!(WARMUP < start && start < end && end <= length, "seed {seed}");
+                counts[random_fault.kind()] += 1;
             }
         }
-        assert!(struck.iter().all(|n| *n > 0), "{struck:?}");
+        assert!(counts.iter().all(|n| *n > 0), "{counts:?}");
     }
 
     #[test]
-    fn each_kind_has_the_name_that_its_place_says() {
+    fn kind_indexes_match_names() {
         let mut random = ChaCha8Rng::seed_from_u64(1);
-        for (place, name) in KINDS.iter().enumerate() {
-            let drawn = fault(&mut random, place);
-            assert_eq!((drawn.kind(), drawn.name()), (place, *name));
+        for (index, name) in KINDS.iter().enumerate() {
+            let generated = random_fault(&mut random, index);
+            assert_eq!((generated.kind(), generated.name()), (index, *name));
         }
     }
 }

@@ -1,104 +1,104 @@
-//! A run of the pure world, from its seed to its verdict: first safety under faults, then faults off and liveness.
+//! Runs one seed of the `pure` world: safety checks under faults, then liveness checks after
+//! healing.
 
 use std::time::Duration;
 
 use super::{
     bug::Bug,
-    counts::Counts,
-    home::origin,
-    invariants::{Knowledge, Last, Mask, Seen, Violation},
-    plan::{Event, Plan},
-    world::{Options, World},
+    counts::PureCounts,
+    group_log::origin,
+    invariants::{FinalState, InvariantMask, Observation, PeerKnowledge, Violation},
+    plan::{Plan, PureFaultEvent},
+    world::{PureWorld, WorldOptions},
 };
 use crate::{
     scenario::{Scenario, ScenarioError},
     timeline::Timeline,
 };
 
-/// How much longer than its state a node's knowledge of the others may take: who was held for dead is called again every second, and
-/// believed after a round of questions.
-const KNOWLEDGE: Duration = Duration::from_secs(8);
-/// How long a move that was under way, and the writes of an account, may still take once all is repaired: some ten steps, one after the other,
-/// of which each is a way through the whole network.
-const FINISH: Duration = Duration::from_secs(20);
-/// How long the directory may take for the changes of members that are left when the faults are over: two hundred.
-const CHANGES: Duration = Duration::from_secs(20);
-/// How often it is looked whether everything is repaired.
-const LOOK: Duration = Duration::from_millis(50);
+/// Extra time for peer state to converge. A node considered dead is retried every second and
+/// trusted after a round of probes.
+const PEER_STATE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Time allowed for migrations and account writes to finish after repair: about ten sequential
+/// steps that each cross the network.
+const MIGRATION_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time allowed for the directory to apply up to 200 membership changes left when faults end.
+const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What is run.
+/// Settings for one run of the `pure` world.
 #[derive(Clone, Debug, Default)]
-pub struct Settings {
-    /// Everything follows from it.
+pub struct PureSettings {
+    /// Determines the whole run.
     pub seed: u64,
-    /// What the seed need not draw.
+    /// Parameters that override the ones generated from the seed.
     pub scenario: Scenario,
-    /// What is wrong on purpose.
+    /// The bug to inject.
     pub bug: Bug,
-    /// The invariants that are looked at.
-    pub mask: Mask,
-    /// Of the planned faults only these, by their places.
+    /// The invariants to check.
+    pub mask: InvariantMask,
+    /// If set, injects only the planned faults with these indexes.
     pub only: Option<Vec<usize>>,
-    /// Write every event down.
+    /// Records every event.
     pub trace: bool,
-    /// Keep what a timeline shows.
+    /// Records a timeline.
     pub timeline: bool,
 }
 
-/// What came of it.
+/// The result of a run of the `pure` world.
 #[derive(Clone, Debug)]
-pub struct Outcome {
-    /// The seed.
+pub struct PureOutcome {
     pub seed: u64,
-    /// What did not hold.
     pub violations: Vec<Violation>,
-    /// How many faults were planned, before any was left out.
+    /// Number of planned faults before filtering by `only`.
     pub planned: usize,
-    /// The faults, each with its place in the plan.
-    pub faults: Vec<(usize, Event)>,
-    /// What happened.
-    pub counts: Counts,
-    /// A sum over all events.
+    /// The injected faults, each with its index in the plan.
+    pub faults: Vec<(usize, PureFaultEvent)>,
+    /// Coverage counters.
+    pub counts: PureCounts,
+    /// A hash of all events, for determinism checks.
     pub fingerprint: u64,
     /// Simulated time.
     pub simulated: Duration,
-    /// How long after the last fault all nodes had everything.
+    /// Time from the last fault to convergence.
     pub converged: Option<Duration>,
-    /// Every event, where it was asked for.
+    /// The event trace, if enabled.
     pub trace: String,
-    /// What a timeline shows, where it was asked for.
+    /// The timeline, if enabled.
     pub timeline: Timeline,
 }
 
-/// Runs a seed.
+/// Runs one seed.
 ///
 /// # Errors
-/// The scenario names a fault that there is not.
-pub fn run(settings: &Settings) -> Result<Outcome, ScenarioError> {
-    let mut plan = Plan::draw(settings.seed, &settings.scenario)?;
+///
+/// Fails if the scenario names an unknown fault.
+pub fn run(settings: &PureSettings) -> Result<PureOutcome, ScenarioError> {
+    let mut plan = Plan::generate(settings.seed, &settings.scenario)?;
     let planned = plan.events.len();
-    let mut faults: Vec<(usize, Event)> = plan.events.iter().copied().enumerate().collect();
+    let mut faults: Vec<(usize, PureFaultEvent)> =
+        plan.events.iter().copied().enumerate().collect();
     if let Some(only) = &settings.only {
-        faults.retain(|(place, _)| only.contains(place));
+        faults.retain(|(index, _)| only.contains(index));
         plan.events = faults.iter().map(|(_, event)| *event).collect();
     }
-    let (length, converge) = (plan.length, plan.converge);
-    let mut options = Options::new(settings.seed, settings.bug, settings.mask.clone());
+    let (length, converge) = (plan.length, plan.converge_timeout);
+    let mut options = WorldOptions::new(settings.seed, settings.bug, settings.mask.clone());
     (options.trace, options.timeline) = (settings.trace, settings.timeline);
-    let mut world = World::new(plan, options);
+    let mut world = PureWorld::new(plan, options);
     world.run_until(length);
     let mut converged = None;
-    if world.judge.violations.is_empty() {
+    if world.checker.violations.is_empty() {
         world.heal();
-        let healed = world.change_the_rest(length);
-        converged = world.repair(healed + converge);
-        world.settle(healed + converge + KNOWLEDGE);
-        world.finish(FINISH);
+        let healed = world.drain_membership_changes(length);
+        converged = world.await_convergence(healed + converge);
+        world.await_peer_state(healed + converge + PEER_STATE_TIMEOUT);
+        world.await_migrations(MIGRATION_TIMEOUT);
     }
-    world.end_of_run();
-    Ok(Outcome {
+    world.collect_counts();
+    Ok(PureOutcome {
         seed: settings.seed,
-        violations: world.judge.violations,
+        violations: world.checker.violations,
         planned,
         faults,
         counts: world.counts,
@@ -110,122 +110,123 @@ pub fn run(settings: &Settings) -> Result<Outcome, ScenarioError> {
     })
 }
 
-impl World {
-    fn holds_everything(&self) -> bool {
+impl PureWorld {
+    fn has_converged(&self) -> bool {
         self.nodes.iter().all(|(id, node)| {
             node.replica.is_some()
-                && self.homes.values().all(|h| self.stands(*id, h.group) == h.end())
-        }) && self.lanes_are_equal()
+                && self.logs.values().all(|h| self.published_position(*id, h.group) == h.end())
+        }) && self.local_logs_converged()
     }
 
-    /// Lets the directory make the changes of members that the faults still left to it, one after the other: what is being written can't be
-    /// everywhere yet. Gives when all faults and these were over.
-    fn change_the_rest(&mut self, length: Duration) -> Duration {
-        let mut over = length;
+    /// Runs until the directory has applied all queued membership changes, since nodes cannot
+    /// converge before then. Returns the time at which that finished.
+    fn drain_membership_changes(&mut self, length: Duration) -> Duration {
+        let mut end = length;
         while !self.changes.is_empty()
-            && over < length + CHANGES
-            && self.judge.violations.is_empty()
+            && end < length + MEMBERSHIP_TIMEOUT
+            && self.checker.violations.is_empty()
         {
-            over += LOOK;
-            self.run_until(over);
+            end += POLL_INTERVAL;
+            self.run_until(end);
         }
-        over
+        end
     }
 
-    /// Lets nodes repair what the faults left, for so long at the most; gives how long it took.
-    fn repair(&mut self, until: Duration) -> Option<Duration> {
-        let begun = self.now;
-        while !self.holds_everything() && self.now < until && self.judge.violations.is_empty() {
-            self.run_until(self.now + LOOK);
+    /// Runs until all nodes converge or `until` passes. Returns how long convergence took.
+    fn await_convergence(&mut self, until: Duration) -> Option<Duration> {
+        let started = self.now;
+        while !self.has_converged() && self.now < until && self.checker.violations.is_empty() {
+            self.run_until(self.now + POLL_INTERVAL);
         }
-        if !self.judge.violations.is_empty() {
+        if !self.checker.violations.is_empty() {
             return None;
         }
-        let took = self.holds_everything().then(|| self.now.saturating_sub(begun));
-        let view = |(id, node): (&_, &'_ super::node::Node)| -> (tidegate_replica::NodeId, _) {
+        let elapsed = self.has_converged().then(|| self.now.saturating_sub(started));
+        let view = |(id, node): (&_, &'_ super::node::ModelNode)| -> (tidegate_replica::NodeId, _) {
             (*id, node.replica.as_ref().map(|r| r.published_clock().clone()).unwrap_or_default())
         };
         let clocks: Vec<_> = self.nodes.iter().map(view).collect();
-        let last: Vec<Last<'_>> = clocks
+        let states: Vec<FinalState<'_>> = clocks
             .into_iter()
             .filter_map(|(id, published)| {
                 let view = self.nodes.get(&id)?.disk.view();
-                Some(Last { node: id, view, published })
+                Some(FinalState { node: id, view, published })
             })
             .collect();
-        let seen = Seen::Healed { nodes: &last, lanes: &self.lanes };
-        self.judge.look(self.now, &seen, &self.homes);
-        took
+        let observation = Observation::Healed { nodes: &states, quarantines: &self.quarantines };
+        self.checker.check(self.now, &observation, &self.logs);
+        elapsed
     }
 
-    fn knowledge(&self) -> Vec<Knowledge> {
-        let groups: Vec<_> = self.homes.keys().copied().collect();
+    fn knowledge(&self) -> Vec<PeerKnowledge> {
+        let groups: Vec<_> = self.logs.keys().copied().collect();
         let alive: Vec<_> = self.nodes.keys().copied().collect();
         let mut all = Vec::new();
         for (id, node) in &self.nodes {
             let Some(replica) = &node.replica else { continue };
-            let led = self.homes.values().filter(|h| h.leader == *id);
-            let unheard = |home: &super::home::Home| {
-                let of = origin(home.group);
-                let behind = |n: &tidegate_replica::NodeId| {
-                    n != id && replica.peer_clock(*n).is_none_or(|c| c.get(of) < home.end())
+            let led = self.logs.values().filter(|h| h.leader == *id);
+            let unacked = |log: &super::group_log::GroupLog| {
+                let group_origin = origin(log.group);
+                let is_lagging = |n: &tidegate_replica::NodeId| {
+                    n != id
+                        && replica.peer_clock(*n).is_none_or(|c| c.get(group_origin) < log.end())
                 };
-                (home.group, alive.iter().copied().filter(behind).collect::<Vec<_>>())
+                (log.group, alive.iter().copied().filter(is_lagging).collect::<Vec<_>>())
             };
-            all.push(Knowledge {
+            all.push(PeerKnowledge {
                 node: *id,
                 bound: replica.staleness(node.clock.at(self.now), &groups),
                 dead: alive.iter().copied().filter(|n| !replica.is_alive(*n)).collect(),
-                unheard: led.map(unheard).filter(|(_, who)| !who.is_empty()).collect(),
+                unacked: led.map(unacked).filter(|(_, peers)| !peers.is_empty()).collect(),
             });
         }
         all
     }
 
-    /// Lets the nodes hear of each other, for so long at the most.
-    fn settle(&mut self, until: Duration) {
-        while self.judge.violations.is_empty() {
+    /// Runs until peer state converges or `until` passes.
+    fn await_peer_state(&mut self, until: Duration) {
+        while self.checker.violations.is_empty() {
             let knowledge = self.knowledge();
-            let seen = Seen::Settled(&knowledge);
-            let mut look = super::invariants::Judge::new(&self.options.mask);
-            look.look(self.now, &seen, &self.homes);
-            if look.violations.is_empty() || self.now >= until {
-                self.judge.look(self.now, &seen, &self.homes);
+            let observation = Observation::Settled(&knowledge);
+            let mut trial = super::invariants::InvariantChecker::new(&self.options.mask);
+            trial.check(self.now, &observation, &self.logs);
+            if trial.violations.is_empty() || self.now >= until {
+                self.checker.check(self.now, &observation, &self.logs);
                 return;
             }
-            self.run_until(self.now + LOOK);
+            self.run_until(self.now + POLL_INTERVAL);
         }
     }
 
-    /// Lets what was begun with the account that moves come to its end, for so long at the most.
-    fn finish(&mut self, patience: Duration) {
-        if !self.judge.violations.is_empty() || !self.finish_account() {
+    /// Runs until the account's migrations and writes finish or `timeout` passes.
+    fn await_migrations(&mut self, timeout: Duration) {
+        if !self.checker.violations.is_empty() || !self.finish_account() {
             return;
         }
-        let until = self.now + patience;
-        while !(self.account_is_done() && self.holds_everything())
+        let until = self.now + timeout;
+        while !(self.account_is_done() && self.has_converged())
             && self.now < until
-            && self.judge.violations.is_empty()
+            && self.checker.violations.is_empty()
         {
-            self.run_until(self.now + LOOK);
+            self.run_until(self.now + POLL_INTERVAL);
         }
-        if self.judge.violations.is_empty() {
-            self.look_at_account_at_the_end();
+        if self.checker.violations.is_empty() {
+            self.check_final_account();
         }
     }
 
-    fn end_of_run(&mut self) {
+    fn collect_counts(&mut self) {
         for node in self.nodes.values() {
             if let Some(replica) = &node.replica {
                 self.counts.add(&replica.counters());
             }
         }
-        self.counts.looked = self.judge.looked;
-        (self.counts.lost, self.counts.doubled) = (self.net.lost, self.net.doubled);
-        self.counts.overtook = self.net.overtook;
+        self.counts.checks = self.checker.checks;
+        (self.counts.lost, self.counts.duplicated) = (self.net.lost, self.net.duplicated);
+        self.counts.reordered = self.net.reordered;
         if self.options.timeline {
-            for violation in &self.judge.violations {
-                let label = format!("{}: {}", violation.invariant, violation.why);
+            for violation in &self.checker.violations {
+                let label = format!("{}: {}", violation.invariant, violation.detail);
                 self.timeline.mark("all", violation.at, "violation", label);
             }
         }

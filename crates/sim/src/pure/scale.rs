@@ -1,6 +1,6 @@
-//! What a cluster of many nodes costs: propagation, traffic and hashing in a healthy pure world, with every message counted as bytes.
+//! Measures propagation delay, traffic and hashing in a large, healthy cluster.
 //!
-//! Nodes share what they were sent (a record's bytes exist once), and nothing is compared with the log, so that thousands fit into memory.
+//! To fit thousands of nodes in memory, nodes share record bytes and invariants are not checked.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -8,53 +8,51 @@ use tidegate_replica::{Dot, GroupId};
 
 use super::{
     bug::Bug,
-    home::origin,
-    invariants::Mask,
+    group_log::origin,
+    invariants::InvariantMask,
     plan::Plan,
-    world::{Options, World},
+    world::{PureWorld, WorldOptions},
 };
 use crate::scenario::{Scenario, ScenarioError};
 
-/// Nodes get to know each other first.
-const WARM: Duration = Duration::from_secs(3);
-/// What was written last is not measured: it is still on its way at the end.
+/// Time for nodes to discover each other.
+const WARMUP: Duration = Duration::from_secs(3);
+/// Changes committed this close to the end are still in flight, so their delay is not measured.
 const DRAIN: Duration = Duration::from_secs(1);
-/// Records of a page, as many as fit into one of 256 KiB.
-const PAGE: usize = 2_000;
+/// Records that fit in a 256 KiB page.
+const PAGE_RECORDS: usize = 2_000;
 
-/// What a cluster costs.
+/// The measured steady-state cost of a cluster.
 #[derive(Clone, Debug)]
 pub struct Costs {
-    /// Nodes.
     pub nodes: usize,
-    /// Commits that were measured.
+    /// Commits during the measurement.
     pub changes: usize,
-    /// Commit to publication at each node, ascending.
+    /// Commit-to-publication delay for each change and node, in ascending order.
     pub delays: Vec<Duration>,
-    /// Pairs of change and node that were not there at the end.
+    /// `(change, node)` pairs that were still unpublished at the end.
     pub missing: usize,
-    /// Messages and bytes of each kind in the measured time.
+    /// `(messages, bytes)` by message kind during the measurement.
     pub sent: BTreeMap<&'static str, (u64, u64)>,
-    /// How long was measured.
+    /// Duration of the measurement.
     pub measured: Duration,
-    /// Hashes for digests, and bytes that went into them, over all nodes.
+    /// `(hashes, input bytes)` computed for digests across all nodes.
     pub hashed: (u64, u64),
-    /// Events of the loop in all.
+    /// Total events processed.
     pub events: u64,
-    /// Pulls that were needed.
+    /// Total pulls sent.
     pub pulls: u64,
 }
 
 impl Costs {
-    /// The delay that so many of a thousand are within.
-    pub fn within(&self, of_thousand: usize) -> Duration {
-        let place =
-            (self.delays.len() * of_thousand / 1_000).min(self.delays.len().saturating_sub(1));
-        self.delays.get(place).copied().unwrap_or_default()
+    /// Returns a delay quantile, in thousandths. For example, 990 is p99.
+    pub fn delay_permille(&self, permille: usize) -> Duration {
+        let index = (self.delays.len() * permille / 1_000).min(self.delays.len().saturating_sub(1));
+        self.delays.get(index).copied().unwrap_or_default()
     }
 }
 
-fn share(part: u64, whole: u64) -> u64 {
+fn ratio(part: u64, whole: u64) -> u64 {
     part.checked_div(whole).unwrap_or(0)
 }
 
@@ -66,45 +64,47 @@ impl fmt::Display for Costs {
             "{nodes} nodes, {changes} changes, {:?} measured, {} events; {} arrivals missing, {} pulls",
             self.measured, self.events, self.missing, self.pulls
         )?;
-        let [p50, p99, p999, all] = [500, 990, 999, 1_000].map(|n| self.within(n).as_micros());
+        let [p50, p99, p999, max] =
+            [500, 990, 999, 1_000].map(|n| self.delay_permille(n).as_micros());
         writeln!(
             f,
-            "commit to publication: p50 {p50} us, p99 {p99} us, p99.9 {p999} us, longest {all} us"
+            "commit to publication: p50 {p50} us, p99 {p99} us, p99.9 {p999} us, longest {max} us"
         )?;
-        let hashes = share(100 * self.hashed.0, changes * nodes);
+        let hashes = ratio(100 * self.hashed.0, changes * nodes);
         writeln!(
             f,
             "digest: {hashes} hashes a hundred changes and node, {} bytes each",
-            share(self.hashed.1, self.hashed.0)
+            ratio(self.hashed.1, self.hashed.0)
         )?;
         let millis = u64::try_from(self.measured.as_millis()).unwrap_or(1).max(1);
         for (kind, (messages, bytes)) in &self.sent {
             writeln!(
                 f,
                 "{kind}: {} messages and {} bytes a node and second, {} bytes a change and node",
-                share(messages * 1_000, millis * nodes),
-                share(bytes * 1_000, millis * nodes),
-                share(*bytes, changes * nodes)
+                ratio(messages * 1_000, millis * nodes),
+                ratio(bytes * 1_000, millis * nodes),
+                ratio(*bytes, changes * nodes)
             )?;
         }
         Ok(())
     }
 }
 
-/// Runs a seed without faults and measures it.
+/// Runs and measures one seed without faults.
 ///
 /// # Errors
-/// The scenario names a fault that there is not.
+///
+/// Fails if the scenario names an unknown fault.
 pub fn measure(seed: u64, scenario: &Scenario) -> Result<Costs, ScenarioError> {
-    let mut plan = Plan::draw(seed, scenario)?;
-    // Answers are not compared here, so that nobody asks.
-    (plan.events, plan.bytes, plan.clients) = (Vec::new(), true, 0);
-    let end = (WARM + DRAIN + Duration::from_millis(500)).max(plan.length);
-    let mut options = Options::new(seed, Bug::None, Mask::default());
-    (options.checks, options.page_records) = (false, PAGE);
+    let mut plan = Plan::generate(seed, scenario)?;
+    // Responses are not checked, so no clients are needed.
+    (plan.events, plan.serialize, plan.clients) = (Vec::new(), true, 0);
+    let end = (WARMUP + DRAIN + Duration::from_millis(500)).max(plan.length);
+    let mut options = WorldOptions::new(seed, Bug::None, InvariantMask::default());
+    (options.checks, options.page_records) = (false, PAGE_RECORDS);
     options.filled = scenario.workload.filled.unwrap_or(false);
-    let mut world = World::new(plan, options);
-    world.run_until(WARM);
+    let mut world = PureWorld::new(plan, options);
+    world.run_until(WARMUP);
     let (before, hashed) = (world.counts.sent.clone(), world.hashed());
     world.run_until(end);
     let mut costs = Costs {
@@ -113,7 +113,7 @@ pub fn measure(seed: u64, scenario: &Scenario) -> Result<Costs, ScenarioError> {
         delays: Vec::new(),
         missing: 0,
         sent: world.counts.sent.clone(),
-        measured: end.saturating_sub(WARM),
+        measured: end.saturating_sub(WARMUP),
         hashed: world.hashed(),
         events: world.counts.events,
         pulls: world
@@ -129,16 +129,16 @@ pub fn measure(seed: u64, scenario: &Scenario) -> Result<Costs, ScenarioError> {
         }
     }
     costs.hashed = (costs.hashed.0 - hashed.0, costs.hashed.1 - hashed.1);
-    for home in world.homes.values().filter(|h| h.group != GroupId::DIRECTORY) {
-        for entry in home.entries.iter().filter(|e| e.at >= WARM) {
+    for log in world.logs.values().filter(|h| h.group != GroupId::DIRECTORY) {
+        for entry in log.entries.iter().filter(|e| e.committed_at >= WARMUP) {
             costs.changes += 1;
-            if entry.at + DRAIN > end {
+            if entry.committed_at + DRAIN > end {
                 continue;
             }
-            let dot = Dot { origin: origin(home.group), sequence: entry.frame.upto };
+            let dot = Dot { origin: origin(log.group), sequence: entry.frame.upto };
             for node in world.nodes.keys() {
                 match world.published_at(*node, dot) {
-                    Some(at) => costs.delays.push(at.saturating_sub(entry.at)),
+                    Some(at) => costs.delays.push(at.saturating_sub(entry.committed_at)),
                     None => costs.missing += 1,
                 }
             }
@@ -148,7 +148,7 @@ pub fn measure(seed: u64, scenario: &Scenario) -> Result<Costs, ScenarioError> {
     Ok(costs)
 }
 
-impl World {
+impl PureWorld {
     fn hashed(&self) -> (u64, u64) {
         let all = self.nodes.values().map(|n| n.disk.written.hashed);
         all.fold((0, 0), |(hashes, bytes), (h, b)| (hashes + h, bytes + b))
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_healthy_cluster_has_every_change_within_a_one_way_trip_and_a_little() {
+    fn propagation_is_close_to_one_way_latency() {
         let mut scenario = Scenario::default();
         scenario.cluster.nodes = Some(vec![4, 4, 4]);
         scenario.cluster.latency_ms = Some(40);
@@ -170,8 +170,9 @@ mod tests {
         scenario.seconds = Some(6);
         let costs = measure(3, &scenario).unwrap();
         assert!(costs.changes > 50 && costs.missing == 0, "{costs}");
-        // Two regions away it is 80 ms; two syncs and a hop within the region are the little.
-        assert!(costs.within(990) <= Duration::from_millis(100), "{costs}");
+        // The farthest region is 80 ms away. The margin covers two syncs and one hop within the
+        // region.
+        assert!(costs.delay_permille(990) <= Duration::from_millis(100), "{costs}");
         assert!(costs.sent.get("push").is_some_and(|(_, bytes)| *bytes > 0));
         assert!(costs.hashed.0 >= (costs.changes as u64) * 6, "{costs}");
     }

@@ -1,4 +1,5 @@
-//! The records of one node, or of the truth: by group, with an index by dot, a clock, floors and digests.
+//! In-memory model of a node's store: records by Raft group, with a dot index, clock, collection
+//! floors and digests.
 
 use std::{
     cell::Cell,
@@ -7,28 +8,28 @@ use std::{
 
 use bytes::Bytes;
 use tidegate_replica::{
-    Clock, Dot, GroupId, Header, Origin, RangePage, Record, Records, Replaced, StateDigest,
+    Clock, Dot, GroupId, Header, Origin, RangePage, Record, Records, Replacement, StateDigest,
 };
 
 use super::{base::Base, bug::Bug};
 
-/// Records of one page, so that a catch-up takes several questions. A scenario of scale has larger pages.
+/// Records per page, small so that a catch-up takes several pulls. Scale runs use larger pages.
 pub(crate) const PAGE_RECORDS: usize = 3;
 
-/// Records to be written in one atomic step.
+/// Changes that are written atomically.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rows {
+pub(crate) struct WriteBatch {
     pub(crate) records: Vec<Record>,
-    /// Those of them that are not to be decided on.
-    pub(crate) aside: Vec<Dot>,
+    /// Records to store but hide from decisions.
+    pub(crate) poisoned: Vec<Dot>,
     pub(crate) clock: Clock,
-    /// They end a whole state: of its origin all else is void.
-    pub(crate) replaced: Option<Replaced>,
-    /// Tombstones up to here are to be forgotten.
+    /// Set if this batch completes a full state transfer, which removes the origin's other records.
+    pub(crate) replaced: Option<Replacement>,
+    /// Positions up to which tombstones are garbage collected.
     pub(crate) collect: Vec<(Origin, u64)>,
 }
 
-/// One group's records.
+/// The records of one Raft group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct GroupRows {
     pub(crate) records: BTreeMap<Bytes, Record>,
@@ -36,34 +37,34 @@ pub(crate) struct GroupRows {
     digest: StateDigest,
 }
 
-/// All records of one node at one moment.
+/// A snapshot of all of a node's records.
 #[derive(Clone, Debug)]
-pub(crate) struct State {
+pub(crate) struct ModelStore {
     pub(crate) groups: BTreeMap<GroupId, GroupRows>,
     pub(crate) clock: Clock,
-    pub(crate) aside: BTreeSet<Dot>,
-    /// What is there below the records of its own; empty but in a world of scale.
+    pub(crate) poisoned: BTreeSet<Dot>,
+    /// Shared read-only records beneath `groups`. Empty except in scale runs.
     base: Base,
     floors: BTreeMap<Origin, u64>,
     page_records: usize,
-    /// Hashes that were computed for digests, and bytes that went into them.
+    /// `(hashes, input bytes)` computed for digests.
     pub(crate) hashed: (u64, u64),
     bug: Bug,
 }
 
-/// Where the records of nodes lie: beside those of the groups, and in no digest.
-pub(crate) const LANES: GroupId = GroupId(u8::MAX as u32);
+/// Pseudo group ID for node-local log records, which are excluded from digests.
+pub(crate) const LOCAL_LOGS: GroupId = GroupId(u8::MAX as u32);
 
-fn group(origin: Origin) -> GroupId {
-    origin.group().unwrap_or(LANES)
+fn group_of(origin: Origin) -> GroupId {
+    origin.group().unwrap_or(LOCAL_LOGS)
 }
 
-impl State {
+impl ModelStore {
     pub(crate) fn new(bug: Bug, page_records: usize) -> Self {
         Self {
             groups: BTreeMap::new(),
             clock: Clock::default(),
-            aside: BTreeSet::new(),
+            poisoned: BTreeSet::new(),
             base: Base::new(),
             floors: BTreeMap::new(),
             page_records,
@@ -72,112 +73,113 @@ impl State {
         }
     }
 
-    /// Stands on what all have from the start.
-    pub(crate) fn stand_on(&mut self, base: &Base) {
-        for (group, rows) in base {
-            self.groups.entry(*group).or_default().digest = rows.digest;
-            self.clock.advance(super::home::origin(*group), super::base::POSITION);
+    /// Initializes the store from the shared base records.
+    pub(crate) fn load_base(&mut self, base: &Base) {
+        for (group_of, rows) in base {
+            self.groups.entry(*group_of).or_default().digest = rows.digest;
+            self.clock.advance(super::group_log::origin(*group_of), super::base::POSITION);
         }
         self.base = base.clone();
     }
 
-    /// The record of a key, decided on or not.
-    pub(crate) fn record(&self, of: GroupId, key: &[u8]) -> Option<&Record> {
-        let own = self.groups.get(&of).and_then(|g| g.records.get(key));
-        own.or_else(|| self.base.get(&of)?.get(key))
+    /// Returns the record for a key, including tombstones and poison records.
+    pub(crate) fn record(&self, group: GroupId, key: &[u8]) -> Option<&Record> {
+        let own = self.groups.get(&group).and_then(|g| g.records.get(key));
+        own.or_else(|| self.base.get(&group)?.get(key))
     }
 
-    /// What a decision sees of a key: a live record that was not set aside.
-    pub(crate) fn decided(&self, of: GroupId, key: &[u8]) -> Option<&Record> {
-        let shown = |r: &&Record| {
-            r.value.is_some() && (self.bug == Bug::PoisonDecides || !self.aside.contains(&r.dot))
+    /// Returns the record for a key if it is live and not poison.
+    pub(crate) fn visible_record(&self, group: GroupId, key: &[u8]) -> Option<&Record> {
+        let is_visible = |r: &&Record| {
+            r.value.is_some() && (self.bug == Bug::PoisonDecides || !self.poisoned.contains(&r.dot))
         };
-        self.record(of, key).filter(shown)
+        self.record(group, key).filter(is_visible)
     }
 
-    pub(crate) fn digest(&self, of: GroupId) -> StateDigest {
-        self.groups.get(&of).map(|g| g.digest).unwrap_or_default()
+    pub(crate) fn digest(&self, group: GroupId) -> StateDigest {
+        self.groups.get(&group).map(|g| g.digest).unwrap_or_default()
     }
 
-    /// The digest's bytes for each group that has a position in `clock`.
+    /// Returns the digest of each Raft group that has a position in `clock`.
     pub(crate) fn digests(&self, clock: &Clock) -> Vec<(GroupId, [u8; 32])> {
         let groups = clock.iter().filter_map(|(origin, _)| origin.group());
         groups.map(|g| (g, self.digest(g).to_bytes())).collect()
     }
 
-    fn hash(&mut self, record: &Record) {
+    fn count_hash(&mut self, record: &Record) {
         if record.value.is_some() {
             self.hashed.0 += 1;
             self.hashed.1 += record.size() as u64;
         }
     }
 
-    fn forget(&mut self, of: GroupId, key: &Bytes) -> Option<Record> {
-        let rows = self.groups.get_mut(&of)?;
+    fn remove(&mut self, group: GroupId, key: &Bytes) -> Option<Record> {
+        let rows = self.groups.get_mut(&group)?;
         let Some(old) = rows.records.remove(key) else {
-            // What stands below goes out of the digest, and is never looked at again once something stands above it.
-            let old = self.base.get(&of)?.get(key)?.clone();
+            // A base record cannot be removed. It leaves the digest and is shadowed by the new
+            // record.
+            let old = self.base.get(&group)?.get(key)?.clone();
             rows.digest.remove(&old);
-            self.hash(&old);
+            self.count_hash(&old);
             return Some(old);
         };
-        let place = (old.dot.origin, old.dot.sequence);
-        if let Some(keys) = rows.index.get_mut(&place) {
+        let index_key = (old.dot.origin, old.dot.sequence);
+        if let Some(keys) = rows.index.get_mut(&index_key) {
             keys.retain(|k| k != key);
             if keys.is_empty() {
-                rows.index.remove(&place);
+                rows.index.remove(&index_key);
             }
         }
         if self.bug != Bug::DigestNotUpdated {
             rows.digest.remove(&old);
         }
-        self.aside.remove(&old.dot);
-        self.hash(&old);
+        self.poisoned.remove(&old.dot);
+        self.count_hash(&old);
         Some(old)
     }
 
-    /// Writes a record where it is newer than what stands.
+    /// Writes a record if it is newer than the stored one.
     pub(crate) fn write(&mut self, record: &Record) {
-        let of = group(record.dot.origin);
-        let stands = self.record(of, &record.key).map(|old| old.stamp);
-        if stands.is_some_and(|stands| stands >= record.stamp) {
+        let group = group_of(record.dot.origin);
+        let current = self.record(group, &record.key).map(|old| old.stamp);
+        if current.is_some_and(|current| current >= record.stamp) {
             return;
         }
-        self.forget(of, &record.key);
+        self.remove(group, &record.key);
         if self.bug == Bug::ForgetTombstone && record.value.is_none() {
             return;
         }
-        self.hash(record);
-        let rows = self.groups.entry(of).or_default();
+        self.count_hash(record);
+        let rows = self.groups.entry(group).or_default();
         rows.digest.add(record);
         rows.records.insert(record.key.clone(), record.clone());
-        let place = (record.dot.origin, record.dot.sequence);
-        rows.index.entry(place).or_default().push(record.key.clone());
+        let index_key = (record.dot.origin, record.dot.sequence);
+        rows.index.entry(index_key).or_default().push(record.key.clone());
     }
 
-    /// One step, atomically.
-    pub(crate) fn apply(&mut self, rows: &Rows) {
-        if let Some(Replaced { origin, kept }) = &rows.replaced
+    /// Applies a batch atomically.
+    pub(crate) fn apply(&mut self, rows: &WriteBatch) {
+        if let Some(Replacement { origin, kept }) = &rows.replaced
             && self.bug != Bug::OldStateKept
         {
             let kept: BTreeSet<&Bytes> = rows.records.iter().map(|r| &r.key).chain(kept).collect();
-            let of = group(*origin);
-            let all = self.groups.get(&of).map(|g| &g.records).into_iter().flatten();
-            let void: Vec<Bytes> = all
+            let group = group_of(*origin);
+            let all = self.groups.get(&group).map(|g| &g.records).into_iter().flatten();
+            let obsolete: Vec<Bytes> = all
                 .filter(|(key, r)| r.dot.origin == *origin && !kept.contains(key))
                 .map(|(key, _)| key.clone())
                 .collect();
-            for key in void {
-                self.forget(of, &key);
+            for key in obsolete {
+                self.remove(group, &key);
             }
-            // What was collected here before is collected at the source, too, or comes anew as tombstone.
+            // Tombstones collected here were either collected at the source too or are resent.
             self.raise_floor(*origin, rows.clock.get(*origin));
         }
         for record in &rows.records {
             self.write(record);
         }
-        let aside = rows.aside.iter().copied();
-        self.aside.extend(aside);
+        let poisoned = rows.poisoned.iter().copied();
+        self.poisoned.extend(poisoned);
         self.clock.join(&rows.clock);
         for (origin, upto) in &rows.collect {
             self.collect(*origin, *upto);
@@ -191,28 +193,29 @@ impl State {
         }
     }
 
-    /// Forgets tombstones up to a position.
+    /// Removes tombstones up to a position.
     fn collect(&mut self, origin: Origin, upto: u64) {
         let upto = upto.min(self.clock.get(origin));
-        let of = group(origin);
-        let all = self.groups.get(&of).map(|g| &g.records).into_iter().flatten();
-        let old =
+        let group = group_of(origin);
+        let all = self.groups.get(&group).map(|g| &g.records).into_iter().flatten();
+        let is_collectable =
             |r: &Record| r.value.is_none() && r.dot.origin == origin && r.dot.sequence <= upto;
-        let gone: Vec<Bytes> = all.filter(|(_, r)| old(r)).map(|(key, _)| key.clone()).collect();
-        for key in gone {
-            self.forget(of, &key);
+        let tombstones: Vec<Bytes> =
+            all.filter(|(_, r)| is_collectable(r)).map(|(key, _)| key.clone()).collect();
+        for key in tombstones {
+            self.remove(group, &key);
         }
         self.raise_floor(origin, upto);
     }
 
-    /// A row rots: it is no longer what was written, and nothing else knows.
-    pub(crate) fn damage(&mut self, of: GroupId, key: &Bytes) {
-        if let Some(record) = self.groups.get_mut(&of).and_then(|g| g.records.get_mut(key)) {
+    /// Silently corrupts a row.
+    pub(crate) fn corrupt(&mut self, group: GroupId, key: &Bytes) {
+        if let Some(record) = self.groups.get_mut(&group).and_then(|g| g.records.get_mut(key)) {
             record.value = Some("rotten".into());
         }
     }
 
-    /// What a restart finds of it.
+    /// Returns the state that a restart would load.
     pub(crate) fn reopened(&self) -> Self {
         let mut state = self.clone();
         if self.bug == Bug::FloorForgotten {
@@ -221,25 +224,25 @@ impl State {
         state
     }
 
-    /// Live records of a group.
-    pub(crate) fn live(&self, of: GroupId) -> impl Iterator<Item = &Record> {
-        let rows = self.groups.get(&of).map(|g| g.records.values()).into_iter().flatten();
+    /// Iterates over the live records of a Raft group.
+    pub(crate) fn live(&self, group: GroupId) -> impl Iterator<Item = &Record> {
+        let rows = self.groups.get(&group).map(|g| g.records.values()).into_iter().flatten();
         rows.filter(|r| r.value.is_some())
     }
 }
 
-impl Records for State {
+impl Records for ModelStore {
     fn header(&self, key: &[u8]) -> Option<Header> {
-        // A key names its group in its first byte.
-        let of = GroupId(u32::from(*key.first()?));
-        self.record(of, key).map(|r| Header { stamp: r.stamp, dot: r.dot })
+        // The first byte of a key is its Raft group.
+        let group = GroupId(u32::from(*key.first()?));
+        self.record(group, key).map(|r| Header { stamp: r.stamp, dot: r.dot })
     }
 
     fn range(&self, origin: Origin, after: u64, _limit_bytes: usize) -> RangePage {
         let clock = self.clock.get(origin);
         let end = if self.bug == Bug::CutIsDurable { 0 } else { clock };
         let mut page = RangePage { upto: after, end, ..RangePage::default() };
-        if let Some(rows) = self.groups.get(&group(origin)) {
+        if let Some(rows) = self.groups.get(&group_of(origin)) {
             for ((_, sequence), keys) in rows.index.range((origin, after + 1)..=(origin, u64::MAX))
             {
                 if page.records.len() >= self.page_records {
@@ -261,16 +264,16 @@ impl Records for State {
     }
 }
 
-/// A store with a row that is not what was written: its checksum says so to whoever reads it.
+/// A store with one corrupt row, whose checksum fails on read.
 #[derive(Debug)]
-pub(crate) struct Rotten<'a> {
-    pub(crate) state: &'a State,
+pub(crate) struct CorruptStore<'a> {
+    pub(crate) state: &'a ModelStore,
     pub(crate) key: &'a Bytes,
-    /// Whether it was read.
+    /// Set when the corrupt row is read.
     pub(crate) found: &'a Cell<bool>,
 }
 
-impl Records for Rotten<'_> {
+impl Records for CorruptStore<'_> {
     fn header(&self, key: &[u8]) -> Option<Header> {
         if self.key == key {
             self.found.set(true);
@@ -293,11 +296,11 @@ impl Records for Rotten<'_> {
     }
 }
 
-/// A store whose ranges can't be read.
+/// A store whose range reads fail.
 #[derive(Debug)]
-pub(crate) struct Unreadable<'a>(pub(crate) &'a State);
+pub(crate) struct UnreadableStore<'a>(pub(crate) &'a ModelStore);
 
-impl Records for Unreadable<'_> {
+impl Records for UnreadableStore<'_> {
     fn header(&self, key: &[u8]) -> Option<Header> {
         self.0.header(key)
     }

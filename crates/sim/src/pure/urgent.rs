@@ -1,8 +1,8 @@
-//! A quarantine beside a loaded ordered lane: how much later does it decide everywhere because of the changes that are in its way?
+//! Measures how much a backlog of Raft group changes delays a quarantine.
 //!
-//! The machines are real, and so is the order of turns in which the driver around each takes its inputs and carries out what follows. Each
-//! step of it takes time here; each lane of a link has a bandwidth. So a change can really be in the way: in a driver's queue, on a
-//! connection, or in a store's batch.
+//! The state machines and the driver's scheduler are real. Every driver step takes simulated time
+//! and every channel has limited bandwidth, so changes can block a quarantine in a driver's queue,
+//! on a connection or in a store batch.
 
 use std::{
     cmp::Reverse,
@@ -11,45 +11,44 @@ use std::{
 };
 
 use tidegate_replica::{
-    Clock, Dot, Frame, GroupId, Lane, Member, MergeBatch, Message, NodeId, Origin, Output, Record,
-    Replica, ReplicaConfig, Stamp, Turn, Turns, Weight,
+    BatchScheduler, Channel, Clock, Dot, Frame, GroupId, Member, MergeBatch, Message, NodeId,
+    Origin, Output, Record, Replica, ReplicaConfig, SchedulerStep, Stamp, Weight,
 };
 
 use super::{
     bug::Bug,
-    home::origin,
+    group_log::origin,
     layout::region_name,
-    state::{Rows, State},
+    state::{ModelStore, WriteBatch},
 };
 
-/// Each node's region; the first three vote, the first leads.
+/// Each node and its region. The first three are voters, and the first is the leader.
 const NODES: [(u64, usize); 5] = [(1, 0), (2, 0), (3, 0), (4, 1), (5, 2)];
-/// One way, in milliseconds: 40, 80 and 120 between the regions.
+/// One-way latency between regions, in milliseconds.
 const LATENCY: [[u64; 3]; 3] = [[0, 40, 120], [40, 0, 80], [120, 80, 0]];
-/// Bytes a second of each of the two connections of a link: a tenth of a gigabit.
+/// Bytes per second for each of a link's two channels (100 Mbit/s).
 const BANDWIDTH: u64 = 12_500_000;
-/// What an input costs the driver, what each record that is stored costs, and what a sync costs: more than they do on an idle machine.
-const INPUT: Duration = Duration::from_micros(40);
-const RECORD: Duration = Duration::from_micros(100);
-const SYNC: Duration = Duration::from_millis(5);
-/// What an output costs that is handed to a connection.
-const OUTPUT: Duration = Duration::from_micros(4);
-/// Entries that one step of applying gives to the driver.
-const ENTRIES_AT_ONCE: u64 = 64;
-/// How often time alone is told to a machine.
+/// Costs per input, stored record and sync, all above those of an idle machine.
+const INPUT_COST: Duration = Duration::from_micros(40);
+const RECORD_COST: Duration = Duration::from_micros(100);
+const SYNC_COST: Duration = Duration::from_millis(5);
+/// Cost of passing one output to a connection.
+const OUTPUT_COST: Duration = Duration::from_micros(4);
+/// Log entries that one apply step passes to the driver.
+const APPLY_BATCH: u64 = 64;
 const TICK: Duration = Duration::from_millis(20);
 const GROUP: GroupId = GroupId(1);
-/// Nodes get to know each other first.
-const WARM: Duration = Duration::from_secs(3);
-/// The quarantine comes so long after the changes.
-const LATER: Duration = Duration::from_millis(100);
+/// Time for nodes to discover each other.
+const WARMUP: Duration = Duration::from_secs(3);
+/// Delay between the burst of changes and the quarantine.
+const QUARANTINE_DELAY: Duration = Duration::from_millis(100);
 
-/// What is in the way of a quarantine.
+/// How node-local log writes are scheduled relative to other traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
-    /// As it is: what nodes write goes first, on a connection of its own.
+pub enum Scheduling {
+    /// Production behavior: they go first, on a dedicated channel.
     Urgent,
-    /// Deliberately wrong: everything in the order of its coming, on one connection.
+    /// Injected bug: everything is first in, first out on one channel.
     AsItComes,
 }
 
@@ -65,7 +64,7 @@ enum Event {
     Tick(NodeId),
     /// The driver is ready for its next input.
     Take(NodeId),
-    /// What followed from the inputs is durable.
+    /// The effects of the last batch are durable.
     Done(NodeId, Vec<MergeBatch>),
     Arrive(NodeId, Input),
 }
@@ -73,12 +72,11 @@ enum Event {
 #[derive(Debug)]
 struct Node {
     replica: Replica,
-    store: State,
+    store: ModelStore,
     urgent: VecDeque<Input>,
-    rest: VecDeque<Input>,
-    turns: Turns,
-    /// Whether it waits for an input.
-    waits: bool,
+    normal: VecDeque<Input>,
+    scheduler: BatchScheduler,
+    is_idle: bool,
 }
 
 impl Input {
@@ -108,16 +106,16 @@ impl Input {
 #[derive(Debug)]
 struct World {
     now: Duration,
-    order: Order,
+    scheduling: Scheduling,
     nodes: BTreeMap<NodeId, Node>,
     events: BTreeMap<u64, Event>,
     due: BinaryHeap<Reverse<(Duration, u64)>>,
-    number: u64,
-    /// When each lane has sent what it was given.
-    free: BTreeMap<(NodeId, NodeId, Lane), Duration>,
+    next_event_id: u64,
+    /// When each channel finishes sending its queue.
+    busy_until: BTreeMap<(NodeId, NodeId, Channel), Duration>,
 }
 
-fn own() -> Origin {
+fn local_origin() -> Origin {
     Origin::Node { node: NodeId(1), incarnation: 1 }
 }
 
@@ -143,7 +141,7 @@ fn frame(record: Record) -> Frame {
 }
 
 impl World {
-    fn new(order: Order) -> Self {
+    fn new(scheduling: Scheduling) -> Self {
         let member = |(node, region): (u64, usize)| Member {
             node: NodeId(node),
             region: region_name(region),
@@ -151,12 +149,12 @@ impl World {
         };
         let mut world = Self {
             now: Duration::ZERO,
-            order,
+            scheduling,
             nodes: BTreeMap::new(),
             events: BTreeMap::new(),
             due: BinaryHeap::new(),
-            number: 0,
-            free: BTreeMap::new(),
+            next_event_id: 0,
+            busy_until: BTreeMap::new(),
         };
         for (id, region) in NODES {
             let id = NodeId(id);
@@ -164,20 +162,20 @@ impl World {
             let mut replica = Replica::new(config, Clock::default(), id.0);
             replica.set_members(NODES.map(member));
             replica.set_own_groups((region == 0).then_some(GROUP));
-            replica.write_as(1);
-            let store = State::new(Bug::None, 2_000);
-            let (urgent, rest) = (VecDeque::new(), VecDeque::new());
-            let (turns, waits) = (Turns::default(), true);
-            world.nodes.insert(id, Node { replica, store, urgent, rest, turns, waits });
-            world.at(Duration::from_micros(700 * id.0), Event::Tick(id));
+            replica.set_incarnation(1);
+            let store = ModelStore::new(Bug::None, 2_000);
+            let (urgent, normal) = (VecDeque::new(), VecDeque::new());
+            let (scheduler, is_idle) = (BatchScheduler::default(), true);
+            world.nodes.insert(id, Node { replica, store, urgent, normal, scheduler, is_idle });
+            world.schedule(Duration::from_micros(700 * id.0), Event::Tick(id));
         }
         world
     }
 
-    fn at(&mut self, time: Duration, event: Event) {
-        self.number += 1;
-        self.events.insert(self.number, event);
-        self.due.push(Reverse((time, self.number)));
+    fn schedule(&mut self, time: Duration, event: Event) {
+        self.next_event_id += 1;
+        self.events.insert(self.next_event_id, event);
+        self.due.push(Reverse((time, self.next_event_id)));
     }
 
     fn run_until(&mut self, end: Duration) {
@@ -193,14 +191,15 @@ impl World {
                         node.replica.tick(now, &node.store);
                     }
                     self.wake(id);
-                    self.at(now + TICK, Event::Tick(id));
+                    self.schedule(now + TICK, Event::Tick(id));
                 }
-                Some(Event::Take(id)) => self.take(id),
-                Some(Event::Done(id, merges)) => self.carry_out(id, merges),
+                Some(Event::Take(id)) => self.take_input(id),
+                Some(Event::Done(id, merges)) => self.publish_merges(id, merges),
                 Some(Event::Arrive(id, input)) => {
-                    let first = self.order == Order::Urgent && input.is_urgent();
+                    let is_priority = self.scheduling == Scheduling::Urgent && input.is_urgent();
                     if let Some(node) = self.nodes.get_mut(&id) {
-                        if first { &mut node.urgent } else { &mut node.rest }.push_back(input);
+                        if is_priority { &mut node.urgent } else { &mut node.normal }
+                            .push_back(input);
                     }
                     self.wake(id);
                 }
@@ -212,26 +211,26 @@ impl World {
 
     fn wake(&mut self, id: NodeId) {
         let now = self.now;
-        if let Some(node) = self.nodes.get_mut(&id).filter(|n| n.waits) {
-            node.waits = false;
-            self.at(now, Event::Take(id));
+        if let Some(node) = self.nodes.get_mut(&id).filter(|n| n.is_idle) {
+            node.is_idle = false;
+            self.schedule(now, Event::Take(id));
         }
     }
 
-    /// One input, or the end of taking.
-    fn take(&mut self, id: NodeId) {
+    /// Processes one input, or ends the batch.
+    fn take_input(&mut self, id: NodeId) {
         let now = self.now;
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        let turn = node.turns.next(!node.urgent.is_empty(), !node.rest.is_empty());
-        let input = match turn {
-            Turn::Urgent => node.urgent.pop_front(),
-            Turn::Rest => node.rest.pop_front(),
-            Turn::Ends => None,
+        let step = node.scheduler.next(!node.urgent.is_empty(), !node.normal.is_empty());
+        let input = match step {
+            SchedulerStep::Urgent => node.urgent.pop_front(),
+            SchedulerStep::Rest => node.normal.pop_front(),
+            SchedulerStep::Ends => None,
         };
         if let Some(input) = &input {
-            node.turns.took(turn == Turn::Urgent, input.weight());
+            node.scheduler.record_input(step == SchedulerStep::Urgent, input.weight());
         }
-        let mut cost = INPUT;
+        let mut cost = INPUT_COST;
         match input {
             Some(Input::Said(from, message)) => {
                 node.replica.receive(now, from, message, &node.store);
@@ -240,37 +239,41 @@ impl World {
                 cost *= u32::try_from(frames.len()).unwrap_or(u32::MAX);
                 let reached = frames.iter().map(|f| (f.origin, f.upto)).collect();
                 for frame in frames {
-                    let rows = Rows { records: frame.records.clone(), ..Rows::default() };
+                    let rows =
+                        WriteBatch { records: frame.records.clone(), ..WriteBatch::default() };
                     node.store.apply(&rows);
                     node.replica.committed(now, frame, id == NodeId(1));
                 }
-                node.store.apply(&Rows { clock: Clock::clone(&reached), ..Rows::default() });
+                node.store
+                    .apply(&WriteBatch { clock: Clock::clone(&reached), ..WriteBatch::default() });
                 node.replica.published(&reached, &[]);
             }
             Some(Input::Appended(frame)) => {
                 node.replica.appended(now, &frame);
                 node.replica.published(&Clock::from_iter([(frame.origin, frame.upto)]), &[]);
             }
-            None => return self.finish(id),
+            None => return self.flush(id),
         }
-        self.at(now + cost, Event::Take(id));
+        self.schedule(now + cost, Event::Take(id));
     }
 
-    /// The turn ends: what has followed is sent, then stored and made durable, which takes as long as it takes.
-    fn finish(&mut self, id: NodeId) {
+    /// Ends the batch: sends its messages, then stores and syncs its records.
+    fn flush(&mut self, id: NodeId) {
         let now = self.now;
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        node.turns.end();
+        node.scheduler.finish_batch();
         let mut outputs: VecDeque<Output> = std::iter::from_fn(|| node.replica.poll()).collect();
         let (mut merges, mut cost, mut sync) = (Vec::new(), Duration::ZERO, Duration::ZERO);
-        let nothing = outputs.is_empty();
+        let no_outputs = outputs.is_empty();
         while let Some(output) = outputs.pop_front() {
-            cost += OUTPUT;
+            cost += OUTPUT_COST;
             match output {
-                Output::Send { to, lane, message } => self.send(now + cost, id, to, lane, message),
+                Output::Send { to, channel, message } => {
+                    self.send(now + cost, id, to, channel, message);
+                }
                 Output::Merge(merge) => {
-                    cost += RECORD * u32::try_from(merge.writes.len()).unwrap_or(u32::MAX);
-                    sync = SYNC;
+                    cost += RECORD_COST * u32::try_from(merge.writes.len()).unwrap_or(u32::MAX);
+                    sync = SYNC_COST;
                     merges.push(merge);
                 }
                 Output::Confirm { id: confirm, .. } => {
@@ -278,9 +281,9 @@ impl World {
                         node.replica.confirmed(now, confirm, Vec::new());
                     }
                 }
-                Output::Answer(answer) => {
+                Output::Answer(reply) => {
                     if let Some(node) = self.nodes.get_mut(&id) {
-                        node.replica.answer_on(answer, &node.store);
+                        node.replica.send_next_page(reply, &node.store);
                         outputs.extend(std::iter::from_fn(|| node.replica.poll()));
                     }
                 }
@@ -288,59 +291,60 @@ impl World {
             }
         }
         match self.nodes.get_mut(&id) {
-            Some(node) if nothing && node.urgent.is_empty() && node.rest.is_empty() => {
-                node.waits = true;
+            Some(node) if no_outputs && node.urgent.is_empty() && node.normal.is_empty() => {
+                node.is_idle = true;
             }
-            _ => self.at(now + cost + sync, Event::Done(id, merges)),
+            _ => self.schedule(now + cost + sync, Event::Done(id, merges)),
         }
     }
 
-    /// What was stored is durable: it is published, and the next turn begins.
-    fn carry_out(&mut self, id: NodeId, merges: Vec<MergeBatch>) {
+    /// Publishes the synced merges and starts the next batch.
+    fn publish_merges(&mut self, id: NodeId, merges: Vec<MergeBatch>) {
         let now = self.now;
         let Some(node) = self.nodes.get_mut(&id) else { return };
         for MergeBatch { id: batch, writes, clock, replaced, .. } in merges {
-            let rows = Rows { records: writes, clock, replaced, ..Rows::default() };
+            let rows = WriteBatch { records: writes, clock, replaced, ..WriteBatch::default() };
             node.store.apply(&rows);
             node.replica.persisted(now, batch);
             node.replica.published(&rows.clock, &[]);
         }
-        self.at(now, Event::Take(id));
+        self.schedule(now, Event::Take(id));
     }
 
-    fn send(&mut self, at: Duration, from: NodeId, to: NodeId, lane: Lane, message: Message) {
+    fn send(&mut self, at: Duration, from: NodeId, to: NodeId, channel: Channel, message: Message) {
         let region = |id| NODES.iter().find(|(n, _)| NodeId(*n) == id).map_or(0, |(_, r)| *r);
         let one_way = LATENCY.get(region(from)).and_then(|l| l.get(region(to)));
-        let one_way = Duration::from_millis(one_way.copied().unwrap_or(0)).max(INPUT);
-        let lane = if self.order == Order::Urgent { lane } else { Lane::Bulk };
+        let one_way = Duration::from_millis(one_way.copied().unwrap_or(0)).max(INPUT_COST);
+        let channel = if self.scheduling == Scheduling::Urgent { channel } else { Channel::Bulk };
         let bytes = message.encode().len() as u64;
-        let free = self.free.entry((from, to, lane)).or_default();
-        *free = at.max(*free) + Duration::from_nanos(bytes * 1_000_000_000 / BANDWIDTH);
-        let arrives = *free + one_way;
-        self.at(arrives, Event::Arrive(to, Input::Said(from, message)));
+        let busy_until = self.busy_until.entry((from, to, channel)).or_default();
+        *busy_until = at.max(*busy_until) + Duration::from_nanos(bytes * 1_000_000_000 / BANDWIDTH);
+        let arrives = *busy_until + one_way;
+        self.schedule(arrives, Event::Arrive(to, Input::Said(from, message)));
     }
 
-    fn stands(&self, id: NodeId, origin: Origin) -> u64 {
+    fn published_position(&self, id: NodeId, origin: Origin) -> u64 {
         self.nodes.get(&id).map_or(0, |n| n.replica.published_clock().get(origin))
     }
 }
 
-/// When a quarantine decides at each node, after the node that takes it has it; and how many of the changes were not there yet then.
+/// Per-node results of one latency measurement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Decided {
-    /// By node.
-    pub after: BTreeMap<NodeId, Duration>,
-    /// Changes that each node still had to come when the quarantine decided there.
-    pub behind: BTreeMap<NodeId, u64>,
+pub struct QuarantineLatency {
+    /// Time from accepting the quarantine until it took effect on each node.
+    pub latency: BTreeMap<NodeId, Duration>,
+    /// Changes that each node was still missing at that time.
+    pub backlog: BTreeMap<NodeId, u64>,
 }
 
-/// Lets so many changes be committed at once at the home, then a quarantine be taken there, and looks when it decides at each node.
-pub fn decides(changes: u64, order: Order) -> Decided {
-    let mut world = World::new(order);
-    world.run_until(WARM);
+/// Commits a burst of `changes` in the home region, then accepts a quarantine there and measures
+/// when it takes effect on each node.
+pub fn measure_latency(changes: u64, scheduling: Scheduling) -> QuarantineLatency {
+    let mut world = World::new(scheduling);
+    world.run_until(WARMUP);
     let mut sequence = 0;
     while sequence < changes {
-        let upto = changes.min(sequence + ENTRIES_AT_ONCE);
+        let upto = changes.min(sequence + APPLY_BATCH);
         let frames: Vec<Frame> = (sequence + 1..=upto)
             .map(|n| {
                 let number = u32::try_from(n).unwrap_or(u32::MAX).to_be_bytes();
@@ -350,32 +354,34 @@ pub fn decides(changes: u64, order: Order) -> Decided {
             .collect();
         for (voter, _) in NODES.into_iter().filter(|(_, region)| *region == 0) {
             let input = Input::Committed(frames.clone());
-            world.at(WARM, Event::Arrive(NodeId(voter), input));
+            world.schedule(WARMUP, Event::Arrive(NodeId(voter), input));
         }
         sequence = upto;
     }
-    let began = WARM + LATER;
-    world.run_until(began);
-    let write = record(own(), 1, [0, 0, 0, 0, 1], 300);
+    let started = WARMUP + QUARANTINE_DELAY;
+    world.run_until(started);
+    let write = record(local_origin(), 1, [0, 0, 0, 0, 1], 300);
     if let Some(node) = world.nodes.get_mut(&NodeId(1)) {
-        let clock = Clock::from_iter([(own(), 1)]);
-        let rows = Rows { records: vec![write.clone()], clock, ..Rows::default() };
+        let clock = Clock::from_iter([(local_origin(), 1)]);
+        let rows = WriteBatch { records: vec![write.clone()], clock, ..WriteBatch::default() };
         node.store.apply(&rows);
     }
-    world.at(began + SYNC, Event::Arrive(NodeId(1), Input::Appended(frame(write))));
-    let mut decided = Decided { after: BTreeMap::new(), behind: BTreeMap::new() };
-    while decided.after.len() < NODES.len() && world.now < began + Duration::from_secs(60) {
+    world.schedule(started + SYNC_COST, Event::Arrive(NodeId(1), Input::Appended(frame(write))));
+    let mut result = QuarantineLatency { latency: BTreeMap::new(), backlog: BTreeMap::new() };
+    while result.latency.len() < NODES.len() && world.now < started + Duration::from_secs(60) {
         world.run_until(world.now + Duration::from_millis(1));
         for (id, _) in NODES {
             let id = NodeId(id);
-            if world.stands(id, own()) == 1 && !decided.after.contains_key(&id) {
-                decided.after.insert(id, world.now.saturating_sub(began));
-                let stands = world.stands(id, origin(GROUP));
-                decided.behind.insert(id, changes.saturating_sub(stands));
+            if world.published_position(id, local_origin()) == 1
+                && !result.latency.contains_key(&id)
+            {
+                result.latency.insert(id, world.now.saturating_sub(started));
+                let position = world.published_position(id, origin(GROUP));
+                result.backlog.insert(id, changes.saturating_sub(position));
             }
         }
     }
-    decided
+    result
 }
 
 #[cfg(test)]
@@ -385,29 +391,30 @@ mod tests {
     const CHANGES: u64 = 10_000;
     const BOUND: Duration = Duration::from_millis(100);
 
-    /// How much later than without any change.
-    fn delays(order: Order) -> (Vec<Duration>, Decided) {
-        let (free, loaded) = (decides(0, order), decides(CHANGES, order));
-        assert_eq!(free.after.len(), NODES.len(), "{free:?}");
-        let later = |id: &NodeId| {
-            let at = loaded.after.get(id).copied().unwrap_or(Duration::MAX);
-            at.saturating_sub(free.after[id])
+    /// Returns each node's extra delay compared with an idle cluster.
+    fn delays(scheduling: Scheduling) -> (Vec<Duration>, QuarantineLatency) {
+        let (unloaded, loaded) =
+            (measure_latency(0, scheduling), measure_latency(CHANGES, scheduling));
+        assert_eq!(unloaded.latency.len(), NODES.len(), "{unloaded:?}");
+        let extra_delay = |id: &NodeId| {
+            let at = loaded.latency.get(id).copied().unwrap_or(Duration::MAX);
+            at.saturating_sub(unloaded.latency[id])
         };
-        (free.after.keys().map(later).collect(), loaded)
+        (unloaded.latency.keys().map(extra_delay).collect(), loaded)
     }
 
     #[test]
-    fn ten_thousand_queued_changes_delay_a_quarantine_by_less_than_a_tenth_of_a_second() {
-        let (delays, loaded) = delays(Order::Urgent);
-        println!("{delays:?} later; behind when it decides: {:?}", loaded.behind);
+    fn backlog_delays_quarantine_under_100_ms() {
+        let (delays, loaded) = delays(Scheduling::Urgent);
+        println!("{delays:?} later; behind when it decides: {:?}", loaded.backlog);
         assert!(delays.iter().all(|d| *d < BOUND), "{delays:?}");
-        // It did overtake them: the nodes elsewhere had most of the changes still to come.
-        assert!([4, 5].iter().all(|n| loaded.behind[&NodeId(*n)] > CHANGES / 2), "{loaded:?}");
+        // The quarantine overtook the backlog: remote nodes were still missing most changes.
+        assert!([4, 5].iter().all(|n| loaded.backlog[&NodeId(*n)] > CHANGES / 2), "{loaded:?}");
     }
 
     #[test]
-    fn in_the_order_of_coming_they_would_delay_it_by_more() {
-        let (delays, _) = delays(Order::AsItComes);
+    fn fifo_scheduling_exceeds_bound() {
+        let (delays, _) = delays(Scheduling::AsItComes);
         assert!(delays.iter().any(|d| *d > BOUND), "{delays:?}");
     }
 }

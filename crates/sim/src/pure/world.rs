@@ -1,15 +1,16 @@
-//! A world of convergence machines under an event loop of its own: no thread, no task, no time but its own.
+//! The event loop of the `pure` world.
 //!
-//! Events lie in a heap, ordered by (time, number); whatever is drawn comes from streams of random numbers that follow from the seed. So
-//! a seed is a run, and two runs of one seed are the same to the last event: [`World::fingerprint`] is a sum over all of them.
+//! Events are ordered by time and then by insertion, and all randomness comes from streams derived
+//! from the seed. Two runs of one seed are therefore identical, which [`PureWorld::fingerprint`]
+//! verifies.
 
-mod containing;
 mod damage;
-mod driving;
-mod moving;
-mod sending;
+mod driver;
+mod faults;
+mod messaging;
+mod migration;
+mod quarantine;
 mod serving;
-mod striking;
 
 use std::{
     cmp::Ordering,
@@ -24,36 +25,35 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_replica::{Clock, ConfirmId, Dot, GroupId, Members, Message, NodeId, Origin, Record};
 
-use self::moving::Moving;
+use self::migration::MigrationState;
 use super::{
     base::{self, Base},
     bug::Bug,
-    counts::Counts,
-    disk::Disk,
-    home::{Home, origin},
-    invariants::{Homes, Judge, Lanes, Mask},
+    counts::PureCounts,
+    disk::ModelDisk,
+    group_log::{GroupLog, origin},
+    invariants::{GroupLogs, InvariantChecker, InvariantMask, QuarantineHistory},
     layout::{self, MEMBERS},
-    net::{Net, Way},
-    node::Node,
-    plan::{Event as Planned, Plan},
+    net::{Link, Net},
+    node::ModelNode,
+    plan::{Plan, PureFaultEvent as Planned},
     state::PAGE_RECORDS,
 };
 use crate::timeline::Timeline;
 
-/// How often time alone is told to a machine.
 const TICK: Duration = Duration::from_millis(20);
-/// How often homes look whether they are led.
-const GOVERN: Duration = Duration::from_millis(100);
+/// Interval between leadership checks.
+const GOVERN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug)]
-pub(crate) enum Parcel {
+pub(crate) enum Packet {
     Whole(Box<Message>),
     Bytes(Bytes),
 }
 
-impl Parcel {
-    /// The message in it, for who writes it down.
+impl Packet {
+    /// Returns the message, for tracing.
     fn message(&self) -> Option<Message> {
         match self {
             Self::Whole(message) => Some((**message).clone()),
@@ -62,24 +62,24 @@ impl Parcel {
     }
 }
 
-/// What happens.
+/// An event in the simulation.
 #[derive(Clone, Debug)]
-pub(crate) enum Event {
+pub(crate) enum WorldEvent {
     Tick {
         node: NodeId,
-        life: u32,
+        boot: u32,
     },
     Deliver {
-        way: Way,
-        parcel: Parcel,
+        link: Link,
+        packet: Packet,
     },
     Synced {
         node: NodeId,
-        life: u32,
+        boot: u32,
     },
     Confirmed {
         node: NodeId,
-        life: u32,
+        boot: u32,
         id: ConfirmId,
         positions: Vec<(Origin, u64)>,
     },
@@ -88,18 +88,18 @@ pub(crate) enum Event {
     Write(GroupId),
     Act(usize),
     Govern,
-    /// Whoever leads a group looks at the moves of the account.
+    /// Each leader advances the account migration, if there is one.
     Moves,
-    /// A client of the account does something.
+    /// A client of the migrating account issues a request.
     Account(usize),
 }
 
-impl Event {
-    /// A number for the sum over all events: what, and to whom.
+impl WorldEvent {
+    /// Returns `(kind, target)` for the fingerprint.
     fn code(&self) -> (u64, u64) {
         match self {
             Self::Tick { node, .. } => (1, node.0),
-            Self::Deliver { way: (from, to), .. } => (2 + (from.0 << 8), to.0),
+            Self::Deliver { link: (from, to), .. } => (2 + (from.0 << 8), to.0),
             Self::Synced { node, .. } => (3, node.0),
             Self::Confirmed { node, id, .. } => (4, node.0 ^ id.rotate_left(20)),
             Self::Begin(n) => (5, *n as u64),
@@ -113,55 +113,55 @@ impl Event {
     }
 }
 
-/// An event and when it is due. The heap gives the earliest first.
+/// A queued event, ordered so that the heap pops the earliest first.
 #[derive(Debug)]
-struct Due {
+struct ScheduledEvent {
     at: Duration,
-    number: u64,
-    event: Event,
+    sequence: u64,
+    event: WorldEvent,
 }
 
-impl PartialEq for Due {
+impl PartialEq for ScheduledEvent {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Due {}
+impl Eq for ScheduledEvent {}
 
-impl PartialOrd for Due {
+impl PartialOrd for ScheduledEvent {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Due {
+impl Ord for ScheduledEvent {
     fn cmp(&self, other: &Self) -> Ordering {
-        (other.at, other.number).cmp(&(self.at, self.number))
+        (other.at, other.sequence).cmp(&(self.at, self.sequence))
     }
 }
 
-/// What a world is made of beside its plan.
+/// Options that are not part of the plan.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is switched by itself")]
-pub(crate) struct Options {
+#[expect(clippy::struct_excessive_bools, reason = "each bool is an independent option")]
+pub(crate) struct WorldOptions {
     pub(crate) seed: u64,
     pub(crate) bug: Bug,
-    pub(crate) mask: Mask,
-    /// Every event is written down.
+    pub(crate) mask: InvariantMask,
+    /// Records every event.
     pub(crate) trace: bool,
-    /// What a person would look at is kept for a timeline.
+    /// Records a timeline.
     pub(crate) timeline: bool,
-    /// Answers and views are compared with the log; not in a world of scale.
+    /// Checks invariants. Disabled in scale runs.
     pub(crate) checks: bool,
-    /// Records of a page.
+    /// Records per catch-up page.
     pub(crate) page_records: usize,
-    /// The keys of the accounts' groups exist from the start.
+    /// Prepopulates all keys of the account Raft groups.
     pub(crate) filled: bool,
 }
 
-impl Options {
-    pub(crate) fn new(seed: u64, bug: Bug, mask: Mask) -> Self {
+impl WorldOptions {
+    pub(crate) fn new(seed: u64, bug: Bug, mask: InvariantMask) -> Self {
         let page_records = PAGE_RECORDS;
         Self {
             seed,
@@ -176,205 +176,210 @@ impl Options {
     }
 }
 
-/// A change of the directory that waits for its turn.
+/// A queued change to the directory.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Change {
+pub(crate) enum MembershipChange {
     Join(NodeId, usize),
     Leave(NodeId),
 }
 
-/// The positions of one node and origin, and when each was published.
-type Published = BTreeMap<(NodeId, Origin), Vec<(u64, Duration)>>;
+/// Published positions and their times, by node and origin.
+type PublishTimes = BTreeMap<(NodeId, Origin), Vec<(u64, Duration)>>;
 
-/// A world.
+/// The complete state of one `pure` run.
 #[derive(Debug)]
-pub(crate) struct World {
+pub(crate) struct PureWorld {
     pub(crate) now: Duration,
     pub(crate) plan: Plan,
-    pub(crate) options: Options,
-    heap: BinaryHeap<Due>,
-    number: u64,
-    pub(crate) nodes: BTreeMap<NodeId, Node>,
-    pub(crate) homes: Homes,
+    pub(crate) options: WorldOptions,
+    heap: BinaryHeap<ScheduledEvent>,
+    next_sequence: u64,
+    pub(crate) nodes: BTreeMap<NodeId, ModelNode>,
+    pub(crate) logs: GroupLogs,
     pub(crate) net: Net,
-    held: BTreeMap<Way, Vec<Parcel>>,
-    /// Whom and which ways each fault that has begun struck.
-    struck: BTreeMap<usize, (Vec<NodeId>, Vec<Way>)>,
-    pub(super) changes: VecDeque<Change>,
+    held: BTreeMap<Link, Vec<Packet>>,
+    /// The nodes and links affected by each started fault.
+    fault_targets: BTreeMap<usize, (Vec<NodeId>, Vec<Link>)>,
+    pub(super) changes: VecDeque<MembershipChange>,
     next_node: u64,
     sessions: Vec<Clock>,
-    /// When a leader stamped a change, in true time.
-    stamps: BTreeMap<(NodeId, Dot), Duration>,
-    published: Published,
+    /// The real time at which a leader timestamped each change.
+    commit_times: BTreeMap<(NodeId, Dot), Duration>,
+    published: PublishTimes,
     poison: BTreeSet<Dot>,
-    /// What nodes wrote themselves, and what came of it.
-    pub(crate) lanes: Lanes,
-    /// The account that moves, where the plan moves it.
-    moving: Option<Moving>,
-    pub(crate) judge: Judge,
-    pub(crate) counts: Counts,
-    /// What one node asked, and what it was sent, where somebody wants to know.
-    pub(crate) toll: Option<(NodeId, Counts)>,
+    pub(crate) quarantines: QuarantineHistory,
+    /// The migrating account, if the plan has migrations.
+    migration: Option<MigrationState>,
+    pub(crate) checker: InvariantChecker,
+    pub(crate) counts: PureCounts,
+    /// Counts one node's pulls and incoming messages, if set.
+    pub(crate) metered: Option<(NodeId, PureCounts)>,
     pub(crate) timeline: Timeline,
     pub(crate) trace: String,
     pub(crate) fingerprint: u64,
-    /// Faults, and writes of clients, come to an end.
+    /// Set once faults and client writes have ended.
     healed: bool,
-    random: Streams,
-    /// The members as bytes, and what they are: one value for all nodes.
-    known: (Bytes, Arc<Members>),
+    random: RandomStreams,
+    /// The encoded and decoded member list, shared by all nodes.
+    members_cache: (Bytes, Arc<Members>),
 }
 
-/// One stream of random numbers for each purpose: a fault less changes no message that comes before it.
+/// Independent random streams, so that removing a fault does not change earlier messages.
 #[derive(Debug)]
-struct Streams {
+struct RandomStreams {
     net: ChaCha8Rng,
     work: ChaCha8Rng,
-    lives: ChaCha8Rng,
+    restarts: ChaCha8Rng,
     account: ChaCha8Rng,
 }
 
-/// Whether a record is one that the nodes' build can't read.
+/// Returns `true` if nodes cannot decode the record.
 pub(crate) fn is_poison(record: &Record) -> bool {
     record.value.as_ref().is_some_and(|v| v.starts_with(b"poison"))
 }
 
-impl World {
-    pub(crate) fn new(plan: Plan, options: Options) -> Self {
+impl PureWorld {
+    pub(crate) fn new(plan: Plan, options: WorldOptions) -> Self {
         let stream = |n: u64| ChaCha8Rng::seed_from_u64(options.seed ^ n.rotate_left(40));
-        let random =
-            Streams { net: stream(1), work: stream(2), lives: stream(3), account: stream(4) };
+        let random = RandomStreams {
+            net: stream(1),
+            work: stream(2),
+            restarts: stream(3),
+            account: stream(4),
+        };
         let layout = &plan.layout;
-        let mut homes: Homes = layout
+        let mut logs: GroupLogs = layout
             .groups
             .iter()
-            .map(|(g, voters)| (*g, Home::new(*g, voters.clone(), options.checks)))
+            .map(|(g, voters)| (*g, GroupLog::new(*g, voters.clone(), options.checks)))
             .collect();
         let members = layout::encode(&layout.members());
-        if let Some(directory) = homes.get_mut(&GroupId::DIRECTORY) {
+        if let Some(directory) = logs.get_mut(&GroupId::DIRECTORY) {
             directory.commit(Duration::ZERO, 0, vec![(MEMBERS.into(), Some(members))]);
         }
         let mut world = Self {
             now: Duration::ZERO,
             heap: BinaryHeap::new(),
-            number: 0,
+            next_sequence: 0,
             nodes: BTreeMap::new(),
-            net: Net::new(layout.latency.clone(), plan.weather),
+            net: Net::new(layout.latency.clone(), plan.conditions),
             held: BTreeMap::new(),
-            struck: BTreeMap::new(),
+            fault_targets: BTreeMap::new(),
             changes: VecDeque::new(),
             next_node: layout.nodes.len() as u64,
             sessions: vec![Clock::default(); plan.clients as usize],
-            stamps: BTreeMap::new(),
+            commit_times: BTreeMap::new(),
             published: BTreeMap::new(),
             poison: BTreeSet::new(),
-            lanes: Lanes::default(),
-            moving: None,
-            judge: Judge::new(&options.mask),
-            counts: Counts::default(),
-            toll: None,
+            quarantines: QuarantineHistory::default(),
+            migration: None,
+            checker: InvariantChecker::new(&options.mask),
+            counts: PureCounts::default(),
+            metered: None,
             timeline: Timeline::default(),
             trace: String::new(),
             fingerprint: 0,
             healed: false,
             random,
-            known: (Bytes::new(), Arc::default()),
-            homes,
+            members_cache: (Bytes::new(), Arc::default()),
+            logs,
             plan,
             options,
         };
-        world.found();
+        world.bootstrap();
         world
     }
 
-    /// The nodes of the beginning: each has the directory on its disk, as whoever founds a cluster gives it.
-    fn found(&mut self) {
-        let first = self.homes.get(&GroupId::DIRECTORY).and_then(|d| d.entries.first());
+    /// Creates the initial nodes, each with the directory on its disk as after a bootstrap.
+    fn bootstrap(&mut self) {
+        let first = self.logs.get(&GroupId::DIRECTORY).and_then(|d| d.entries.first());
         let frame = first.map(|e| e.frame.clone());
-        let groups = self.homes.keys().copied().filter(|g| *g != GroupId::DIRECTORY);
+        let groups = self.logs.keys().copied().filter(|g| *g != GroupId::DIRECTORY);
         let base =
             if self.options.filled { base::fill(groups, self.plan.keys) } else { Base::new() };
-        for home in self.homes.values_mut().filter(|h| base.contains_key(&h.group)) {
-            home.begin_at(base::POSITION);
+        for log in self.logs.values_mut().filter(|h| base.contains_key(&h.group)) {
+            log.start_at(base::POSITION);
         }
         for (id, region) in self.plan.layout.nodes.clone() {
-            let mut disk = Disk::new(self.options.bug, self.options.page_records);
-            disk.written.stand_on(&base);
-            disk.durable.stand_on(&base);
+            let mut disk = ModelDisk::new(self.options.bug, self.options.page_records);
+            disk.written.load_base(&base);
+            disk.durable.load_base(&base);
             if let Some(frame) = &frame {
-                let mut rows =
-                    super::state::Rows { records: frame.records.clone(), ..Default::default() };
+                let mut rows = super::state::WriteBatch {
+                    records: frame.records.clone(),
+                    ..Default::default()
+                };
                 rows.clock.advance(frame.origin, frame.upto);
                 disk.written.apply(&rows);
                 disk.durable.apply(&rows);
             }
-            self.nodes.insert(id, Node::new(region, disk));
+            self.nodes.insert(id, ModelNode::new(region, disk));
             self.start(id);
         }
-        for home in self.homes.values() {
-            if let Some(leader) = self.nodes.get_mut(&home.leader) {
-                leader.thinks_it_leads.insert(home.group);
+        for log in self.logs.values() {
+            if let Some(leader) = self.nodes.get_mut(&log.leader) {
+                leader.assumed_leader_of.insert(log.group);
             }
         }
         for n in 0..self.plan.events.len() {
             if let Some(Planned { start, end, .. }) = self.plan.events.get(n).copied() {
-                self.schedule_at(start, Event::Begin(n));
-                self.schedule_at(end, Event::End(n));
+                self.schedule_at(start, WorldEvent::Begin(n));
+                self.schedule_at(end, WorldEvent::End(n));
             }
         }
-        for group in self.homes.keys().copied().collect::<Vec<_>>() {
-            self.schedule(Duration::from_millis(100), Event::Write(group));
+        for group in self.logs.keys().copied().collect::<Vec<_>>() {
+            self.schedule(Duration::from_millis(100), WorldEvent::Write(group));
         }
         for session in 0..self.sessions.len() {
-            self.schedule(Duration::from_millis(100), Event::Act(session));
+            self.schedule(Duration::from_millis(100), WorldEvent::Act(session));
         }
-        self.schedule(GOVERN, Event::Govern);
-        self.found_account();
+        self.schedule(GOVERN_INTERVAL, WorldEvent::Govern);
+        self.create_account();
     }
 
-    pub(crate) fn schedule_at(&mut self, at: Duration, event: Event) {
-        self.number += 1;
-        self.heap.push(Due { at, number: self.number, event });
+    pub(crate) fn schedule_at(&mut self, at: Duration, event: WorldEvent) {
+        self.next_sequence += 1;
+        self.heap.push(ScheduledEvent { at, sequence: self.next_sequence, event });
     }
 
-    pub(crate) fn schedule(&mut self, after: Duration, event: Event) {
+    pub(crate) fn schedule(&mut self, after: Duration, event: WorldEvent) {
         self.schedule_at(self.now + after, event);
     }
 
-    /// Lets everything happen up to a time, unless something does not hold.
+    /// Processes events until `end` or the first violation.
     pub(crate) fn run_until(&mut self, end: Duration) {
-        while self.judge.violations.is_empty()
+        while self.checker.violations.is_empty()
             && let Some(due) = self.heap.peek().map(|d| d.at)
             && due <= end
-            && let Some(Due { at, number, event }) = self.heap.pop()
+            && let Some(ScheduledEvent { at, sequence: number, event }) = self.heap.pop()
         {
             self.now = at;
-            let (what, whom) = event.code();
-            let code = u64::try_from(at.as_nanos()).unwrap_or(0) ^ what.rotate_left(24) ^ whom;
+            let (kind, target) = event.code();
+            let code = u64::try_from(at.as_nanos()).unwrap_or(0) ^ kind.rotate_left(24) ^ target;
             self.fingerprint = (self.fingerprint ^ code ^ number.rotate_left(48))
                 .wrapping_mul(0x9e37_79b9_7f4a_7c15)
                 .rotate_left(29);
             if self.options.trace {
-                self.write_down(&event);
+                self.trace_event(&event);
             }
             self.counts.events += 1;
-            self.happen(event);
+            self.dispatch(event);
         }
         self.now = self.now.max(end);
     }
 
-    fn write_down(&mut self, event: &Event) {
+    fn trace_event(&mut self, event: &WorldEvent) {
         let now = self.now;
         let written = match event {
-            Event::Deliver { way: (from, to), parcel } => {
-                writeln!(self.trace, "{now:?} {from} to {to}: {:?}", parcel.message())
+            WorldEvent::Deliver { link: (from, to), packet } => {
+                writeln!(self.trace, "{now:?} {from} to {to}: {:?}", packet.message())
             }
             other => writeln!(self.trace, "{now:?} {other:?}"),
         };
         debug_assert!(written.is_ok(), "a text takes every line");
     }
 
-    /// What a person would look at.
+    /// Adds an entry to the timeline.
     pub(crate) fn mark(
         &mut self,
         node: NodeId,
@@ -386,43 +391,43 @@ impl World {
         }
     }
 
-    fn happen(&mut self, event: Event) {
+    fn dispatch(&mut self, event: WorldEvent) {
         match event {
-            Event::Tick { node, life } => self.tick(node, life),
-            Event::Deliver { way, parcel } => self.deliver(way, parcel),
-            Event::Synced { node, life } => self.synced(node, life),
-            Event::Confirmed { node, life, id, positions } => {
-                self.confirmed(node, life, id, positions);
+            WorldEvent::Tick { node, boot } => self.tick(node, boot),
+            WorldEvent::Deliver { link, packet } => self.deliver(link, packet),
+            WorldEvent::Synced { node, boot } => self.on_synced(node, boot),
+            WorldEvent::Confirmed { node, boot, id, positions } => {
+                self.on_confirmed(node, boot, id, positions);
             }
-            Event::Begin(n) => self.begin(n),
-            Event::End(n) => self.end(n),
-            Event::Write(group) => self.write(group),
-            Event::Act(session) => self.act(session),
-            Event::Govern => self.govern(),
-            Event::Moves => self.look_at_moves(),
-            Event::Account(session) => self.work_on_account(session),
+            WorldEvent::Begin(n) => self.start_fault(n),
+            WorldEvent::End(n) => self.end_fault(n),
+            WorldEvent::Write(group) => self.write(group),
+            WorldEvent::Act(session) => self.client_step(session),
+            WorldEvent::Govern => self.govern(),
+            WorldEvent::Moves => self.drive_migrations(),
+            WorldEvent::Account(session) => self.account_client_step(session),
         }
     }
 
-    /// Whether a node is up, does not stand still, and is heard and hears.
-    pub(crate) fn acts(&self, node: NodeId) -> bool {
-        self.nodes.get(&node).is_some_and(Node::acts)
+    /// Returns `true` if the node is up and not paused.
+    pub(crate) fn is_running(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(ModelNode::is_running)
     }
 
-    /// A number from 0 up to this.
-    pub(crate) fn below(&mut self, n: u64) -> u64 {
+    /// Returns a random number in `0..n`.
+    pub(crate) fn random_below(&mut self, n: u64) -> u64 {
         self.random.work.random_range(0..n.max(1))
     }
 
-    /// Where a node stands in a group, as it decides.
-    pub(crate) fn stands(&self, node: NodeId, group: GroupId) -> u64 {
+    /// Returns a node's published position in a Raft group.
+    pub(crate) fn published_position(&self, node: NodeId, group: GroupId) -> u64 {
         self.nodes.get(&node).map_or(0, |n| n.disk.view().clock.get(origin(group)))
     }
 
-    /// The members as the directory has them now.
+    /// Returns the current members according to the directory.
     pub(crate) fn members(&self) -> Vec<tidegate_replica::Member> {
-        let directory = self.homes.get(&GroupId::DIRECTORY);
-        let record = directory.and_then(|d| d.newest(MEMBERS));
+        let directory = self.logs.get(&GroupId::DIRECTORY);
+        let record = directory.and_then(|d| d.latest(MEMBERS));
         record.and_then(|r| r.value.as_deref()).map(layout::decode).unwrap_or_default()
     }
 }

@@ -1,16 +1,15 @@
-//! A timeline as one page of HTML with its drawing inside: a lane for each node, nothing loaded from anywhere.
+//! Renders a timeline as a self-contained HTML page with inline SVG.
 
 use std::{fmt::Write as _, time::Duration};
 
 use super::Timeline;
 
-/// Left of the lanes stand their names.
+/// Left margin, for track names.
 const LEFT: f64 = 90.0;
-/// Width of the lanes.
+/// Width of the tracks.
 const WIDTH: f64 = 1_500.0;
-/// Height of a lane.
-const LANE: f64 = 34.0;
-/// Above the lanes stands the scale.
+const TRACK_HEIGHT: f64 = 34.0;
+/// Top margin, for the time axis.
 const TOP: f64 = 40.0;
 
 const STYLE: &str = "body{font:14px system-ui,sans-serif;margin:1.5em;color:#1d2733;background:#fbfcfd}\
@@ -21,8 +20,7 @@ fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-/// The colour of a sort of thing.
-fn colour(kind: &str) -> &'static str {
+fn color(kind: &str) -> &'static str {
     match kind {
         "violation" => "#c1121f",
         "alarm" => "#e36414",
@@ -37,17 +35,18 @@ fn colour(kind: &str) -> &'static str {
 }
 
 impl Timeline {
-    /// The page.
+    /// Renders the HTML page.
     pub fn html(&self) -> String {
-        let lanes = self.lanes();
-        let ends = self.bars.iter().map(|b| b.end).chain(self.marks.iter().map(|m| m.at));
+        let tracks = self.tracks();
+        let ends = self.bars.iter().map(|b| b.end).chain(self.markers.iter().map(|m| m.at));
         let end = ends.max().unwrap_or_default().max(Duration::from_millis(1)).as_secs_f64();
         let x = |at: Duration| LEFT + at.as_secs_f64() / end * WIDTH;
-        let y = |lane: &str| {
-            let place = lanes.iter().position(|l| *l == lane).unwrap_or(0);
-            TOP + LANE * f64::from(u32::try_from(place).unwrap_or(0))
+        let y = |track: &str| {
+            let index = tracks.iter().position(|l| *l == track).unwrap_or(0);
+            TOP + TRACK_HEIGHT * f64::from(u32::try_from(index).unwrap_or(0))
         };
-        let height = TOP + LANE * f64::from(u32::try_from(lanes.len()).unwrap_or(0)) + 10.0;
+        let height =
+            TOP + TRACK_HEIGHT * f64::from(u32::try_from(tracks.len()).unwrap_or(0)) + 10.0;
         let mut svg = String::new();
         let mut draw = |part: std::fmt::Arguments<'_>| {
             let written = svg.write_fmt(part);
@@ -60,33 +59,33 @@ impl Timeline {
                 "<line class=\"grid\" x1=\"{at_x:.1}\" x2=\"{at_x:.1}\" y1=\"{TOP}\" y2=\"{height}\"/><text x=\"{at_x:.1}\" y=\"26\" text-anchor=\"middle\">{at:.2} s</text>"
             ));
         }
-        for lane in &lanes {
-            let (top, middle) = (y(lane), y(lane) + LANE / 2.0);
+        for track in &tracks {
+            let (top, middle) = (y(track), y(track) + TRACK_HEIGHT / 2.0);
             draw(format_args!(
                 "<line class=\"lane\" x1=\"{LEFT}\" x2=\"{:.1}\" y1=\"{middle}\" y2=\"{middle}\"/><text x=\"8\" y=\"{:.1}\">{}</text>",
                 LEFT + WIDTH,
-                top + LANE / 2.0 + 4.0,
-                escape(lane)
+                top + TRACK_HEIGHT / 2.0 + 4.0,
+                escape(track)
             ));
         }
         for bar in &self.bars {
             let (from, to) = (x(bar.start), x(bar.end));
             draw(format_args!(
                 "<rect class=\"bar\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{:.1}\" height=\"{:.1}\" fill=\"{}\"><title>{}</title></rect>",
-                y(&bar.lane) + 3.0,
+                y(&bar.track) + 3.0,
                 (to - from).max(1.5),
-                LANE - 6.0,
-                colour(bar.kind),
+                TRACK_HEIGHT - 6.0,
+                color(bar.kind),
                 escape(&bar.label)
             ));
         }
-        for mark in &self.marks {
+        for mark in &self.markers {
             let size = if mark.kind == "violation" { 7.0 } else { 3.0 };
             draw(format_args!(
                 "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"{size}\" fill=\"{}\"><title>{} {}</title></circle>",
                 x(mark.at),
-                y(&mark.lane) + LANE / 2.0,
-                colour(mark.kind),
+                y(&mark.track) + TRACK_HEIGHT / 2.0,
+                color(mark.kind),
                 mark.kind,
                 escape(&mark.label)
             ));

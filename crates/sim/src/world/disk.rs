@@ -1,4 +1,4 @@
-//! The disk of a simulated node: what was synced outlives its node, and whatever a disk can do wrong it does when it is told to.
+//! A simulated disk with fault injection. Only synced data survives a crash.
 
 use std::{
     collections::BTreeMap,
@@ -13,161 +13,170 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidegate_store::{Batch, Engine, MemoryEngine, Rows, StoreError, Tree};
 
-use super::Bug;
+use super::NodeBug;
 
-/// What a host tells the world, which alone can end and begin it.
+/// A notification from a host to the simulator, which alone can stop and start hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Alert {
-    /// The power went in the middle of a write.
+pub(super) enum HostAlert {
+    /// Power failed during a write.
     Torn,
-    /// Its node has ended: it could not start, or not go on.
+    /// The node failed to start or terminated itself.
     Ended,
-    /// Its node has started with a disk or a key that it had to refuse.
+    /// The node started with a disk or key that it should have rejected.
     Misled,
 }
 
-/// Alerts, each with the number of its node.
-pub(super) type Alerts = Arc<Mutex<Vec<(u64, Alert)>>>;
+/// Pending alerts, each with its node ID.
+pub(super) type Alerts = Arc<Mutex<Vec<(u64, HostAlert)>>>;
 
-/// A row that is no longer what was written, unless it was written anew since.
+/// A corrupted row. Overwriting the row clears the corruption.
 #[derive(Clone, Debug)]
-struct Rot {
+struct Corruption {
     tree: Tree,
     key: Bytes,
-    was: Bytes,
+    original: Bytes,
     found: bool,
 }
 
-/// The rows of a disk at some moment.
-pub(crate) type Copied = BTreeMap<Bytes, Bytes>;
+/// A copy of a disk's rows.
+pub(crate) type DiskImage = BTreeMap<Bytes, Bytes>;
 
-/// What is wrong with a disk.
+/// The active faults of a disk.
 #[derive(Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fault that comes and goes by itself")]
-struct Illness {
-    /// There is no room for what would become durable.
+#[expect(clippy::struct_excessive_bools, reason = "each bool is an independent fault")]
+struct DiskFaults {
+    /// Syncs fail for lack of space.
     full: bool,
-    /// The power goes at the next sync.
-    tears: bool,
-    /// It has gone.
-    dead: bool,
-    /// The next sync fails, and what it should have written is lost.
+    /// Power fails during the next sync.
+    tears_next_sync: bool,
+    powered_off: bool,
+    /// The next sync fails and loses its data.
     sync_fails: bool,
     /// Every write fails.
     read_only: bool,
-    rot: Option<Rot>,
+    corruption: Option<Corruption>,
 }
 
-/// A disk.
+/// An in-memory storage engine with injectable faults.
 #[derive(Debug)]
-pub(super) struct Disk {
+pub(super) struct SimDisk {
     node: u64,
     rows: MemoryEngine,
-    bug: Bug,
+    bug: NodeBug,
     alerts: Alerts,
-    /// Whether anything is wrong: mostly nothing is.
-    ill: AtomicBool,
-    illness: Mutex<Illness>,
+    /// Lets the common, fault-free path skip the lock.
+    has_faults: AtomicBool,
+    faults: Mutex<DiskFaults>,
 }
 
-impl Disk {
-    pub(super) fn new(node: u64, bug: Bug, alerts: Alerts) -> Self {
-        let (rows, illness) = (MemoryEngine::default(), Mutex::default());
-        Self { node, rows, bug, alerts, ill: AtomicBool::new(false), illness }
+impl SimDisk {
+    pub(super) fn new(node: u64, bug: NodeBug, alerts: Alerts) -> Self {
+        let (rows, faults) = (MemoryEngine::default(), Mutex::default());
+        Self { node, rows, bug, alerts, has_faults: AtomicBool::new(false), faults }
     }
 
-    fn set(&self, change: impl FnOnce(&mut Illness)) {
-        let mut illness = self.illness.lock();
-        change(&mut illness);
-        let Illness { full, tears, dead, sync_fails, read_only, rot } = &*illness;
-        let ill = *full || *tears || *dead || *sync_fails || *read_only || rot.is_some();
-        self.ill.store(ill, Ordering::Relaxed);
+    fn set(&self, change: impl FnOnce(&mut DiskFaults)) {
+        let mut faults = self.faults.lock();
+        change(&mut faults);
+        let DiskFaults { full, tears_next_sync, powered_off, sync_fails, read_only, corruption } =
+            &*faults;
+        let has_faults = *full
+            || *tears_next_sync
+            || *powered_off
+            || *sync_fails
+            || *read_only
+            || corruption.is_some();
+        self.has_faults.store(has_faults, Ordering::Relaxed);
     }
 
-    fn is_ill(&self) -> bool {
-        self.ill.load(Ordering::Relaxed)
+    fn is_faulty(&self) -> bool {
+        self.has_faults.load(Ordering::Relaxed)
     }
 
-    pub(super) fn fill(&self, full: bool) {
+    pub(super) fn set_full(&self, full: bool) {
         self.set(|i| i.full = full);
     }
 
-    pub(super) fn protect(&self, read_only: bool) {
+    pub(super) fn set_read_only(&self, read_only: bool) {
         self.set(|i| i.read_only = read_only);
     }
 
-    /// The power goes at the next sync, or not after all. Gives whether that was still to come.
-    pub(super) fn tear(&self, tears: bool) -> bool {
-        let mut was = false;
-        self.set(|i| was = core::mem::replace(&mut i.tears, tears));
-        was
+    /// Arms or disarms a power failure at the next sync. Returns `true` if one was armed.
+    pub(super) fn arm_torn_write(&self, tears_next_sync: bool) -> bool {
+        let mut was_armed = false;
+        self.set(|i| was_armed = core::mem::replace(&mut i.tears_next_sync, tears_next_sync));
+        was_armed
     }
 
-    /// The next sync fails, or not after all. Gives whether that was still to come.
-    pub(super) fn fail_sync(&self, fails: bool) -> bool {
-        let mut was = false;
-        self.set(|i| was = core::mem::replace(&mut i.sync_fails, fails));
-        was
+    /// Arms or disarms a failure of the next sync. Returns `true` if one was armed.
+    pub(super) fn arm_sync_failure(&self, fails: bool) -> bool {
+        let mut was_armed = false;
+        self.set(|i| was_armed = core::mem::replace(&mut i.sync_fails, fails));
+        was_armed
     }
 
-    /// The `number`th durable row rots. Gives whether there is one.
-    pub(super) fn rot(&self, number: usize) -> bool {
+    /// Corrupts the `number`th durable row. Returns `false` if there are no rows.
+    pub(super) fn corrupt_row(&self, number: usize) -> bool {
         let row = self.rows.nth_durable(number);
-        let rots = row.is_some();
-        self.set(|i| i.rot = row.map(|(tree, key, was)| Rot { tree, key, was, found: false }));
-        rots
+        let exists = row.is_some();
+        self.set(|i| {
+            i.corruption =
+                row.map(|(tree, key, original)| Corruption { tree, key, original, found: false });
+        });
+        exists
     }
 
-    /// Whether somebody has read the row that rots.
-    pub(super) fn rot_was_found(&self) -> bool {
-        self.illness.lock().rot.as_ref().is_some_and(|rot| rot.found)
+    pub(super) fn corruption_was_read(&self) -> bool {
+        self.faults.lock().corruption.as_ref().is_some_and(|corruption| corruption.found)
     }
 
-    /// The row is what it was.
-    pub(super) fn cure(&self) {
-        self.set(|i| i.rot = None);
+    pub(super) fn clear_corruption(&self) {
+        self.set(|i| i.corruption = None);
     }
 
-    /// The power has gone: of what was not synced the first `kept` batches are there nevertheless.
+    /// Simulates a power failure in which the first `kept` unsynced batches survive.
     pub(super) fn lose_unsynced(&self, kept: usize) {
         self.rows.lose_unsynced(kept);
-        self.set(|i| i.dead = false);
+        self.set(|i| i.powered_off = false);
     }
 
-    /// Batches that a loss of power would take.
+    /// Returns the number of unsynced batches.
     pub(super) fn unsynced(&self) -> usize {
         self.rows.unsynced()
     }
 
-    /// A copy of what is durable.
-    pub(super) fn copy(&self) -> Copied {
-        self.rows.copy()
+    /// Returns a copy of the durable rows.
+    pub(super) fn copy(&self) -> DiskImage {
+        self.rows.snapshot()
     }
 
-    /// Somebody has put a copy back.
-    pub(super) fn put_back(&self, copy: Copied) {
-        self.rows.put_back(copy);
+    /// Replaces the contents with a copy.
+    pub(super) fn restore(&self, copy: DiskImage) {
+        self.rows.restore(copy);
     }
 
     fn check(&self) -> Result<(), StoreError> {
-        if self.is_ill() && self.illness.lock().dead {
+        if self.is_faulty() && self.faults.lock().powered_off {
             return Err(StoreError::Io("the power is gone".to_owned()));
         }
         Ok(())
     }
 
-    /// A row as it is read: one that carries its own checksum comes with a bit turned over, of the others the engine's own says so.
+    /// Applies corruption to a read. Rows with their own checksum get a flipped bit. For the
+    /// others, the engine's checksum fails.
     fn read(&self, tree: Tree, key: &[u8], row: Bytes) -> Result<Bytes, StoreError> {
-        if !self.is_ill() {
+        if !self.is_faulty() {
             return Ok(row);
         }
-        let mut illness = self.illness.lock();
-        let Some(rot) =
-            illness.rot.as_mut().filter(|r| r.tree == tree && r.key == key && r.was == row)
+        let mut faults = self.faults.lock();
+        let Some(corruption) = faults
+            .corruption
+            .as_mut()
+            .filter(|r| r.tree == tree && r.key == key && r.original == row)
         else {
             return Ok(row);
         };
-        rot.found = true;
+        corruption.found = true;
         if !matches!(tree, Tree::Record | Tree::Log) || row.is_empty() {
             return Err(StoreError::Corrupt(format!("a row of {tree:?}")));
         }
@@ -180,7 +189,7 @@ impl Disk {
     }
 }
 
-impl Engine for Disk {
+impl Engine for SimDisk {
     fn get(&self, tree: Tree, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.check()?;
         self.rows.get(tree, key)?.map(|row| self.read(tree, key, row)).transpose()
@@ -195,7 +204,7 @@ impl Engine for Disk {
     ) -> Result<Rows, StoreError> {
         self.check()?;
         let rows = self.rows.scan(tree, from, to, limit)?;
-        if !self.is_ill() {
+        if !self.is_faulty() {
             return Ok(rows);
         }
         let read = |(key, row): (Bytes, Bytes)| {
@@ -214,7 +223,7 @@ impl Engine for Disk {
 
     fn apply(&self, batch: &Batch) -> Result<(), StoreError> {
         self.check()?;
-        if self.is_ill() && self.illness.lock().read_only {
+        if self.is_faulty() && self.faults.lock().read_only {
             return Err(StoreError::Io("read-only file system".to_owned()));
         }
         self.rows.apply(batch)
@@ -222,27 +231,27 @@ impl Engine for Disk {
 
     fn sync(&self) -> Result<(), StoreError> {
         self.check()?;
-        if self.is_ill() {
-            let mut illness = self.illness.lock();
-            if illness.full {
+        if self.is_faulty() {
+            let mut faults = self.faults.lock();
+            if faults.full {
                 return Err(StoreError::Full { available: 0, reserve: 0 });
             }
-            if core::mem::take(&mut illness.tears) {
-                illness.dead = true;
-                self.alerts.lock().push((self.node, Alert::Torn));
+            if core::mem::take(&mut faults.tears_next_sync) {
+                faults.powered_off = true;
+                self.alerts.lock().push((self.node, HostAlert::Torn));
                 return Err(StoreError::Io("the power went".to_owned()));
             }
-            if core::mem::take(&mut illness.sync_fails) {
-                // As the kernel does it: the pages count as clean, and the next sync is a success.
+            if core::mem::take(&mut faults.sync_fails) {
+                // Like the kernel, mark the pages clean so that the next sync succeeds.
                 self.rows.forget_unsynced();
                 return Err(StoreError::Io("a sync failed".to_owned()));
             }
         }
-        if self.bug == Bug::SkipSync { Ok(()) } else { self.rows.sync() }
+        if self.bug == NodeBug::SkipSync { Ok(()) } else { self.rows.sync() }
     }
 
     fn is_nearly_full(&self) -> bool {
-        self.is_ill() && self.illness.lock().full
+        self.is_faulty() && self.faults.lock().full
     }
 }
 
@@ -250,8 +259,8 @@ impl Engine for Disk {
 mod tests {
     use super::*;
 
-    fn written() -> Disk {
-        let disk = Disk::new(1, Bug::None, Alerts::default());
+    fn disk_with_rows() -> SimDisk {
+        let disk = SimDisk::new(1, NodeBug::None, Alerts::default());
         let mut batch = Batch::default();
         batch.put(Tree::Record, &b"k"[..], &b"value"[..]);
         batch.put(Tree::Clock, &b"o"[..], &b"12345678"[..]);
@@ -260,9 +269,9 @@ mod tests {
     }
 
     #[test]
-    fn what_a_failed_sync_should_have_written_is_lost_though_the_next_succeeds() {
-        let disk = written();
-        disk.fail_sync(true);
+    fn failed_sync_loses_data_despite_later_success() {
+        let disk = disk_with_rows();
+        disk.arm_sync_failure(true);
         assert!(matches!(disk.sync(), Err(StoreError::Io(_))));
         disk.sync().unwrap();
         assert!(disk.get(Tree::Record, b"k").unwrap().is_some());
@@ -271,25 +280,25 @@ mod tests {
     }
 
     #[test]
-    fn after_a_torn_write_nothing_answers_until_the_power_is_back() {
-        let disk = written();
-        assert!(!disk.tear(true));
+    fn torn_write_fails_reads_until_restart() {
+        let disk = disk_with_rows();
+        assert!(!disk.arm_torn_write(true));
         assert!(disk.sync().is_err());
-        assert_eq!(*disk.alerts.lock(), [(1, Alert::Torn)]);
+        assert_eq!(*disk.alerts.lock(), [(1, HostAlert::Torn)]);
         assert!(disk.get(Tree::Record, b"k").is_err());
         disk.lose_unsynced(1);
         assert!(disk.get(Tree::Record, b"k").unwrap().is_some());
     }
 
     #[test]
-    fn a_row_that_rots_is_never_read_as_it_was_until_it_is_written_anew() {
-        let disk = written();
+    fn corrupt_row_stays_corrupt_until_overwritten() {
+        let disk = disk_with_rows();
         disk.sync().unwrap();
-        assert!(disk.rot(0));
-        assert!(!disk.rot_was_found());
+        assert!(disk.corrupt_row(0));
+        assert!(!disk.corruption_was_read());
         assert_ne!(disk.get(Tree::Record, b"k").unwrap().unwrap(), &b"value"[..]);
-        assert!(disk.rot_was_found());
-        assert!(disk.rot(1));
+        assert!(disk.corruption_was_read());
+        assert!(disk.corrupt_row(1));
         let all = disk.scan(Tree::Clock, Bound::Unbounded, Bound::Unbounded, 9);
         assert!(matches!(all, Err(StoreError::Corrupt(_))));
         let mut batch = Batch::default();

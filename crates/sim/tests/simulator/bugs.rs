@@ -1,19 +1,19 @@
-//! Each deliberate bug of the pure world is found within so many seeds, and each invariant is what finds its bug: without it the bug
-//! passes it by.
+//! Checks that every injected bug is detected and that every invariant detects at least one bug.
 
 use std::path::Path;
 
 use tidegate_sim::{
     pure::{
         bug::Bug,
-        invariants::{Mask, NAMES},
-        run::{Settings, run},
+        invariants::{InvariantMask, NAMES},
+        run::{PureSettings, run},
     },
     scenario::Scenario,
 };
 
-/// A bug, the scenario that it shows in (none: any swarm), and within how many seeds it is found.
-const FOUND: [(Bug, &str, u64); 33] = [
+/// Each bug, the scenario that exposes it (empty for the default) and the maximum number of seeds
+/// needed.
+const BUGS: [(Bug, &str, u64); 33] = [
     (Bug::SkipSync, "", 2),
     (Bug::NoGapCheck, "", 3),
     (Bug::HalfCatchUp, "", 3),
@@ -49,12 +49,14 @@ const FOUND: [(Bug, &str, u64); 33] = [
     (Bug::ReleasedTooEarly, "moving", 60),
 ];
 
-/// Bugs that take many things at once to show, and a seed of the whole swarm that shows them: a source that has merged more than is durable,
-/// a page that is lost on its way, a disk that fails, and a home that is out of reach until the source is asked again.
-const SELDOM: [(Bug, u64); 1] = [(Bug::CutIsDurable, 49_245)];
+/// Bugs that need a rare combination of faults, each with a seed that exposes it. This one needs a
+/// source that has merged more than is durable, a lost page, a disk failure and a home that is
+/// unreachable until the pull is retried.
+const RARE_BUGS: [(Bug, u64); 1] = [(Bug::CutIsDurable, 49_245)];
 
-/// An invariant, and a bug that it alone finds within so many seeds when no other is looked at.
-const FINDS: [(&str, Bug, u64); NAMES.len()] = [
+/// Each invariant, a bug that it detects with all others disabled, and the maximum number of seeds
+/// needed.
+const INVARIANT_BUGS: [(&str, Bug, u64); NAMES.len()] = [
     ("clocks-never-go-back", Bug::SkipSync, 5),
     ("no-gap-under-the-clock", Bug::NoGapCheck, 3),
     ("equal-clocks-equal-digests", Bug::DigestNotUpdated, 2),
@@ -83,67 +85,75 @@ fn scenario(name: &str) -> Scenario {
     Scenario::read(&file).unwrap()
 }
 
-/// The first of so many seeds that finds a bug, and the invariants that it finds it by.
-fn found(
+/// Returns the first seed in `0..seeds` that detects `bug`, with the violated invariants.
+fn first_failure(
     bug: Bug,
     scenario: &Scenario,
     seeds: u64,
-    mask: &Mask,
+    mask: &InvariantMask,
 ) -> Option<(u64, Vec<&'static str>)> {
     (0..seeds).find_map(|seed| {
         let (scenario, mask) = (scenario.clone(), mask.clone());
-        let settings = Settings { seed, scenario, bug, mask, ..Settings::default() };
+        let settings = PureSettings { seed, scenario, bug, mask, ..PureSettings::default() };
         let violations = run(&settings).unwrap().violations;
-        let by: Vec<_> = violations.iter().map(|v| v.invariant).collect();
-        (!by.is_empty()).then_some((seed, by))
+        let invariants: Vec<_> = violations.iter().map(|v| v.invariant).collect();
+        (!invariants.is_empty()).then_some((seed, invariants))
     })
 }
 
 #[test]
-fn each_bug_is_found() {
-    let known =
-        |bug| FOUND.iter().any(|(b, ..)| *b == bug) || SELDOM.iter().any(|(b, _)| *b == bug);
-    assert!(Bug::all().all(known));
-    for (bug, seed) in SELDOM {
-        let outcome = run(&Settings { seed, bug, ..Settings::default() }).unwrap();
+fn detects_every_injected_bug() {
+    let is_listed =
+        |bug| BUGS.iter().any(|(b, ..)| *b == bug) || RARE_BUGS.iter().any(|(b, _)| *b == bug);
+    assert!(Bug::all().all(is_listed));
+    for (bug, seed) in RARE_BUGS {
+        let outcome = run(&PureSettings { seed, bug, ..PureSettings::default() }).unwrap();
         assert!(!outcome.violations.is_empty(), "{} at seed {seed}", bug.name());
     }
     std::thread::scope(|scope| {
-        for half in FOUND.chunks(FOUND.len().div_ceil(2)) {
+        for half in BUGS.chunks(BUGS.len().div_ceil(2)) {
             scope.spawn(move || {
-                let hidden = half.iter().filter(|(bug, name, seeds)| {
-                    found(*bug, &scenario(name), *seeds, &Mask::default()).is_none()
+                let undetected = half.iter().filter(|(bug, name, seeds)| {
+                    first_failure(*bug, &scenario(name), *seeds, &InvariantMask::default())
+                        .is_none()
                 });
-                let hidden: Vec<_> = hidden.map(|(bug, _, seeds)| (bug.name(), seeds)).collect();
-                assert!(hidden.is_empty(), "not found, and within how many seeds: {hidden:?}");
+                let undetected: Vec<_> =
+                    undetected.map(|(bug, _, seeds)| (bug.name(), seeds)).collect();
+                assert!(
+                    undetected.is_empty(),
+                    "not found, and within how many seeds: {undetected:?}"
+                );
             });
         }
     });
 }
 
 #[test]
-fn each_invariant_is_what_finds_its_bug() {
+fn each_invariant_detects_a_bug() {
     std::thread::scope(|scope| {
-        for half in FINDS.chunks(FINDS.len().div_ceil(2)) {
+        for half in INVARIANT_BUGS.chunks(INVARIANT_BUGS.len().div_ceil(2)) {
             scope.spawn(move || {
                 for (name, bug, seeds) in half {
-                    let any = Scenario::default();
-                    let mask = |only| Mask::new(&[(*name).to_owned()], only).unwrap();
-                    let alone = found(*bug, &any, *seeds, &mask(true));
-                    let Some((seed, _)) = alone else {
+                    let default_scenario = Scenario::default();
+                    let mask = |only| InvariantMask::new(&[(*name).to_owned()], only).unwrap();
+                    let failure = first_failure(*bug, &default_scenario, *seeds, &mask(true));
+                    let Some((seed, _)) = failure else {
                         panic!("{name} does not find {} in {seeds} seeds", bug.name())
                     };
-                    // The same seed with the check taken out: nothing is left that says what it said.
-                    let without = Settings {
+                    // With the invariant disabled, the same seed must not report it.
+                    let without = PureSettings {
                         seed,
                         bug: *bug,
-                        mask: Mask::new(&[], true).unwrap(),
-                        ..Settings::default()
+                        mask: InvariantMask::new(&[], true).unwrap(),
+                        ..PureSettings::default()
                     };
                     assert!(run(&without).unwrap().violations.is_empty(), "{name}, seed {seed}");
-                    let others = Settings { mask: mask(false), ..without };
-                    let left = run(&others).unwrap().violations;
-                    assert!(left.iter().all(|v| v.invariant != *name), "{name}: {left:?}");
+                    let others = PureSettings { mask: mask(false), ..without };
+                    let remaining = run(&others).unwrap().violations;
+                    assert!(
+                        remaining.iter().all(|v| v.invariant != *name),
+                        "{name}: {remaining:?}"
+                    );
                 }
             });
         }

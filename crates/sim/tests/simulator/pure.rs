@@ -4,53 +4,60 @@
 use std::process::Command;
 
 use tidegate_sim::pure::{
-    counts::Counts,
-    run::{Settings, run},
+    counts::PureCounts,
+    run::{PureSettings, run},
 };
 
 /// Enough seeds to inject every kind of fault and check every invariant, which is asserted.
 const SEEDS: u64 = 120;
 
-/// Seeds that once broke something. 96 and 191: a question that came twice was answered twice, of different states, and pages of both
-/// answers were taken for one catch-up. 6873: a store that could not be read looked like one that held no more to who had been sent what
-/// was not published yet; since 49245 that would do no harm. 49245 and 52981: a source gave pages of what was not durable yet, lost that, and
-/// then said that there was no more; the asker took its half for the whole. These and the first live on as deliberate bugs. 62065: two nodes
-/// that had ended, and were taken out by a change that had not come yet, were asked in turn while others had been heard all the time.
+/// Seeds that failed in the past.
+///
+/// - 96, 191: a duplicated pull got two replies from different states, and their pages were merged
+///   as one catch-up.
+/// - 6873: an unreadable store looked exhausted to a node that had received unpublished records.
+///   The fix for 49245 makes this harmless.
+/// - 49245, 52981: a source sent pages that were not durable, lost them and then reported no more,
+///   so the puller treated a partial catch-up as complete.
+/// - 62065: pulls alternated between two terminated nodes whose removal had not arrived yet,
+///   although live nodes were available.
+///
+/// The first and third also exist as injected bugs.
 const REGRESSIONS: [u64; 6] = [96, 191, 6873, 49_245, 52_981, 62_065];
 
-fn hold(seeds: impl Iterator<Item = u64>) -> Counts {
-    let mut sum = Counts::default();
+fn assert_seeds_pass(seeds: impl Iterator<Item = u64>) -> PureCounts {
+    let mut totals = PureCounts::default();
     for seed in seeds {
-        let outcome = run(&Settings { seed, ..Settings::default() }).unwrap();
+        let outcome = run(&PureSettings { seed, ..PureSettings::default() }).unwrap();
         assert!(
             outcome.violations.is_empty(),
             "cargo run --package tidegate-sim -- --world pure --seed {seed}\n{:#?}",
             outcome.violations
         );
-        sum += &outcome.counts;
+        totals += &outcome.counts;
     }
-    sum
+    totals
 }
 
 #[test]
-fn seeds_keep_what_must_hold_and_every_fault_and_invariant_has_its_turn() {
+fn seeds_pass_with_full_coverage() {
     let (first, second) = std::thread::scope(|scope| {
-        let even = scope.spawn(|| hold((0..SEEDS).step_by(2)));
-        let odd = hold((1..SEEDS).step_by(2));
+        let even = scope.spawn(|| assert_seeds_pass((0..SEEDS).step_by(2)));
+        let odd = assert_seeds_pass((1..SEEDS).step_by(2));
         (even.join().unwrap(), odd)
     });
-    let mut sum = first;
-    sum += &second;
-    assert_eq!(sum.missed(), [""; 0], "none of these in {SEEDS} seeds");
+    let mut totals = first;
+    totals += &second;
+    assert_eq!(totals.missed(), [""; 0], "none of these in {SEEDS} seeds");
 }
 
 #[test]
-fn seeds_that_once_broke_something_hold() {
-    hold(REGRESSIONS.into_iter());
+fn regression_seeds_pass() {
+    assert_seeds_pass(REGRESSIONS.into_iter());
 }
 
 #[test]
-fn a_seed_gives_the_same_run_byte_for_byte() {
+fn runs_are_deterministic() {
     let trace = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tidegate-sim"));
         command.args(["--world", "pure", "--seed", "5", "--trace", "events"]);

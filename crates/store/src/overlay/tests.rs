@@ -1,4 +1,4 @@
-//! sled under the overlay answers what a plain map answers, wherever the syncs fall.
+//! Tests that sled with the overlay behaves like a plain map, regardless of when syncs happen.
 
 use proptest::prelude::*;
 
@@ -45,7 +45,7 @@ fn batch(tree: Tree, writes: &[(u8, u8)]) -> Batch {
             value => batch.put(tree, key(*n).to_vec(), vec![*value]),
         }
     }
-    // Neighbours in the one key space, which no answer may show.
+    // Rows in adjacent trees, which must never appear in results.
     batch.put(Tree::Clock, vec![255, 255], vec![1]);
     batch.put(Tree::Meta, vec![0], vec![1]);
     batch.put(Tree::Tombstone, vec![0], vec![1]);
@@ -56,7 +56,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
     #[test]
-    fn sled_answers_as_a_plain_map(
+    fn sled_behaves_like_a_map(
         steps in steps(),
         tree in prop::sample::select(vec![Tree::Log, Tree::Log, Tree::Local]),
         gathered_max in prop::sample::select(vec![1, 500, 1 << 20]),
@@ -65,7 +65,7 @@ proptest! {
         let options = SledOptions { cache_bytes: 1 << 20, ..SledOptions::default() };
         let open = || {
             let mut sled = SledEngine::open(folder.path(), options).unwrap();
-            sled.gathered_max = gathered_max;
+            sled.buffered_max = gathered_max;
             sled
         };
         let mut sled = open();
@@ -101,7 +101,7 @@ proptest! {
                 Step::Last(n) => prop_assert_eq!(sled.last(tree, &[n]), plain.last(tree, &[n])),
             }
         }
-        // What was synced, and what a clean end wrote, is there when it is opened again.
+        // Everything synced or written at a clean shutdown survives reopening.
         drop(sled);
         let sled = open();
         let all = |e: &dyn Engine| e.scan(tree, Bound::Unbounded, Bound::Unbounded, usize::MAX);
@@ -116,12 +116,12 @@ fn a_log_that_is_purged_in_time_never_reaches_sled() {
         let options = SledOptions { reserve_bytes, ..SledOptions::default() };
         let mut sled = SledEngine::open(folder.path(), options).unwrap();
         // Each batch ends a journal, and purges the entry before the last.
-        sled.gathered_max = 0;
+        sled.buffered_max = 0;
         for n in 2..9 {
             sled.apply(&batch(Tree::Log, &[(n, 1), (n - 2, 0)])).unwrap();
-            assert!(sled.settled_rows(Tree::Log) <= in_sled);
+            assert!(sled.flushed_rows(Tree::Log) <= in_sled);
         }
-        assert_eq!([Tree::Log, Tree::Meta].map(|tree| sled.settled_rows(tree)), [in_sled, 1]);
+        assert_eq!([Tree::Log, Tree::Meta].map(|tree| sled.flushed_rows(tree)), [in_sled, 1]);
         let names = std::fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().file_name());
         assert_eq!(
             names.filter(|name| name.to_string_lossy().starts_with("journal")).count(),
@@ -131,27 +131,27 @@ fn a_log_that_is_purged_in_time_never_reaches_sled() {
         for n in 9..12 {
             sled.apply(&batch(Tree::Log, &[(n, 1)])).unwrap();
         }
-        assert!(sled.settled_rows(Tree::Log) >= 3);
+        assert!(sled.flushed_rows(Tree::Log) >= 3);
         drop(sled);
-        assert_eq!(SledEngine::open(folder.path(), options).unwrap().settled_rows(Tree::Log), 5);
+        assert_eq!(SledEngine::open(folder.path(), options).unwrap().flushed_rows(Tree::Log), 5);
     }
 }
 
 #[test]
-fn rows_that_reach_the_engine_behind_its_end_come_once() {
+fn concurrently_flushed_rows_appear_once() {
     let row = |n: u8| (Bytes::from(vec![n]), Bytes::from(vec![n]));
     let over = (1..=3).map(row).map(|(key, value)| (key, Some(value))).collect();
-    // At its end at first, and then with what was handed over.
+    // An iterator that is exhausted at first and then yields the flushed rows.
     let mut calls = 0_u8;
     let under = core::iter::from_fn(|| {
         calls += 1;
         (2..=4).contains(&calls).then(|| Ok::<_, StoreError>(row(calls - 1)))
     });
-    assert_eq!(laid_over(over, under, 10).unwrap(), (1..=3).map(row).collect::<Vec<_>>());
+    assert_eq!(merge_with_overlay(over, under, 10).unwrap(), (1..=3).map(row).collect::<Vec<_>>());
 }
 
 #[test]
-fn what_grows_too_large_is_handed_over_without_a_sync() {
+fn flushes_large_buffer_without_sync() {
     let folder = tempfile::tempdir().unwrap();
     let sled = SledEngine::open(folder.path(), SledOptions::default()).unwrap();
     for n in 0..1_200u32 {
@@ -159,7 +159,7 @@ fn what_grows_too_large_is_handed_over_without_a_sync() {
         batch.put(Tree::Log, n.to_be_bytes().to_vec(), vec![7; 40 << 10]);
         sled.apply(&batch).unwrap();
     }
-    assert!(sled.gathered_bytes() < 33 << 20);
+    assert!(sled.buffered_bytes() < 33 << 20);
     assert_eq!(
         sled.scan(Tree::Log, Bound::Unbounded, Bound::Unbounded, usize::MAX).unwrap().len(),
         1_200
@@ -167,7 +167,7 @@ fn what_grows_too_large_is_handed_over_without_a_sync() {
 }
 
 #[test]
-fn readers_see_every_row_once_while_rows_are_handed_over() {
+fn readers_see_every_row_once_during_flush() {
     const ROWS: u32 = 600;
     let folder = tempfile::tempdir().unwrap();
     let sled = SledEngine::open(folder.path(), SledOptions::default()).unwrap();
@@ -179,11 +179,11 @@ fn readers_see_every_row_once_while_rows_are_handed_over() {
                 n.to_be_bytes().to_vec(),
                 vec![round; 1 + (n as usize % 2) * (55 << 10)],
             );
-            // These come and go, so that leaves are divided and joined.
-            let passing = n.to_be_bytes().to_vec();
+            // Add and delete these rows so that leaves split and merge.
+            let transient = n.to_be_bytes().to_vec();
             match round % 2 {
-                0 => batch.put(Tree::Meta, passing, vec![round; 900]),
-                _ => batch.delete(Tree::Meta, passing),
+                0 => batch.put(Tree::Meta, transient, vec![round; 900]),
+                _ => batch.delete(Tree::Meta, transient),
             }
             sled.apply(&batch).unwrap();
         }
@@ -191,9 +191,9 @@ fn readers_see_every_row_once_while_rows_are_handed_over() {
     };
     write(0);
     let done = core::sync::atomic::AtomicBool::new(false);
-    let looked = std::thread::scope(|scope| {
+    let scans = std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
-            let mut looked = 0;
+            let mut scans = 0;
             while !done.load(core::sync::atomic::Ordering::Acquire) {
                 let all = sled.scan(Tree::Log, Bound::Unbounded, Bound::Unbounded, usize::MAX);
                 let keys = all.unwrap().into_iter().map(|(key, _)| key);
@@ -203,19 +203,19 @@ fn readers_see_every_row_once_while_rows_are_handed_over() {
                 }
                 let last = sled.last(Tree::Log, &[]).unwrap().map(|(key, _)| key);
                 assert_eq!(last.as_deref(), Some(&(ROWS - 1).to_be_bytes()[..]));
-                looked += 1;
+                scans += 1;
             }
-            looked
+            scans
         });
         (1..=12).for_each(write);
         done.store(true, core::sync::atomic::Ordering::Release);
         reader.join().unwrap()
     });
-    assert!(looked > 0);
+    assert!(scans > 0);
 }
 
 #[test]
-fn a_hand_over_that_a_crash_cut_short_is_done_again() {
+fn repeats_flush_interrupted_by_crash() {
     let (folder, image) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let sled = SledEngine::open(folder.path(), SledOptions::default()).unwrap();
     let plain = MemoryEngine::default();
@@ -227,7 +227,7 @@ fn a_hand_over_that_a_crash_cut_short_is_done_again() {
             engine.sync().unwrap();
         }
     }
-    // What the disk holds: all of it in the journal, and nothing of it in the database.
+    // Copy the files while all rows are in the journal and none are in the database.
     for file in std::fs::read_dir(folder.path()).unwrap().map(Result::unwrap) {
         if file.file_type().unwrap().is_file() {
             std::fs::copy(file.path(), image.path().join(file.file_name())).unwrap();
@@ -241,10 +241,10 @@ fn a_hand_over_that_a_crash_cut_short_is_done_again() {
     let half = half.flush_every_ms(None).open().unwrap();
     assert_eq!(half.len(), 0);
     for (key, value) in expected.iter().step_by(2) {
-        half.insert(full(Tree::Log, key), &**value).unwrap();
+        half.insert(full_key(Tree::Log, key), &**value).unwrap();
     }
     half.flush().unwrap();
     drop(half);
-    let again = SledEngine::open(image.path(), SledOptions::default()).unwrap();
-    assert_eq!(all(&again).unwrap(), expected);
+    let reopened = SledEngine::open(image.path(), SledOptions::default()).unwrap();
+    assert_eq!(all(&reopened).unwrap(), expected);
 }

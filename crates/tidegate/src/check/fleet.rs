@@ -1,97 +1,99 @@
-//! The nodes as the checker reaches them, one connection each, and the lies that it can be made to tell itself so that one sees it bite.
+//! The checker's connections to the nodes, and the violations that it can inject to prove that it
+//! detects them.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
 use tidegate_client::{Client, Retries};
-use tidegate_history::log::{Asked, State, WriteId};
+use tidegate_history::log::{ReadConsistency, State, WriteId};
 
 use crate::{
-    Failure,
+    BoxError,
     profile::{self, Profile, endpoints},
 };
 
-/// How long one try of a call may take.
-pub(crate) const TRY_MAX: Duration = Duration::from_secs(5);
+/// Timeout for one attempt of a call.
+pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A node.
+/// A node under test.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeAt {
-    /// Its number.
+pub(crate) struct FleetNode {
+    /// Node ID.
     pub(crate) number: u64,
-    /// Its name, `n1`.
+    /// Node name, such as `n1`.
     pub(crate) name: String,
-    /// Its region.
     pub(crate) region: String,
     client: Client,
 }
 
-impl NodeAt {
-    /// A client that remembers nothing and tries once.
+impl FleetNode {
+    /// Returns a client with an empty session and no retries.
     pub(crate) fn client(&self) -> Client {
         self.client.session()
     }
 }
 
-/// A violation on purpose, told by the checker's own layer between the cluster and its log.
+/// A consistency violation that the checker injects between the cluster and its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Lie {
-    /// A read at a token gives what was there long before.
+pub(crate) enum InjectedViolation {
+    /// Return old state for a read with a token
     StaleRead,
-    /// A write that was acknowledged is undone behind everybody's back.
+    /// Silently undo an acknowledged write
     LostWrite,
-    /// A node that has shown a deny shows what was there before it.
+    /// Return the previous state after a node has shown a deny
     VanishingDeny,
 }
 
-/// What the layer remembers to lie with: of each register, and where it depends on the node of each node.
+/// Earlier read results to replay, by register and, where needed, by node.
 #[derive(Debug, Default)]
-struct Remembered {
+struct InjectionState {
     first: BTreeMap<u32, State>,
     allowed: BTreeMap<(u64, u32), State>,
     denied: BTreeMap<(u64, u32), WriteId>,
-    told: u32,
+    injected: u32,
 }
 
-/// The nodes.
+/// The nodes under test.
 #[derive(Debug)]
 pub(crate) struct Fleet {
-    /// In the order of the profile.
-    pub(crate) nodes: Vec<NodeAt>,
-    /// What is made up.
-    pub(crate) lie: Option<Lie>,
-    remembered: Mutex<Remembered>,
+    /// The nodes, in profile order.
+    pub(crate) nodes: Vec<FleetNode>,
+    /// The violation to inject, if any.
+    pub(crate) violation: Option<InjectedViolation>,
+    injection: Mutex<InjectionState>,
 }
 
-/// Lies of a run. A few are enough to be found, and leave a report that can be read.
-const LIES_MAX: u32 = 5;
-/// Writes that may be under way at once.
-const AGE: WriteId = 32;
+/// Maximum number of injections per run: enough to be detected while keeping the report readable.
+const MAX_INJECTIONS: u32 = 5;
+/// Maximum number of concurrent writes.
+const MAX_WRITES_IN_FLIGHT: WriteId = 32;
 
 impl Fleet {
-    /// Connects to the nodes of a profile that `at` names (a node or region; empty: all).
+    /// Connects to the profile's nodes that match `at` (a node or region), or to all of them if it
+    /// is empty.
     pub(crate) async fn connect(
         profile: &Profile,
         at: &str,
-        lie: Option<Lie>,
-    ) -> Result<Self, Failure> {
+        violation: Option<InjectedViolation>,
+    ) -> Result<Self, BoxError> {
         let mut nodes = Vec::new();
-        for (place, endpoint) in endpoints(profile, at)?.into_iter().enumerate() {
+        for (index, endpoint) in endpoints(profile, at)?.into_iter().enumerate() {
             let client = profile::connect(profile, &endpoint.node).await?;
-            let retries = Retries { tries_max: 1, try_max: TRY_MAX, ..Retries::default() };
+            let retries =
+                Retries { max_attempts: 1, attempt_timeout: ATTEMPT_TIMEOUT, ..Retries::default() };
             let number = endpoint.node.trim_start_matches('n').parse();
-            nodes.push(NodeAt {
-                // Names that are no numbers are told apart by their place.
-                number: number.unwrap_or(1_000 + place as u64),
+            nodes.push(FleetNode {
+                // Use the index for node names that are not numeric.
+                number: number.unwrap_or(1_000 + index as u64),
                 name: endpoint.node.clone(),
                 region: endpoint.region.clone(),
                 client: client.with_retries(retries),
             });
         }
-        Ok(Self { nodes, lie, remembered: Mutex::default() })
+        Ok(Self { nodes, violation, injection: Mutex::default() })
     }
 
-    /// Regions, each once.
+    /// Returns the distinct regions.
     pub(crate) fn regions(&self) -> Vec<String> {
         let mut regions: Vec<String> = self.nodes.iter().map(|n| n.region.clone()).collect();
         regions.sort();
@@ -99,51 +101,55 @@ impl Fleet {
         regions
     }
 
-    /// What the log hears of a read: the truth, unless the layer lies.
-    pub(crate) fn heard(
+    /// Returns the state to record for a read, which differs from `state` only if a violation is
+    /// injected.
+    pub(crate) fn filter_read(
         &self,
         node: u64,
         register: u32,
         (state, denies): (State, bool),
-        asked: &Asked,
+        consistency: &ReadConsistency,
     ) -> State {
-        let Some(lie) = self.lie else { return state };
-        let mut remembered = self.remembered.lock();
+        let Some(violation) = self.violation else { return state };
+        let mut injection = self.injection.lock();
         let written = matches!(state, State::Of(_));
-        let first = remembered.first.get(&register).cloned();
+        let first = injection.first.get(&register).cloned();
         if written && first.is_none() {
-            remembered.first.insert(register, state.clone());
+            injection.first.insert(register, state.clone());
         }
-        let told = match (lie, asked, &state) {
-            // Where the tokens cover what is there, by their age: the lie is one for certain.
-            (Lie::StaleRead, Asked::AtLeast(ids), State::Of(id)) => {
-                first.filter(|_| ids.iter().any(|token| token == id || *token > id + AGE))
-            }
-            (Lie::VanishingDeny, _, State::Of(id)) if denies => {
-                // The second time that this very deny is seen here it is gone.
-                let again = remembered.denied.insert((node, register), *id) == Some(*id);
-                let before = remembered.allowed.get(&(node, register)).cloned();
-                before.filter(|_| again)
+        let forged = match (violation, consistency, &state) {
+            // Inject only if the tokens certainly cover the current write, so that the result is a
+            // real violation.
+            (InjectedViolation::StaleRead, ReadConsistency::AtLeast(ids), State::Of(id)) => first
+                .filter(|_| {
+                    ids.iter().any(|token| token == id || *token > id + MAX_WRITES_IN_FLIGHT)
+                }),
+            (InjectedViolation::VanishingDeny, _, State::Of(id)) if denies => {
+                // Hide the deny the second time that this node returns it.
+                let is_repeat = injection.denied.insert((node, register), *id) == Some(*id);
+                let before = injection.allowed.get(&(node, register)).cloned();
+                before.filter(|_| is_repeat)
             }
             _ => None,
         };
         if written && !denies {
-            remembered.allowed.insert((node, register), state.clone());
+            injection.allowed.insert((node, register), state.clone());
         }
-        match told {
-            Some(told) if told != state && remembered.told < LIES_MAX => {
-                remembered.told += 1;
-                told
+        match forged {
+            Some(forged) if forged != state && injection.injected < MAX_INJECTIONS => {
+                injection.injected += 1;
+                forged
             }
             _ => state,
         }
     }
 
-    /// Whether a write that was just acknowledged is to be undone in secret.
-    pub(crate) fn loses_this(&self) -> bool {
-        let mut remembered = self.remembered.lock();
-        let loses = self.lie == Some(Lie::LostWrite) && remembered.told < LIES_MAX;
-        remembered.told += u32::from(loses);
+    /// Returns whether a write that was just acknowledged should be silently undone.
+    pub(crate) fn should_lose_write(&self) -> bool {
+        let mut injection = self.injection.lock();
+        let loses = self.violation == Some(InjectedViolation::LostWrite)
+            && injection.injected < MAX_INJECTIONS;
+        injection.injected += u32::from(loses);
         loses
     }
 }

@@ -1,4 +1,4 @@
-//! Nodes as processes of the checker's own: three regions, in a folder that goes with them.
+//! A three-region cluster of child processes in a temporary directory.
 
 use std::{
     collections::BTreeMap,
@@ -11,33 +11,34 @@ use std::{
 use tempfile::TempDir;
 
 use crate::{
-    Failure,
-    dev::layout::{Layout, Place, REGIONS},
+    BoxError,
+    dev::layout::{DevLayout, NetworkOptions, REGIONS},
     profile::{self, Profile},
 };
 
-/// How long nodes may take until they serve.
-const READY_MAX: Duration = Duration::from_secs(120);
+/// Maximum time for a node to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Processes. They end with the value.
+/// A cluster of child processes, which are killed on drop.
 #[derive(Debug)]
-pub(crate) struct Local {
-    folder: TempDir,
-    layout: Layout,
+pub(crate) struct LocalCluster {
+    dir: TempDir,
+    layout: DevLayout,
     processes: BTreeMap<u64, Child>,
 }
 
-impl Drop for Local {
+impl Drop for LocalCluster {
     fn drop(&mut self) {
         for child in self.processes.values_mut() {
-            // It is killed and waited for as well as can be.
+            // Best effort: errors cannot be reported from `drop`.
             drop(child.kill());
             drop(child.wait());
         }
     }
 }
 
-/// `count` nodes in three regions: at least three in the first, which vote, the others as evenly as it goes.
+/// Assigns `count` nodes to three regions. The first gets the voters (at least three if possible),
+/// and the rest are split evenly.
 pub(crate) fn regions(count: u64) -> Vec<(String, Vec<u64>)> {
     let first = (count / 3).max(3).min(count);
     let rest = count - first;
@@ -51,26 +52,26 @@ pub(crate) fn regions(count: u64) -> Vec<(String, Vec<u64>)> {
     regions.filter(|(_, nodes)| !nodes.is_empty()).collect()
 }
 
-impl Local {
-    /// Starts `count` nodes and waits until all of them serve.
-    pub(crate) async fn start_all(count: u64) -> Result<Self, Failure> {
-        let folder = tempfile::tempdir()?;
-        let layout = Layout::at(folder.path());
-        layout.create_regions(&regions(count), &Place::free())?;
-        let mut local = Self { folder, layout, processes: BTreeMap::new() };
+impl LocalCluster {
+    /// Starts `count` nodes and waits until all are ready.
+    pub(crate) async fn start_all(count: u64) -> Result<Self, BoxError> {
+        let dir = tempfile::tempdir()?;
+        let layout = DevLayout::new(dir.path());
+        layout.create_regions(&regions(count), &NetworkOptions::any_port())?;
+        let mut local = Self { dir, layout, processes: BTreeMap::new() };
         local.start_missing()?;
         let profile = local.profile()?;
         for endpoint in &profile.endpoints {
-            let begun = Instant::now();
+            let start = Instant::now();
             loop {
-                let answer = async {
+                let probe = async {
                     let client = profile::connect(&profile, &endpoint.node).await?;
-                    let asked = tidegate_proto::propagation::v1::GetReplicationStatusRequest {};
-                    Ok::<_, Failure>(client.send(&asked).await?)
+                    let request = tidegate_proto::propagation::v1::GetReplicationStatusRequest {};
+                    Ok::<_, BoxError>(client.send(&request).await?)
                 };
-                match answer.await {
+                match probe.await {
                     Ok(_) => break,
-                    Err(error) if begun.elapsed() > READY_MAX => {
+                    Err(error) if start.elapsed() > READY_TIMEOUT => {
                         let log = fs::read_to_string(local.log(&endpoint.node)).unwrap_or_default();
                         let last: Vec<&str> = log.lines().rev().take(5).collect();
                         return Err(format!(
@@ -87,12 +88,12 @@ impl Local {
         Ok(local)
     }
 
-    /// Its profile.
-    pub(crate) fn profile(&self) -> Result<Profile, Failure> {
+    /// Returns the cluster's CLI profile.
+    pub(crate) fn profile(&self) -> Result<Profile, BoxError> {
         Ok(profile::read(&self.layout.profile_path())?)
     }
 
-    /// Numbers of its nodes.
+    /// Returns the node IDs.
     pub(crate) fn nodes(&self) -> Vec<u64> {
         self.profile()
             .map(|p| {
@@ -104,17 +105,17 @@ impl Local {
             .unwrap_or_default()
     }
 
-    /// The process of a node that runs.
+    /// Returns the process ID of a running node.
     pub(crate) fn pid(&self, node: u64) -> Option<u32> {
         self.processes.get(&node).map(Child::id)
     }
 
     fn log(&self, node: &str) -> std::path::PathBuf {
-        self.folder.path().join(format!("{node}.log"))
+        self.dir.path().join(format!("{node}.log"))
     }
 
     /// Starts a node.
-    pub(crate) fn start(&mut self, node: u64) -> Result<(), Failure> {
+    pub(crate) fn start(&mut self, node: u64) -> Result<(), BoxError> {
         let log =
             fs::File::options().create(true).append(true).open(self.log(&format!("n{node}")))?;
         let child = Command::new(std::env::current_exe()?)
@@ -133,8 +134,8 @@ impl Local {
         self.layout.config_path(node)
     }
 
-    /// Ends a node at once.
-    pub(crate) fn kill(&mut self, node: u64) -> Result<(), Failure> {
+    /// Kills a node.
+    pub(crate) fn kill(&mut self, node: u64) -> Result<(), BoxError> {
         if let Some(mut child) = self.processes.remove(&node) {
             child.kill()?;
             child.wait()?;
@@ -142,12 +143,12 @@ impl Local {
         Ok(())
     }
 
-    /// Starts every node that does not run.
-    pub(crate) fn start_missing(&mut self) -> Result<(), Failure> {
+    /// Starts every node that is not running.
+    pub(crate) fn start_missing(&mut self) -> Result<(), BoxError> {
         for node in self.nodes() {
-            let runs =
+            let is_running =
                 self.processes.get_mut(&node).is_some_and(|c| matches!(c.try_wait(), Ok(None)));
-            if !runs {
+            if !is_running {
                 self.start(node)?;
             }
         }
@@ -160,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_are_spread_over_three_regions() {
+    fn spreads_nodes_over_three_regions() {
         let sizes = |count| regions(count).iter().map(|(_, n)| n.len()).collect::<Vec<_>>();
         assert_eq!(sizes(9), [3, 3, 3]);
         assert_eq!(sizes(5), [3, 1, 1]);

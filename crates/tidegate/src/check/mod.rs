@@ -1,20 +1,21 @@
-//! `tidegate check`: drives a cluster with a mixed workload under faults, and judges what was seen.
+//! `tidegate check`: runs a mixed workload against a cluster while injecting faults, then verifies
+//! the recorded history.
 //!
-//! - [`fleet`]: the nodes as the checker reaches them, and the lies that it can be made to tell itself.
-//! - [`operations`]: the registers, and how each kind is written and read over public calls.
-//! - [`recorder`]: the one log, on the checker's own clock.
-//! - [`workload`]: sessions that write, read, carry tokens and wait.
+//! - [`fleet`]: connections to the nodes, and injected violations for testing the checker.
+//! - [`operations`]: the register kinds and how each is read and written through the public API.
+//! - [`recorder`]: the event log, timed by the checker's clock.
+//! - [`workload`]: client sessions that write, read, pass tokens and wait for propagation.
 //! - [`nemesis`]: kills, pauses, partitions and delays.
-//! - [`local`]: nodes as processes of the checker's own.
-//! - [`ending`]: waits until the nodes are equal, looks once more, and cleans up.
-//! - [`report`] and [`page`]: what came of it, for programs and for people.
+//! - [`local`]: a cluster of child processes.
+//! - [`convergence`]: waits for convergence, reads the final state and cleans up.
+//! - [`report`] and [`html`]: machine-readable and human-readable results.
 
-pub(crate) mod ending;
+pub(crate) mod convergence;
 pub(crate) mod fleet;
+pub(crate) mod html;
 pub(crate) mod local;
 pub(crate) mod nemesis;
 pub(crate) mod operations;
-pub(crate) mod page;
 pub(crate) mod recorder;
 pub(crate) mod report;
 pub(crate) mod workload;

@@ -1,4 +1,5 @@
-//! Faults, one at a time: nodes that are killed or paused by their process, regions that are cut off or slowed by the link model.
+//! Injects one fault at a time: killing or pausing a node's process, or partitioning or delaying a
+//! region.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -6,68 +7,67 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use rustix::process::{Pid, Signal, kill_process};
 use tidegate_proto::cluster::v1::{ClearLinksRequest, Link, SetLinkRequest};
 
-use super::{local::Local, workload::Shared};
-use crate::Failure;
+use super::{local::LocalCluster, workload::WorkloadState};
+use crate::BoxError;
 
-/// How often a node is asked to shape a link.
-const SET_TRIES: u32 = 40;
-/// Between two such tries.
-const SET_AGAIN: Duration = Duration::from_millis(250);
+/// Maximum number of attempts to configure a link on a node.
+const SET_LINK_ATTEMPTS: u32 = 40;
+/// Delay between those attempts.
+const SET_LINK_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Kind {
-    /// A node's process is killed, and started again.
+pub(crate) enum FaultKind {
+    /// Kill a node's process and restart it
     Kill,
-    /// A node's process stands still, and goes on.
+    /// Pause a node's process and resume it
     Pause,
-    /// A region is cut off, one way or both.
+    /// Partition a region in one or both directions
     Partition,
-    /// What a region sends is slow.
+    /// Delay a region's messages
     Delay,
 }
 
-/// A fault that struck.
+/// A fault that was injected.
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
-    /// When it began.
+    /// Start time.
     pub(crate) start: Duration,
-    /// When it was over.
+    /// End time.
     pub(crate) end: Duration,
-    /// What it was.
-    pub(crate) kind: Kind,
-    /// Nodes that it struck.
+    pub(crate) kind: FaultKind,
+    /// The affected nodes.
     pub(crate) nodes: Vec<u64>,
-    /// In words.
-    pub(crate) what: String,
+    /// Human-readable description.
+    pub(crate) description: String,
 }
 
-/// Who makes the faults.
+/// The fault injector.
 pub(crate) struct Nemesis {
-    /// What it may do.
-    pub(crate) kinds: Vec<Kind>,
-    /// Processes of the checker's own.
-    pub(crate) local: Option<Local>,
-    /// Processes that others started.
+    /// The enabled fault kinds.
+    pub(crate) kinds: Vec<FaultKind>,
+    /// The cluster, if the checker started it.
+    pub(crate) local: Option<LocalCluster>,
+    /// Process IDs of externally started nodes.
     pub(crate) pids: BTreeMap<u64, u32>,
-    shared: Arc<Shared>,
+    shared: Arc<WorkloadState>,
     random: StdRng,
     faults: Vec<Fault>,
 }
 
-fn signal(pid: u32, signal: Signal) -> Result<(), Failure> {
+fn signal(pid: u32, signal: Signal) -> Result<(), BoxError> {
     let pid =
         i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or("no process has that number")?;
     Ok(kill_process(pid, signal)?)
 }
 
 impl Nemesis {
-    /// One that draws its faults from a seed.
+    /// Creates a nemesis whose faults are determined by `seed`.
     pub(crate) fn new(
-        kinds: Vec<Kind>,
-        local: Option<Local>,
+        kinds: Vec<FaultKind>,
+        local: Option<LocalCluster>,
         pids: BTreeMap<u64, u32>,
-        shared: Arc<Shared>,
+        shared: Arc<WorkloadState>,
         seed: u64,
     ) -> Self {
         let random = StdRng::seed_from_u64(seed ^ 0x6e65_6d65_7369_7321);
@@ -78,37 +78,37 @@ impl Nemesis {
         self.local.as_ref().and_then(|l| l.pid(node)).or_else(|| self.pids.get(&node).copied())
     }
 
-    /// Numbers of the nodes whose processes are known.
-    fn mortal(&self) -> Vec<u64> {
-        let own = self.local.as_ref().map(Local::nodes).unwrap_or_default();
-        own.into_iter().chain(self.pids.keys().copied()).collect()
+    /// Returns the IDs of the nodes whose processes are known.
+    fn killable_nodes(&self) -> Vec<u64> {
+        let local_nodes = self.local.as_ref().map(LocalCluster::nodes).unwrap_or_default();
+        local_nodes.into_iter().chain(self.pids.keys().copied()).collect()
     }
 
-    fn pause(&mut self, from: u64, to: u64) -> Duration {
+    fn random_duration(&mut self, from: u64, to: u64) -> Duration {
         Duration::from_millis(self.random.random_range(from..to))
     }
 
-    /// Makes faults until it is over, then mends everything. Gives what struck.
-    pub(crate) async fn rage(mut self) -> (Vec<Fault>, Option<Local>) {
+    /// Injects faults until the run ends, then heals the cluster. Returns the injected faults.
+    pub(crate) async fn run(mut self) -> (Vec<Fault>, Option<LocalCluster>) {
         while !self.is_over() {
-            let calm = self.pause(1_000, 3_000);
-            self.sleep(calm).await;
+            let interval = self.random_duration(1_000, 3_000);
+            self.sleep(interval).await;
             if self.is_over() || self.kinds.is_empty() {
                 continue;
             }
-            let place = self.random.random_range(0..self.kinds.len());
-            let Some(kind) = self.kinds.get(place).copied() else { continue };
+            let index = self.random.random_range(0..self.kinds.len());
+            let Some(kind) = self.kinds.get(index).copied() else { continue };
             let start = self.shared.recorder.now();
-            match self.strike(kind).await {
-                Ok((nodes, what)) => {
+            match self.inject(kind).await {
+                Ok((nodes, description)) => {
                     let end = self.shared.recorder.now();
-                    self.faults.push(Fault { start, end, kind, nodes, what });
+                    self.faults.push(Fault { start, end, kind, nodes, description });
                 }
                 Err(error) => {
                     tracing::warn!(%error, ?kind, "a fault could not be made");
-                    if matches!(kind, Kind::Partition | Kind::Delay) {
-                        // Half a fault is one that nobody wrote down.
-                        self.clear().await;
+                    if matches!(kind, FaultKind::Partition | FaultKind::Delay) {
+                        // Undo a partially applied fault, which would be missing from the report.
+                        self.clear_links().await;
                     }
                 }
             }
@@ -118,10 +118,10 @@ impl Nemesis {
     }
 
     fn is_over(&self) -> bool {
-        self.shared.over.load(std::sync::atomic::Ordering::Relaxed)
+        self.shared.stopped.load(std::sync::atomic::Ordering::Relaxed)
     }
 
-    /// Sleeps, but not past the end.
+    /// Sleeps for `time` or until the run ends.
     async fn sleep(&self, time: Duration) {
         let end = tokio::time::Instant::now() + time;
         while tokio::time::Instant::now() < end && !self.is_over() {
@@ -129,111 +129,120 @@ impl Nemesis {
         }
     }
 
-    async fn strike(&mut self, kind: Kind) -> Result<(Vec<u64>, String), Failure> {
+    async fn inject(&mut self, kind: FaultKind) -> Result<(Vec<u64>, String), BoxError> {
         match kind {
-            Kind::Kill | Kind::Pause => {
-                let mortal = self.mortal();
-                if mortal.is_empty() {
+            FaultKind::Kill | FaultKind::Pause => {
+                let candidates = self.killable_nodes();
+                if candidates.is_empty() {
                     return Err("no process is known: give --pids, or --local".into());
                 }
-                let node =
-                    mortal.get(self.random.random_range(0..mortal.len())).copied().unwrap_or(0);
-                let time = self.pause(300, 5_000);
-                if kind == Kind::Kill {
+                let node = candidates
+                    .get(self.random.random_range(0..candidates.len()))
+                    .copied()
+                    .unwrap_or(0);
+                let time = self.random_duration(300, 5_000);
+                if kind == FaultKind::Kill {
                     self.kill(node, time).await?;
                 } else {
-                    self.stand_still(node, time).await?;
+                    self.pause_node(node, time).await?;
                 }
                 Ok((
                     vec![node],
-                    format!("n{node} was {}", if kind == Kind::Kill { "killed" } else { "paused" }),
+                    format!(
+                        "n{node} was {}",
+                        if kind == FaultKind::Kill { "killed" } else { "paused" }
+                    ),
                 ))
             }
-            Kind::Partition | Kind::Delay => self.cut(kind).await,
+            FaultKind::Partition | FaultKind::Delay => self.inject_link_fault(kind).await,
         }
     }
 
-    async fn kill(&mut self, node: u64, time: Duration) -> Result<(), Failure> {
+    async fn kill(&mut self, node: u64, time: Duration) -> Result<(), BoxError> {
         match &mut self.local {
             Some(local) if local.pid(node).is_some() => {
                 local.kill(node)?;
                 self.sleep(time).await;
                 self.local.as_mut().map_or(Ok(()), |local| local.start(node))
             }
-            // Whoever started it starts it again.
+            // An external supervisor is expected to restart it.
             _ => signal(self.pid(node).ok_or("the process is gone")?, Signal::KILL),
         }
     }
 
-    async fn stand_still(&mut self, node: u64, time: Duration) -> Result<(), Failure> {
+    async fn pause_node(&mut self, node: u64, time: Duration) -> Result<(), BoxError> {
         let pid = self.pid(node).ok_or("the process is gone")?;
         signal(pid, Signal::STOP)?;
         self.sleep(time).await;
         signal(pid, Signal::CONT)
     }
 
-    /// Shapes what goes from one region to another, at every node that sends. One that was killed before may still be on its way up.
-    async fn set(&self, link: &Link) -> Result<(), Failure> {
+    /// Configures a link on every node in its source region. Retries because a node that was killed
+    /// may still be starting.
+    async fn set_link(&self, link: &Link) -> Result<(), BoxError> {
         for node in self.shared.fleet.nodes.iter().filter(|n| n.region == link.from_region) {
-            let mut tries = 1;
+            let mut attempts = 1;
             while let Err(error) =
                 node.client().send(&SetLinkRequest { link: Some(link.clone()) }).await
             {
-                if tries == SET_TRIES || self.is_over() {
+                if attempts == SET_LINK_ATTEMPTS || self.is_over() {
                     return Err(error.into());
                 }
-                tries += 1;
-                tokio::time::sleep(SET_AGAIN).await;
+                attempts += 1;
+                tokio::time::sleep(SET_LINK_RETRY_DELAY).await;
             }
         }
         Ok(())
     }
 
-    async fn cut(&mut self, kind: Kind) -> Result<(Vec<u64>, String), Failure> {
+    async fn inject_link_fault(&mut self, kind: FaultKind) -> Result<(Vec<u64>, String), BoxError> {
         let regions = self.shared.fleet.regions();
         if regions.len() < 2 {
             return Err("one region alone has no links".into());
         }
-        let place = self.random.random_range(0..regions.len());
-        let Some(struck) = regions.get(place).cloned() else { return Err("no region".into()) };
-        let both = self.random.random_bool(0.6);
-        let shape = Link {
-            partitioned: kind == Kind::Partition,
-            delay: (kind == Kind::Delay).then(|| prost_types::Duration {
+        let index = self.random.random_range(0..regions.len());
+        let Some(region) = regions.get(index).cloned() else { return Err("no region".into()) };
+        let is_symmetric = self.random.random_bool(0.6);
+        let template = Link {
+            partitioned: kind == FaultKind::Partition,
+            delay: (kind == FaultKind::Delay).then(|| prost_types::Duration {
                 seconds: 0,
                 nanos: self.random.random_range(50..900) * 1_000_000,
             }),
             ..Link::default()
         };
-        for other in regions.iter().filter(|r| **r != struck) {
-            let there =
-                Link { from_region: struck.clone(), to_region: other.clone(), ..shape.clone() };
-            self.set(&there).await?;
-            if both {
-                let back =
-                    Link { from_region: other.clone(), to_region: struck.clone(), ..shape.clone() };
-                self.set(&back).await?;
+        for other in regions.iter().filter(|r| **r != region) {
+            let outbound =
+                Link { from_region: region.clone(), to_region: other.clone(), ..template.clone() };
+            self.set_link(&outbound).await?;
+            if is_symmetric {
+                let inbound = Link {
+                    from_region: other.clone(),
+                    to_region: region.clone(),
+                    ..template.clone()
+                };
+                self.set_link(&inbound).await?;
             }
         }
-        let time = self.pause(500, 8_000);
+        let time = self.random_duration(500, 8_000);
         self.sleep(time).await;
-        self.clear().await;
+        self.clear_links().await;
         let nodes = self
             .shared
             .fleet
             .nodes
             .iter()
-            .filter(|n| n.region == struck)
+            .filter(|n| n.region == region)
             .map(|n| n.number)
             .collect();
-        let ways = if both { "both ways" } else { "one way" };
-        let what = if kind == Kind::Partition { "cut off" } else { "slowed" };
-        Ok((nodes, format!("{struck} was {what} {ways}")))
+        let direction = if is_symmetric { "both ways" } else { "one way" };
+        let effect = if kind == FaultKind::Partition { "cut off" } else { "slowed" };
+        Ok((nodes, format!("{region} was {effect} {direction}")))
     }
 
-    async fn clear(&self) {
+    async fn clear_links(&self) {
         for node in &self.shared.fleet.nodes {
-            // A node that was away meanwhile has forgotten its links by itself.
+            // A node that restarted has already lost its link faults.
             if let Err(error) = node.client().send(&ClearLinksRequest {}).await {
                 tracing::debug!(node = node.name, %error, "links were not cleared");
             }
@@ -241,8 +250,8 @@ impl Nemesis {
     }
 
     async fn heal(&mut self) {
-        if self.kinds.iter().any(|k| matches!(k, Kind::Partition | Kind::Delay)) {
-            self.clear().await;
+        if self.kinds.iter().any(|k| matches!(k, FaultKind::Partition | FaultKind::Delay)) {
+            self.clear_links().await;
         }
         if let Some(local) = &mut self.local
             && let Err(error) = local.start_missing()

@@ -1,7 +1,8 @@
-//! The registers: what each kind is, and how it is written and read over public calls.
+//! The kinds of register that the checker uses, and how each is read and written through the public
+//! API.
 
 use tidegate_client::{CallError, Client, Credentials, Operation};
-use tidegate_history::log::{Asked, State, WriteId};
+use tidegate_history::log::{ReadConsistency, State, WriteId};
 use tidegate_proto::{
     common::v1::{
         AtLeastAsFresh, Consistency, ErrorReason, Evidence, ResponseMetadata, consistency::Mode,
@@ -16,118 +17,109 @@ use tidegate_proto::{
     sts::v1::{AssumeRoleRequest, GetCallerIdentityRequest},
 };
 
-/// Name of the inline policy that a grant is.
-pub(crate) const INLINE: &str = "state";
-/// Key of the tag that names the write that made a user.
-const MADE_BY: &str = "made-by";
+/// Name of the inline policy that backs a grant register.
+pub(crate) const INLINE_POLICY_NAME: &str = "state";
+/// Key of the tag that records which write created a user.
+const WRITE_ID_TAG: &str = "made-by";
 
-/// What a register is.
+/// The IAM state that backs a register.
 #[derive(Clone, Debug)]
-pub(crate) enum Kind {
-    /// An inline policy of a user, whose statement's name is the write.
-    Grant {
-        /// The user's name.
-        user: String,
-        /// Its ARN.
-        arn: String,
-    },
-    /// Whether a user is there. Each is made once and deleted at most once.
-    Person {
-        /// The user's name.
-        user: String,
-    },
-    /// Whether a managed policy is attached to a user.
+pub(crate) enum RegisterKind {
+    /// A user's inline policy. Its `Sid` identifies the write.
+    Grant { user: String, arn: String },
+    /// The existence of a user. Each user is created once and deleted at most once.
+    Person { user: String },
+    /// The attachment of a managed policy to a user.
     Attached {
-        /// The user's name.
         user: String,
-        /// The policy.
+        /// The policy ARN.
         policy: String,
     },
-    /// Whether an access key is active.
-    Key {
-        /// The user's name.
-        user: String,
-        /// The key.
-        credentials: Credentials,
-    },
-    /// Whether a user of the run may take on a role.
+    /// The status of an access key.
+    Key { user: String, credentials: Credentials },
+    /// A role's trust policy, observed by trying to assume the role.
     Trust {
-        /// The role's name.
         role: String,
-        /// Its ARN.
         arn: String,
-        /// The account that is trusted, or not.
+        /// The account that the policy trusts when the register is set.
         account: String,
-        /// Of the user that takes it on: a root user takes on none.
+        /// Credentials of the user that assumes the role. A root user cannot assume roles.
         assumer: Credentials,
     },
 }
 
-/// A register.
+/// A piece of IAM state that the checker models as a read/write register.
 #[derive(Clone, Debug)]
 pub(crate) struct Register {
-    /// Its number in the log.
+    /// Index of the register in the log.
     pub(crate) number: u32,
-    /// What it is.
-    pub(crate) kind: Kind,
+    pub(crate) kind: RegisterKind,
 }
 
-/// What is to be written.
+/// The value to write to a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
-    /// It is there: an allowing grant, a user, an attachment, an active key, a role that is trusted.
+pub(crate) enum DesiredState {
+    /// An allowing grant, an existing user, an attached policy, an active key or a trusting role.
     There,
-    /// A grant that denies.
+    /// A grant with an explicit deny.
     Denies,
-    /// It is not.
+    /// Deleted, detached, inactive or not trusting.
     Gone,
 }
 
 impl Register {
-    /// The state that a write leaves.
-    pub(crate) fn state(&self, wanted: Wanted, id: WriteId) -> State {
-        match (&self.kind, wanted) {
-            (Kind::Grant { .. } | Kind::Person { .. }, Wanted::There | Wanted::Denies) => {
-                State::Of(id)
+    /// Returns the register's state after the write `id`.
+    pub(crate) fn state(&self, desired: DesiredState, id: WriteId) -> State {
+        match (&self.kind, desired) {
+            (
+                RegisterKind::Grant { .. } | RegisterKind::Person { .. },
+                DesiredState::There | DesiredState::Denies,
+            ) => State::Of(id),
+            (RegisterKind::Attached { .. }, DesiredState::There | DesiredState::Denies) => {
+                State::Word("attached")
             }
-            (Kind::Attached { .. }, Wanted::There | Wanted::Denies) => State::Word("attached"),
-            (Kind::Key { .. }, Wanted::There | Wanted::Denies) => State::Word("active"),
-            (Kind::Trust { .. }, Wanted::There | Wanted::Denies) => State::Word("trusted"),
-            // A key that is not there and one that is not active are refused alike, and so are roles.
-            (_, Wanted::Gone) => State::Absent,
+            (RegisterKind::Key { .. }, DesiredState::There | DesiredState::Denies) => {
+                State::Word("active")
+            }
+            (RegisterKind::Trust { .. }, DesiredState::There | DesiredState::Denies) => {
+                State::Word("trusted")
+            }
+            // A missing key and an inactive key fail with the same error. The same goes for roles.
+            (_, DesiredState::Gone) => State::Absent,
         }
     }
 
-    /// What calls that write it are counted as.
-    pub(crate) fn writing(&self) -> &'static str {
+    /// Returns the label under which writes are counted.
+    pub(crate) fn write_label(&self) -> &'static str {
         match self.kind {
-            Kind::Grant { .. } => "write grant",
-            Kind::Person { .. } => "write user",
-            Kind::Attached { .. } => "write attachment",
-            Kind::Key { .. } => "write key",
-            Kind::Trust { .. } => "write trust",
+            RegisterKind::Grant { .. } => "write grant",
+            RegisterKind::Person { .. } => "write user",
+            RegisterKind::Attached { .. } => "write attachment",
+            RegisterKind::Key { .. } => "write key",
+            RegisterKind::Trust { .. } => "write trust",
         }
     }
 
-    /// What calls that read it are counted as.
-    pub(crate) fn reading(&self) -> &'static str {
+    /// Returns the label under which reads are counted.
+    pub(crate) fn read_label(&self) -> &'static str {
         match self.kind {
-            Kind::Grant { .. } => "read grant",
-            Kind::Person { .. } => "read user",
-            Kind::Attached { .. } => "read attachment",
-            Kind::Key { .. } => "read key",
-            Kind::Trust { .. } => "assume role",
+            RegisterKind::Grant { .. } => "read grant",
+            RegisterKind::Person { .. } => "read user",
+            RegisterKind::Attached { .. } => "read attachment",
+            RegisterKind::Key { .. } => "read key",
+            RegisterKind::Trust { .. } => "assume role",
         }
     }
 
-    /// Whether answers can be asked for in every mode, and say how old they are.
-    pub(crate) fn has_modes(&self) -> bool {
-        !matches!(self.kind, Kind::Trust { .. })
+    /// Returns `true` if reads accept every consistency mode.
+    pub(crate) fn supports_consistency(&self) -> bool {
+        !matches!(self.kind, RegisterKind::Trust { .. })
     }
 }
 
-/// The trust policy of a role that trusts an account, or nobody who calls.
-pub(crate) fn trust(account: &str, trusted: bool) -> String {
+/// Returns a trust policy that trusts `account`, or none of the checker's callers if `trusted` is
+/// `false`.
+pub(crate) fn trust_policy(account: &str, trusted: bool) -> String {
     let principal = if trusted {
         format!(r#"{{"AWS":"arn:aws:iam::{account}:root"}}"#)
     } else {
@@ -138,169 +130,175 @@ pub(crate) fn trust(account: &str, trusted: bool) -> String {
     )
 }
 
-fn grant(id: WriteId, effect: &str) -> String {
+fn grant_policy(id: WriteId, effect: &str) -> String {
     format!(
         r#"{{"Version":"2012-10-17","Statement":{{"Sid":"W{id}","Effect":"{effect}","Action":"s3:*","Resource":"*"}}}}"#
     )
 }
 
-async fn change<O: Operation>(
+async fn send_write<O: Operation>(
     client: &Client,
-    message: O,
+    request: O,
     metadata: impl Fn(O::Answer) -> Option<ResponseMetadata>,
 ) -> Result<ResponseMetadata, CallError> {
-    Ok(metadata(client.send(&message).await?).unwrap_or_default())
+    Ok(metadata(client.send(&request).await?).unwrap_or_default())
 }
 
 async fn write_grant(
     client: &Client,
     user: &str,
-    (id, wanted): (WriteId, Wanted),
+    (id, desired): (WriteId, DesiredState),
     request_id: String,
 ) -> Result<ResponseMetadata, CallError> {
-    let (user_name, policy_name) = (user.to_owned(), INLINE.to_owned());
-    let effect = match wanted {
-        Wanted::There => "Allow",
-        Wanted::Denies => "Deny",
-        Wanted::Gone => {
-            let message = DeleteUserPolicyRequest {
+    let (user_name, policy_name) = (user.to_owned(), INLINE_POLICY_NAME.to_owned());
+    let effect = match desired {
+        DesiredState::There => "Allow",
+        DesiredState::Denies => "Deny",
+        DesiredState::Gone => {
+            let request = DeleteUserPolicyRequest {
                 user_name,
                 policy_name,
                 request_id,
                 validate_only: false,
             };
-            return change(client, message, |a| a.metadata).await;
+            return send_write(client, request, |a| a.metadata).await;
         }
     };
-    let message = PutUserPolicyRequest {
+    let request = PutUserPolicyRequest {
         user_name,
         policy_name,
-        policy_document: grant(id, effect),
+        policy_document: grant_policy(id, effect),
         request_id,
         validate_only: false,
     };
-    change(client, message, |a| a.metadata).await
+    send_write(client, request, |a| a.metadata).await
 }
 
-async fn write_person(
+async fn write_user(
     client: &Client,
     (user, path): (&str, &str),
-    (id, gone): (WriteId, bool),
+    (id, is_removal): (WriteId, bool),
     request_id: String,
 ) -> Result<ResponseMetadata, CallError> {
     let user_name = user.to_owned();
-    if gone {
-        let message = DeleteUserRequest { user_name, request_id, ..DeleteUserRequest::default() };
-        return change(client, message, |a| a.metadata).await;
+    if is_removal {
+        let request = DeleteUserRequest { user_name, request_id, ..DeleteUserRequest::default() };
+        return send_write(client, request, |a| a.metadata).await;
     }
-    let message = CreateUserRequest {
+    let request = CreateUserRequest {
         user_name,
         path: path.to_owned(),
-        tags: vec![Tag { key: MADE_BY.to_owned(), value: id.to_string() }],
+        tags: vec![Tag { key: WRITE_ID_TAG.to_owned(), value: id.to_string() }],
         request_id,
         ..CreateUserRequest::default()
     };
-    change(client, message, |a| a.metadata).await
+    send_write(client, request, |a| a.metadata).await
 }
 
 async fn write_attachment(
     client: &Client,
     (user, policy): (&str, &str),
-    gone: bool,
+    is_removal: bool,
     request_id: String,
 ) -> Result<ResponseMetadata, CallError> {
     let (user_name, policy_arn, validate_only) = (user.to_owned(), policy.to_owned(), false);
-    if gone {
-        let message = DetachUserPolicyRequest { user_name, policy_arn, request_id, validate_only };
-        return change(client, message, |a| a.metadata).await;
+    if is_removal {
+        let request = DetachUserPolicyRequest { user_name, policy_arn, request_id, validate_only };
+        return send_write(client, request, |a| a.metadata).await;
     }
-    let message = AttachUserPolicyRequest { user_name, policy_arn, request_id, validate_only };
-    change(client, message, |a| a.metadata).await
+    let request = AttachUserPolicyRequest { user_name, policy_arn, request_id, validate_only };
+    send_write(client, request, |a| a.metadata).await
 }
 
-/// Writes a register under a request id: once, however often it is sent. `path`: where a user is made.
+/// Writes a register. `request_id` makes retries idempotent, and `path` is the IAM path for new
+/// users.
 pub(crate) async fn write(
     client: &Client,
     register: &Register,
-    (id, wanted): (WriteId, Wanted),
+    (id, desired): (WriteId, DesiredState),
     path: &str,
     request_id: String,
 ) -> Result<ResponseMetadata, CallError> {
-    let gone = wanted == Wanted::Gone;
+    let is_removal = desired == DesiredState::Gone;
     match &register.kind {
-        Kind::Grant { user, .. } => write_grant(client, user, (id, wanted), request_id).await,
-        Kind::Person { user } => write_person(client, (user, path), (id, gone), request_id).await,
-        Kind::Attached { user, policy } => {
-            write_attachment(client, (user, policy), gone, request_id).await
+        RegisterKind::Grant { user, .. } => {
+            write_grant(client, user, (id, desired), request_id).await
         }
-        Kind::Key { user, credentials } => {
-            let message = UpdateAccessKeyRequest {
+        RegisterKind::Person { user } => {
+            write_user(client, (user, path), (id, is_removal), request_id).await
+        }
+        RegisterKind::Attached { user, policy } => {
+            write_attachment(client, (user, policy), is_removal, request_id).await
+        }
+        RegisterKind::Key { user, credentials } => {
+            let request = UpdateAccessKeyRequest {
                 user_name: user.clone(),
                 access_key_id: credentials.access_key_id.clone(),
-                status: if gone { "Inactive" } else { "Active" }.to_owned(),
+                status: if is_removal { "Inactive" } else { "Active" }.to_owned(),
                 request_id,
                 validate_only: false,
             };
-            change(client, message, |a| a.metadata).await
+            send_write(client, request, |a| a.metadata).await
         }
-        Kind::Trust { role, account, .. } => {
-            let message = UpdateAssumeRolePolicyRequest {
+        RegisterKind::Trust { role, account, .. } => {
+            let request = UpdateAssumeRolePolicyRequest {
                 role_name: role.clone(),
-                policy_document: trust(account, !gone),
+                policy_document: trust_policy(account, !is_removal),
                 request_id,
                 ..UpdateAssumeRolePolicyRequest::default()
             };
-            change(client, message, |a| a.metadata).await
+            send_write(client, request, |a| a.metadata).await
         }
     }
 }
 
-/// What a read gave: the state, whether it is an explicit deny, and the evidence where the answer has one.
-pub(crate) type Read = (State, bool, Option<Evidence>);
+/// The observed state, an explicit-deny flag, and the consistency metadata if the response has any.
+pub(crate) type ReadResult = (State, bool, Option<Evidence>);
 
-/// How a read asks: the mode, and the tokens where it is one of tokens.
+/// Options for one read.
 #[derive(Clone, Debug)]
-pub(crate) struct How {
-    /// The mode.
-    pub(crate) asked: Asked,
-    /// Tokens that the answer must cover.
+pub(crate) struct ReadOptions {
+    /// The consistency mode.
+    pub(crate) mode: ReadConsistency,
+    /// Consistency tokens that the response must cover.
     pub(crate) tokens: Vec<String>,
-    /// Of two ways to read, the second: not what is decided but what is stored; the key itself rather than the list of keys.
-    pub(crate) other_way: bool,
+    /// Selects the alternate read path: fetch the policy instead of authorizing, or sign with the
+    /// key instead of listing keys.
+    pub(crate) use_alternate: bool,
 }
 
-impl How {
-    /// From the node as it stands.
+impl ReadOptions {
+    /// Returns options for an eventually consistent read.
     pub(crate) fn eventual() -> Self {
-        Self { asked: Asked::Eventual, tokens: Vec::new(), other_way: false }
+        Self { mode: ReadConsistency::Eventual, tokens: Vec::new(), use_alternate: false }
     }
 
     fn consistency(&self) -> Option<Consistency> {
-        let mode = match &self.asked {
-            Asked::Eventual => return None,
-            Asked::AtLeast(_) => {
+        let mode = match &self.mode {
+            ReadConsistency::Eventual => return None,
+            ReadConsistency::AtLeast(_) => {
                 Mode::AtLeastAsFresh(AtLeastAsFresh { tokens: self.tokens.clone() })
             }
-            Asked::Bounded(bound) => Mode::Bounded(prost_types::Duration {
+            ReadConsistency::Bounded(bound) => Mode::Bounded(prost_types::Duration {
                 seconds: i64::try_from(bound.as_secs()).unwrap_or(i64::MAX),
                 nanos: i32::try_from(bound.subsec_nanos()).unwrap_or(0),
             }),
-            Asked::Strong => Mode::Strong(true),
+            ReadConsistency::Strong => Mode::Strong(true),
         };
         Some(Consistency { mode: Some(mode) })
     }
 
-    /// A client whose calls cover the tokens, for calls that take no consistency.
-    fn carrying(&self, client: &Client) -> Client {
+    /// Returns a client that sends the tokens, for requests that have no consistency field.
+    fn client_with_tokens(&self, client: &Client) -> Client {
         let client = client.session();
         for token in &self.tokens {
-            client.saw(token);
+            client.observe_token(token);
         }
         client
     }
 }
 
-fn absent(error: CallError) -> Result<Read, CallError> {
+fn not_found_as_absent(error: CallError) -> Result<ReadResult, CallError> {
     if error.kind() == ErrorReason::NoSuchEntity {
         Ok((State::Absent, false, None))
     } else {
@@ -308,30 +306,30 @@ fn absent(error: CallError) -> Result<Read, CallError> {
     }
 }
 
-fn written(sid: &str) -> Option<WriteId> {
+fn parse_write_id(sid: &str) -> Option<WriteId> {
     sid.strip_prefix('W')?.parse().ok()
 }
 
 async fn read_grant(
     client: &Client,
     (user, arn): (&str, &str),
-    how: &How,
-) -> Result<Read, CallError> {
-    if how.other_way {
-        let message = GetUserPolicyRequest {
+    options: &ReadOptions,
+) -> Result<ReadResult, CallError> {
+    if options.use_alternate {
+        let request = GetUserPolicyRequest {
             user_name: user.to_owned(),
-            policy_name: INLINE.to_owned(),
-            consistency: how.consistency(),
+            policy_name: INLINE_POLICY_NAME.to_owned(),
+            consistency: options.consistency(),
         };
-        let answer = match client.send(&message).await {
+        let answer = match client.send(&request).await {
             Ok(answer) => answer,
-            Err(error) => return absent(error),
+            Err(error) => return not_found_as_absent(error),
         };
         let document: serde_json::Value =
             serde_json::from_str(&answer.policy_document).unwrap_or_default();
         let text =
             |name: &str| document.pointer(&format!("/Statement/{name}")).and_then(|v| v.as_str());
-        let id = text("Sid").and_then(written);
+        let id = text("Sid").and_then(parse_write_id);
         let state = id.map_or(State::Word("a policy of nobody's"), State::Of);
         return Ok((state, text("Effect") == Some("Deny"), answer.evidence));
     }
@@ -341,23 +339,23 @@ async fn read_grant(
         resource: "arn:aws:s3:::tidegate-check/key".to_owned(),
         ..Question::default()
     };
-    let message = AuthorizeRequest { question: Some(question), consistency: how.consistency() };
-    let answered = client.send(&message).await?;
-    let answer = answered.answer.unwrap_or_default();
-    let id = answer.statements.first().and_then(|s| written(&s.sid));
+    let request = AuthorizeRequest { question: Some(question), consistency: options.consistency() };
+    let response = client.send(&request).await?;
+    let answer = response.answer.unwrap_or_default();
+    let id = answer.statements.first().and_then(|s| parse_write_id(&s.sid));
     let denies = answer.effect() == Effect::ExplicitDeny;
-    Ok((id.map_or(State::Absent, State::Of), denies, answered.evidence))
+    Ok((id.map_or(State::Absent, State::Of), denies, response.evidence))
 }
 
 async fn read_key(
     client: &Client,
     (user, key): (&str, &Credentials),
-    how: &How,
-) -> Result<Read, CallError> {
+    options: &ReadOptions,
+) -> Result<ReadResult, CallError> {
     let state = |active| if active { State::Word("active") } else { State::Absent };
-    if how.other_way {
-        let used = how.carrying(client).with_credentials(key.clone());
-        return match used.send(&GetCallerIdentityRequest {}).await {
+    if options.use_alternate {
+        let key_client = options.client_with_tokens(client).with_credentials(key.clone());
+        return match key_client.send(&GetCallerIdentityRequest {}).await {
             Ok(_) => Ok((state(true), false, None)),
             Err(error) if error.kind() == ErrorReason::InvalidClientTokenId => {
                 Ok((state(false), false, None))
@@ -365,68 +363,72 @@ async fn read_key(
             Err(error) => Err(error),
         };
     }
-    let message = ListAccessKeysRequest {
+    let request = ListAccessKeysRequest {
         user_name: user.to_owned(),
         page_size: 10,
-        consistency: how.consistency(),
+        consistency: options.consistency(),
         ..ListAccessKeysRequest::default()
     };
-    let answer = match client.send(&message).await {
-        Ok(answer) => answer,
-        Err(error) => return absent(error),
+    let response = match client.send(&request).await {
+        Ok(response) => response,
+        Err(error) => return not_found_as_absent(error),
     };
-    let found = answer.access_keys.iter().find(|k| k.access_key_id == key.access_key_id);
+    let found = response.access_keys.iter().find(|k| k.access_key_id == key.access_key_id);
     let state = found.map_or(State::Absent, |k| state(k.status == "Active"));
-    Ok((state, false, answer.evidence))
+    Ok((state, false, response.evidence))
 }
 
 /// Reads a register once.
 ///
 /// # Errors
-/// The answer was refused for a reason that says nothing of the register.
+///
+/// Fails if the request is rejected for a reason unrelated to the register's state.
 pub(crate) async fn read(
     client: &Client,
     register: &Register,
-    how: &How,
-) -> Result<Read, CallError> {
+    options: &ReadOptions,
+) -> Result<ReadResult, CallError> {
     match &register.kind {
-        Kind::Grant { user, arn } => read_grant(client, (user, arn), how).await,
-        Kind::Key { user, credentials } => read_key(client, (user, credentials), how).await,
-        Kind::Person { user } => {
-            let message =
-                GetUserRequest { user_name: user.clone(), consistency: how.consistency() };
-            let answer = match client.send(&message).await {
-                Ok(answer) => answer,
-                Err(error) => return absent(error),
-            };
-            let tags = answer.user.unwrap_or_default().tags;
-            let id = tags.iter().find(|t| t.key == MADE_BY).and_then(|t| t.value.parse().ok());
-            Ok((id.map_or(State::Word("a user of nobody's"), State::Of), false, answer.evidence))
+        RegisterKind::Grant { user, arn } => read_grant(client, (user, arn), options).await,
+        RegisterKind::Key { user, credentials } => {
+            read_key(client, (user, credentials), options).await
         }
-        Kind::Attached { user, policy } => {
-            let message = ListAttachedUserPoliciesRequest {
+        RegisterKind::Person { user } => {
+            let request =
+                GetUserRequest { user_name: user.clone(), consistency: options.consistency() };
+            let response = match client.send(&request).await {
+                Ok(response) => response,
+                Err(error) => return not_found_as_absent(error),
+            };
+            let tags = response.user.unwrap_or_default().tags;
+            let id = tags.iter().find(|t| t.key == WRITE_ID_TAG).and_then(|t| t.value.parse().ok());
+            Ok((id.map_or(State::Word("a user of nobody's"), State::Of), false, response.evidence))
+        }
+        RegisterKind::Attached { user, policy } => {
+            let request = ListAttachedUserPoliciesRequest {
                 user_name: user.clone(),
                 page_size: 10,
-                consistency: how.consistency(),
+                consistency: options.consistency(),
                 ..ListAttachedUserPoliciesRequest::default()
             };
-            let answer = match client.send(&message).await {
-                Ok(answer) => answer,
-                Err(error) => return absent(error),
+            let response = match client.send(&request).await {
+                Ok(response) => response,
+                Err(error) => return not_found_as_absent(error),
             };
-            let there = answer.attached_policies.iter().any(|p| p.policy_arn == *policy);
-            let state = if there { State::Word("attached") } else { State::Absent };
-            Ok((state, false, answer.evidence))
+            let is_attached = response.attached_policies.iter().any(|p| p.policy_arn == *policy);
+            let state = if is_attached { State::Word("attached") } else { State::Absent };
+            Ok((state, false, response.evidence))
         }
-        Kind::Trust { arn, assumer, .. } => {
-            let message = AssumeRoleRequest {
+        RegisterKind::Trust { arn, assumer, .. } => {
+            let request = AssumeRoleRequest {
                 role_arn: arn.clone(),
                 role_session_name: "check".to_owned(),
                 ..AssumeRoleRequest::default()
             };
-            let assuming = how.carrying(client).with_credentials(assumer.clone());
-            match assuming.send(&message).await {
-                Ok(answer) => Ok((State::Word("trusted"), false, answer.evidence)),
+            let assumer_client =
+                options.client_with_tokens(client).with_credentials(assumer.clone());
+            match assumer_client.send(&request).await {
+                Ok(response) => Ok((State::Word("trusted"), false, response.evidence)),
                 Err(error) if error.kind() == ErrorReason::AccessDenied => {
                     Ok((State::Absent, false, None))
                 }
@@ -436,11 +438,11 @@ pub(crate) async fn read(
     }
 }
 
-/// Gives back what a write left, in secret.
+/// Reverts a write without logging it, to simulate a lost write.
 pub(crate) async fn undo(
     client: &Client,
     register: &Register,
     request_id: String,
 ) -> Result<(), CallError> {
-    write(client, register, (0, Wanted::Gone), "", request_id).await.map(drop)
+    write(client, register, (0, DesiredState::Gone), "", request_id).await.map(drop)
 }

@@ -1,5 +1,5 @@
-//! The one log of a run, on the checker's own clock: when an answer was there is said by whoever writes it down, so that the log is in
-//! the order of its ends.
+//! Records a run's history on the checker's own clock. End times are taken under the log's lock, so
+//! the log is sorted by end time.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -7,77 +7,82 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tidegate_history::log::{Did, Event, Log, WriteId};
+use tidegate_history::log::{Event, EventKind, Log, WriteId};
 
-/// Counts of calls by their end.
+/// Request counts by outcome.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Calls {
-    /// Answered.
-    pub(crate) answered: u64,
-    /// Refused, or without an answer: nothing was claimed.
-    pub(crate) refused: u64,
+pub(crate) struct RequestCounts {
+    pub(crate) succeeded: u64,
+    /// Rejected or timed out. These requests make no claim about state.
+    pub(crate) failed: u64,
 }
 
-/// Writes down what is seen.
+/// Thread-safe recorder of a run's events.
 #[derive(Debug)]
 pub(crate) struct Recorder {
-    began: Instant,
+    started_at: Instant,
     log: Mutex<Log>,
-    calls: Mutex<std::collections::BTreeMap<&'static str, Calls>>,
-    made: AtomicU64,
+    calls: Mutex<std::collections::BTreeMap<&'static str, RequestCounts>>,
+    last_write_id: AtomicU64,
 }
 
 impl Recorder {
-    /// An empty log that begins now.
+    /// Creates an empty recorder and starts its clock.
     pub(crate) fn new() -> Self {
         Self {
-            began: Instant::now(),
+            started_at: Instant::now(),
             log: Mutex::default(),
             calls: Mutex::default(),
-            made: AtomicU64::new(0),
+            last_write_id: AtomicU64::new(0),
         }
     }
 
-    /// Time since the beginning.
+    /// Returns the time since the run started.
     pub(crate) fn now(&self) -> Duration {
-        self.began.elapsed()
+        self.started_at.elapsed()
     }
 
-    /// A name that no other write of the run has.
-    pub(crate) fn next_write(&self) -> WriteId {
-        self.made.fetch_add(1, Ordering::Relaxed) + 1
+    /// Returns a write ID that is unique within the run.
+    pub(crate) fn next_write_id(&self) -> WriteId {
+        self.last_write_id.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Writes down what began at `start` and is over now, and gives its place in the log.
-    pub(crate) fn done(&self, session: u32, node: u64, start: Duration, did: Did) -> usize {
+    /// Records an operation that started at `start` and ends now. Returns its index in the log.
+    pub(crate) fn record(
+        &self,
+        session: u32,
+        node: u64,
+        start: Duration,
+        action: EventKind,
+    ) -> usize {
         let mut log = self.log.lock();
-        // Under the lock: ends are in the order of the log.
-        let end = self.began.elapsed();
-        log.events.push(Event { session, node, start, end, did });
+        // Read the clock under the lock so that the log stays sorted by end time.
+        let end = self.started_at.elapsed();
+        log.events.push(Event { session, node, start, end, kind: action });
         log.events.len() - 1
     }
 
-    /// A new register with a name for people.
-    pub(crate) fn register(&self, name: String) -> u32 {
+    /// Adds a register with a display name and returns its number.
+    pub(crate) fn add_register(&self, name: String) -> u32 {
         let mut log = self.log.lock();
         log.registers.push(name);
         u32::try_from(log.registers.len() - 1).unwrap_or(u32::MAX)
     }
 
-    /// Counts a call.
-    pub(crate) fn called(&self, what: &'static str, answered: bool) {
+    /// Counts one request.
+    pub(crate) fn count_request(&self, label: &'static str, succeeded: bool) {
         let mut calls = self.calls.lock();
-        let calls = calls.entry(what).or_default();
-        if answered { calls.answered += 1 } else { calls.refused += 1 }
+        let calls = calls.entry(label).or_default();
+        if succeeded { calls.succeeded += 1 } else { calls.failed += 1 }
     }
 
-    /// How long the nodes took to become equal.
-    pub(crate) fn converged(&self, after: Option<Duration>) {
+    /// Records how long the nodes took to converge, or `None` if they did not.
+    pub(crate) fn set_converged(&self, after: Option<Duration>) {
         self.log.lock().converged = after;
     }
 
-    /// The log, and the counts.
-    pub(crate) fn finish(&self) -> (Log, std::collections::BTreeMap<&'static str, Calls>) {
+    /// Takes the log and returns it with the request counts.
+    pub(crate) fn finish(&self) -> (Log, std::collections::BTreeMap<&'static str, RequestCounts>) {
         (core::mem::take(&mut *self.log.lock()), self.calls.lock().clone())
     }
 }

@@ -1,56 +1,51 @@
-//! What came of a check, for programs and as lines for people.
+//! The result of a check, rendered as JSON or text.
 
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
 use serde_json::{Value, json};
 use tidegate_history::{
+    checker::{self, Finding},
     guarantee::Guarantee,
-    judge::{Finding, Judgement},
     log::Log,
 };
 
-use super::{nemesis::Fault, recorder::Calls};
+use super::{nemesis::Fault, recorder::RequestCounts};
 
-/// Breaches of one guarantee that are told. The rest is counted.
-const TOLD_MAX: usize = 5;
+/// Maximum number of violations listed per guarantee. The rest are only counted.
+const MAX_REPORTED_VIOLATIONS: usize = 5;
 
-/// A run and what it says.
+/// A completed run and its analysis.
 #[derive(Debug)]
-pub(crate) struct Outcome {
-    /// What workload and faults were drawn from.
+pub(crate) struct CheckReport {
+    /// Seed for the workload and the faults.
     pub(crate) seed: u64,
-    /// Sessions.
+    /// Number of concurrent sessions.
     pub(crate) clients: u32,
-    /// How long it went.
     pub(crate) duration: Duration,
     /// Number, name and region of each node.
     pub(crate) nodes: Vec<(u64, String, String)>,
-    /// What was seen.
     pub(crate) log: Log,
-    /// What it says.
-    pub(crate) judgement: Judgement,
-    /// Calls by what they were.
-    pub(crate) calls: BTreeMap<&'static str, Calls>,
-    /// What struck.
+    pub(crate) analysis: checker::Verdict,
+    /// Request counts by label.
+    pub(crate) calls: BTreeMap<&'static str, RequestCounts>,
+    /// The injected faults.
     pub(crate) faults: Vec<Fault>,
-    /// What could not be deleted.
-    pub(crate) left_over: Vec<String>,
+    /// Resources that cleanup failed to delete.
+    pub(crate) leftovers: Vec<String>,
 }
 
-/// What became of a guarantee.
+/// The result for one guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It was put to the test and held.
+    /// Exercised and never violated.
     Held,
-    /// It was broken.
     Broken,
-    /// Nothing put it to the test.
     NotExercised,
 }
 
 impl Verdict {
-    /// In words.
-    pub(crate) fn word(self) -> &'static str {
+    /// Returns the label shown in reports.
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Held => "held",
             Self::Broken => "broken",
@@ -59,18 +54,18 @@ impl Verdict {
     }
 }
 
-impl Outcome {
-    /// The breaches of a guarantee.
+impl CheckReport {
+    /// Returns the violations of `guarantee`.
     pub(crate) fn findings(&self, guarantee: Guarantee) -> Vec<&Finding> {
-        self.judgement.findings.iter().filter(|f| f.guarantee == guarantee).collect()
+        self.analysis.findings.iter().filter(|f| f.guarantee == guarantee).collect()
     }
 
-    /// How often a guarantee was put to the test.
+    /// Returns how many times `guarantee` was checked.
     pub(crate) fn exercised(&self, guarantee: Guarantee) -> u64 {
-        self.judgement.exercised.get(&guarantee).copied().unwrap_or(0)
+        self.analysis.exercised.get(&guarantee).copied().unwrap_or(0)
     }
 
-    /// What became of a guarantee.
+    /// Returns the result for `guarantee`.
     pub(crate) fn verdict(&self, guarantee: Guarantee) -> Verdict {
         if !self.findings(guarantee).is_empty() {
             Verdict::Broken
@@ -81,36 +76,35 @@ impl Outcome {
         }
     }
 
-    /// Whether any guarantee was broken.
-    pub(crate) fn broken(&self) -> bool {
-        !self.judgement.findings.is_empty()
+    /// Returns `true` if any guarantee was violated.
+    pub(crate) fn has_violations(&self) -> bool {
+        !self.analysis.findings.is_empty()
     }
 
-    /// The events of a breach, in words.
+    /// Describes the events that show a violation.
     pub(crate) fn evidence(&self, finding: &Finding) -> Vec<String> {
-        let events = finding.evidence.iter().filter_map(|place| self.log.events.get(*place));
-        events.map(|event| self.log.sentence(event)).collect()
+        let events = finding.evidence.iter().filter_map(|index| self.log.events.get(*index));
+        events.map(|event| self.log.describe(event)).collect()
     }
 
-    /// The whole outcome for programs.
-    pub(crate) fn json(&self) -> Value {
-        let finding =
-            |f: &&Finding| json!({ "sentence": f.sentence, "evidence": self.evidence(f) });
+    /// Renders the report as JSON.
+    pub(crate) fn to_json(&self) -> Value {
+        let finding = |f: &&Finding| json!({ "sentence": f.message, "evidence": self.evidence(f) });
         let guarantee = |g: &Guarantee| {
             let findings = self.findings(*g);
             json!({
                 "name": g.name(),
-                "promise": g.promise(),
-                "verdict": self.verdict(*g).word(),
+                "promise": g.description(),
+                "verdict": self.verdict(*g).as_str(),
                 "exercised": self.exercised(*g),
                 "breaches": findings.len(),
-                "findings": findings.iter().take(TOLD_MAX).map(finding).collect::<Vec<_>>(),
+                "findings": findings.iter().take(MAX_REPORTED_VIOLATIONS).map(finding).collect::<Vec<_>>(),
             })
         };
         let fault = |f: &Fault| {
             json!({
                 "kind": format!("{:?}", f.kind).to_lowercase(),
-                "what": f.what,
+                "what": f.description,
                 "start_ms": millis(f.start),
                 "end_ms": millis(f.end),
             })
@@ -118,10 +112,10 @@ impl Outcome {
         let calls: BTreeMap<_, _> = self
             .calls
             .iter()
-            .map(|(what, c)| (*what, json!({ "answered": c.answered, "refused": c.refused })))
+            .map(|(label, c)| (*label, json!({ "answered": c.succeeded, "refused": c.failed })))
             .collect();
         json!({
-            "held": !self.broken(),
+            "held": !self.has_violations(),
             "seed": self.seed,
             "clients": self.clients,
             "duration_ms": millis(self.duration),
@@ -131,49 +125,49 @@ impl Outcome {
             "calls": calls,
             "faults": self.faults.iter().map(fault).collect::<Vec<_>>(),
             "converged_ms": self.log.converged.map(millis),
-            "left_over": self.left_over,
+            "left_over": self.leftovers,
         })
     }
 
-    /// The outcome as lines for people.
-    pub(crate) fn text(&self) -> Result<String, std::fmt::Error> {
-        let mut text = String::new();
+    /// Renders the report as text.
+    pub(crate) fn to_text(&self) -> Result<String, std::fmt::Error> {
+        let mut to_text = String::new();
         for guarantee in Guarantee::ALL {
-            let times = self.exercised(guarantee);
+            let checks = self.exercised(guarantee);
             writeln!(
-                text,
-                "{:<14} {:<28} {times:>8} times",
-                self.verdict(guarantee).word(),
+                to_text,
+                "{:<14} {:<28} {checks:>8} times",
+                self.verdict(guarantee).as_str(),
                 guarantee.name()
             )?;
-            for finding in self.findings(guarantee).iter().take(TOLD_MAX) {
-                writeln!(text, "  {}", finding.sentence)?;
+            for finding in self.findings(guarantee).iter().take(MAX_REPORTED_VIOLATIONS) {
+                writeln!(to_text, "  {}", finding.message)?;
                 for line in self.evidence(finding) {
-                    writeln!(text, "    {line}")?;
+                    writeln!(to_text, "    {line}")?;
                 }
             }
         }
-        let answered: u64 = self.calls.values().map(|c| c.answered).sum();
-        let refused: u64 = self.calls.values().map(|c| c.refused).sum();
+        let succeeded: u64 = self.calls.values().map(|c| c.succeeded).sum();
+        let failed: u64 = self.calls.values().map(|c| c.failed).sum();
         let faults = self.faults.len();
         let seconds = self.duration.as_secs();
         writeln!(
-            text,
-            "\n{answered} calls answered and {refused} refused in {seconds} s, {faults} faults, seed {}",
+            to_text,
+            "\n{succeeded} calls answered and {failed} refused in {seconds} s, {faults} faults, seed {}",
             self.seed
         )?;
         match self.log.converged {
             Some(after) => writeln!(
-                text,
+                to_text,
                 "all nodes were equal {} ms after the last fault",
                 after.as_millis()
             )?,
-            None => writeln!(text, "the nodes did not become equal in time")?,
+            None => writeln!(to_text, "the nodes did not become equal in time")?,
         }
-        for left in &self.left_over {
-            writeln!(text, "could not be deleted: {left}")?;
+        for leftover in &self.leftovers {
+            writeln!(to_text, "could not be deleted: {leftover}")?;
         }
-        Ok(text)
+        Ok(to_text)
     }
 }
 

@@ -1,4 +1,5 @@
-//! Sessions: each writes registers, reads them at any node in any mode, carries tokens from node to node, and waits for propagation.
+//! The checker's workload. Each session writes registers, reads them on random nodes in random
+//! consistency modes, passes tokens between nodes and waits for propagation.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +13,7 @@ use std::{
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tidegate_client::{CallError, Client, Credentials, request_id};
-use tidegate_history::log::{Asked, Did, State, WriteId};
+use tidegate_history::log::{EventKind, ReadConsistency, State, WriteId};
 use tidegate_proto::{
     common::v1::{ErrorReason, ResponseMetadata},
     iam::v1::{
@@ -22,92 +23,86 @@ use tidegate_proto::{
 };
 
 use super::{
-    fleet::{Fleet, NodeAt},
-    operations::{self, How, Kind, Register, Wanted},
+    fleet::{Fleet, FleetNode},
+    operations::{self, DesiredState, ReadOptions, Register, RegisterKind},
     recorder::Recorder,
 };
-use crate::Failure;
+use crate::BoxError;
 
-/// Users whose grants everybody writes.
-const GRANTS: usize = 4;
-/// Between two tries of a write.
-const AGAIN: Duration = Duration::from_millis(150);
-/// How long a write is tried before it is left without an answer.
-const WRITE_MAX: Duration = Duration::from_secs(30);
-/// Users that come and go of which the youngest are read.
-const YOUNG: usize = 24;
-/// Tokens that a session carries.
-const CARRIED: usize = 4;
-/// How old an answer of the bounded mode may be.
-const BOUND: Duration = Duration::from_secs(2);
-/// How long a session waits until its change is everywhere.
-const ARRIVE_MAX: Duration = Duration::from_secs(3);
+/// Number of grant registers that all sessions write.
+const GRANT_COUNT: usize = 4;
+const RETRY_DELAY: Duration = Duration::from_millis(150);
+/// How long a write is retried before its outcome is recorded as unknown.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Reads target only this many of the most recently created users.
+const RECENT_USERS: usize = 24;
+const MAX_SESSION_TOKENS: usize = 4;
+/// Staleness bound for bounded reads.
+const STALENESS_BOUND: Duration = Duration::from_secs(2);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a managed policy of a run allows: nothing that anybody would ask for.
-const HARMLESS: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::tidegate-check-attached/*"}}"#;
+/// A managed policy that allows nothing the workload requests.
+const NOOP_POLICY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::tidegate-check-attached/*"}}"#;
 
-/// What the user may do that takes on roles.
-const ASSUMING: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"sts:AssumeRole","Resource":"*"}}"#;
+const ASSUME_ROLE_POLICY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"sts:AssumeRole","Resource":"*"}}"#;
 
-/// What all sessions share.
+/// State shared by all sessions.
 #[derive(Debug)]
-pub(crate) struct Shared {
-    /// The nodes.
+pub(crate) struct WorkloadState {
     pub(crate) fleet: Fleet,
-    /// The log.
     pub(crate) recorder: Recorder,
-    /// What everything that is made begins with.
+    /// Name prefix of every resource that the run creates.
     pub(crate) prefix: String,
-    /// Set when it is enough.
-    pub(crate) over: AtomicBool,
-    /// Registers that everybody writes.
-    common: Mutex<Vec<Register>>,
-    /// Users that come and go, by their age.
-    people: Mutex<Vec<Register>>,
-    /// For each node the last answer that gave a token: its place in the log, and the token.
-    given: Mutex<BTreeMap<u64, (usize, String)>>,
-    /// Tokens of anybody's writes and reads, and what they cover.
-    pool: Mutex<Vec<(WriteId, String)>>,
+    /// Set to stop the sessions.
+    pub(crate) stopped: AtomicBool,
+    /// Registers that all sessions write.
+    shared_registers: Mutex<Vec<Register>>,
+    /// Short-lived users, oldest first.
+    users: Mutex<Vec<Register>>,
+    /// The last token that each node returned, with the log index of that read.
+    last_tokens: Mutex<BTreeMap<u64, (usize, String)>>,
+    /// Recent tokens from all sessions, with the write that each covers.
+    token_pool: Mutex<Vec<(WriteId, String)>>,
 }
 
-impl Shared {
-    /// Nothing done yet.
+impl WorkloadState {
+    /// Creates the state for a new run.
     pub(crate) fn new(fleet: Fleet, prefix: String) -> Self {
         Self {
             fleet,
             recorder: Recorder::new(),
             prefix,
-            over: AtomicBool::new(false),
-            common: Mutex::default(),
-            people: Mutex::default(),
-            given: Mutex::default(),
-            pool: Mutex::default(),
+            stopped: AtomicBool::new(false),
+            shared_registers: Mutex::default(),
+            users: Mutex::default(),
+            last_tokens: Mutex::default(),
+            token_pool: Mutex::default(),
         }
     }
 
-    /// Where everything that is made lies.
+    /// Returns the IAM path of the run's resources.
     pub(crate) fn path(&self) -> String {
         format!("/{}/", self.prefix)
     }
 
-    /// All registers of the run.
+    /// Returns all registers of the run.
     pub(crate) fn registers(&self) -> Vec<Register> {
-        let mut all = self.common.lock().clone();
-        all.extend(self.people.lock().iter().cloned());
+        let mut all = self.shared_registers.lock().clone();
+        all.extend(self.users.lock().iter().cloned());
         all
     }
 
-    fn is_over(&self) -> bool {
-        self.over.load(Ordering::Relaxed)
+    fn is_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Relaxed)
     }
 
-    fn add(&self, name: String, kind: Kind) -> Register {
-        Register { number: self.recorder.register(name), kind }
+    fn add_register(&self, name: String, kind: RegisterKind) -> Register {
+        Register { number: self.recorder.add_register(name), kind }
     }
 }
 
-/// Whether a refusal is the outcome, rather than a word on why there is none yet.
-fn settled(error: &CallError) -> bool {
+/// Returns `true` if `error` is the request's final outcome rather than a transient failure.
+fn is_definitive(error: &CallError) -> bool {
     matches!(
         error.kind(),
         ErrorReason::NoSuchEntity
@@ -122,104 +117,105 @@ fn settled(error: &CallError) -> bool {
     )
 }
 
-/// A session.
+/// One sequential client of the workload.
 pub(crate) struct Session {
     number: u32,
-    shared: Arc<Shared>,
-    random: StdRng,
-    /// Tokens and what they cover, the oldest first.
-    carried: Vec<(WriteId, String)>,
-    /// Its users that are there.
-    mine: Vec<Register>,
+    shared: Arc<WorkloadState>,
+    rng: StdRng,
+    /// Recent tokens with the write that each covers, oldest first.
+    tokens: Vec<(WriteId, String)>,
+    /// Users that this session created and has not yet deleted.
+    own_users: Vec<Register>,
 }
 
 impl Session {
-    /// Session `number` of a run with this seed.
-    pub(crate) fn new(number: u32, seed: u64, shared: Arc<Shared>) -> Self {
-        let random = StdRng::seed_from_u64(seed ^ u64::from(number).rotate_left(32));
-        Self { number, shared, random, carried: Vec::new(), mine: Vec::new() }
+    /// Creates session `number` of the run with the given seed.
+    pub(crate) fn new(number: u32, seed: u64, shared: Arc<WorkloadState>) -> Self {
+        let rng = StdRng::seed_from_u64(seed ^ u64::from(number).rotate_left(32));
+        Self { number, shared, rng, tokens: Vec::new(), own_users: Vec::new() }
     }
 
-    fn any(&mut self) -> Option<NodeAt> {
+    fn random_node(&mut self) -> Option<FleetNode> {
         let nodes = &self.shared.fleet.nodes;
-        nodes.get(self.random.random_range(0..nodes.len().max(1))).cloned()
+        nodes.get(self.rng.random_range(0..nodes.len().max(1))).cloned()
     }
 
-    fn remember(&mut self, id: WriteId, token: String) {
+    fn save_token(&mut self, id: WriteId, token: String) {
         if token.is_empty() {
             return;
         }
-        let mut pool = self.shared.pool.lock();
+        let mut pool = self.shared.token_pool.lock();
         if pool.len() == 64 {
             pool.remove(0);
         }
         pool.push((id, token.clone()));
         drop(pool);
-        if self.carried.len() == CARRIED {
-            self.carried.remove(0);
+        if self.tokens.len() == MAX_SESSION_TOKENS {
+            self.tokens.remove(0);
         }
-        self.carried.push((id, token));
+        self.tokens.push((id, token));
     }
 
-    /// Tries until there is an outcome, at whatever node, under one request id; `None`: there is none, or it is a refusal.
-    async fn until_done<T>(
+    /// Retries `attempt` on random nodes until it succeeds or fails definitively. Returns
+    /// `Ok(None)` on timeout.
+    async fn retry<T>(
         &mut self,
-        counted: &'static str,
+        label: &'static str,
         mut attempt: impl AsyncFnMut(Client) -> Result<T, CallError>,
     ) -> Result<Option<T>, CallError> {
         let start = self.shared.recorder.now();
         loop {
-            let Some(node) = self.any() else { return Ok(None) };
+            let Some(node) = self.random_node() else { return Ok(None) };
             let mut client = node.client();
-            if let Some((_, token)) = self.carried.last()
-                && self.random.random_bool(0.3)
+            if let Some((_, token)) = self.tokens.last()
+                && self.rng.random_bool(0.3)
             {
                 client = client.session();
-                client.saw(token);
+                client.observe_token(token);
             }
-            let answer = attempt(client).await;
-            self.shared.recorder.called(counted, answer.is_ok());
-            match answer {
-                Ok(answer) => return Ok(Some(answer)),
-                Err(error) if settled(&error) => return Err(error),
+            let result = attempt(client).await;
+            self.shared.recorder.count_request(label, result.is_ok());
+            match result {
+                Ok(result) => return Ok(Some(result)),
+                Err(error) if is_definitive(&error) => return Err(error),
                 Err(error) => {
-                    tracing::debug!(node = node.name, %error, "{counted}: not yet");
-                    if self.shared.recorder.now().saturating_sub(start) > WRITE_MAX {
+                    tracing::debug!(node = node.name, %error, "{label}: not yet");
+                    if self.shared.recorder.now().saturating_sub(start) > WRITE_TIMEOUT {
                         return Ok(None);
                     }
                 }
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Writes a register; whether that is acknowledged.
-    async fn write(&mut self, register: &Register, wanted: Wanted) -> bool {
-        let (id, request_id) = (self.shared.recorder.next_write(), request_id());
+    /// Writes a register. Returns `true` if the write was acknowledged.
+    async fn write(&mut self, register: &Register, desired: DesiredState) -> bool {
+        let (id, request_id) = (self.shared.recorder.next_write_id(), request_id());
         let (shared, path) = (Arc::clone(&self.shared), self.shared.path());
         let start = shared.recorder.now();
-        let done = self
-            .until_done(register.writing(), async |client| {
-                operations::write(&client, register, (id, wanted), &path, request_id.clone()).await
+        let result = self
+            .retry(register.write_label(), async |client| {
+                operations::write(&client, register, (id, desired), &path, request_id.clone()).await
             })
             .await;
-        // A refusal is an outcome: nothing was written.
-        let Ok(outcome) = done else { return false };
-        let (state, denies) = (register.state(wanted, id), wanted == Wanted::Denies);
+        // A definitive error means that nothing was written.
+        let Ok(outcome) = result else { return false };
+        let (state, denies) = (register.state(desired, id), desired == DesiredState::Denies);
         let revision = outcome.as_ref().map(|m| m.revision);
-        let did = Did::Wrote { register: register.number, id, state, denies, revision };
-        shared.recorder.done(self.number, 0, start, did);
+        let action = EventKind::Wrote { register: register.number, id, state, denies, revision };
+        shared.recorder.record(self.number, 0, start, action);
         let Some(metadata) = outcome else { return false };
-        self.remember(id, metadata.token);
+        self.save_token(id, metadata.token);
         true
     }
 
-    /// Undoes in secret what was just acknowledged, if the layer is to lie so.
-    async fn lose(&mut self, register: &Register) {
-        if self.shared.fleet.loses_this() {
+    /// Silently reverts an acknowledged write if the lost-write bug is being injected.
+    async fn maybe_lose_write(&mut self, register: &Register) {
+        if self.shared.fleet.should_lose_write() {
             let request_id = request_id();
             let undone = self
-                .until_done("lie", async |client| {
+                .retry("lie", async |client| {
                     operations::undo(&client, register, request_id.clone()).await
                 })
                 .await;
@@ -227,267 +223,294 @@ impl Session {
         }
     }
 
-    fn how(&mut self, register: &Register) -> How {
-        let other_way = self.random.random_bool(0.3);
-        let mut how = How { other_way, ..How::eventual() };
-        let carries = matches!(register.kind, Kind::Trust { .. })
-            || matches!(register.kind, Kind::Key { .. }) && other_way;
-        let pick = self.random.random_range(0..10);
-        let with_tokens = |how: &mut How, tokens: &[(WriteId, String)]| {
-            how.asked = Asked::AtLeast(tokens.iter().map(|(id, _)| *id).collect());
-            how.tokens = tokens.iter().map(|(_, token)| token.clone()).collect();
+    fn random_read_options(&mut self, register: &Register) -> ReadOptions {
+        let use_alternate = self.rng.random_bool(0.3);
+        let mut options = ReadOptions { use_alternate, ..ReadOptions::eventual() };
+        let uses_session_tokens = matches!(register.kind, RegisterKind::Trust { .. })
+            || matches!(register.kind, RegisterKind::Key { .. }) && use_alternate;
+        let roll = self.rng.random_range(0..10);
+        let with_tokens = |options: &mut ReadOptions, tokens: &[(WriteId, String)]| {
+            options.mode = ReadConsistency::AtLeast(tokens.iter().map(|(id, _)| *id).collect());
+            options.tokens = tokens.iter().map(|(_, token)| token.clone()).collect();
         };
-        match pick {
-            0..=2 if !self.carried.is_empty() => with_tokens(&mut how, &self.carried),
+        match roll {
+            0..=2 if !self.tokens.is_empty() => with_tokens(&mut options, &self.tokens),
             3 => {
-                let pool = self.shared.pool.lock();
+                let pool = self.shared.token_pool.lock();
                 if !pool.is_empty() {
-                    let place = self.random.random_range(0..pool.len());
-                    with_tokens(&mut how, pool.get(place..=place).unwrap_or_default());
+                    let index = self.rng.random_range(0..pool.len());
+                    with_tokens(&mut options, pool.get(index..=index).unwrap_or_default());
                 }
             }
-            4..=5 if register.has_modes() && !carries => how.asked = Asked::Strong,
-            6 if register.has_modes() && !carries => how.asked = Asked::Bounded(BOUND),
+            4..=5 if register.supports_consistency() && !uses_session_tokens => {
+                options.mode = ReadConsistency::Strong
+            }
+            6 if register.supports_consistency() && !uses_session_tokens => {
+                options.mode = ReadConsistency::Bounded(STALENESS_BOUND)
+            }
             _ => {}
         }
-        how
+        options
     }
 
-    fn pick(&mut self) -> Option<Register> {
-        let (common, people) = (self.shared.common.lock(), self.shared.people.lock());
-        let young = people.len().saturating_sub(YOUNG);
-        let young = people.get(young..).unwrap_or_default();
-        let all = common.len() * 3 + young.len();
-        let place = self.random.random_range(0..all.max(1));
-        let found = if place < common.len() * 3 {
-            common.get(place / 3)
+    fn random_register(&mut self) -> Option<Register> {
+        let (common, users) = (self.shared.shared_registers.lock(), self.shared.users.lock());
+        let recent = users.len().saturating_sub(RECENT_USERS);
+        let recent = users.get(recent..).unwrap_or_default();
+        let total = common.len() * 3 + recent.len();
+        let index = self.rng.random_range(0..total.max(1));
+        let found = if index < common.len() * 3 {
+            common.get(index / 3)
         } else {
-            young.get(place - common.len() * 3)
+            recent.get(index - common.len() * 3)
         };
         found.cloned()
     }
 
-    /// Reads a register somewhere. A refusal claims nothing, but for a token that the node gave itself.
+    /// Reads a random register on a random node. Errors are ignored unless the node rejects a token
+    /// that it issued itself.
     async fn read(&mut self) {
-        let (Some(register), Some(node)) = (self.pick(), self.any()) else { return };
-        let mut how = self.how(&register);
-        let given = self.shared.given.lock().get(&node.number).cloned();
-        let own = given.filter(|_| how.asked == Asked::Eventual && self.random.random_bool(0.1));
-        if let Some((_, token)) = &own {
-            how.asked = Asked::AtLeast(Vec::new());
-            how.tokens = vec![token.clone()];
+        let (Some(register), Some(node)) = (self.random_register(), self.random_node()) else {
+            return;
+        };
+        let mut options = self.random_read_options(&register);
+        let last_token = self.shared.last_tokens.lock().get(&node.number).cloned();
+        let own_token = last_token
+            .filter(|_| options.mode == ReadConsistency::Eventual && self.rng.random_bool(0.1));
+        if let Some((_, token)) = &own_token {
+            options.mode = ReadConsistency::AtLeast(Vec::new());
+            options.tokens = vec![token.clone()];
         }
         let shared = Arc::clone(&self.shared);
         let start = shared.recorder.now();
-        let answer = operations::read(&node.client(), &register, &how).await;
-        shared.recorder.called(register.reading(), answer.is_ok());
-        let (state, denies, evidence) = match answer {
+        let result = operations::read(&node.client(), &register, &options).await;
+        shared.recorder.count_request(register.read_label(), result.is_ok());
+        let (state, denies, evidence) = match result {
             Ok(read) => read,
             Err(error) => {
-                if let Some((given, _)) = own
+                if let Some((last_token, _)) = own_token
                     && error.kind() == ErrorReason::NotYetPropagated
                 {
-                    let did = Did::TokenRefused { given };
-                    shared.recorder.done(self.number, node.number, start, did);
+                    let action = EventKind::TokenRefused { issued_at: last_token };
+                    shared.recorder.record(self.number, node.number, start, action);
                 }
                 return;
             }
         };
-        let state = shared.fleet.heard(node.number, register.number, (state, denies), &how.asked);
+        let state =
+            shared.fleet.filter_read(node.number, register.number, (state, denies), &options.mode);
         let bound = evidence.as_ref().and_then(|e| e.staleness_bound.as_ref());
         let staleness =
             bound.map(|b| Duration::new(b.seconds.unsigned_abs(), b.nanos.unsigned_abs()));
         let token = evidence.map(|e| e.token).unwrap_or_default();
-        let seen = if let State::Of(id) = state { Some(id) } else { None };
-        let did = Did::Read { register: register.number, state, asked: how.asked, staleness };
-        let place = shared.recorder.done(self.number, node.number, start, did);
+        let observed = if let State::Of(id) = state { Some(id) } else { None };
+        let action = EventKind::Read {
+            register: register.number,
+            state,
+            consistency: options.mode,
+            staleness,
+        };
+        let index = shared.recorder.record(self.number, node.number, start, action);
         if !token.is_empty() {
-            shared.given.lock().insert(node.number, (place, token.clone()));
-            if let Some(seen) = seen
-                && shared.fleet.lie.is_none()
-                && self.random.random_bool(0.2)
+            shared.last_tokens.lock().insert(node.number, (index, token.clone()));
+            if let Some(observed) = observed
+                && shared.fleet.violation.is_none()
+                && self.rng.random_bool(0.2)
             {
-                self.remember(seen, token);
+                self.save_token(observed, token);
             }
         }
     }
 
-    /// Waits until what it wrote last is everywhere.
-    async fn wait(&mut self) {
-        let (Some((id, token)), Some(node)) = (self.carried.last().cloned(), self.any()) else {
+    /// Waits until the session's last write has propagated to all nodes.
+    async fn wait_for_propagation(&mut self) {
+        let (Some((id, token)), Some(node)) = (self.tokens.last().cloned(), self.random_node())
+        else {
             return;
         };
         let shared = Arc::clone(&self.shared);
         let start = shared.recorder.now();
-        let waited = node.client().wait_for_propagation(&token, None, ARRIVE_MAX, drop).await;
+        let waited =
+            node.client().wait_for_propagation(&token, None, PROPAGATION_TIMEOUT, drop).await;
         let covered = waited.is_ok_and(|end| end.covered);
-        shared.recorder.called("wait for propagation", covered);
+        shared.recorder.count_request("wait for propagation", covered);
         if covered {
-            shared.recorder.done(self.number, node.number, start, Did::Arrived { id });
+            shared.recorder.record(self.number, node.number, start, EventKind::Arrived { id });
         }
     }
 
-    /// A user comes, or one of its own goes.
-    async fn come_or_go(&mut self) {
+    /// Creates a user, or deletes one that this session created.
+    async fn create_or_delete_user(&mut self) {
         let shared = Arc::clone(&self.shared);
-        if self.mine.len() > 2 || (!self.mine.is_empty() && self.random.random_bool(0.4)) {
-            let register = self.mine.remove(0);
-            self.write(&register, Wanted::Gone).await;
+        if self.own_users.len() > 2 || (!self.own_users.is_empty() && self.rng.random_bool(0.4)) {
+            let register = self.own_users.remove(0);
+            self.write(&register, DesiredState::Gone).await;
             return;
         }
-        let user = format!("{}-{}-{}", shared.prefix, self.number, shared.recorder.next_write());
-        let register = shared.add(format!("user {user}"), Kind::Person { user });
-        shared.people.lock().push(register.clone());
-        if self.write(&register, Wanted::There).await {
-            self.mine.push(register.clone());
-            self.lose(&register).await;
+        let user = format!("{}-{}-{}", shared.prefix, self.number, shared.recorder.next_write_id());
+        let register = shared.add_register(format!("user {user}"), RegisterKind::Person { user });
+        shared.users.lock().push(register.clone());
+        if self.write(&register, DesiredState::There).await {
+            self.own_users.push(register.clone());
+            self.maybe_lose_write(&register).await;
         }
     }
 
-    async fn change(&mut self) {
-        let common = self.shared.common.lock().clone();
-        let place = self.random.random_range(0..common.len().max(1));
-        let Some(register) = common.get(place) else { return };
-        let wanted = match self.random.random_range(0..10) {
-            0..=2 if matches!(register.kind, Kind::Grant { .. }) => Wanted::Denies,
-            0..=6 => Wanted::There,
-            _ => Wanted::Gone,
+    async fn write_shared_register(&mut self) {
+        let common = self.shared.shared_registers.lock().clone();
+        let index = self.rng.random_range(0..common.len().max(1));
+        let Some(register) = common.get(index) else { return };
+        let desired = match self.rng.random_range(0..10) {
+            0..=2 if matches!(register.kind, RegisterKind::Grant { .. }) => DesiredState::Denies,
+            0..=6 => DesiredState::There,
+            _ => DesiredState::Gone,
         };
-        self.write(register, wanted).await;
+        self.write(register, desired).await;
     }
 
-    /// Works until it is over, with a pause of `pause` on average between two operations.
-    pub(crate) async fn work(mut self, pause: Duration) {
-        while !self.shared.is_over() {
-            match self.random.random_range(0..100) {
-                0..=3 => self.come_or_go().await,
-                4..=5 => self.wait().await,
-                6..=24 => self.change().await,
+    /// Runs operations until stopped, sleeping `pause` between them on average.
+    pub(crate) async fn run(mut self, pause: Duration) {
+        while !self.shared.is_stopped() {
+            match self.rng.random_range(0..100) {
+                0..=3 => self.create_or_delete_user().await,
+                4..=5 => self.wait_for_propagation().await,
+                6..=24 => self.write_shared_register().await,
                 _ => self.read().await,
             }
-            tokio::time::sleep(pause.mul_f64(2.0 * self.random.random::<f64>())).await;
+            tokio::time::sleep(pause.mul_f64(2.0 * self.rng.random::<f64>())).await;
         }
     }
 
-    /// Makes the registers that everybody writes.
+    /// Creates the registers that all sessions write.
     ///
     /// # Errors
-    /// Something that can't be made: nothing can be checked then.
-    pub(crate) async fn prepare(mut self) -> Result<(), Failure> {
+    ///
+    /// Fails if a resource cannot be created, in which case the check cannot run.
+    pub(crate) async fn prepare(mut self) -> Result<(), BoxError> {
         let shared = Arc::clone(&self.shared);
         let prefix = shared.prefix.clone();
-        let who = self
-            .until_done("prepare", async |c| c.send(&GetCallerIdentityRequest {}).await)
-            .await?;
-        let account = who.ok_or("no node says who the caller is")?.account;
-        for place in 0..GRANTS {
-            let user = self.person(format!("{prefix}-grant-{place}")).await?;
+        let identity =
+            self.retry("prepare", async |c| c.send(&GetCallerIdentityRequest {}).await).await?;
+        let account = identity.ok_or("no node says who the caller is")?.account;
+        for index in 0..GRANT_COUNT {
+            let user = self.create_user(format!("{prefix}-grant-{index}")).await?;
             let arn = format!("arn:aws:iam::{account}:user{}{user}", shared.path());
-            let register = shared.add(format!("grant of {user}"), Kind::Grant { user, arn });
-            shared.common.lock().push(register);
+            let register =
+                shared.add_register(format!("grant of {user}"), RegisterKind::Grant { user, arn });
+            shared.shared_registers.lock().push(register);
         }
-        let message = CreatePolicyRequest {
+        let request = CreatePolicyRequest {
             policy_name: format!("{prefix}-policy"),
             path: shared.path(),
-            policy_document: HARMLESS.to_owned(),
+            policy_document: NOOP_POLICY.to_owned(),
             request_id: request_id(),
             ..CreatePolicyRequest::default()
         };
-        let made = self.until_done("prepare", async |c| c.send(&message).await).await?;
-        let policy = made.and_then(|m| m.policy).ok_or("no managed policy could be made")?.arn;
-        let user = self.person(format!("{prefix}-attached")).await?;
+        let created = self.retry("prepare", async |c| c.send(&request).await).await?;
+        let policy = created.and_then(|m| m.policy).ok_or("no managed policy could be made")?.arn;
+        let user = self.create_user(format!("{prefix}-attached")).await?;
         let name = format!("attachment to {user}");
-        let register = shared.add(name, Kind::Attached { user, policy });
-        shared.common.lock().push(register);
-        self.key(&prefix).await?;
-        self.role(&prefix, account).await
+        let register = shared.add_register(name, RegisterKind::Attached { user, policy });
+        shared.shared_registers.lock().push(register);
+        self.add_key_register(&prefix).await?;
+        self.add_trust_register(&prefix, account).await
     }
 
-    async fn person(&mut self, user: String) -> Result<String, Failure> {
-        let register = self.shared.add(format!("user {user}"), Kind::Person { user: user.clone() });
-        if self.write(&register, Wanted::There).await {
-            self.shared.people.lock().push(register);
+    async fn create_user(&mut self, user: String) -> Result<String, BoxError> {
+        let register = self
+            .shared
+            .add_register(format!("user {user}"), RegisterKind::Person { user: user.clone() });
+        if self.write(&register, DesiredState::There).await {
+            self.shared.users.lock().push(register);
             return Ok(user);
         }
         Err(format!("the user {user} could not be made: the caller needs the right to, and a group that serves").into())
     }
 
-    async fn key(&mut self, prefix: &str) -> Result<(), Failure> {
+    async fn add_key_register(&mut self, prefix: &str) -> Result<(), BoxError> {
         let shared = Arc::clone(&self.shared);
-        let user = self.person(format!("{prefix}-key")).await?;
-        let (start, id) = (shared.recorder.now(), shared.recorder.next_write());
-        let (credentials, metadata) = self.key_of(&user).await?;
-        let register = shared.add(format!("key of {user}"), Kind::Key { user, credentials });
-        self.made(&register, id, start, metadata);
+        let user = self.create_user(format!("{prefix}-key")).await?;
+        let (start, id) = (shared.recorder.now(), shared.recorder.next_write_id());
+        let (credentials, metadata) = self.create_access_key(&user).await?;
+        let register =
+            shared.add_register(format!("key of {user}"), RegisterKind::Key { user, credentials });
+        self.record_creation(&register, id, start, metadata);
         Ok(())
     }
 
-    async fn key_of(&mut self, user: &str) -> Result<(Credentials, ResponseMetadata), Failure> {
-        let message = CreateAccessKeyRequest {
+    async fn create_access_key(
+        &mut self,
+        user: &str,
+    ) -> Result<(Credentials, ResponseMetadata), BoxError> {
+        let request = CreateAccessKeyRequest {
             user_name: user.to_owned(),
             request_id: request_id(),
             validate_only: false,
         };
-        let made = self.until_done("write key", async |c| c.send(&message).await).await?;
-        let made = made.ok_or("no access key could be made")?;
-        let key = made.access_key.unwrap_or_default();
+        let created = self.retry("write key", async |c| c.send(&request).await).await?;
+        let created = created.ok_or("no access key could be made")?;
+        let key = created.access_key.unwrap_or_default();
         let credentials = Credentials {
             access_key_id: key.access_key.unwrap_or_default().access_key_id,
             secret_access_key: key.secret_access_key,
             session_token: None,
         };
-        Ok((credentials, made.metadata.unwrap_or_default()))
+        Ok((credentials, created.metadata.unwrap_or_default()))
     }
 
-    /// Makes the user that takes on roles, before any role: who has seen a role has seen what this user may.
-    async fn assumer(&mut self, prefix: &str) -> Result<Credentials, Failure> {
-        let user = self.person(format!("{prefix}-assumer")).await?;
-        let (credentials, _) = self.key_of(&user).await?;
-        let message = PutUserPolicyRequest {
+    /// Creates the user that assumes roles. This must precede role creation, so that any node that
+    /// has a role also has this user's policy.
+    async fn create_assumer(&mut self, prefix: &str) -> Result<Credentials, BoxError> {
+        let user = self.create_user(format!("{prefix}-assumer")).await?;
+        let (credentials, _) = self.create_access_key(&user).await?;
+        let request = PutUserPolicyRequest {
             user_name: user,
-            policy_name: operations::INLINE.to_owned(),
-            policy_document: ASSUMING.to_owned(),
+            policy_name: operations::INLINE_POLICY_NAME.to_owned(),
+            policy_document: ASSUME_ROLE_POLICY.to_owned(),
             request_id: request_id(),
             validate_only: false,
         };
-        let put = self.until_done("prepare", async |c| c.send(&message).await).await?;
+        let put = self.retry("prepare", async |c| c.send(&request).await).await?;
         put.ok_or("the user that takes on roles could not be given the right to")?;
         Ok(credentials)
     }
 
-    async fn role(&mut self, prefix: &str, account: String) -> Result<(), Failure> {
+    async fn add_trust_register(&mut self, prefix: &str, account: String) -> Result<(), BoxError> {
         let shared = Arc::clone(&self.shared);
-        let assumer = self.assumer(prefix).await?;
-        let (start, id) = (shared.recorder.now(), shared.recorder.next_write());
-        let message = CreateRoleRequest {
+        let assumer = self.create_assumer(prefix).await?;
+        let (start, id) = (shared.recorder.now(), shared.recorder.next_write_id());
+        let request = CreateRoleRequest {
             role_name: format!("{prefix}-role"),
             path: shared.path(),
-            assume_role_policy_document: operations::trust(&account, true),
+            assume_role_policy_document: operations::trust_policy(&account, true),
             request_id: request_id(),
             ..CreateRoleRequest::default()
         };
-        let made = self.until_done("write trust", async |c| c.send(&message).await).await?;
-        let made = made.ok_or("no role could be made")?;
-        let made_role = made.role.unwrap_or_default();
-        let (role, arn) = (made_role.role_name, made_role.arn);
-        let register =
-            shared.add(format!("trust of {role}"), Kind::Trust { role, arn, account, assumer });
-        self.made(&register, id, start, made.metadata.unwrap_or_default());
+        let created = self.retry("write trust", async |c| c.send(&request).await).await?;
+        let created = created.ok_or("no role could be made")?;
+        let created_role = created.role.unwrap_or_default();
+        let (role, arn) = (created_role.role_name, created_role.arn);
+        let register = shared.add_register(
+            format!("trust of {role}"),
+            RegisterKind::Trust { role, arn, account, assumer },
+        );
+        self.record_creation(&register, id, start, created.metadata.unwrap_or_default());
         Ok(())
     }
 
-    /// Writes down that a register was made, and lets everybody write it.
-    fn made(
+    /// Records a register's creation and makes it writable by all sessions.
+    fn record_creation(
         &mut self,
         register: &Register,
         id: WriteId,
         start: Duration,
         metadata: ResponseMetadata,
     ) {
-        let (state, revision) = (register.state(Wanted::There, id), Some(metadata.revision));
-        let did = Did::Wrote { register: register.number, id, state, denies: false, revision };
-        self.shared.recorder.done(self.number, 0, start, did);
-        self.remember(id, metadata.token);
-        self.shared.common.lock().push(register.clone());
+        let (state, revision) = (register.state(DesiredState::There, id), Some(metadata.revision));
+        let action =
+            EventKind::Wrote { register: register.number, id, state, denies: false, revision };
+        self.shared.recorder.record(self.number, 0, start, action);
+        self.save_token(id, metadata.token);
+        self.shared.shared_registers.lock().push(register.clone());
     }
 }

@@ -1,4 +1,4 @@
-//! `tidegate audit`: searches, follows and explains the records of the audit trail.
+//! `tidegate audit`: searches, follows and explains audit log events.
 
 mod verify;
 
@@ -16,83 +16,91 @@ use tidegate_proto::audit::v1::{
 };
 
 use super::{
-    Failure, Globals, connect,
-    output::{for_programs, one_of_many, plain, print},
-    people::{lines, table},
-    quarantine::refuse_options,
+    BoxError, GlobalOptions, connect,
+    human::{new_table, render_table},
+    output::{escape_control, print, print_structured, print_structured_item},
+    quarantine::reject_unsupported_options,
 };
 
 const COLUMNS: [&str; 7] = ["time", "who", "event", "on", "from", "outcome", "id"];
 
-/// The commands on the trail.
+/// Subcommands of `tidegate audit`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
-    /// Finds events, the newest first. With -o json they have the form of a log file.
+pub(crate) enum AuditCommand {
+    /// Search events, newest first
+    ///
+    /// With -o json, the output has the format of a CloudTrail log file.
     Search {
         #[command(flatten)]
-        filters: Filters,
-        /// The first time: 2d, 90min, 2026-12-18 or 2026-12-18T10:00:00Z. By default the indexed days.
-        #[arg(long, value_name = "TIME", value_parser = moment)]
+        filters: EventFilters,
+        /// Start time: 2d, 90min, 2026-12-18 or 2026-12-18T10:00:00Z
+        ///
+        /// Defaults to the start of the indexed period.
+        #[arg(long, value_name = "TIME", value_parser = parse_time)]
         since: Option<SystemTime>,
-        /// The last time, in the same forms.
-        #[arg(long, value_name = "TIME", value_parser = moment)]
+        /// End time, in the same formats as --since
+        #[arg(long, value_name = "TIME", value_parser = parse_time)]
         until: Option<SystemTime>,
-        /// Most events.
+        /// Maximum number of events
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
     },
-    /// Prints events as they arrive.
-    Follow(Filters),
-    /// Shows one event, and the statements that decided it.
+    /// Print events as they arrive
+    Follow(EventFilters),
+    /// Show an event and the policy statements that decided it
     Show {
-        /// Its id.
+        /// Event ID
         event_id: String,
-        /// Another account; for operators.
+        /// Account to query (operators only)
         #[arg(long, default_value = "")]
         account: String,
-        /// Looks further back than the indexed days.
-        #[arg(long, value_name = "TIME", value_parser = moment)]
+        /// Start time, for events older than the indexed period
+        #[arg(long, value_name = "TIME", value_parser = parse_time)]
         since: Option<SystemTime>,
     },
-    /// Holds the files of a sink against the digests that the nodes keep. Exit code 5: a file is changed, missing or planted.
-    Verify(verify::Args),
+    /// Verify a sink's log files against the nodes' digests
+    ///
+    /// Exits with 5 if a file was modified, deleted or added.
+    Verify(verify::VerifyArgs),
 }
 
-/// An event must pass all of them.
+/// Event filters. An event must match all of them.
 #[derive(Debug, clap::Args)]
-#[expect(clippy::doc_markdown, reason = "these lines are the help")]
-pub(crate) struct Filters {
-    /// The caller: the name or ARN of a user, role or session, a source identity, or root.
+#[expect(clippy::doc_markdown, reason = "doc comments are help text")]
+pub(crate) struct EventFilters {
+    /// Filter by caller
+    ///
+    /// The name or ARN of a user, role or session, a source identity, or root.
     #[arg(long)]
     who: Option<String>,
-    /// The operation, such as AttachUserPolicy; Alarm for alarms.
+    /// Filter by operation, such as AttachUserPolicy, or Alarm for alarms
     #[arg(long)]
     event: Option<String>,
-    /// The name or ARN of a resource; may come again.
+    /// Filter by resource name or ARN (repeatable)
     #[arg(long)]
     resource: Vec<String>,
-    /// The client's IP address.
+    /// Filter by client IP address
     #[arg(long, value_name = "ADDRESS")]
     source: Option<std::net::IpAddr>,
-    /// The id of the access key that signed.
+    /// Filter by access key ID
     #[arg(long)]
     key: Option<String>,
-    /// The name or the access key id of a session.
+    /// Filter by session name or session access key ID
     #[arg(long)]
     session: Option<String>,
-    /// The error code, such as NoSuchEntity.
+    /// Filter by error code, such as NoSuchEntity
     #[arg(long, value_name = "CODE", conflicts_with = "denied")]
     error: Option<String>,
-    /// Only denied calls.
+    /// Show only denied requests
     #[arg(long)]
     denied: bool,
-    /// Only calls that ask for a change.
+    /// Show only write requests
     #[arg(long)]
     changes: bool,
-    /// Recorded decisions in the place of calls.
+    /// Show recorded authorization decisions instead of API calls
     #[arg(long)]
     decisions: bool,
-    /// Another account; for operators.
+    /// Account to query (operators only)
     #[arg(long, default_value = "")]
     account: String,
 }
@@ -101,16 +109,16 @@ fn attribute(key: &str, value: &str) -> LookupAttribute {
     LookupAttribute { attribute_key: key.to_owned(), attribute_value: value.to_owned() }
 }
 
-/// Takes `user/ada`, as the table prints it, for `ada`.
-fn bare(name: &str) -> &str {
+/// Strips the type prefix that the table prints, so that `user/ada` matches `ada`.
+fn bare_name(name: &str) -> &str {
     name.rsplit('/').next().filter(|_| !name.starts_with("arn:")).unwrap_or(name)
 }
 
-impl Filters {
+impl EventFilters {
     fn attributes(&self) -> Vec<LookupAttribute> {
         let source = self.source.map(|address| address.to_string());
         let named = [
-            ("Principal", self.who.as_deref().map(bare)),
+            ("Principal", self.who.as_deref().map(bare_name)),
             ("EventName", self.event.as_deref().and_then(|name| name.rsplit(':').next())),
             ("SourceIPAddress", source.as_deref()),
             ("AccessKeyId", self.key.as_deref()),
@@ -119,50 +127,50 @@ impl Filters {
             ("ReadOnly", self.changes.then_some("false")),
             ("Category", self.decisions.then_some("Data")),
         ];
-        let resources = self.resource.iter().map(|name| attribute("ResourceName", bare(name)));
+        let resources = self.resource.iter().map(|name| attribute("ResourceName", bare_name(name)));
         resources
             .chain(named.into_iter().filter_map(|(key, value)| Some(attribute(key, value?))))
             .collect()
     }
 }
 
-/// Reads a time ago, or a date.
-fn moment(text: &str) -> Result<SystemTime, String> {
-    if let Ok(ago) = humantime::parse_duration(text) {
+/// Parses a date, or a duration relative to now.
+fn parse_time(text_at: &str) -> Result<SystemTime, String> {
+    if let Ok(ago) = humantime::parse_duration(text_at) {
         return Ok(SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH).max(UNIX_EPOCH));
     }
-    let millis = tidegate_policy::parse_date(text)
-        .filter(|_| text.contains('-'))
+    let millis = tidegate_policy::parse_date(text_at)
+        .filter(|_| text_at.contains('-'))
         .and_then(|ms| u64::try_from(ms).ok());
     let millis =
         millis.ok_or("expected a time ago, such as 2d, or a date, such as 2026-12-18T10:00:00Z")?;
     Ok(UNIX_EPOCH + Duration::from_millis(millis))
 }
 
-/// A text of a record, fit for one line of a terminal.
-fn text(record: &Value, pointer: &str) -> String {
-    match record.pointer(pointer) {
+/// Returns the field at `pointer`, escaped for a single terminal line.
+fn text_at(parse_record: &Value, pointer: &str) -> String {
+    match parse_record.pointer(pointer) {
         None | Some(Value::Null) => String::new(),
-        Some(Value::String(text)) => plain(text).replace('\n', "\\n"),
-        Some(other) => plain(&other.to_string()),
+        Some(Value::String(text_at)) => escape_control(text_at).replace('\n', "\\n"),
+        Some(other) => escape_control(&other.to_string()),
     }
 }
 
-fn items<'v>(record: &'v Value, pointer: &str) -> &'v [Value] {
-    record.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+fn items_at<'v>(parse_record: &'v Value, pointer: &str) -> &'v [Value] {
+    parse_record.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-fn first(record: &Value, pointers: &[&str]) -> String {
+fn first_text(parse_record: &Value, pointers: &[&str]) -> String {
     pointers
         .iter()
-        .map(|pointer| text(record, pointer))
-        .find(|text| !text.is_empty())
+        .map(|pointer| text_at(parse_record, pointer))
+        .find(|text_at| !text_at.is_empty())
         .unwrap_or_default()
 }
 
-fn caller(record: &Value) -> String {
-    first(
-        record,
+fn caller(parse_record: &Value) -> String {
+    first_text(
+        parse_record,
         &[
             "/userIdentity/arn",
             "/userIdentity/principalId",
@@ -172,30 +180,32 @@ fn caller(record: &Value) -> String {
     )
 }
 
-fn row(record: &Value) -> [String; 7] {
+fn row(parse_record: &Value) -> [String; 7] {
     let short = |arn: String| {
         arn.strip_prefix("arn:")
             .and_then(|rest| rest.splitn(5, ':').last())
             .unwrap_or(&arn)
             .to_owned()
     };
-    let on: Vec<String> =
-        items(record, "/resources").iter().map(|resource| short(text(resource, "/ARN"))).collect();
-    let outcome = first(record, &["/errorCode", "/additionalEventData/rule"]);
+    let resources: Vec<String> = items_at(parse_record, "/resources")
+        .iter()
+        .map(|resource| short(text_at(resource, "/ARN")))
+        .collect();
+    let outcome = first_text(parse_record, &["/errorCode", "/additionalEventData/rule"]);
     [
-        text(record, "/eventTime"),
-        short(caller(record)),
-        text(record, "/eventName"),
-        on.join(" ") + &text(record, "/additionalEventData/message"),
-        text(record, "/sourceIPAddress"),
+        text_at(parse_record, "/eventTime"),
+        short(caller(parse_record)),
+        text_at(parse_record, "/eventName"),
+        resources.join(" ") + &text_at(parse_record, "/additionalEventData/message"),
+        text_at(parse_record, "/sourceIPAddress"),
         if outcome.is_empty() { "ok".to_owned() } else { outcome },
-        text(record, "/eventID"),
+        text_at(parse_record, "/eventID"),
     ]
 }
 
-fn explained(record: &Value) -> Result<String, Failure> {
-    let mut page = format!("{} by {}\n", text(record, "/eventName"), caller(record));
-    let facts = [
+fn describe_event(parse_record: &Value) -> Result<String, BoxError> {
+    let mut out = format!("{} by {}\n", text_at(parse_record, "/eventName"), caller(parse_record));
+    let fields = [
         ("time", "/eventTime"),
         ("from", "/sourceIPAddress"),
         ("client", "/userAgent"),
@@ -211,33 +221,34 @@ fn explained(record: &Value) -> Result<String, Failure> {
         ("node", "/additionalEventData/node"),
         ("token", "/additionalEventData/token"),
     ];
-    for (name, value) in facts.map(|(name, pointer)| (name, text(record, pointer))) {
+    for (name, value) in fields.map(|(name, pointer)| (name, text_at(parse_record, pointer))) {
         if !value.is_empty() {
-            writeln!(page, "  {name:8} {value}")?;
+            writeln!(out, "  {name:8} {value}")?;
         }
     }
-    for decision in items(record, "/additionalEventData/decisions") {
-        let (effect, statements) = (text(decision, "/effect"), items(decision, "/statements"));
+    for decision in items_at(parse_record, "/additionalEventData/decisions") {
+        let (effect, statements) =
+            (text_at(decision, "/effect"), items_at(decision, "/statements"));
         let verdict = if effect == "Allow" { "allowed" } else { "denied" };
         writeln!(
-            page,
+            out,
             "\n{} on {} was {verdict}",
-            text(decision, "/action"),
-            text(decision, "/resource")
+            text_at(decision, "/action"),
+            text_at(decision, "/resource")
         )?;
         for statement in statements {
-            writeln!(page, "  by {}", text(statement, ""))?;
+            writeln!(out, "  by {}", text_at(statement, ""))?;
         }
         if effect == "ImplicitDeny" {
-            writeln!(page, "  because no {} allows it", text(decision, "/policyType"))?;
-        } else if statements.is_empty() && text(record, "/userIdentity/type") == "Root" {
-            writeln!(page, "  because the root user needs no policy")?;
+            writeln!(out, "  because no {} allows it", text_at(decision, "/policyType"))?;
+        } else if statements.is_empty() && text_at(parse_record, "/userIdentity/type") == "Root" {
+            writeln!(out, "  because the root user needs no policy")?;
         }
     }
-    Ok(page)
+    Ok(out)
 }
 
-fn warn(gaps: &[Gap]) {
+fn warn_about_gaps(gaps: &[Gap]) {
     for Gap { node, region, since } in gaps {
         let since =
             since.map(|time| format!(" since {}", prost_types::Timestamp { nanos: 0, ..time }));
@@ -248,31 +259,31 @@ fn warn(gaps: &[Gap]) {
     }
 }
 
-fn record(event: &Event) -> Result<Value, Failure> {
-    let record = serde_json::from_str(&event.record)?;
+fn parse_record(event: &Event) -> Result<Value, BoxError> {
+    let parse_record = serde_json::from_str(&event.record)?;
     if event.distrusted {
         eprintln!(
             "{} may be made up: {} has signed it, which is distrusted",
-            text(&record, "/eventID"),
+            text_at(&parse_record, "/eventID"),
             event.node
         );
     }
-    Ok(record)
+    Ok(parse_record)
 }
 
 async fn search(
     mut request: LookupEventsRequest,
     limit: usize,
-    globals: &Globals,
-) -> Result<Vec<Value>, Failure> {
+    globals: &GlobalOptions,
+) -> Result<Vec<Value>, BoxError> {
     let (client, mut records) = (connect(globals).await?, Vec::new());
     loop {
         request.page_size = u32::try_from((limit - records.len()).min(1_000))?;
         let page = client.send(&request).await?;
         if request.page_token.is_empty() {
-            warn(&page.gaps);
+            warn_about_gaps(&page.gaps);
         }
-        records.extend(page.events.iter().map(record).collect::<Result<Vec<_>, _>>()?);
+        records.extend(page.events.iter().map(parse_record).collect::<Result<Vec<_>, _>>()?);
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() {
             return Ok(records);
@@ -284,61 +295,68 @@ async fn search(
     }
 }
 
-async fn follow(filters: Filters, globals: &Globals) -> Result<(), Failure> {
+async fn follow(filters: EventFilters, globals: &GlobalOptions) -> Result<(), BoxError> {
     let request = FollowEventsRequest {
         lookup_attributes: filters.attributes(),
         account_id: filters.account,
     };
-    let mut answers = connect(globals).await?.follow_events(request).await?;
+    let mut stream = connect(globals).await?.follow_events(request).await?;
     eprintln!("following the trail: Ctrl-C ends it");
-    while let Some(answer) = answers.message().await.map_err(CallError::refused)? {
-        warn(&answer.gaps);
-        if let Some(record) = answer.event.as_ref().map(record).transpose()?
-            && !one_of_many(globals.output, &record)?
+    while let Some(response) = stream.message().await.map_err(CallError::from_status)? {
+        warn_about_gaps(&response.gaps);
+        if let Some(parse_record) = response.event.as_ref().map(parse_record).transpose()?
+            && !print_structured_item(globals.output, &parse_record)?
         {
-            print(&(row(&record).join("  ") + "\n"))?;
+            print(&(row(&parse_record).join("  ") + "\n"))?;
         }
     }
     Ok(())
 }
 
-/// Runs a command.
-pub(crate) async fn run(command: Command, globals: &Globals) -> Result<ExitCode, Failure> {
-    refuse_options(globals, false, false)?;
-    let asking = |account_id, lookup_attributes, since: Option<SystemTime>| LookupEventsRequest {
-        account_id,
-        lookup_attributes,
-        start_time: since.map(Into::into),
-        ..Default::default()
-    };
+/// Runs a `tidegate audit` subcommand.
+pub(crate) async fn run(
+    command: AuditCommand,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    reject_unsupported_options(globals, false, false)?;
+    let new_request =
+        |account_id, lookup_attributes, since: Option<SystemTime>| LookupEventsRequest {
+            account_id,
+            lookup_attributes,
+            start_time: since.map(Into::into),
+            ..Default::default()
+        };
     match command {
-        Command::Verify(args) => return verify::run(args, globals).await,
-        Command::Follow(filters) => follow(filters, globals).await?,
-        Command::Search { filters, since, until, limit } => {
-            let mut request = asking(filters.account.clone(), filters.attributes(), since);
+        AuditCommand::Verify(args) => return verify::run(args, globals).await,
+        AuditCommand::Follow(filters) => follow(filters, globals).await?,
+        AuditCommand::Search { filters, since, until, limit } => {
+            let mut request = new_request(filters.account.clone(), filters.attributes(), since);
             request.end_time = until.map(Into::into);
             let records =
                 search(request, globals.max_items.clamp(1, limit as usize), globals).await?;
-            if !for_programs(globals.output, &json!({ "Records": records }))? {
-                let mut rows = table(&COLUMNS);
+            if !print_structured(globals.output, &json!({ "Records": records }))? {
+                let mut rows = new_table(&COLUMNS);
                 rows.add_rows(records.iter().map(row));
                 print(&if records.is_empty() {
                     "no event matches\n".to_owned()
                 } else {
-                    lines(&rows)
+                    render_table(&rows)
                 })?;
             }
         }
-        Command::Show { event_id, account, since } => {
-            let records =
-                search(asking(account, vec![attribute("EventId", &event_id)], since), 50, globals)
-                    .await?;
+        AuditCommand::Show { event_id, account, since } => {
+            let records = search(
+                new_request(account, vec![attribute("EventId", &event_id)], since),
+                50,
+                globals,
+            )
+            .await?;
             if records.is_empty() {
                 return Err(format!("the asked node has no event {event_id} of this account: give the whole id; a new event takes some seconds, an old one needs --since").into());
             }
-            for record in records {
-                if !for_programs(globals.output, &record)? {
-                    print(&explained(&record)?)?;
+            for parse_record in records {
+                if !print_structured(globals.output, &parse_record)? {
+                    print(&describe_event(&parse_record)?)?;
                 }
             }
         }

@@ -1,6 +1,6 @@
-//! `tidegate backup` and `tidegate restore`: a running cluster into a file, and a file into a new cluster.
+//! `tidegate backup` and `tidegate restore`.
 
-pub(crate) mod place;
+pub(crate) mod location;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,80 +20,90 @@ use tidegate_proto::cluster::v1::{
     CreateBackupRequest, DescribeClusterRequest, cluster_service_client::ClusterServiceClient,
 };
 
-use self::place::{Kept, Place};
+use self::location::{BackupEntry, StorageLocation};
 use super::{
-    Failure, Globals,
-    output::{for_programs, print},
-    people::{lines, table},
+    BoxError, GlobalOptions,
+    human::{new_table, render_table},
+    output::{print, print_structured},
 };
 use crate::profile;
 
-const CREATE: &str = "/tidegate.cluster.v1.ClusterService/CreateBackup";
-/// What the name of a backup ends with.
+const CREATE_BACKUP_RPC: &str = "/tidegate.cluster.v1.ClusterService/CreateBackup";
+/// File extension of backups.
 const SUFFIX: &str = "tidegate-backup";
 
-/// What to do with backups.
+/// Subcommands of `tidegate backup`.
 #[derive(Debug, clap::Subcommand)]
-pub(crate) enum Command {
-    /// Writes all accounts of a running cluster into a file of this folder or bucket. Writes go on meanwhile.
+pub(crate) enum BackupCommand {
+    /// Back up all accounts to a directory or S3 bucket
+    ///
+    /// The cluster keeps accepting writes during the backup.
     Create {
-        /// The folder, which is made where it is missing, or `s3://BUCKET/PREFIX`.
+        /// Destination directory (created if missing) or `s3://BUCKET/PREFIX`
         #[arg(long, value_name = "PLACE")]
-        to: Place,
-        /// How many backups of this cluster stay there; older ones are deleted. By default all stay.
+        to: StorageLocation,
+        /// Keep only this many of the cluster's newest backups [default: all]
         #[arg(long, value_name = "NUMBER")]
         keep: Option<NonZeroUsize>,
     },
-    /// Reads a backup to its end, and says what is in it. Needs no cluster.
+    /// Check a backup's integrity and summarize its contents
+    ///
+    /// Does not need a running cluster.
     Verify {
-        /// The file, or `s3://BUCKET/PREFIX/FILE`.
+        /// Backup file or `s3://BUCKET/PREFIX/FILE`
         file: String,
-        /// The cluster key that it was sealed under.
+        /// Cluster key that the backup was encrypted with
         #[arg(long, value_name = "FILE")]
         cluster_key: PathBuf,
     },
-    /// The backups of a folder or bucket, the newest first.
+    /// List backups, newest first
     List {
-        /// The folder, or `s3://BUCKET/PREFIX`.
+        /// Directory or `s3://BUCKET/PREFIX`
         #[arg(value_name = "PLACE")]
-        of: Place,
+        of: StorageLocation,
     },
 }
 
-/// What to restore, and where.
+/// Arguments of `tidegate restore`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RestoreArgs {
-    /// The backup: a file, or `s3://BUCKET/PREFIX/FILE`.
+    /// Backup file or `s3://BUCKET/PREFIX/FILE`
     file: String,
-    /// The settings of the new cluster's first node. Its `data` folder must be empty or missing.
+    /// Config file of the new cluster's first node
+    ///
+    /// Its `data` directory must be empty or not exist.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
 }
 
-fn cannot(what: &str, path: &Path) -> impl Fn(std::io::Error) -> Failure {
+fn io_error(verb: &str, path: &Path) -> impl Fn(std::io::Error) -> BoxError {
     let path = path.display().to_string();
-    move |error| format!("`{path}` can't be {what}: {error}").into()
+    move |error| format!("`{path}` can't be {verb}: {error}").into()
 }
 
-/// Writes what one node has of these groups, and says which that are.
-async fn take(
+/// Streams the requested Raft groups from one node to `out`, and returns the IDs of those it sent.
+async fn fetch_groups(
     client: &Client,
-    asked: CreateBackupRequest,
+    message: CreateBackupRequest,
     out: &mut BufWriter<File>,
-) -> Result<Vec<u32>, Failure> {
-    let request = client.sign(CREATE, asked)?;
-    let mut answers =
+) -> Result<Vec<u32>, BoxError> {
+    let request = client.sign(CREATE_BACKUP_RPC, message)?;
+    let mut stream =
         ClusterServiceClient::new(client.channel()).create_backup(request).await?.into_inner();
-    let mut taken = Vec::new();
-    while let Some(answer) = answers.message().await? {
-        out.write_all(&answer.data)?;
-        taken.extend(answer.groups);
+    let mut fetched = Vec::new();
+    while let Some(chunk) = stream.message().await? {
+        out.write_all(&chunk.data)?;
+        fetched.extend(chunk.groups);
     }
-    Ok(taken)
+    Ok(fetched)
 }
 
-/// Asks voters until all groups are in the file.
-async fn collect(globals: &Globals, out: &mut BufWriter<File>) -> Result<String, Failure> {
+/// Fetches every Raft group from one of its voters. Returns the cluster name, sanitized for use in
+/// a file name.
+async fn fetch_all_groups(
+    globals: &GlobalOptions,
+    out: &mut BufWriter<File>,
+) -> Result<String, BoxError> {
     let profile = profile::read(&globals.profile)?;
     let client = profile::connect(&profile, &globals.at).await?;
     let cluster = client.send(&DescribeClusterRequest {}).await?;
@@ -101,89 +111,95 @@ async fn collect(globals: &Globals, out: &mut BufWriter<File>) -> Result<String,
         cluster.groups.into_iter().map(|group| (group.id, group.voters)).collect();
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_nanos();
     let backup_id = format!("{now:x}-{}", std::process::id());
-    let mut left: BTreeSet<u32> = voters.keys().copied().collect();
-    while let Some(first) = left.first().copied() {
-        let mut why = "the profile names none of its voters".to_owned();
-        let of_group = || voters.get(&first).into_iter().flatten();
-        // Only where nobody can say that he has all of it the one who has something is taken.
-        let tries = of_group().map(|v| (v, false)).chain(of_group().map(|v| (v, true)));
-        for (voter, unconfirmed) in tries {
+    let mut remaining: BTreeSet<u32> = voters.keys().copied().collect();
+    while let Some(first) = remaining.first().copied() {
+        let mut last_error = "the profile names none of its voters".to_owned();
+        let group_voters = || voters.get(&first).into_iter().flatten();
+        // Fall back to an unconfirmed copy only if no voter can confirm that it is up to date.
+        let attempts = group_voters().map(|v| (v, false)).chain(group_voters().map(|v| (v, true)));
+        for (voter, unconfirmed) in attempts {
             let Ok(client) = profile::connect(&profile, &format!("n{voter}")).await else {
                 continue;
             };
             let end = out.stream_position()?;
-            let groups = left.iter().copied().collect();
-            let asked = CreateBackupRequest { groups, backup_id: backup_id.clone(), unconfirmed };
-            match take(&client, asked, out).await {
-                Ok(taken) if taken.contains(&first) => {
+            let groups = remaining.iter().copied().collect();
+            let request = CreateBackupRequest { groups, backup_id: backup_id.clone(), unconfirmed };
+            match fetch_groups(&client, request, out).await {
+                Ok(fetched) if fetched.contains(&first) => {
                     if unconfirmed {
                         eprintln!(
-                            "no quorum confirms what n{voter} has of groups {taken:?}: what was acknowledged last, and quarantines since the quorum was lost, may be missing"
+                            "no quorum confirms what n{voter} has of groups {fetched:?}: what was acknowledged last, and quarantines since the quorum was lost, may be missing"
                         );
                     }
-                    left.retain(|group| !taken.contains(group));
+                    remaining.retain(|group| !fetched.contains(group));
                     break;
                 }
-                Ok(_) => why = format!("n{voter} does not vote in it yet"),
-                Err(error) => why = error.to_string(),
+                Ok(_) => last_error = format!("n{voter} does not vote in it yet"),
+                Err(error) => last_error = error.to_string(),
             }
-            // A part that broke off would spoil the file.
+            // Discard the partial write, which would corrupt the file.
             out.seek(SeekFrom::Start(end))?;
             out.get_ref().set_len(end)?;
         }
-        if left.contains(&first) {
-            return Err(format!("g{first} can't be backed up: {why}").into());
+        if remaining.contains(&first) {
+            return Err(format!("g{first} can't be backed up: {last_error}").into());
         }
     }
-    // It becomes part of a file's name, and a node has said it.
-    let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
-    Ok(cluster.name.chars().take(64).map(plain).collect())
+    // The name comes from a node and ends up in a file name, so sanitize it.
+    let sanitize = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
+    Ok(cluster.name.chars().take(64).map(sanitize).collect())
 }
 
-/// Deletes all but the newest backups of the cluster `name`. Gives how many it deleted.
-async fn thin_out(place: &Place, name: &str, keep: NonZeroUsize) -> Result<usize, Failure> {
-    // Behind the name stands the time, which has no letters but `T` and `Z`.
-    let is_of = |file: &str| {
+/// Deletes all but the newest `keep` backups of cluster `name`. Returns the number deleted.
+async fn prune(
+    location: &StorageLocation,
+    name: &str,
+    keep: NonZeroUsize,
+) -> Result<usize, BoxError> {
+    // The name is followed by a timestamp, whose only letters are `T` and `Z`.
+    let is_cluster_backup = |file: &str| {
         let time = file.strip_prefix(name).and_then(|f| f.strip_prefix('-'));
         let time = time.and_then(|f| f.strip_suffix(SUFFIX)).and_then(|f| f.strip_suffix('.'));
         time.is_some_and(|t| {
             !t.is_empty() && t.chars().all(|c| c.is_ascii_digit() || "-TZ".contains(c))
         })
     };
-    let kept = place.kept().await?;
-    let old = kept.into_iter().filter(|kept| is_of(&kept.name)).skip(keep.get());
+    let backups = location.list_backups().await?;
+    let old =
+        backups.into_iter().filter(|backups| is_cluster_backup(&backups.name)).skip(keep.get());
     let mut deleted = 0;
-    for kept in old {
-        place.delete(&kept.name).await?;
+    for backups in old {
+        location.delete(&backups.name).await?;
         deleted += 1;
     }
     Ok(deleted)
 }
 
 async fn create(
-    place: &Place,
+    location: &StorageLocation,
     keep: Option<NonZeroUsize>,
-    globals: &Globals,
-) -> Result<ExitCode, Failure> {
-    // Nobody else can read it, or choose where it is; what is not kept goes away by itself.
-    let half = tempfile::Builder::new().prefix(".").suffix(SUFFIX).tempfile_in(place.passing()?)?;
-    let mut out = BufWriter::new(half.reopen()?);
-    let name = collect(globals, &mut out).await?;
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    // The temporary file is private, has an unpredictable name, and is deleted unless persisted.
+    let temp_file =
+        tempfile::Builder::new().prefix(".").suffix(SUFFIX).tempfile_in(location.staging_dir()?)?;
+    let mut out = BufWriter::new(temp_file.reopen()?);
+    let name = fetch_all_groups(globals, &mut out).await?;
     out.flush()?;
     out.get_ref().sync_all()?;
     let bytes = out.get_ref().metadata()?.len();
     let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let file = format!("{name}-{}.{SUFFIX}", now.replace(':', "-"));
-    place.keep(half, &file).await?;
+    location.persist(temp_file, &file).await?;
     let deleted = match keep {
-        Some(keep) => thin_out(place, &name, keep).await?,
+        Some(keep) => prune(location, &name, keep).await?,
         None => 0,
     };
-    let shown = place.address(&file);
-    let said = serde_json::json!({ "file": shown, "bytes": bytes, "deleted": deleted });
-    if !for_programs(globals.output, &said)? {
+    let address = location.address(&file);
+    let json = serde_json::json!({ "file": address, "bytes": bytes, "deleted": deleted });
+    if !print_structured(globals.output, &json)? {
         print(&format!(
-            "{shown}\n{bytes} bytes, sealed under the cluster key: keep that key somewhere else\n"
+            "{address}\n{bytes} bytes, sealed under the cluster key: keep that key somewhere else\n"
         ))?;
         if deleted > 0 {
             print(&format!("{deleted} older backups were deleted\n"))?;
@@ -192,79 +208,86 @@ async fn create(
     Ok(ExitCode::SUCCESS)
 }
 
-fn taken(backup: &Backup) -> String {
-    let taken = SystemTime::UNIX_EPOCH + std::time::Duration::from_millis(backup.head().taken);
-    humantime::format_rfc3339_seconds(taken).to_string()
+fn created_at(backup: &Backup) -> String {
+    let time =
+        SystemTime::UNIX_EPOCH + std::time::Duration::from_millis(backup.header().created_at);
+    humantime::format_rfc3339_seconds(time).to_string()
 }
 
-async fn verify(file: &str, key: &Path, globals: &Globals) -> Result<ExitCode, Failure> {
-    let text = fs::read_to_string(key).map_err(cannot("read", key))?;
+async fn verify(file: &str, key: &Path, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    let text = fs::read_to_string(key).map_err(io_error("read", key))?;
     let key = ClusterKey::from_hex(&text).map_err(|e| format!("`{}`: {e}", key.display()))?;
-    let from = place::open(file).await?;
-    let backup = Backup::read(BufReader::new(from), &key)?;
-    let has = backup.contents()?;
-    let head = backup.head();
-    let said = serde_json::json!({
-        "cluster": head.cluster_name, "cluster_id": head.cluster_id, "taken": taken(&backup),
-        "accounts": has.accounts, "users": has.users, "roles": has.roles, "policies": has.policies,
-        "access_keys": has.access_keys,
+    let source = location::open(file).await?;
+    let backup = Backup::read(BufReader::new(source), &key)?;
+    let contents = backup.contents()?;
+    let head = backup.header();
+    let json = serde_json::json!({
+        "cluster": head.cluster_name, "cluster_id": head.cluster_id, "taken": created_at(&backup),
+        "accounts": contents.accounts, "users": contents.users, "roles": contents.roles, "policies": contents.policies,
+        "access_keys": contents.access_keys,
         "groups": backup.groups().map(|(group, index)| serde_json::json!({ "group": group.0, "revision": index })).collect::<Vec<_>>(),
     });
-    if !for_programs(globals.output, &said)? {
+    if !print_structured(globals.output, &json)? {
         print(&format!(
             "whole: cluster {} at {}, with {} accounts, {} users, {} roles, {} policies and {} access keys\n",
             head.cluster_name,
-            taken(&backup),
-            has.accounts,
-            has.users,
-            has.roles,
-            has.policies,
-            has.access_keys
+            created_at(&backup),
+            contents.accounts,
+            contents.users,
+            contents.roles,
+            contents.policies,
+            contents.access_keys
         ))?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn list(place: &Place, globals: &Globals) -> Result<ExitCode, Failure> {
-    let found = place.kept().await?;
-    let time = |at: &SystemTime| humantime::format_rfc3339_seconds(*at).to_string();
-    let said: Vec<_> = found
+async fn list(location: &StorageLocation, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    let found = location.list_backups().await?;
+    let time = |time: &SystemTime| humantime::format_rfc3339_seconds(*time).to_string();
+    let json: Vec<_> = found
         .iter()
-        .map(|Kept { written, name, bytes }| {
+        .map(|BackupEntry { written, name, bytes }| {
             serde_json::json!({ "file": name, "written": time(written), "bytes": bytes })
         })
         .collect();
-    if !for_programs(globals.output, &said.into())? {
-        let mut shown = table(&["file", "written", "bytes"]);
-        for Kept { written, name, bytes } in &found {
-            shown.add_row([name.clone(), time(written), bytes.to_string()]);
+    if !print_structured(globals.output, &json.into())? {
+        let mut rows = new_table(&["file", "written", "bytes"]);
+        for BackupEntry { written, name, bytes } in &found {
+            rows.add_row([name.clone(), time(written), bytes.to_string()]);
         }
-        let none = format!("no backup is in `{}`\n", place.address(""));
-        print(&if found.is_empty() { none } else { lines(&shown) })?;
+        let empty_message = format!("no backup is in `{}`\n", location.address(""));
+        print(&if found.is_empty() { empty_message } else { render_table(&rows) })?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs what was asked for.
-pub(crate) async fn run(command: Command, globals: &Globals) -> Result<ExitCode, Failure> {
+/// Runs a `tidegate backup` subcommand.
+pub(crate) async fn run(
+    command: BackupCommand,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
     match command {
-        Command::Create { to, keep } => create(&to, keep, globals).await,
-        Command::Verify { file, cluster_key } => verify(&file, &cluster_key, globals).await,
-        Command::List { of } => list(&of, globals).await,
+        BackupCommand::Create { to, keep } => create(&to, keep, globals).await,
+        BackupCommand::Verify { file, cluster_key } => verify(&file, &cluster_key, globals).await,
+        BackupCommand::List { of: location } => list(&location, globals).await,
     }
 }
 
-/// Makes the first node of a new cluster.
-pub(crate) async fn restore(args: RestoreArgs, globals: &Globals) -> Result<ExitCode, Failure> {
-    let config: NodeConfig = super::node::settings_of(&args.config)?;
-    let from = place::open(&args.file).await?;
-    let backup = backup::restore(&config, BufReader::new(from)).await?;
-    let said = serde_json::json!({ "from": backup.head().cluster_id, "taken": taken(&backup), "data": config.data });
-    if !for_programs(globals.output, &said)? {
+/// Initializes the first node of a new cluster from a backup.
+pub(crate) async fn restore(
+    args: RestoreArgs,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let config: NodeConfig = super::node::load_config_file(&args.config)?;
+    let source = location::open(&args.file).await?;
+    let backup = backup::restore(&config, BufReader::new(source)).await?;
+    let json = serde_json::json!({ "from": backup.header().cluster_id, "taken": created_at(&backup), "data": config.data });
+    if !print_structured(globals.output, &json)? {
         print(&format!(
             "a new cluster, as `{}` was at {}. Start n{} now; the others fill themselves.\n",
-            backup.head().cluster_name,
-            taken(&backup),
+            backup.header().cluster_name,
+            created_at(&backup),
             config.node
         ))?;
     }
@@ -276,8 +299,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_oldest_backups_of_the_same_cluster_are_deleted() {
-        let folder = tempfile::tempdir().unwrap();
+    async fn prunes_only_oldest_backups_of_same_cluster() {
+        let dir = tempfile::tempdir().unwrap();
         let names = [
             "dev-2026-12-01T00-00-00Z.tidegate-backup",
             "dev-2026-12-02T00-00-00Z.tidegate-backup",
@@ -286,16 +309,16 @@ mod tests {
             "dev-notes.txt",
         ];
         for (day, name) in names.iter().enumerate() {
-            let file = File::create(folder.path().join(name)).unwrap();
+            let file = File::create(dir.path().join(name)).unwrap();
             let written = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(day as u64);
             file.set_modified(written).unwrap();
         }
         let keep = NonZeroUsize::new(2).unwrap();
-        let place = Place::Folder(folder.path().to_owned());
-        assert_eq!(thin_out(&place, "dev", keep).await.unwrap(), 1);
-        let there = |name: &&&str| folder.path().join(name).exists();
-        assert_eq!(names.iter().filter(there).count(), 4);
-        assert!(!folder.path().join(names[0]).exists());
-        assert_eq!(thin_out(&place, "dev", keep).await.unwrap(), 0);
+        let location = StorageLocation::Folder(dir.path().to_owned());
+        assert_eq!(prune(&location, "dev", keep).await.unwrap(), 1);
+        let exists = |name: &&&str| dir.path().join(name).exists();
+        assert_eq!(names.iter().filter(exists).count(), 4);
+        assert!(!dir.path().join(names[0]).exists());
+        assert_eq!(prune(&location, "dev", keep).await.unwrap(), 0);
     }
 }

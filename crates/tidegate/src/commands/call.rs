@@ -1,4 +1,4 @@
-//! Makes the one call of a verb: fills its request, follows its pages, prints its answer, waits for it to arrive.
+//! Executes a generated command: builds the request, paginates, and prints the response.
 
 use std::{fs, io::Read, time::Duration};
 
@@ -14,48 +14,46 @@ use tidegate_proto::{
 };
 
 use super::{
-    Failure, Globals, credentials,
-    output::{self, for_programs, json},
-    people,
-    report::{ChangeFailed, Usage},
-    verbs::{Kind, Verb},
+    BoxError, GlobalOptions, credentials, human,
+    output::{self, message_to_json, print_structured},
+    report::{UsageError, WriteError},
+    verbs::{ArgKind, Verb},
 };
 
-/// Items of a page.
-const PAGE: u32 = 1_000;
+const PAGE_SIZE: u32 = 1_000;
 
 pub(crate) fn wire_duration(d: Duration) -> prost_types::Duration {
     let seconds = i64::try_from(d.as_secs()).unwrap_or(i64::MAX);
     prost_types::Duration { seconds, nanos: i32::try_from(d.subsec_nanos()).unwrap_or(0) }
 }
 
-/// How fresh an answer must be; `None`: eventual.
+/// Parsed `--consistency` value. `None` means eventual.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Fresh(pub(crate) Option<Consistency>);
+pub(crate) struct ConsistencyArg(pub(crate) Option<Consistency>);
 
-/// Where a change must have arrived; `None`: everywhere.
+/// Parsed `--wait` scope. `None` means all nodes.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Place(pub(crate) Option<Scope>);
+pub(crate) struct WaitScope(pub(crate) Option<Scope>);
 
-/// A consistency in the words of `--consistency`.
-pub(crate) fn consistency(words: &str) -> Result<Fresh, Failure> {
-    let mode = match words.split_once(':') {
-        None if words == "eventual" => return Ok(Fresh(None)),
-        None if words == "strong" => Mode::Strong(true),
-        Some(("at-least-as-fresh", token)) => Mode::AtLeastAsFresh(AtLeastAsFresh {
-            tokens: token.split(',').map(str::to_owned).collect(),
+/// Parses the value of `--consistency`.
+pub(crate) fn parse_consistency(text: &str) -> Result<ConsistencyArg, BoxError> {
+    let mode = match text.split_once(':') {
+        None if text == "eventual" => return Ok(ConsistencyArg(None)),
+        None if text == "strong" => Mode::Strong(true),
+        Some(("at-least-as-fresh", consistency_token)) => Mode::AtLeastAsFresh(AtLeastAsFresh {
+            tokens: consistency_token.split(',').map(str::to_owned).collect(),
         }),
         Some(("bounded", age)) => Mode::Bounded(wire_duration(humantime::parse_duration(age)?)),
         _ => return Err("expected eventual, strong, bounded:2s or at-least-as-fresh:TOKEN".into()),
     };
-    Ok(Fresh(Some(Consistency { mode: Some(mode) })))
+    Ok(ConsistencyArg(Some(Consistency { mode: Some(mode) })))
 }
 
-/// A scope in the words of `--wait`.
-pub(crate) fn place(words: &str) -> Result<Place, Failure> {
-    let scope = match words.split_once(':') {
-        None if words == "all" => return Ok(Place(None)),
-        None if words == "quorum" => Where::QuorumOfEachRegion(true),
+/// Parses the value of `--wait`.
+pub(crate) fn parse_wait_scope(text: &str) -> Result<WaitScope, BoxError> {
+    let scope = match text.split_once(':') {
+        None if text == "all" => return Ok(WaitScope(None)),
+        None if text == "quorum" => Where::QuorumOfEachRegion(true),
         Some(("region", region)) => Where::Region(region.to_owned()),
         Some(("nodes", nodes)) => {
             let number = |n: &str| {
@@ -65,14 +63,14 @@ pub(crate) fn place(words: &str) -> Result<Place, Failure> {
         }
         _ => return Err("expected all, quorum, region:NAME or nodes:n4,n5".into()),
     };
-    Ok(Place(Some(Scope { scope: Some(scope) })))
+    Ok(WaitScope(Some(Scope { scope: Some(scope) })))
 }
 
-fn usage(message: impl Into<String>) -> Failure {
-    Usage(message.into()).into()
+fn usage_error(message: impl Into<String>) -> BoxError {
+    UsageError(message.into()).into()
 }
 
-fn read(path: &str) -> Result<String, Failure> {
+fn read_input(path: &str) -> Result<String, BoxError> {
     if path == "-" {
         let mut text = String::new();
         std::io::stdin().read_to_string(&mut text)?;
@@ -81,27 +79,29 @@ fn read(path: &str) -> Result<String, Failure> {
     fs::read_to_string(path).map_err(|e| format!("`{path}` can't be read: {e}").into())
 }
 
-fn method(verb: &Verb) -> Result<MethodDescriptor, Failure> {
+fn method(verb: &Verb) -> Result<MethodDescriptor, BoxError> {
     let (service, name) = verb.method.split_once('/').ok_or("a verb without a method")?;
-    let service =
-        output::pool()?.get_service_by_name(service).ok_or("the protocol lacks a service")?;
+    let service = output::descriptor_pool()?
+        .get_service_by_name(service)
+        .ok_or("the protocol lacks a service")?;
     let found = service.methods().find(|m| m.name() == name);
     found.ok_or_else(|| format!("the protocol lacks {}", verb.method).into())
 }
 
-/// A word as a value of a field.
-fn value(kind: &FieldKind, name: &str, word: &str) -> Result<Value, Failure> {
-    let wrong = |what: &str| usage(format!("`{word}` is no {what} for {name}"));
+/// Parses a command-line argument as a protobuf field value.
+fn parse_value(kind: &FieldKind, name: &str, text: &str) -> Result<Value, BoxError> {
+    let invalid = |expected: &str| usage_error(format!("`{text}` is no {expected} for {name}"));
     Ok(match kind {
-        FieldKind::String => Value::String(word.to_owned()),
-        FieldKind::Uint32 => Value::U32(word.parse().map_err(|_| wrong("number"))?),
+        FieldKind::String => Value::String(text.to_owned()),
+        FieldKind::Uint32 => Value::U32(text.parse().map_err(|_| invalid("number"))?),
         FieldKind::Uint64 => {
-            Value::U64(word.trim_start_matches('n').parse().map_err(|_| wrong("number"))?)
+            Value::U64(text.trim_start_matches('n').parse().map_err(|_| invalid("number"))?)
         }
-        FieldKind::Double => Value::F64(word.parse().map_err(|_| wrong("number"))?),
-        FieldKind::Bool => Value::Bool(word == "true"),
+        FieldKind::Double => Value::F64(text.parse().map_err(|_| invalid("number"))?),
+        FieldKind::Bool => Value::Bool(text == "true"),
         FieldKind::Message(descriptor) if descriptor.full_name() == "google.protobuf.Duration" => {
-            let time = humantime::parse_duration(word).map_err(|_| wrong("time, such as 40ms,"))?;
+            let time =
+                humantime::parse_duration(text).map_err(|_| invalid("time, such as 40ms,"))?;
             let bytes = wire_duration(time).encode_to_vec();
             Value::Message(DynamicMessage::decode(descriptor.clone(), bytes.as_slice())?)
         }
@@ -109,216 +109,222 @@ fn value(kind: &FieldKind, name: &str, word: &str) -> Result<Value, Failure> {
     })
 }
 
-fn set(message: &mut DynamicMessage, path: &str, name: &str, word: &str) -> Result<(), Failure> {
+fn set_field(
+    message: &mut DynamicMessage,
+    path: &str,
+    name: &str,
+    text: &str,
+) -> Result<(), BoxError> {
     if let Some((head, rest)) = path.split_once('.') {
         let inner = message.get_field_by_name_mut(head).and_then(Value::as_message_mut);
-        return set(inner.ok_or("the protocol lacks a field")?, rest, name, word);
+        return set_field(inner.ok_or("the protocol lacks a field")?, rest, name, text);
     }
     let field = message.descriptor().get_field_by_name(path).ok_or("the protocol lacks a field")?;
     if field.is_list() {
-        let items = word.split(',').map(|item| value(&field.kind(), name, item.trim()));
+        let items = text.split(',').map(|item| parse_value(&field.kind(), name, item.trim()));
         message.set_field(&field, Value::List(items.collect::<Result<_, _>>()?));
         return Ok(());
     }
-    message.set_field(&field, value(&field.kind(), name, word)?);
+    message.set_field(&field, parse_value(&field.kind(), name, text)?);
     Ok(())
 }
 
-fn tags<'a>(
+fn parse_tags<'a>(
     descriptor: &MessageDescriptor,
-    words: impl Iterator<Item = &'a String>,
-) -> Result<Value, Failure> {
-    let mut tags = Vec::new();
-    for word in words {
-        let (key, value) = word
+    args: impl Iterator<Item = &'a String>,
+) -> Result<Value, BoxError> {
+    let mut parse_tags = Vec::new();
+    for text in args {
+        let (key, parse_value) = text
             .split_once('=')
-            .ok_or_else(|| usage(format!("`{word}` is no tag: expected KEY=VALUE")))?;
+            .ok_or_else(|| usage_error(format!("`{text}` is no tag: expected KEY=VALUE")))?;
         let mut tag = DynamicMessage::new(descriptor.clone());
         tag.set_field_by_name("key", Value::String(key.to_owned()));
-        tag.set_field_by_name("value", Value::String(value.to_owned()));
-        tags.push(Value::Message(tag));
+        tag.set_field_by_name("value", Value::String(parse_value.to_owned()));
+        parse_tags.push(Value::Message(tag));
     }
-    Ok(Value::List(tags))
+    Ok(Value::List(parse_tags))
 }
 
-/// The request that the command line describes.
-fn request(
+/// Builds the request from the command-line arguments.
+fn build_request(
     verb: &Verb,
     descriptor: &MessageDescriptor,
-    said: &ArgMatches,
-    globals: &Globals,
-) -> Result<DynamicMessage, Failure> {
+    matches: &ArgMatches,
+    globals: &GlobalOptions,
+) -> Result<DynamicMessage, BoxError> {
     let mut message = DynamicMessage::new(descriptor.clone());
     for field in verb.fields {
         match field.kind {
-            Kind::Flag | Kind::Consent => {
-                if said.get_flag(field.name) {
-                    set(&mut message, field.path, field.name, "true")?;
+            ArgKind::Flag | ArgKind::Consent => {
+                if matches.get_flag(field.name) {
+                    set_field(&mut message, field.path, field.name, "true")?;
                 }
             }
-            Kind::Tags => {
-                let of =
+            ArgKind::Tags => {
+                let tags_field =
                     descriptor.get_field_by_name(field.path).ok_or("the protocol lacks a field")?;
-                let FieldKind::Message(tag) = of.kind() else {
+                let FieldKind::Message(tag) = tags_field.kind() else {
                     return Err("tags are no messages".into());
                 };
                 message.set_field(
-                    &of,
-                    tags(&tag, said.get_many::<String>(field.name).into_iter().flatten())?,
+                    &tags_field,
+                    parse_tags(&tag, matches.get_many::<String>(field.name).into_iter().flatten())?,
                 );
             }
-            Kind::Local => {}
-            Kind::File | Kind::FileOption | Kind::SecretFile => {
-                if let Some(path) = said.get_one::<String>(field.name) {
-                    set(&mut message, field.path, field.name, &read(path)?)?;
+            ArgKind::Local => {}
+            ArgKind::File | ArgKind::FileOption | ArgKind::SecretFile => {
+                if let Some(path) = matches.get_one::<String>(field.name) {
+                    set_field(&mut message, field.path, field.name, &read_input(path)?)?;
                 }
             }
-            Kind::Required | Kind::Optional | Kind::Option => {
-                if let Some(word) = said.get_one::<String>(field.name) {
-                    set(&mut message, field.path, field.name, word)?;
+            ArgKind::Required | ArgKind::Optional | ArgKind::Option => {
+                if let Some(text) = matches.get_one::<String>(field.name) {
+                    set_field(&mut message, field.path, field.name, text)?;
                 }
             }
         }
     }
-    let takes = |field: &str, option: &str| match descriptor.get_field_by_name(field) {
+    let require_field = |field: &str, option: &str| match descriptor.get_field_by_name(field) {
         Some(_) => Ok(()),
-        None => Err(usage(format!("`{} {}` takes no {option}", verb.noun, verb.name))),
+        None => Err(usage_error(format!("`{} {}` takes no {option}", verb.noun, verb.name))),
     };
     if globals.request_id.is_some() {
-        takes("request_id", "--request-id")?;
+        require_field("request_id", "--request-id")?;
     }
     if globals.wait.is_some() {
-        takes("request_id", "--wait: it changes nothing")?;
+        require_field("request_id", "--wait: it changes nothing")?;
     }
     if descriptor.get_field_by_name("request_id").is_some() {
         let name = globals.request_id.clone().unwrap_or_else(request_id);
         message.set_field_by_name("request_id", Value::String(name));
     }
     if globals.dry_run {
-        takes("validate_only", "--dry-run")?;
+        require_field("validate_only", "--dry-run")?;
         message.set_field_by_name("validate_only", Value::Bool(true));
     }
-    if let Some(wanted) = &globals.consistency.0 {
-        takes("consistency", "--consistency")?;
-        let wanted = output::dynamic("tidegate.common.v1.Consistency", wanted)?;
-        message.set_field_by_name("consistency", Value::Message(wanted));
+    if let Some(consistency) = &globals.consistency.0 {
+        require_field("consistency", "--consistency")?;
+        let consistency = output::to_dynamic("tidegate.common.v1.Consistency", consistency)?;
+        message.set_field_by_name("consistency", Value::Message(consistency));
     }
     Ok(message)
 }
 
-/// The name that a request carries, if it is a change.
-fn name_of(request: &DynamicMessage) -> Option<String> {
-    Some(request.get_field_by_name("request_id")?.as_str()?.to_owned())
+/// Returns the request's idempotency key, if it is a write.
+fn request_id_of(build_request: &DynamicMessage) -> Option<String> {
+    Some(build_request.get_field_by_name("request_id")?.as_str()?.to_owned())
 }
 
-/// The answer to one request.
-async fn ask(
+/// Sends one request and decodes the response.
+async fn send(
     client: &Client,
     method: &MethodDescriptor,
-    request: &DynamicMessage,
-) -> Result<DynamicMessage, Failure> {
+    build_request: &DynamicMessage,
+) -> Result<DynamicMessage, BoxError> {
     let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-    match client.call_bytes(&path, request.encode_to_vec().into()).await {
-        Ok(answer) => Ok(DynamicMessage::decode(method.output(), answer)?),
-        Err(source) => Err(match name_of(request) {
-            Some(request_id) => ChangeFailed { source, request_id }.into(),
+    match client.call_bytes(&path, build_request.encode_to_vec().into()).await {
+        Ok(response) => Ok(DynamicMessage::decode(method.output(), response)?),
+        Err(source) => Err(match request_id_of(build_request) {
+            Some(request_id) => WriteError { source, request_id }.into(),
             None => source.into(),
         }),
     }
 }
 
-/// Follows the pages of a list until there is no more or as much as was asked for. The last page has all items.
-async fn pages(
+/// Fetches pages until the list ends or the limit is reached. Returns the last page with all items
+/// merged into it.
+async fn fetch_pages(
     client: &Client,
     method: &MethodDescriptor,
-    mut request: DynamicMessage,
+    mut build_request: DynamicMessage,
     list: &str,
-    items_max: usize,
-) -> Result<DynamicMessage, Failure> {
+    max_items: usize,
+) -> Result<DynamicMessage, BoxError> {
     let mut all: Vec<Value> = Vec::new();
     loop {
-        let left = u32::try_from(items_max.saturating_sub(all.len())).unwrap_or(u32::MAX);
-        if request.descriptor().get_field_by_name("page_size").is_some() {
-            request.set_field_by_name("page_size", Value::U32(PAGE.min(left)));
+        let remaining = u32::try_from(max_items.saturating_sub(all.len())).unwrap_or(u32::MAX);
+        if build_request.descriptor().get_field_by_name("page_size").is_some() {
+            build_request.set_field_by_name("page_size", Value::U32(PAGE_SIZE.min(remaining)));
         }
-        let mut answer = ask(client, method, &request).await?;
-        if let Some(Value::List(items)) = answer.get_field_by_name(list).as_deref() {
+        let mut response = send(client, method, &build_request).await?;
+        if let Some(Value::List(items)) = response.get_field_by_name(list).as_deref() {
             all.extend(items.iter().cloned());
         }
-        let next = answer
+        let next = response
             .get_field_by_name("next_page_token")
             .and_then(|t| t.as_str().map(str::to_owned))
             .unwrap_or_default();
-        if next.is_empty() || all.len() >= items_max {
-            all.truncate(items_max);
-            answer.set_field_by_name(list, Value::List(all));
-            return Ok(answer);
+        if next.is_empty() || all.len() >= max_items {
+            all.truncate(max_items);
+            response.set_field_by_name(list, Value::List(all));
+            return Ok(response);
         }
-        request.set_field_by_name("page_token", Value::String(next));
+        build_request.set_field_by_name("page_token", Value::String(next));
     }
 }
 
-/// What a verb asks of one node, before anything is printed.
-pub(crate) async fn answer(
+/// Executes a command on one node and returns the response without printing it.
+pub(crate) async fn execute(
     client: &Client,
     verb: &Verb,
-    said: &ArgMatches,
-    globals: &Globals,
-) -> Result<DynamicMessage, Failure> {
-    altered(client, verb, said, globals, |_| {}).await
+    matches: &ArgMatches,
+    globals: &GlobalOptions,
+) -> Result<DynamicMessage, BoxError> {
+    execute_with(client, verb, matches, globals, |_| {}).await
 }
 
-/// The same, of a request that is altered before it is sent.
-pub(crate) async fn altered(
+/// Like [`execute`], but lets the caller modify the request before it is sent.
+pub(crate) async fn execute_with(
     client: &Client,
     verb: &Verb,
-    said: &ArgMatches,
-    globals: &Globals,
-    alter: impl FnOnce(&mut DynamicMessage),
-) -> Result<DynamicMessage, Failure> {
+    matches: &ArgMatches,
+    globals: &GlobalOptions,
+    modify: impl FnOnce(&mut DynamicMessage),
+) -> Result<DynamicMessage, BoxError> {
     let method = method(verb)?;
-    let mut request = request(verb, &method.input(), said, globals)?;
-    alter(&mut request);
+    let mut build_request = build_request(verb, &method.input(), matches, globals)?;
+    modify(&mut build_request);
     if verb.list.0.is_empty() {
-        ask(client, &method, &request).await
+        send(client, &method, &build_request).await
     } else {
-        pages(client, &method, request, verb.list.0, globals.max_items).await
+        fetch_pages(client, &method, build_request, verb.list.0, globals.max_items).await
     }
 }
 
-/// The token of a change.
-fn token(answer: &DynamicMessage) -> Option<String> {
-    let metadata = answer.get_field_by_name("metadata")?;
-    let token = metadata.as_message()?.get_field_by_name("token")?.as_str()?.to_owned();
-    Some(token).filter(|t| !t.is_empty())
+/// Returns the consistency token of a write response.
+fn consistency_token(response: &DynamicMessage) -> Option<String> {
+    let metadata = response.get_field_by_name("metadata")?;
+    let consistency_token = metadata.as_message()?.get_field_by_name("token")?.as_str()?.to_owned();
+    Some(consistency_token).filter(|t| !t.is_empty())
 }
 
-/// Makes the call and prints what it gave. Gives the token of a change.
+/// Executes a command and prints the response. Returns the consistency token if it was a write.
 pub(crate) async fn run(
     client: &Client,
     verb: &Verb,
-    said: &ArgMatches,
-    globals: &Globals,
-) -> Result<Option<String>, Failure> {
-    if globals.save_profile.is_some() && !credentials::gives(verb.method) {
+    matches: &ArgMatches,
+    globals: &GlobalOptions,
+) -> Result<Option<String>, BoxError> {
+    if globals.save_profile.is_some() && !credentials::returns_credentials(verb.method) {
         let message = format!("`{} {}` gives no credentials to save", verb.noun, verb.name);
-        return Err(usage(message));
+        return Err(usage_error(message));
     }
     if let Some(path) = &globals.save_profile {
-        credentials::check_free(path)?;
+        credentials::ensure_not_exists(path)?;
     }
-    let mut answer = answer(client, verb, said, globals).await?;
+    let mut response = execute(client, verb, matches, globals).await?;
     if let Some(path) = &globals.save_profile {
-        credentials::save(&mut answer, &globals.profile, path)?;
+        credentials::save(&mut response, &globals.profile, path)?;
     } else {
-        credentials::warn(&answer);
+        credentials::warn_if_secret_lost(&response);
     }
-    if !for_programs(globals.output, &json(&answer)?)? {
+    if !print_structured(globals.output, &message_to_json(&response)?)? {
         let (list, columns) = verb.list;
-        match answer.get_field_by_name(list).as_deref() {
-            Some(Value::List(items)) => people::list(items, columns)?,
-            _ => people::one(&answer)?,
+        match response.get_field_by_name(list).as_deref() {
+            Some(Value::List(items)) => human::print_list(items, columns)?,
+            _ => human::print_fields(&response)?,
         }
     }
-    Ok(token(&answer))
+    Ok(consistency_token(&response))
 }

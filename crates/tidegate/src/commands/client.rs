@@ -1,9 +1,9 @@
-//! The client's commands that are more than one call: decisions, waiting, watching, status.
+//! Hand-written client commands: authorization, status, and waiting for or watching propagation.
 
 use std::{fmt::Write as _, process::ExitCode};
 
 use clap::Subcommand;
-use tidegate_client::{Arrived, CallError, Client, Propagated};
+use tidegate_client::{CallError, Client, PropagationEvent, PropagationResult};
 use tidegate_proto::{
     decision::v1::{AuthorizeRequest, ContextEntry, Effect, ExplainRequest, Question},
     propagation::v1::GetReplicationStatusRequest,
@@ -11,190 +11,211 @@ use tidegate_proto::{
 };
 
 use super::{
-    Failure, Globals,
-    call::{Place, place},
-    output::{Format, dynamic, for_programs, json, one_of_many, print, typed},
-    people::{self, lines, table, time, wire_time},
+    BoxError, GlobalOptions,
+    call::{WaitScope, parse_wait_scope},
+    human::{self, format_duration, format_proto_duration, new_table, render_table},
+    output::{
+        OutputFormat, message_to_json, print, print_structured, print_structured_item,
+        proto_to_json, to_dynamic,
+    },
     quarantine,
-    report::{Usage, code},
+    report::{UsageError, code},
 };
 
-/// What a client may ask.
+/// Top-level client commands.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
-    /// Groups and nodes as one node sees them.
+pub(crate) enum ClientCommand {
+    /// Show Raft groups and nodes, as seen by one node
     Status,
-    /// Who the profile's credentials are.
+    /// Show the identity of the profile's credentials
     Whoami,
-    /// Decides: exit code 0 allows, 2 denies.
-    Authorize(QuestionArgs),
-    /// Whether the profile's own identity may: exit code 0 allows, 2 denies.
-    CanI(OwnQuestionArgs),
-    /// Decides and says why.
-    Explain(QuestionArgs),
-    /// Waits until a token's changes have arrived.
+    /// Check whether a principal is allowed to perform an action
+    ///
+    /// Exits with 0 if allowed and 2 if denied.
+    Authorize(AuthorizeArgs),
+    /// Check whether you are allowed to perform an action
+    ///
+    /// Exits with 0 if allowed and 2 if denied.
+    CanI(CanIArgs),
+    /// Explain why a request is allowed or denied
+    Explain(AuthorizeArgs),
+    /// Wait until a change has propagated
     Wait {
-        /// The token of the change.
+        /// Consistency token of the change
         token: String,
-        /// Where: all, quorum, region:NAME or nodes:n4,n5.
-        #[arg(long, default_value = "all", value_parser = place)]
-        scope: Place,
+        /// Nodes to wait for: all, quorum, region:NAME or nodes:n4,n5
+        #[arg(long, default_value = "all", value_parser = parse_wait_scope)]
+        scope: WaitScope,
     },
-    /// How far changes have come.
+    /// Observe how changes propagate
     #[command(subcommand)]
-    Propagation(Propagation),
-    /// Break-glass: contains a principal, credential, session or account, also at a node that is cut off.
+    Propagation(PropagationCommand),
+    /// Quarantine a principal, credential, session or account
+    ///
+    /// A break-glass operation that also works on a partitioned node.
     #[command(subcommand)]
-    Quarantine(quarantine::Command),
+    Quarantine(quarantine::QuarantineCommand),
 }
 
-/// What there is to see of propagation.
+/// Subcommands of `tidegate propagation`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Propagation {
-    /// Shows changes as they arrive at each node, until it is stopped.
+pub(crate) enum PropagationCommand {
+    /// Print changes as they reach each node, until interrupted
     Watch,
 }
 
-/// A question.
+/// An authorization request.
 #[derive(Debug, clap::Args)]
-pub(crate) struct QuestionArgs {
-    /// The action, `s3:GetObject`.
+pub(crate) struct AuthorizeArgs {
+    /// Action, such as `s3:GetObject`
     action: String,
-    /// The resource's ARN.
+    /// Resource ARN
     #[arg(default_value = "*")]
     resource: String,
-    /// The principal's ARN; the caller by default.
+    /// Principal ARN [default: the caller]
     #[arg(long, default_value = "")]
     principal: String,
-    /// A condition key, as KEY=VALUE; one that comes again has several values.
+    /// Condition key and value; repeat a key for multiple values
     #[arg(long, value_name = "KEY=VALUE")]
     context: Vec<String>,
 }
 
-/// A question about the caller.
+/// An authorization request for the caller.
 #[derive(Debug, clap::Args)]
-pub(crate) struct OwnQuestionArgs {
-    /// The action, `s3:GetObject`.
+pub(crate) struct CanIArgs {
+    /// Action, such as `s3:GetObject`
     action: String,
-    /// The resource's ARN.
+    /// Resource ARN
     #[arg(default_value = "*")]
     resource: String,
-    /// A condition key, as KEY=VALUE; one that comes again has several values.
+    /// Condition key and value; repeat a key for multiple values
     #[arg(long, value_name = "KEY=VALUE")]
     context: Vec<String>,
 }
 
-impl From<OwnQuestionArgs> for QuestionArgs {
-    fn from(own: OwnQuestionArgs) -> Self {
-        let OwnQuestionArgs { action, resource, context } = own;
+impl From<CanIArgs> for AuthorizeArgs {
+    fn from(args: CanIArgs) -> Self {
+        let CanIArgs { action, resource, context } = args;
         Self { action, resource, principal: String::new(), context }
     }
 }
 
-pub(crate) fn arrived(a: &Arrived) -> String {
-    let place = format!("{} {}", a.node, a.region);
+pub(crate) fn format_arrival(a: &PropagationEvent) -> String {
+    let node = format!("{} {}", a.node, a.region);
     match (a.upper_bound, a.estimate) {
-        (Some(within), Some(about)) => {
-            format!("{place} within {} (about {})", time(within), time(about))
+        (Some(bound), Some(estimate)) => {
+            format!(
+                "{node} within {} (about {})",
+                format_duration(bound),
+                format_duration(estimate)
+            )
         }
-        (Some(within), None) => format!("{place} within {}", time(within)),
-        // The asked node did not see the commit itself, so it measured nothing.
-        (None, _) => format!("{place} has it"),
+        (Some(bound), None) => format!("{node} within {}", format_duration(bound)),
+        // The queried node did not observe the commit, so it has no latency measurement.
+        (None, _) => format!("{node} has it"),
     }
 }
 
 /// Runs a client command.
-pub(crate) async fn run(command: Command, globals: &Globals) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(
+    command: ClientCommand,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
     let command = match command {
-        Command::Quarantine(command) => return quarantine::run(command, globals).await,
+        ClientCommand::Quarantine(command) => return quarantine::run(command, globals).await,
         command => command,
     };
-    let decides = matches!(command, Command::Authorize(_) | Command::CanI(_) | Command::Explain(_));
-    for (given, option) in [
-        (globals.consistency.0.is_some() && !decides, "--consistency"),
+    let is_authorization = matches!(
+        command,
+        ClientCommand::Authorize(_) | ClientCommand::CanI(_) | ClientCommand::Explain(_)
+    );
+    for (is_set, option) in [
+        (globals.consistency.0.is_some() && !is_authorization, "--consistency"),
         (globals.wait.is_some(), "--wait"),
         (globals.dry_run, "--dry-run"),
         (globals.request_id.is_some(), "--request-id"),
         (globals.save_profile.is_some(), "--save-profile"),
     ] {
-        if given {
-            return Err(Usage(format!("this command takes no {option}")).into());
+        if is_set {
+            return Err(UsageError(format!("this command takes no {option}")).into());
         }
     }
     let client = &super::connect(globals).await?;
     match command {
-        Command::Status => status(client, globals.output).await,
-        Command::Whoami => whoami(client, globals.output).await,
-        Command::Authorize(q) => authorize(client, q, globals).await,
-        Command::CanI(q) => authorize(client, q.into(), globals).await,
-        Command::Explain(q) => explain(client, q, globals).await,
-        Command::Wait { token, scope } => {
-            let end = follow(client, &token, &scope, globals).await?;
-            let said = serde_json::json!({
-                "covered": end.covered, "reached": end.reached, "missing": end.missing,
+        ClientCommand::Status => status(client, globals.output).await,
+        ClientCommand::Whoami => whoami(client, globals.output).await,
+        ClientCommand::Authorize(args) => authorize(client, args, globals).await,
+        ClientCommand::CanI(args) => authorize(client, args.into(), globals).await,
+        ClientCommand::Explain(args) => explain(client, args, globals).await,
+        ClientCommand::Wait { token, scope } => {
+            let result = follow_propagation(client, &token, &scope, globals).await?;
+            let json = serde_json::json!({
+                "covered": result.covered, "reached": result.reached, "missing": result.missing,
             });
-            if !for_programs(globals.output, &said)? {
-                print(&format!("{}\n", sentence(&end)))?;
+            if !print_structured(globals.output, &json)? {
+                print(&format!("{}\n", summarize(&result)))?;
             }
-            Ok(covered(&end))
+            Ok(propagation_exit_code(&result))
         }
-        Command::Propagation(Propagation::Watch) => watch(client, globals.output).await,
-        Command::Quarantine(command) => quarantine::run(command, globals).await,
+        ClientCommand::Propagation(PropagationCommand::Watch) => {
+            watch(client, globals.output).await
+        }
+        ClientCommand::Quarantine(command) => quarantine::run(command, globals).await,
     }
 }
 
-async fn whoami(client: &Client, format: Format) -> Result<ExitCode, Failure> {
-    let answer = client.send(&GetCallerIdentityRequest {}).await?;
-    let answer = dynamic("tidegate.sts.v1.GetCallerIdentityResponse", &answer)?;
-    if !for_programs(format, &json(&answer)?)? {
-        people::one(&answer)?;
+async fn whoami(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxError> {
+    let response = client.send(&GetCallerIdentityRequest {}).await?;
+    let response = to_dynamic("tidegate.sts.v1.GetCallerIdentityResponse", &response)?;
+    if !print_structured(format, &message_to_json(&response)?)? {
+        human::print_fields(&response)?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn status(client: &Client, format: Format) -> Result<ExitCode, Failure> {
-    let answer = client.send(&GetReplicationStatusRequest {}).await?;
-    if for_programs(
+async fn status(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxError> {
+    let response = client.send(&GetReplicationStatusRequest {}).await?;
+    if print_structured(
         format,
-        &typed("tidegate.propagation.v1.GetReplicationStatusResponse", &answer)?,
+        &proto_to_json("tidegate.propagation.v1.GetReplicationStatusResponse", &response)?,
     )? {
         return Ok(ExitCode::SUCCESS);
     }
-    let mut groups = table(&["group", "home", "leader", "position", "no older than"]);
-    for g in &answer.groups {
+    let mut groups = new_table(&["group", "home", "leader", "position", "no older than"]);
+    for g in &response.groups {
         groups.add_row([
             format!("g{}", g.group),
             g.region.clone(),
             if g.leader.is_empty() { "-" } else { &g.leader }.to_owned(),
             g.published.to_string(),
-            wire_time(g.staleness_bound.as_ref()),
+            format_proto_duration(g.staleness_bound.as_ref()),
         ]);
     }
-    let mut nodes = table(&["node", "region", "alive", "round trip", "positions"]);
-    for n in &answer.nodes {
+    let mut nodes = new_table(&["node", "region", "alive", "round trip", "positions"]);
+    for n in &response.nodes {
         let positions: Vec<String> = n.published.iter().map(|(g, p)| format!("g{g}:{p}")).collect();
         nodes.add_row([
             n.node.clone(),
             n.region.clone(),
             if n.alive { "yes" } else { "NO" }.to_owned(),
-            wire_time(n.round_trip.as_ref()),
+            format_proto_duration(n.round_trip.as_ref()),
             positions.join(" "),
         ]);
     }
-    let mut head = format!("As {} in {} sees it:", answer.node, answer.region);
-    if !answer.restored.is_empty() {
-        head = format!("This cluster was restored {}.\n{head}", answer.restored);
+    let mut header = format!("As {} in {} sees it:", response.node, response.region);
+    if !response.restored.is_empty() {
+        header = format!("This cluster was restored {}.\n{header}", response.restored);
     }
-    print(&format!("{head}\n\n{}\n{}", lines(&groups), lines(&nodes)))?;
+    print(&format!("{header}\n\n{}\n{}", render_table(&groups), render_table(&nodes)))?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn question(q: QuestionArgs) -> Result<Question, Failure> {
+fn build_request(args: AuthorizeArgs) -> Result<Question, BoxError> {
     let mut context: Vec<ContextEntry> = Vec::new();
-    for word in &q.context {
-        let (key, value) = word
-            .split_once('=')
-            .ok_or_else(|| Usage(format!("`{word}` is no condition key: expected KEY=VALUE")))?;
+    for pair in &args.context {
+        let (key, value) = pair.split_once('=').ok_or_else(|| {
+            UsageError(format!("`{pair}` is no condition key: expected KEY=VALUE"))
+        })?;
         match context.iter_mut().find(|e| e.key == key) {
             Some(entry) => entry.values.push(value.to_owned()),
             None => {
@@ -202,31 +223,41 @@ fn question(q: QuestionArgs) -> Result<Question, Failure> {
             }
         }
     }
-    Ok(Question { principal: q.principal, action: q.action, resource: q.resource, context })
+    Ok(Question {
+        principal: args.principal,
+        action: args.action,
+        resource: args.resource,
+        context,
+    })
 }
 
-fn allowed_or_not(allowed: bool) -> ExitCode {
+fn decision_exit_code(allowed: bool) -> ExitCode {
     if allowed { ExitCode::SUCCESS } else { ExitCode::from(code::DENIED) }
 }
 
 async fn authorize(
     client: &Client,
-    q: QuestionArgs,
-    globals: &Globals,
-) -> Result<ExitCode, Failure> {
+    args: AuthorizeArgs,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
     let message = AuthorizeRequest {
-        question: Some(question(q)?),
+        question: Some(build_request(args)?),
         consistency: globals.consistency.0.clone(),
     };
-    let whole = client.send(&message).await?;
-    let (answer, evidence) =
-        (whole.answer.clone().unwrap_or_default(), whole.evidence.clone().unwrap_or_default());
-    let allowed = answer.effect() == Effect::Allow;
-    if for_programs(globals.output, &typed("tidegate.decision.v1.AuthorizeResponse", &whole)?)? {
-        return Ok(allowed_or_not(allowed));
+    let response = client.send(&message).await?;
+    let (decision, metadata) = (
+        response.answer.clone().unwrap_or_default(),
+        response.evidence.clone().unwrap_or_default(),
+    );
+    let allowed = decision.effect() == Effect::Allow;
+    if print_structured(
+        globals.output,
+        &proto_to_json("tidegate.decision.v1.AuthorizeResponse", &response)?,
+    )? {
+        return Ok(decision_exit_code(allowed));
     }
-    let mut text = if allowed { "allowed" } else { answer.message.as_str() }.to_owned();
-    for s in &answer.statements {
+    let mut text = if allowed { "allowed" } else { decision.message.as_str() }.to_owned();
+    for s in &decision.statements {
         let sid = if s.sid.is_empty() { String::new() } else { format!(" `{}`", s.sid) };
         let (policy, line, column) = (&s.policy, s.line, s.column);
         write!(
@@ -235,67 +266,76 @@ async fn authorize(
             s.index + 1
         )?;
     }
-    let age = wire_time(evidence.staleness_bound.as_ref());
-    writeln!(text, "\n  {} in {}, view no older than {age}", evidence.node, evidence.region)?;
+    let age = format_proto_duration(metadata.staleness_bound.as_ref());
+    writeln!(text, "\n  {} in {}, view no older than {age}", metadata.node, metadata.region)?;
     print(&text)?;
-    Ok(allowed_or_not(allowed))
+    Ok(decision_exit_code(allowed))
 }
 
-async fn explain(client: &Client, q: QuestionArgs, globals: &Globals) -> Result<ExitCode, Failure> {
-    let message =
-        ExplainRequest { question: Some(question(q)?), consistency: globals.consistency.0.clone() };
-    let answer = client.send(&message).await?;
-    if !for_programs(globals.output, &typed("tidegate.decision.v1.ExplainResponse", &answer)?)? {
-        print(&answer.text)?;
+async fn explain(
+    client: &Client,
+    args: AuthorizeArgs,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let message = ExplainRequest {
+        question: Some(build_request(args)?),
+        consistency: globals.consistency.0.clone(),
+    };
+    let response = client.send(&message).await?;
+    if !print_structured(
+        globals.output,
+        &proto_to_json("tidegate.decision.v1.ExplainResponse", &response)?,
+    )? {
+        print(&response.text)?;
     }
-    Ok(allowed_or_not(answer.answer.is_some_and(|a| a.effect() == Effect::Allow)))
+    Ok(decision_exit_code(response.answer.is_some_and(|a| a.effect() == Effect::Allow)))
 }
 
-/// Follows a change, its arrivals on standard error.
-async fn follow(
+/// Waits for a change to propagate, printing each arrival to stderr.
+async fn follow_propagation(
     client: &Client,
     token: &str,
-    place: &Place,
-    globals: &Globals,
-) -> Result<Propagated, Failure> {
-    let tell = |a: Arrived| eprintln!("{}", arrived(&a));
-    Ok(client.wait_for_propagation(token, place.0.clone(), *globals.timeout, tell).await?)
+    scope: &WaitScope,
+    globals: &GlobalOptions,
+) -> Result<PropagationResult, BoxError> {
+    let report = |a: PropagationEvent| eprintln!("{}", format_arrival(&a));
+    Ok(client.wait_for_propagation(token, scope.0.clone(), *globals.timeout, report).await?)
 }
 
-fn sentence(end: &Propagated) -> String {
-    if end.covered {
-        format!("everywhere that was asked for: {}", end.reached.join(" "))
+fn summarize(result: &PropagationResult) -> String {
+    if result.covered {
+        format!("everywhere that was asked for: {}", result.reached.join(" "))
     } else {
-        format!("not yet at: {}", end.missing.join(" "))
+        format!("not yet at: {}", result.missing.join(" "))
     }
 }
 
-fn covered(end: &Propagated) -> ExitCode {
-    if end.covered { ExitCode::SUCCESS } else { ExitCode::from(code::NOT_YET) }
+fn propagation_exit_code(result: &PropagationResult) -> ExitCode {
+    if result.covered { ExitCode::SUCCESS } else { ExitCode::from(code::NOT_PROPAGATED) }
 }
 
-/// Waits for a change that was made just now; the exit code says whether it is everywhere.
+/// Implements `--wait`. Exits with 3 if the change does not propagate in time.
 pub(crate) async fn wait(
     client: &Client,
     token: &str,
-    place: &Place,
-    globals: &Globals,
-) -> Result<ExitCode, Failure> {
-    let end = follow(client, token, place, globals).await?;
-    eprintln!("{}", sentence(&end));
-    Ok(covered(&end))
+    scope: &WaitScope,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let result = follow_propagation(client, token, scope, globals).await?;
+    eprintln!("{}", summarize(&result));
+    Ok(propagation_exit_code(&result))
 }
 
-async fn watch(client: &Client, format: Format) -> Result<ExitCode, Failure> {
-    let mut answers = client.watch_propagation().await?;
-    while let Some(event) = answers.message().await.map_err(CallError::refused)? {
+async fn watch(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxError> {
+    let mut stream = client.watch_propagation().await?;
+    while let Some(event) = stream.message().await.map_err(CallError::from_status)? {
         if event.skipped > 0 {
             eprintln!("{} arrivals were too many to show", event.skipped);
         }
-        let said = typed("tidegate.propagation.v1.WatchPropagationResponse", &event)?;
-        if !one_of_many(format, &said)? {
-            let place = event.arrival.map(|a| arrived(&a.into())).unwrap_or_default();
-            print(&format!("g{} revision {} at {place}\n", event.group, event.revision))?;
+        let json = proto_to_json("tidegate.propagation.v1.WatchPropagationResponse", &event)?;
+        if !print_structured_item(format, &json)? {
+            let arrival = event.arrival.map(|a| format_arrival(&a.into())).unwrap_or_default();
+            print(&format!("g{} revision {} at {arrival}\n", event.group, event.revision))?;
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -1,91 +1,107 @@
-//! `tidegate dev`: a development cluster that stays up.
+//! `tidegate dev`: runs a local development cluster.
 
+mod banner;
+mod control;
 mod detached;
 mod environment;
-mod next;
-mod orders;
 
 use std::{net::IpAddr, path::PathBuf, process::ExitCode, sync::Arc};
 
 use rustix::fs::Mode;
-use tidegate_cluster::propagation_delay::Model;
+use tidegate_cluster::propagation_delay::PropagationModel;
 use tokio::sync::{Mutex, watch};
 
-pub(super) use self::environment::quoted;
-use super::{Failure, Globals, node::told_to_stop};
+pub(super) use self::environment::shell_quote;
+use super::{BoxError, GlobalOptions, node::shutdown_signal};
 use crate::dev::{
-    DevCluster, Keeping, admin,
-    layout::{Layout, Place},
+    DevCluster, StorageMode, admin,
+    layout::{DevLayout, NetworkOptions},
     seed::Seed,
 };
 
-/// Where and how.
+/// Arguments of `tidegate dev`.
 #[derive(Debug, clap::Args)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
-pub(crate) struct Args {
-    /// Folder for everything that the cluster keeps. An existing cluster goes on from there.
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
+pub(crate) struct DevArgs {
+    /// Data directory; an existing cluster in it is resumed
     #[arg(long, default_value = "data")]
     data: PathBuf,
-    /// First port, 7400 by default; 0 takes whatever is free. An existing cluster keeps its ports.
+    /// First port to use, or 0 for any free ports [default: 7400]
+    ///
+    /// An existing cluster keeps its ports.
     #[arg(long, env = "TIDEGATE_BASE_PORT")]
     base_port: Option<u16>,
-    /// Address that clients are served at, such as 0.0.0.0 in a container; 127.0.0.1 by default.
+    /// Address to serve clients on [default: 127.0.0.1]
+    ///
+    /// Use 0.0.0.0 in a container.
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<IpAddr>,
-    /// Name by which clients call from elsewhere: for certificates and the profile.
+    /// Host name for remote clients, used in certificates and the profile
     #[arg(long, value_name = "NAME", requires = "listen")]
     host: Option<String>,
-    /// Writes certificates, keys and settings for five `tidegate node` processes, and ends.
+    /// Write configs, keys and certificates for five nodes, then exit
+    ///
+    /// Run each node with `tidegate node`.
     #[arg(long)]
     write_configs_only: bool,
-    /// Adds the settings of one more node, as `NUMBER:REGION`, to those written before, and ends.
+    /// Add the config of one more node (`NUMBER:REGION`), then exit
     #[arg(long)]
     add_node: Option<String>,
-    /// How long changes take to decide outside the home region: none (a change is answered once
-    /// every node has it), instant, fixed:500ms, aws-like, google-like or worst-legal-order.
+    /// Propagation delay model for nodes outside the home region
+    ///
+    /// One of: none (a write returns once every node has it), instant, fixed:500ms, aws-like,
+    /// google-like, worst-legal-order.
     #[arg(long, default_value = "instant", value_name = "MODEL")]
-    propagation: Model,
-    /// What the delays of the model are drawn from.
+    propagation: PropagationModel,
+    /// Seed for the propagation model's random delays
     #[arg(long, default_value_t = 1, value_name = "NUMBER")]
     propagation_seed: u64,
-    /// Accounts, users, keys, policies and roles to begin from, a TOML file (docs/guides/testing.md). The cluster keeps everything in memory.
+    /// TOML file of initial accounts, users, keys, policies and roles
+    ///
+    /// Implies --in-memory. See docs/guides/testing.md.
     #[arg(long, value_name = "FILE")]
     seed: Option<PathBuf>,
-    /// Keeps everything in memory: each start begins anew, and so does `tidegate dev reset`.
+    /// Keep all data in memory
+    ///
+    /// Data is discarded on restart and by `tidegate dev reset`.
     #[arg(long)]
     in_memory: bool,
-    /// Returns once the cluster serves, and leaves it running until `tidegate dev stop`.
+    /// Run in the background until `tidegate dev stop`
+    ///
+    /// Returns once the cluster is ready.
     #[arg(long)]
     detach: bool,
-    /// Prints the line `ready` once the cluster serves.
+    /// Print `ready` once the cluster is ready
     #[arg(long)]
     print_ready: bool,
     #[command(subcommand)]
-    about: Option<About>,
+    about: Option<DevCommand>,
 }
 
-/// What is asked about a cluster that runs.
+/// Subcommands that act on a running cluster.
 #[derive(Debug, clap::Subcommand)]
-enum About {
-    /// Prints what clients of AWS take from the environment: eval "$(tidegate dev env)". --at chooses the node or region.
-    Env(environment::Args),
-    /// Begins a running cluster in memory anew, from its seed file if it has one.
+enum DevCommand {
+    /// Print environment variables for AWS clients
+    ///
+    /// Usage: eval "$(tidegate dev env)". Use --at to choose a node or region.
+    Env(environment::EnvArgs),
+    /// Reset an in-memory cluster and reload its seed file, if any
     Reset,
-    /// Ends a running cluster. Returns once its process has ended.
+    /// Stop the cluster and wait for its process to exit
     Stop,
 }
 
-/// Runs the cluster.
-pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failure> {
-    // What it writes is for nobody else on this machine.
+/// Runs `tidegate dev` or one of its subcommands.
+pub(crate) async fn run(args: DevArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    // The files contain keys, so make them private to the user.
     rustix::process::umask(Mode::from_raw_mode(0o077));
     match &args.about {
-        Some(About::Env(about)) => return environment::print(about, globals).await,
-        Some(About::Reset) => return orders::reset(globals).await,
-        Some(About::Stop) => return orders::stop(globals).await,
+        Some(DevCommand::Env(env_args)) => return environment::print(env_args, globals).await,
+        Some(DevCommand::Reset) => return control::reset(globals).await,
+        Some(DevCommand::Stop) => return control::stop(globals).await,
         None => {}
     }
-    let layout = Layout::at(&args.data);
+    let layout = DevLayout::new(&args.data);
     layout.check_format()?;
     if let Some(node) = &args.add_node {
         let (number, region) =
@@ -93,42 +109,46 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failu
         layout.add_node(number.parse()?, region)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let place = Place { base_port: args.base_port, listen: args.listen, host: args.host.clone() };
+    let network =
+        NetworkOptions { base_port: args.base_port, listen: args.listen, host: args.host.clone() };
     if args.write_configs_only {
         if layout.exists() {
             return Err(format!("`{}` holds a cluster already", args.data.display()).into());
         }
-        layout.create(&place)?;
+        layout.create(&network)?;
         return Ok(ExitCode::SUCCESS);
     }
     if args.detach {
         detached::start(&args.data)?;
     } else {
-        eprint!("{}", next::warning(args.listen));
-        serve(&args, &place).await?;
+        eprint!("{}", banner::warning(args.listen));
+        serve(&args, &network).await?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Serves until the process is told to stop.
-async fn serve(args: &Args, place: &Place) -> Result<(), Failure> {
+/// Runs the cluster until it is stopped.
+async fn serve(args: &DevArgs, network: &NetworkOptions) -> Result<(), BoxError> {
     let seed = args.seed.as_deref().map(Seed::read).transpose()?.map(Arc::new);
-    let keeping =
-        if args.in_memory || seed.is_some() { Keeping::Memory(seed) } else { Keeping::Disk };
-    let mut cluster = DevCluster::start(&args.data, place, keeping).await?;
+    let storage = if args.in_memory || seed.is_some() {
+        StorageMode::Memory(seed)
+    } else {
+        StorageMode::Disk
+    };
+    let mut cluster = DevCluster::start(&args.data, network, storage).await?;
     cluster.set_propagation(args.propagation, args.propagation_seed);
     let path = cluster.layout().profile_path();
     let profile = crate::profile::read(&path)?;
-    let text = next::text(&profile, &path, args.propagation)
-        + &next::console(&profile, &cluster.layout().root_password()?);
+    let text = banner::startup_banner(&profile, &path, args.propagation)
+        + &banner::console_instructions(&profile, &cluster.layout().root_password()?);
     let failed = cluster.failed();
     let cluster = Arc::new(Mutex::new(cluster));
     let (stop, mut stopped) = watch::channel(false);
     let admin = profile.admin.clone().ok_or("the profile has no `admin` section")?;
-    let served = admin::Served { cluster: Arc::clone(&cluster), profile, stop };
-    // Bound before `ready` is printed, because a client may connect at once.
-    let orders = admin::serve(admin::bind(&admin).await?, served, &admin);
-    tokio::pin!(orders);
+    let state = admin::AdminState { cluster: Arc::clone(&cluster), profile, stop };
+    // Bind before printing `ready`, because a client may connect immediately.
+    let admin_server = admin::serve(admin::bind(&admin).await?, state, &admin);
+    tokio::pin!(admin_server);
     eprint!("{text}");
     if args.print_ready {
         println!("ready");
@@ -137,15 +157,15 @@ async fn serve(args: &Args, place: &Place) -> Result<(), Failure> {
     tokio::select! {
         biased;
         error = failed => result = Err(error.into()),
-        told = told_to_stop() => told?,
+        signal = shutdown_signal() => signal?,
         Ok(_) = stopped.wait_for(|stop| *stop) => {}
-        () = &mut orders => {}
+        () = &mut admin_server => {}
     }
-    // The endpoint stays open until the process ends: whoever asked for that waits for it.
+    // Keep the admin endpoint open until exit: `tidegate dev stop` waits for it to close.
     let mut cluster = cluster.lock().await;
     tokio::select! {
         () = cluster.stop() => {}
-        () = orders => {}
+        () = admin_server => {}
     }
     result
 }

@@ -1,4 +1,4 @@
-//! `tidegate doctor`: asks every node how it is and how it sees the others, and says what is well, what is not, and what to do.
+//! `tidegate doctor`: checks each node's health and its view of its peers, and suggests fixes.
 
 use std::{
     process::ExitCode,
@@ -6,7 +6,7 @@ use std::{
 };
 
 use tidegate_client::Client;
-use tidegate_doctor::{Finding, Level, Own, Sample, diagnose};
+use tidegate_doctor::{Finding, Level, NodeInfo, Sample, diagnose};
 use tidegate_proto::{
     cluster::v1::{
         DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest, ListLinksRequest,
@@ -15,118 +15,127 @@ use tidegate_proto::{
 };
 
 use super::{
-    Failure, Globals,
-    output::{for_programs, print},
-    people::{lines, table},
+    BoxError, GlobalOptions,
+    human::{new_table, render_table},
+    output::{print, print_structured},
     report::code,
 };
 use crate::profile;
 
-/// How long a node may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// Between the two looks that say whether positions move.
-const BETWEEN: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval between the two samples that show whether log positions advance.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What to look at.
+/// Arguments of `tidegate doctor`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// Shows what is well, too.
+pub(crate) struct DoctorArgs {
+    /// Also show checks that passed
     #[arg(long)]
     all: bool,
 }
 
-fn unix(time: Option<&prost_types::Timestamp>) -> Option<i64> {
+fn unix_millis(time: Option<&prost_types::Timestamp>) -> Option<i64> {
     time.map(|t| t.seconds.saturating_mul(1_000) + i64::from(t.nanos) / 1_000_000)
 }
 
-fn wall() -> i64 {
+fn now_millis() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// What a node says of itself and of the cluster.
-async fn ask(client: &Client, name: &str) -> Result<(Sample, DescribeClusterResponse), Failure> {
+/// Fetches a node's description of itself and of the cluster.
+async fn sample_node(
+    client: &Client,
+    name: &str,
+) -> Result<(Sample, DescribeClusterResponse), BoxError> {
     let cluster = client.send(&DescribeClusterRequest {}).await?;
     let status = client.send(&GetReplicationStatusRequest {}).await?;
-    let (begun, sent) = (Instant::now(), wall());
+    let (started, sent_ms) = (Instant::now(), now_millis());
     let node = client.send(&DescribeNodeRequest {}).await?;
-    let trip = begun.elapsed();
-    let half = i64::try_from(trip.as_millis() / 2).unwrap_or(0);
+    let round_trip = started.elapsed();
+    let half_trip_ms = i64::try_from(round_trip.as_millis() / 2).unwrap_or(0);
     let links = client.send(&ListLinksRequest {}).await.map(|a| a.links).unwrap_or_default();
-    let own = Own {
-        // Exact to half the round trip, which is said with it.
-        offset_ms: unix(node.now.as_ref()).map(|now| now - (sent + half)),
-        offset_error: trip / 2,
-        certificate_ms: unix(node.certificate_expires.as_ref()),
-        authority_ms: unix(node.authority_expires.as_ref()),
+    let info = NodeInfo {
+        // The offset is accurate to half the round trip, which is reported with it.
+        offset_ms: unix_millis(node.now.as_ref()).map(|now| now - (sent_ms + half_trip_ms)),
+        offset_error: round_trip / 2,
+        certificate_expires_ms: unix_millis(node.certificate_expires.as_ref()),
+        ca_expires_ms: unix_millis(node.authority_expires.as_ref()),
         links: links.iter().map(|l| format!("{} to {}", l.from_region, l.to_region)).collect(),
         node,
     };
-    let sample = Sample { name: name.to_owned(), own, status };
+    let sample = Sample { name: name.to_owned(), info, status };
     Ok((sample, cluster))
 }
 
-fn json(findings: &[Finding]) -> serde_json::Value {
+fn to_json(findings: &[Finding]) -> serde_json::Value {
     let worst = findings.iter().map(|f| f.level).max().unwrap_or(Level::Ok);
     let finding = |f: &Finding| {
         serde_json::json!({
-            "level": f.level.word(), "check": f.check, "about": f.about, "means": f.means, "do": f.advice,
+            "level": f.level.as_str(), "check": f.check, "about": f.subject, "means": f.message, "do": f.advice,
         })
     };
     serde_json::json!({
-        "health": worst.word(),
+        "health": worst.as_str(),
         "findings": findings.iter().map(finding).collect::<Vec<_>>(),
     })
 }
 
-/// Looks; the exit code is 0 where nothing is bad.
-pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failure> {
+/// Runs the checks. Exits with 5 if any check fails.
+pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let profile = profile::read(&globals.profile)?;
-    let (mut samples, mut silent, mut cluster) = (Vec::new(), Vec::new(), None);
+    let (mut samples, mut unreachable, mut cluster) = (Vec::new(), Vec::new(), None);
     let mut clients = Vec::new();
-    // All at once: nodes that are lost must not delay the diagnosis one after the other.
+    // Query concurrently so that the timeouts of unreachable nodes do not add up.
     let profile = &profile;
-    let asked = profile::endpoints(profile, &globals.at)?.into_iter().map(|endpoint| async move {
-        let asked = async {
+    let query = profile::endpoints(profile, &globals.at)?.into_iter().map(|endpoint| async move {
+        let query = async {
             let client = profile::connect(profile, &endpoint.node).await?;
-            let (sample, described) = ask(&client, &endpoint.node).await?;
-            Ok::<_, Failure>((client, sample, described))
+            let (sample, description) = sample_node(&client, &endpoint.node).await?;
+            Ok::<_, BoxError>((client, sample, description))
         };
-        let answer = tokio::time::timeout(ANSWER_MAX, asked).await;
-        (endpoint, answer)
+        let result = tokio::time::timeout(RESPONSE_TIMEOUT, query).await;
+        (endpoint, result)
     });
-    for (endpoint, answer) in futures::future::join_all(asked).await {
-        match answer {
-            Ok(Ok((client, sample, described))) => {
+    for (endpoint, result) in futures::future::join_all(query).await {
+        match result {
+            Ok(Ok((client, sample, description))) => {
                 clients.push((endpoint, client));
                 samples.push(sample);
-                cluster = cluster.or(Some(described));
+                cluster = cluster.or(Some(description));
             }
-            Ok(Err(error)) => silent.push((endpoint.node.clone(), error.to_string())),
+            Ok(Err(error)) => unreachable.push((endpoint.node.clone(), error.to_string())),
             Err(_) => {
-                silent.push((endpoint.node.clone(), format!("no answer within {ANSWER_MAX:?}")));
+                unreachable.push((
+                    endpoint.node.clone(),
+                    format!("no answer within {RESPONSE_TIMEOUT:?}"),
+                ));
             }
         }
     }
-    // A second look at the positions: a node that lags and moves is another thing than one that stands still.
-    tokio::time::sleep(BETWEEN).await;
-    let mut later = Vec::new();
+    // Sample the positions again to distinguish a lagging node from a stalled one.
+    tokio::time::sleep(SAMPLE_INTERVAL).await;
+    let mut later_samples = Vec::new();
     for (endpoint, client) in &clients {
         if let Ok(status) = client.send(&GetReplicationStatusRequest {}).await {
-            later.push((endpoint.node.clone(), status));
+            later_samples.push((endpoint.node.clone(), status));
         }
     }
-    let findings = diagnose(cluster.as_ref(), &samples, &later, &silent, wall());
-    let bad = findings.iter().any(|f| f.level == Level::Bad);
-    if !for_programs(globals.output, &json(&findings))? {
-        let mut shown = table(&["", "check", "about", "what it means", "what to do"]);
+    let findings = diagnose(cluster.as_ref(), &samples, &later_samples, &unreachable, now_millis());
+    let failed = findings.iter().any(|f| f.level == Level::Bad);
+    if !print_structured(globals.output, &to_json(&findings))? {
+        let mut findings_table = new_table(&["", "check", "about", "what it means", "what to do"]);
         for f in findings.iter().filter(|f| args.all || f.level != Level::Ok) {
-            shown.add_row([f.level.word(), f.check, &f.about, &f.means, f.advice]);
+            findings_table.add_row([f.level.as_str(), f.check, &f.subject, &f.message, f.advice]);
         }
         let count = |level| findings.iter().filter(|f| f.level == level).count();
-        let (ok, warn, bad) = (count(Level::Ok), count(Level::Warn), count(Level::Bad));
-        let rows = if args.all || warn + bad > 0 { lines(&shown) } else { String::new() };
-        print(&format!("{rows}{ok} checks are well, {warn} deserve a look, {bad} are bad\n"))?;
+        let (ok, warn, failed) = (count(Level::Ok), count(Level::Warn), count(Level::Bad));
+        let rows = if args.all || warn + failed > 0 {
+            render_table(&findings_table)
+        } else {
+            String::new()
+        };
+        print(&format!("{rows}{ok} checks are well, {warn} deserve a look, {failed} are bad\n"))?;
     }
-    Ok(if bad { ExitCode::from(code::BROKEN) } else { ExitCode::SUCCESS })
+    Ok(if failed { ExitCode::from(code::CHECK_FAILED) } else { ExitCode::SUCCESS })
 }

@@ -1,16 +1,16 @@
-//! Policies as people read them: on lines of their own, with their keys in the order in which they were written.
+//! Pretty-printing of policy documents that preserves key order.
 
-/// The text on lines of its own; as it stands where it has lines already or is no JSON.
-pub(crate) fn on_lines(text: &str) -> String {
+/// Indents single-line JSON. Multi-line text and invalid JSON are returned unchanged.
+pub(crate) fn pretty_print(text: &str) -> String {
     let is_json = serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
     if !is_json || text.contains('\n') {
         return text.to_owned();
     }
-    let (mut out, mut depth, mut quoted, mut escaped) = (String::new(), 0_usize, false, false);
+    let (mut out, mut depth, mut in_string, mut escaped) = (String::new(), 0_usize, false, false);
     for c in text.chars() {
-        if quoted {
+        if in_string {
             out.push(c);
-            quoted = escaped || c != '"';
+            in_string = escaped || c != '"';
             escaped = c == '\\' && !escaped;
             continue;
         }
@@ -26,7 +26,7 @@ pub(crate) fn on_lines(text: &str) -> String {
             new_line(&mut out, depth);
         }
         out.push(c);
-        quoted = c == '"';
+        in_string = c == '"';
         match c {
             '{' | '[' => depth += 1,
             ',' => new_line(&mut out, depth),
@@ -47,9 +47,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_keep_their_order_and_quotes_their_contents() {
-        let one = r#"{ "b":[ "x, \"y\\: {z}", 1], "a":{} ,"c":[ ], "d":[[1],{"e":null}]}"#;
-        let lines = on_lines(one);
+    fn preserves_key_order_and_strings() {
+        let compact = r#"{ "b":[ "x, \"y\\: {z}", 1], "a":{} ,"c":[ ], "d":[[1],{"e":null}]}"#;
+        let lines = pretty_print(compact);
         let expected = r#"{
   "b": [
     "x, \"y\\: {z}",
@@ -67,13 +67,13 @@ mod tests {
   ]
 }"#;
         assert_eq!(lines, expected);
-        assert_eq!(on_lines(&lines), lines, "what has lines keeps them");
-        let read = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
-        assert_eq!(read(&lines), read(one), "nothing but white space changes");
+        assert_eq!(pretty_print(&lines), lines, "what has lines keeps them");
+        let parse = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
+        assert_eq!(parse(&lines), parse(compact), "nothing but white space changes");
     }
 
     #[test]
-    fn what_is_no_json_stays_as_it_is() {
-        assert_eq!(on_lines("{\"a\": }"), "{\"a\": }");
+    fn leaves_invalid_json_unchanged() {
+        assert_eq!(pretty_print("{\"a\": }"), "{\"a\": }");
     }
 }

@@ -1,4 +1,5 @@
-//! `tidegate metadata serve`: roles for the applications of one machine, as their SDKs look for them.
+//! `tidegate metadata serve`: serves role credentials to local applications at the endpoints that
+//! AWS SDKs expect.
 
 use std::{
     fs,
@@ -14,112 +15,125 @@ use parking_lot::Mutex;
 use rand::RngCore;
 use tokio::{net::TcpListener, sync::watch};
 
-use super::{Failure, Globals, node::told_to_stop, output, report::Usage};
+use super::{BoxError, GlobalOptions, node::shutdown_signal, output, report::UsageError};
 use crate::{
     http,
-    metadata::{CONTAINER, Doors, Place, Source, State},
+    metadata::{
+        CONTAINER_CREDENTIALS_PATH, CredentialSource, CredentialState, MachineInfo, MetadataHandler,
+    },
     profile,
 };
 
-/// What is to be done.
+/// Subcommands of `tidegate metadata`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
-    /// Serves instance metadata (version 2 alone) and the credentials endpoint of containers to this machine's applications.
-    Serve(Args),
+pub(crate) enum MetadataCommand {
+    /// Serve IMDSv2 and container credentials to local applications
+    Serve(ServeArgs),
 }
 
-/// A word of the command line that no `Debug` shows.
+/// A secret argument that is hidden from `Debug` output.
 #[derive(Clone)]
-struct Hidden(String);
+struct Redacted(String);
 
-impl From<String> for Hidden {
+impl From<String> for Redacted {
     fn from(text: String) -> Self {
         Self(text)
     }
 }
 
-impl core::fmt::Debug for Hidden {
+impl core::fmt::Debug for Redacted {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.write_str("Hidden")
     }
 }
 
-/// Where and for whom.
+/// Arguments of `tidegate metadata serve`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// Address to listen on: loopback, or 169.254.169.254:80 where the machine has that address. Port 0 takes whatever is free.
+pub(crate) struct ServeArgs {
+    /// Address to listen on
+    ///
+    /// Use a loopback address, or 169.254.169.254:80 if it is assigned to this machine. Port 0
+    /// picks a free port.
     #[arg(long, default_value = "127.0.0.1:1338")]
     listen: SocketAddr,
-    /// Takes an address that other machines may reach: whoever reaches it has the role.
+    /// Allow listening on an address that other machines can reach
+    ///
+    /// Anyone who can reach the address can obtain the role's credentials.
     #[arg(long)]
     reachable: bool,
-    /// A name by which applications call this address, besides `localhost`; may come again.
+    /// Host name to accept in addition to `localhost` (repeatable)
     #[arg(long, value_name = "NAME")]
     name: Vec<String>,
-    /// File with the secret that `tidegate instance register` showed.
+    /// File containing the secret from `tidegate instance register`
     #[arg(long, value_name = "FILE")]
     instance_secret_file: Option<PathBuf>,
-    /// The secret itself; a file is better.
+    /// Instance secret (prefer --instance-secret-file)
     #[arg(
         long,
         env = "TIDEGATE_INSTANCE_SECRET",
         hide_env_values = true,
         conflicts_with = "instance_secret_file"
     )]
-    instance_secret: Option<Hidden>,
-    /// A node's client address, `https://host:port`; may come again. Those of the profile by default.
+    instance_secret: Option<Redacted>,
+    /// Node URL, `https://host:port` (repeatable) [default: from the profile]
     #[arg(long, value_name = "URL", requires = "ca")]
     endpoint: Vec<String>,
-    /// The cluster's authority, a PEM file. That of the profile by default.
+    /// Cluster CA certificate in PEM format [default: from the profile]
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// The zone that the machine says it is in; by default the first of its instance's region.
+    /// Availability zone to report [default: the first in the region]
     #[arg(long, default_value = "", hide_default_value = true)]
     availability_zone: String,
-    /// What the machine says of its size, for agents that ask.
+    /// Instance type to report
     #[arg(long, default_value = "other")]
     instance_type: String,
-    /// How long each credentials last, 15 minutes to 6 hours.
+    /// Lifetime of the credentials, from 15 minutes to 6 hours
     #[arg(long, default_value = "1h")]
     duration: humantime::Duration,
-    /// How often fresh ones are fetched; by default after half of their time.
+    /// How often to refresh the credentials [default: half their lifetime]
     #[arg(long)]
     rotate_every: Option<humantime::Duration>,
-    /// How many routers an answer may pass: one more for each bridge that containers are behind.
+    /// IP hop limit of responses; add one for each container bridge
     #[arg(long, default_value_t = 1)]
     hop_limit: u8,
-    /// Opens the endpoint of containers, and writes the token that they need into this file, which only its owner may read.
+    /// Enable the container endpoint and write its token to this file
+    ///
+    /// The file is readable only by its owner.
     #[arg(long, value_name = "FILE")]
     container_token_file: Option<PathBuf>,
-    /// Prints `ready` and the address once the role's credentials are there.
+    /// Print `ready` and the address once credentials are available
     #[arg(long)]
     print_ready: bool,
 }
 
-/// The machine's own name; empty where the system does not tell.
+/// Returns the host name, or an empty string if it is unavailable.
 fn hostname() -> String {
     fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned()
 }
 
-/// The address of the first network card; empty where there is none, or the system does not tell.
-fn mac() -> String {
-    let cards = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
-    let mut cards: Vec<PathBuf> = cards.map(|card| card.path()).collect();
-    cards.sort();
-    let address = |card: PathBuf| fs::read_to_string(card.join("address")).ok();
-    let mut known = cards.into_iter().filter_map(address).map(|text| text.trim().to_owned());
-    known.find(|text| text.len() == 17 && text != "00:00:00:00:00:00").unwrap_or_default()
+/// Returns the first network interface's MAC address, or an empty string if it is unavailable.
+fn mac_address() -> String {
+    let interfaces = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
+    let mut interfaces: Vec<PathBuf> = interfaces.map(|interface| interface.path()).collect();
+    interfaces.sort();
+    let address = |interface: PathBuf| fs::read_to_string(interface.join("address")).ok();
+    let mut addresses =
+        interfaces.into_iter().filter_map(address).map(|text| text.trim().to_owned());
+    addresses.find(|text| text.len() == 17 && text != "00:00:00:00:00:00").unwrap_or_default()
 }
 
-/// A text that nobody can guess.
-fn drawn() -> String {
+/// Generates a random 256-bit token in hex.
+fn random_token() -> String {
     let mut bytes = [0; 32];
     rand::rng().fill_bytes(&mut bytes);
     hex::encode(bytes)
 }
 
-/// The addresses of nodes and the authority that they are known by.
-fn nodes(args: &Args, globals: &Globals) -> Result<(Vec<String>, PathBuf), Failure> {
+/// Returns the node addresses and the path of the CA certificate.
+fn endpoints_and_ca(
+    args: &ServeArgs,
+    globals: &GlobalOptions,
+) -> Result<(Vec<String>, PathBuf), BoxError> {
     if let (false, Some(ca)) = (args.endpoint.is_empty(), &args.ca) {
         return Ok((args.endpoint.clone(), ca.clone()));
     }
@@ -129,101 +143,107 @@ fn nodes(args: &Args, globals: &Globals) -> Result<(Vec<String>, PathBuf), Failu
     Ok((addresses, args.ca.clone().unwrap_or(profile.ca)))
 }
 
-fn secret(args: &Args) -> Result<String, Failure> {
+fn read_secret(args: &ServeArgs) -> Result<String, BoxError> {
     let text = match (&args.instance_secret, &args.instance_secret_file) {
-        (Some(Hidden(secret)), _) => secret.clone(),
+        (Some(Redacted(read_secret)), _) => read_secret.clone(),
         (None, Some(path)) => fs::read_to_string(path)
             .map_err(|e| format!("`{}` can't be read: {e}", path.display()))?,
         (None, None) => {
             let message = "--instance-secret-file or TIDEGATE_INSTANCE_SECRET is needed";
-            return Err(Usage(message.to_owned()).into());
+            return Err(UsageError(message.to_owned()).into());
         }
     };
     Ok(text.trim().to_owned())
 }
 
-fn check(args: &Args) -> Result<(Duration, Duration), Failure> {
+fn validate(args: &ServeArgs) -> Result<(Duration, Duration), BoxError> {
     let address = args.listen.ip();
-    // 169.254.0.0/16: no router passes it on.
-    let is_near = matches!(address, IpAddr::V4(v4) if v4.is_link_local());
-    if !(address.is_loopback() || is_near || args.reachable) {
+    // Routers do not forward 169.254.0.0/16.
+    let is_link_local = matches!(address, IpAddr::V4(v4) if v4.is_link_local());
+    if !(address.is_loopback() || is_link_local || args.reachable) {
         let message = format!(
             "other machines may reach {address}, and whoever does has the role; \
              add --reachable if that is meant"
         );
-        return Err(Usage(message).into());
+        return Err(UsageError(message).into());
     }
     let duration = *args.duration;
-    let whole = Duration::from_secs(900)..=Duration::from_secs(21_600);
-    if !whole.contains(&duration) {
-        return Err(Usage("--duration is 15 minutes to 6 hours".to_owned()).into());
+    let allowed = Duration::from_secs(900)..=Duration::from_secs(21_600);
+    if !allowed.contains(&duration) {
+        return Err(UsageError("--duration is 15 minutes to 6 hours".to_owned()).into());
     }
-    let every = args.rotate_every.map_or(duration / 2, |every| *every);
-    if every < Duration::from_secs(1) || every >= duration {
-        return Err(Usage(
+    let interval = args.rotate_every.map_or(duration / 2, |interval| *interval);
+    if interval < Duration::from_secs(1) || interval >= duration {
+        return Err(UsageError(
             "--rotate-every is a second or more, and less than --duration".to_owned(),
         )
         .into());
     }
     if args.hop_limit == 0 {
-        return Err(Usage("--hop-limit is at least 1".to_owned()).into());
+        return Err(UsageError("--hop-limit is at least 1".to_owned()).into());
     }
-    Ok((duration, every))
+    Ok((duration, interval))
 }
 
-fn tell(args: &Args, address: SocketAddr) {
+fn print_instructions(args: &ServeArgs, address: SocketAddr) {
     eprintln!("For applications on this machine:");
     eprintln!("  AWS_EC2_METADATA_SERVICE_ENDPOINT=http://{address}");
     if let Some(path) = &args.container_token_file {
         eprintln!("For containers:");
-        eprintln!("  AWS_CONTAINER_CREDENTIALS_FULL_URI=http://{address}{CONTAINER}");
+        eprintln!(
+            "  AWS_CONTAINER_CREDENTIALS_FULL_URI=http://{address}{CONTAINER_CREDENTIALS_PATH}"
+        );
         eprintln!("  AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE={}", path.display());
     }
 }
 
-/// Serves until told to stop.
-async fn serve(args: Args, globals: &Globals) -> Result<ExitCode, Failure> {
-    let (duration, every) = check(&args)?;
-    let secret = secret(&args)?;
-    let (addresses, ca) = nodes(&args, globals)?;
+/// Serves until a shutdown signal arrives.
+async fn serve(args: ServeArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    let (duration, interval) = validate(&args)?;
+    let read_secret = read_secret(&args)?;
+    let (addresses, ca) = endpoints_and_ca(&args, globals)?;
     let ca =
         fs::read_to_string(&ca).map_err(|e| format!("`{}` can't be read: {e}", ca.display()))?;
-    let source = Source::new(&addresses, &ca, secret, duration, every)?;
+    let source = CredentialSource::new(&addresses, &ca, read_secret, duration, interval)?;
     let listener = TcpListener::bind(args.listen)
         .await
         .map_err(|e| format!("`{}` can't be listened on: {e}", args.listen))?;
     let address = listener.local_addr()?;
-    let container = args.container_token_file.as_ref().map(|path| (path, drawn()));
+    let container = args.container_token_file.as_ref().map(|path| (path, random_token()));
     if let Some((path, token)) = &container {
         crate::dev::write_private(path, token)?;
     }
-    let place = Place {
+    let machine = MachineInfo {
         availability_zone: args.availability_zone.clone(),
         names: args.name.clone(),
         hostname: hostname(),
-        mac: mac(),
+        mac: mac_address(),
         instance_type: args.instance_type.clone(),
     };
-    let doors = Arc::new(Mutex::new(Doors::new(place, container.map(|(_, token)| token))));
-    let (sender, state) = watch::channel(State::Waiting("no node has answered yet".to_owned()));
+    let endpoints =
+        Arc::new(Mutex::new(MetadataHandler::new(machine, container.map(|(_, token)| token))));
+    let (sender, state) =
+        watch::channel(CredentialState::Waiting("no node has answered yet".to_owned()));
     let mut ready = state.clone();
     let start = Instant::now();
-    let handler = move |asked: http::Asked| {
+    let handler = move |request: http::HttpRequest| {
         let state = state.borrow().clone();
-        let answer = doors.lock().answer(&asked, &state, start.elapsed(), &mut drawn);
-        async move { answer }
+        let response =
+            endpoints.lock().handle(&request, &state, start.elapsed(), &mut random_token);
+        async move { response }
     };
-    tell(&args, address);
+    print_instructions(&args, address);
     let announce = async {
-        let given = ready.wait_for(|state| matches!(state, State::Given(_))).await.is_ok();
-        if given && args.print_ready {
+        let has_credentials =
+            ready.wait_for(|state| matches!(state, CredentialState::Given(_))).await.is_ok();
+        if has_credentials && args.print_ready {
             output::print(&format!("ready http://{address}\n"))?;
         }
-        core::future::pending::<Result<(), Failure>>().await
+        core::future::pending::<Result<(), BoxError>>().await
     };
     tokio::select! {
         biased;
-        stopped = told_to_stop() => stopped?,
+        stopped = shutdown_signal() => stopped?,
         failed = announce => failed?,
         () = source.run(sender) => {}
         () = http::serve(listener, Some(args.hop_limit), handler) => {}
@@ -231,9 +251,12 @@ async fn serve(args: Args, globals: &Globals) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs what was asked for.
-pub(crate) async fn run(command: Command, globals: &Globals) -> Result<ExitCode, Failure> {
+/// Runs a `tidegate metadata` subcommand.
+pub(crate) async fn run(
+    command: MetadataCommand,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
     match command {
-        Command::Serve(args) => serve(args, globals).await,
+        MetadataCommand::Serve(args) => serve(args, globals).await,
     }
 }

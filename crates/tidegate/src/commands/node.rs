@@ -1,4 +1,4 @@
-//! `tidegate node`: one node from its settings, until it is told to stop.
+//! `tidegate node`: runs one node until it receives a shutdown signal.
 
 use std::{
     path::{Path, PathBuf},
@@ -12,35 +12,48 @@ use tidegate_net::platform::TokioPlatform;
 use tidegate_node::{Node, NodeFailure};
 use tidegate_store::check_data_directory;
 
-use super::{Failure, Globals, join::join, output::print, report::Usage, settings, telemetry};
+use super::{
+    BoxError, GlobalOptions, init_telemetry, join::join, output::print, report::UsageError,
+    settings,
+};
 
-/// What to run.
+/// Arguments of `tidegate node`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// The node's settings, a TOML file.
+pub(crate) struct NodeArgs {
+    /// Config file (TOML)
     #[arg(long, env = "TIDEGATE_CONFIG")]
     config: Option<PathBuf>,
-    /// One setting, such as `listen.grpc=0.0.0.0:7401`; may come again. Goes before `TIDEGATE_NODE_LISTEN__GRPC` in the environment, which goes before the file.
+    /// Override a setting, such as `listen.grpc=0.0.0.0:7401` (repeatable)
+    ///
+    /// Takes precedence over environment variables such as `TIDEGATE_NODE_LISTEN__GRPC`, which take
+    /// precedence over the file.
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// Prints the settings as they are understood, and ends.
+    /// Print the effective configuration and exit
     #[arg(long)]
     print_config: bool,
-    /// Joins with this token, which `tidegate cluster create-join-token` made for a node of this number and region. Settings without `peers` are filled
-    /// in. A node that has joined goes on as it is.
+    /// Join a cluster with a token from `cluster create-join-token`
+    ///
+    /// The token must match this node's ID and region. If `peers` is not configured, it is
+    /// discovered. A node that has already joined starts normally.
     #[arg(long, value_name = "TOKEN", env = "TIDEGATE_JOIN", hide_env_values = true)]
     join: Option<String>,
-    /// For one start of a node that was away while all voters of the directory that it knew were replaced: learns the directory anew from the nodes
-    /// that the settings name, as a new node does.
+    /// Fetch the directory again from the configured peers
+    ///
+    /// Use this for one start if every directory voter that the node knew was replaced while it was
+    /// offline.
     #[arg(long)]
     relearn: bool,
-    /// Does what `tidegate cluster distrust NODE` does, without an operator's key. For one start of a voter of the directory.
+    /// Revoke a node at startup, without an operator's access key
+    ///
+    /// Equivalent to `tidegate cluster distrust NODE`. Use this for one start of a directory
+    /// voter.
     #[arg(long, value_name = "NODE")]
     distrust: Option<u64>,
 }
 
 /// Waits for SIGINT or SIGTERM.
-pub(crate) async fn told_to_stop() -> Result<(), Failure> {
+pub(crate) async fn shutdown_signal() -> Result<(), BoxError> {
     let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
     tokio::select! {
         biased;
@@ -50,18 +63,20 @@ pub(crate) async fn told_to_stop() -> Result<(), Failure> {
     Ok(())
 }
 
-/// The settings of a file, under those of the environment and of `set`.
-fn read(file: Option<&Path>, set: &[String]) -> Result<NodeConfig, Failure> {
+/// Loads the config file, then applies environment variables and the `set` overrides.
+fn load_config(file: Option<&Path>, set: &[String]) -> Result<NodeConfig, BoxError> {
     let file = match file {
         Some(path) => std::fs::read_to_string(path)
             .map_err(|e| format!("`{}` can't be read: {e}", path.display()))?,
         None => String::new(),
     };
-    let settings = settings::merged(&file, std::env::vars(), set)?;
+    let settings = settings::merge(&file, std::env::vars(), set)?;
     if settings.trim().is_empty() {
-        return Err(Usage("a node needs settings: name their file with --config".to_owned()).into());
+        return Err(
+            UsageError("a node needs settings: name their file with --config".to_owned()).into()
+        );
     }
-    // The settings of an incompatible build may be invalid too: report its data first.
+    // An incompatible build's settings may be invalid too, so report its data directory first.
     let table = settings.parse::<toml::Table>().unwrap_or_default();
     if let Some(data) = table.get("data").and_then(toml::Value::as_str) {
         check_data_directory(Path::new(data))?;
@@ -69,23 +84,23 @@ fn read(file: Option<&Path>, set: &[String]) -> Result<NodeConfig, Failure> {
     Ok(NodeConfig::from_toml(&settings)?)
 }
 
-/// The settings of a node that is not to run yet.
-pub(crate) fn settings_of(file: &Path) -> Result<NodeConfig, Failure> {
-    read(Some(file), &[])
+/// Loads a node's config without starting the node.
+pub(crate) fn load_config_file(file: &Path) -> Result<NodeConfig, BoxError> {
+    load_config(Some(file), &[])
 }
 
 /// Runs the node.
-pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failure> {
-    // What it writes is for nobody else on this machine.
+pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    // The node's files contain secrets, so make them private to the user.
     rustix::process::umask(Mode::from_raw_mode(0o077));
-    let mut config = read(args.config.as_deref(), &args.set)?;
+    let mut config = load_config(args.config.as_deref(), &args.set)?;
     config.relearn = args.relearn;
     config.distrust = args.distrust;
     if args.print_config {
         print(&config.to_toml()?)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let _telemetry = telemetry(globals, true, &config.telemetry.otlp_endpoint);
+    let _telemetry = init_telemetry(globals, true, &config.telemetry.otlp_endpoint);
     if let Some(token) = &args.join {
         join(&mut config, token).await?;
     }
@@ -94,30 +109,31 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failu
     }
     let node = Node::start(config, Arc::new(TokioPlatform::new())).await?;
     tracing::info!(node = %node.id(), "the node runs");
-    let (mut failed, mut begins_anew) = (None, false);
+    let (mut failed, mut was_evicted) = (None, false);
     tokio::select! {
         biased;
-        told = told_to_stop() => told?,
-        why = node.failed() => failed = Some(why),
-        () = node.evicted() => begins_anew = true,
+        signal = shutdown_signal() => signal?,
+        reason = node.failed() => failed = Some(reason),
+        () = node.evicted() => was_evicted = true,
     }
-    if failed.is_none() && !begins_anew {
+    if failed.is_none() && !was_evicted {
         node.retire().await;
     } else {
         node.shutdown().await;
     }
-    if begins_anew {
+    if was_evicted {
         return Err(replace_process().into());
     }
     match failed {
         None => Ok(ExitCode::SUCCESS),
         // The service manager restarts the node, which then reloads its durable state.
-        Some(why @ NodeFailure::Store(_)) => Err(format!("the node ends, for {why}").into()),
+        Some(reason @ NodeFailure::Store(_)) => Err(format!("the node ends, for {reason}").into()),
         Some(NodeFailure::Task(failure)) => Err(format!("node stopped: {failure}").into()),
     }
 }
 
-/// Puts a fresh process of the same program in the place of this one: nothing of the evicted node is left in memory. Returns where that fails.
+/// Re-executes the current program so that no in-memory state of the evicted node survives. Returns
+/// only on failure.
 fn replace_process() -> std::io::Error {
     use std::os::unix::process::CommandExt as _;
     match std::env::current_exe() {
@@ -137,7 +153,7 @@ mod tests {
         let file = directory.path().join("node.toml");
         let data = directory.path().display();
         std::fs::write(&file, format!("data = '{data}'\n[raft]\napply_version_max = 10")).unwrap();
-        let error = settings_of(&file).unwrap_err().to_string();
+        let error = load_config_file(&file).unwrap_err().to_string();
         assert!(error.contains("no longer supported"), "{error}");
     }
 }

@@ -1,4 +1,5 @@
-//! Answers for programs, JSON or YAML, and the one way to standard output. Answers for people are made in `people.rs`.
+//! JSON and YAML output, and the function through which commands write to stdout. Human-readable
+//! output is in `human.rs`.
 
 use std::io::Write as _;
 
@@ -6,27 +7,27 @@ use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, SerializeOptions};
 use serde_json::Value;
 
-use super::Failure;
+use super::BoxError;
 
-/// How answers are written.
+/// Output format of a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Format {
-    /// For people.
+pub(crate) enum OutputFormat {
+    /// Human-readable text
     #[default]
     Table,
-    /// The whole answer, in the field names of the protocol.
+    /// The full response, with the API's field names
     Json,
-    /// The same as YAML.
+    /// Like json, in YAML
     Yaml,
 }
 
-/// All messages of the protocol.
-pub(crate) fn pool() -> Result<DescriptorPool, Failure> {
+/// Returns the descriptors of the gRPC API.
+pub(crate) fn descriptor_pool() -> Result<DescriptorPool, BoxError> {
     Ok(DescriptorPool::decode(tidegate_proto::FILE_DESCRIPTORS)?)
 }
 
-/// A message as JSON, all fields there.
-pub(crate) fn json(message: &DynamicMessage) -> Result<Value, Failure> {
+/// Converts a message to JSON, including fields that have default values.
+pub(crate) fn message_to_json(message: &DynamicMessage) -> Result<Value, BoxError> {
     let options = SerializeOptions::new()
         .use_proto_field_name(true)
         .skip_default_fields(false)
@@ -34,53 +35,55 @@ pub(crate) fn json(message: &DynamicMessage) -> Result<Value, Failure> {
     Ok(message.serialize_with_options(serde_json::value::Serializer, &options)?)
 }
 
-/// A message of a generated type as JSON.
-pub(crate) fn typed(name: &str, message: &impl Message) -> Result<Value, Failure> {
-    json(&dynamic(name, message)?)
+/// Converts a generated message with the full protobuf name `name` to JSON.
+pub(crate) fn proto_to_json(name: &str, message: &impl Message) -> Result<Value, BoxError> {
+    message_to_json(&to_dynamic(name, message)?)
 }
 
-/// A message of a generated type as one that knows its fields.
-pub(crate) fn dynamic(name: &str, message: &impl Message) -> Result<DynamicMessage, Failure> {
-    let descriptor: MessageDescriptor = pool()?
+/// Converts a generated message to a reflective one.
+pub(crate) fn to_dynamic(name: &str, message: &impl Message) -> Result<DynamicMessage, BoxError> {
+    let descriptor: MessageDescriptor = descriptor_pool()?
         .get_message_by_name(name)
         .ok_or_else(|| format!("the protocol has no message {name}"))?;
     Ok(DynamicMessage::decode(descriptor, message.encode_to_vec().as_slice())?)
 }
 
-/// Writes to standard output.
+/// Writes to stdout.
 ///
 /// # Errors
-/// Where nobody reads any more, such as behind `| head`: the caller ends then, quietly.
-pub(crate) fn print(text: &str) -> Result<(), Failure> {
+///
+/// Fails if the pipe is closed, as with `| head`. The program then exits quietly.
+pub(crate) fn print(text: &str) -> Result<(), BoxError> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())?;
     Ok(out.flush()?)
 }
 
-/// A text of somebody else as it may stand on a terminal: control characters are shown, not obeyed.
-pub(crate) fn plain(text: &str) -> String {
-    let shown = |c: char| {
+/// Escapes control characters other than newlines, so that untrusted text is safe to print.
+pub(crate) fn escape_control(text: &str) -> String {
+    let escape = |c: char| {
         if c.is_control() && c != '\n' { c.escape_unicode().collect() } else { c.to_string() }
     };
-    text.chars().map(shown).collect()
+    text.chars().map(escape).collect()
 }
 
-/// Prints an answer for programs; false when it is for people.
-pub(crate) fn for_programs(format: Format, value: &Value) -> Result<bool, Failure> {
+/// Prints `value` as JSON or YAML. Returns `false` without printing if the format is `table`.
+pub(crate) fn print_structured(format: OutputFormat, value: &Value) -> Result<bool, BoxError> {
     match format {
-        Format::Table => return Ok(false),
-        Format::Json => print(&format!("{}\n", serde_json::to_string_pretty(value)?))?,
-        Format::Yaml => print(&serde_yaml_ng::to_string(value)?)?,
+        OutputFormat::Table => return Ok(false),
+        OutputFormat::Json => print(&format!("{}\n", serde_json::to_string_pretty(value)?))?,
+        OutputFormat::Yaml => print(&serde_yaml_ng::to_string(value)?)?,
     }
     Ok(true)
 }
 
-/// Prints one of many answers for programs, so that they can read along: one a line, or one document each.
-pub(crate) fn one_of_many(format: Format, value: &Value) -> Result<bool, Failure> {
+/// Prints one item of a stream as a JSON line or YAML document. Returns `false` without printing if
+/// the format is `table`.
+pub(crate) fn print_structured_item(format: OutputFormat, value: &Value) -> Result<bool, BoxError> {
     match format {
-        Format::Table => return Ok(false),
-        Format::Json => print(&format!("{value}\n"))?,
-        Format::Yaml => print(&format!("---\n{}", serde_yaml_ng::to_string(value)?))?,
+        OutputFormat::Table => return Ok(false),
+        OutputFormat::Json => print(&format!("{value}\n"))?,
+        OutputFormat::Yaml => print(&format!("---\n{}", serde_yaml_ng::to_string(value)?))?,
     }
     Ok(true)
 }

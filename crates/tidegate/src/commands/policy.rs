@@ -1,15 +1,16 @@
-//! `tidegate policy check|lint|explain|simulate|context-keys|compare|who-can|what-can|external|test`: policies in files, judged here. No
-//! cluster, no credentials.
+//! The offline `tidegate policy` commands: `check`, `lint`, `explain`, `simulate`, `context-keys`,
+//! `compare`, `who-can`, `what-can`, `external` and `test`. They work on local files and need no
+//! cluster or credentials.
 
 mod account;
 mod check;
 mod compare;
-mod decide;
+mod decision;
 mod explain;
 mod external;
 mod files;
 mod lint;
-mod question;
+mod scenario;
 mod simulate;
 mod test;
 mod what_can;
@@ -20,107 +21,120 @@ use std::process::ExitCode;
 use clap::{ArgMatches, FromArgMatches, Subcommand};
 use tidegate_policy::PolicyKind;
 
-use super::{Failure, Globals, report::Usage, verbs};
+use super::{BoxError, GlobalOptions, report::UsageError, verbs};
 
-/// What can be done with policies in files.
+/// Offline subcommands of `tidegate policy`.
 #[derive(Debug, Subcommand)]
-enum Command {
-    /// Reads policies in files and says where one is wrong: exit code 1. Needs no cluster.
-    Check(check::Args),
-    /// Advises on policies in files or folders, or on all of an account, and mends them: exit code 1 where one fails. Needs no cluster.
-    Lint(lint::Args),
-    /// Decides on policies in files and says why: exit code 0 allows, 2 denies. Needs no cluster.
+enum PolicyCommand {
+    /// Check the syntax of policy files (offline)
+    ///
+    /// Exits with 1 if a policy is malformed.
+    Check(check::PolicyCheckArgs),
+    /// Find and fix problems in policies (offline)
+    ///
+    /// Accepts files, directories or a whole account. Exits with 1 if a policy fails.
+    Lint(lint::LintArgs),
+    /// Explain why policy files allow or deny a request (offline)
+    ///
+    /// Exits with 0 if allowed and 2 if denied.
     Explain(explain::ExplainArgs),
-    /// Decides each action with each resource on policies in files, as AWS's policy simulator does: exit code 2 where one is denied.
-    /// Needs no cluster.
-    Simulate(simulate::Args),
-    /// Names the condition keys that policies in files ask for. Needs no cluster.
-    ContextKeys(simulate::KeysArgs),
-    /// Compares two versions of a policy or of an account, with a request that shows each difference. Needs no cluster.
-    Compare(compare::Args),
-    /// Who of an account may take an action, and who besides: exit code 2 where nobody may. Needs no cluster.
-    WhoCan(who_can::Args),
-    /// What a member of an account may do by its own policies. Needs no cluster.
-    WhatCan(what_can::Args),
-    /// Who from outside an account or organization gets at resources. Needs no cluster.
-    External(external::Args),
-    /// Runs files of cases, which docs/guides/policy-tests.md explains: exit code 1 where one fails. Needs no cluster.
-    Test(test::Args),
+    /// Evaluate actions and resources against policy files (offline)
+    ///
+    /// Evaluates every combination, like the AWS policy simulator. Exits with 2 if any is denied.
+    Simulate(simulate::SimulateArgs),
+    /// List the condition keys that policy files use (offline)
+    ContextKeys(simulate::ContextKeysArgs),
+    /// Compare two versions of a policy or account (offline)
+    ///
+    /// Shows an example request for each difference.
+    Compare(compare::CompareArgs),
+    /// List the principals that can perform an action (offline)
+    ///
+    /// Includes principals outside the account. Exits with 2 if there are none.
+    WhoCan(who_can::WhoCanArgs),
+    /// List what a principal's own policies allow (offline)
+    WhatCan(what_can::WhatCanArgs),
+    /// Find access from outside an account or organization (offline)
+    External(external::ExternalArgs),
+    /// Run policy test cases (offline)
+    ///
+    /// Exits with 1 if a case fails. See docs/guides/policy-tests.md.
+    Test(test::PolicyTestArgs),
 }
 
-/// A kind of policy as the command line names it.
+/// A policy type, as named on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Kind {
-    /// Of a user, group or role.
+enum PolicyKindArg {
+    /// Identity policy of a user, group or role
     Identity,
-    /// Of a resource.
+    /// Resource policy
     Resource,
-    /// Of a role: who may assume it.
+    /// Role trust policy
     Trust,
-    /// A permissions boundary.
+    /// Permissions boundary
     Boundary,
-    /// Of a session.
+    /// Session policy
     Session,
-    /// A service control policy.
+    /// Service control policy
     Scp,
-    /// A resource control policy.
+    /// Resource control policy
     Rcp,
 }
 
-impl From<Kind> for PolicyKind {
-    fn from(kind: Kind) -> Self {
+impl From<PolicyKindArg> for PolicyKind {
+    fn from(kind: PolicyKindArg) -> Self {
         match kind {
-            Kind::Identity => Self::Identity,
-            Kind::Resource => Self::Resource,
-            Kind::Trust => Self::Trust,
-            Kind::Boundary => Self::Boundary,
-            Kind::Session => Self::Session,
-            Kind::Scp => Self::ServiceControl,
-            Kind::Rcp => Self::ResourceControl,
+            PolicyKindArg::Identity => Self::Identity,
+            PolicyKindArg::Resource => Self::Resource,
+            PolicyKindArg::Trust => Self::Trust,
+            PolicyKindArg::Boundary => Self::Boundary,
+            PolicyKindArg::Session => Self::Session,
+            PolicyKindArg::Scp => Self::ServiceControl,
+            PolicyKindArg::Rcp => Self::ResourceControl,
         }
     }
 }
 
-/// Puts these commands beside those on the cluster's managed policies.
-pub(crate) fn beside(command: clap::Command) -> clap::Command {
+/// Adds the offline commands to the generated `policy` command.
+pub(crate) fn add_subcommands(command: clap::Command) -> clap::Command {
     let about = command.get_about().cloned().unwrap_or_default();
-    Command::augment_subcommands(command).about(about)
+    PolicyCommand::augment_subcommands(command).about(about)
 }
 
-/// Whether one of these commands was asked for, and what was said to it.
-pub(crate) fn asked(matches: &ArgMatches) -> Option<&ArgMatches> {
+/// Returns the `policy` arguments if an offline subcommand was selected.
+pub(crate) fn offline_matches(matches: &ArgMatches) -> Option<&ArgMatches> {
     let policy = matches.subcommand_matches("policy")?;
-    verbs::asked(matches).is_none().then_some(policy)
+    verbs::selected(matches).is_none().then_some(policy)
 }
 
-/// Runs one.
-pub(crate) fn run(matches: &ArgMatches, globals: &Globals) -> Result<ExitCode, Failure> {
-    let command = Command::from_arg_matches(matches)?;
-    // Only what changes files can be tried.
-    let tries = matches!(&command, Command::Lint(args) if args.fix);
-    for (given, option) in [
+/// Runs an offline `tidegate policy` subcommand.
+pub(crate) fn run(matches: &ArgMatches, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    let command = PolicyCommand::from_arg_matches(matches)?;
+    // `--dry-run` only applies to commands that modify files.
+    let supports_dry_run = matches!(&command, PolicyCommand::Lint(args) if args.fix);
+    for (is_set, option) in [
         (!globals.at.is_empty(), "--at"),
         (globals.consistency.0.is_some(), "--consistency"),
         (globals.wait.is_some(), "--wait"),
-        (globals.dry_run && !tries, "--dry-run"),
+        (globals.dry_run && !supports_dry_run, "--dry-run"),
         (globals.request_id.is_some(), "--request-id"),
         (globals.save_profile.is_some(), "--save-profile"),
     ] {
-        if given {
-            let what = format!("this command asks no cluster and takes no {option}");
-            return Err(Usage(what).into());
+        if is_set {
+            let message = format!("this command asks no cluster and takes no {option}");
+            return Err(UsageError(message).into());
         }
     }
     match command {
-        Command::Check(args) => check::run(&args, globals.output),
-        Command::Lint(args) => lint::run(&args, globals),
-        Command::Explain(args) => explain::run(&args, globals.output),
-        Command::Simulate(args) => simulate::run(&args, globals.output),
-        Command::ContextKeys(args) => simulate::keys(&args, globals.output),
-        Command::Compare(args) => compare::run(&args, globals.output),
-        Command::WhoCan(args) => who_can::run(&args, globals.output),
-        Command::WhatCan(args) => what_can::run(&args, globals.output),
-        Command::External(args) => external::run(&args, globals.output),
-        Command::Test(args) => test::run(&args, globals.output),
+        PolicyCommand::Check(args) => check::run(&args, globals.output),
+        PolicyCommand::Lint(args) => lint::run(&args, globals),
+        PolicyCommand::Explain(args) => explain::run(&args, globals.output),
+        PolicyCommand::Simulate(args) => simulate::run(&args, globals.output),
+        PolicyCommand::ContextKeys(args) => simulate::context_keys(&args, globals.output),
+        PolicyCommand::Compare(args) => compare::run(&args, globals.output),
+        PolicyCommand::WhoCan(args) => who_can::run(&args, globals.output),
+        PolicyCommand::WhatCan(args) => what_can::run(&args, globals.output),
+        PolicyCommand::External(args) => external::run(&args, globals.output),
+        PolicyCommand::Test(args) => test::run(&args, globals.output),
     }
 }

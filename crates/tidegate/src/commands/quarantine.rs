@@ -1,4 +1,4 @@
-//! Containing somebody: quarantines with their receipts, lifts, and void sessions.
+//! `tidegate quarantine`: adds, lists and lifts quarantines, and revokes role sessions.
 
 use std::process::ExitCode;
 
@@ -11,96 +11,112 @@ use tidegate_proto::region::v1::{
 };
 
 use super::{
-    Failure, Globals,
+    BoxError, GlobalOptions,
     call::wire_duration,
-    client::{arrived, wait},
-    output::{for_programs, one_of_many, print, typed},
-    people::{lines, table},
-    report::{ChangeFailed, Usage, code},
+    client::{format_arrival, wait},
+    human::{new_table, render_table},
+    output::{print, print_structured, print_structured_item, proto_to_json},
+    report::{UsageError, WriteError, code},
 };
 
-/// What there is to do about quarantines.
+/// Subcommands of `tidegate quarantine`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
-    /// Denies everything to somebody, at any node and at once; the receipt fills in as nodes acknowledge. Exit code 3: not everywhere yet.
+pub(crate) enum QuarantineCommand {
+    /// Immediately deny all requests from a principal, key or account
+    ///
+    /// Works on any node, and prints each node's acknowledgment as it arrives. Exits with 3 if the
+    /// quarantine has not reached all nodes.
     Add(AddArgs),
-    /// Lists the quarantines that stand, as the asked node knows them.
+    /// List the active quarantines known to a node
     List {
-        /// The account, 12 digits; the caller's by default, and for operators all.
+        /// Account ID [default: the caller's, or all accounts for operators]
         #[arg(long, default_value = "")]
         account: String,
     },
-    /// Lifts quarantines by id; for the root user of the account, where that is not the target, and for operators.
+    /// Lift quarantines
+    ///
+    /// Allowed for operators, and for the account's root user unless it is the target.
     Lift {
-        /// Their ids.
+        /// Quarantine IDs
         #[arg(required = true, value_name = "ID")]
         ids: Vec<String>,
-        /// The account, 12 digits; the caller's by default.
+        /// Account ID [default: the caller's]
         #[arg(long, default_value = "")]
         account: String,
     },
-    /// Makes the sessions of a role void that were issued until now.
+    /// Revoke all existing sessions of a role
     VoidSessions {
-        /// ARN of the role.
+        /// Role ARN
         role_arn: String,
     },
 }
 
-/// A quarantine.
+/// Arguments of `tidegate quarantine add`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AddArgs {
-    /// ARN of a user, role or root user; an access key id, also of a session; or an account, 12 digits.
+    /// Principal ARN, access key ID or account ID
+    ///
+    /// Accepts the ARN of a user, role or root user, and both long-term and session access key IDs.
     target: String,
-    /// Why: everybody who is refused reads it.
+    /// Reason, shown to every caller that is denied
     #[arg(long)]
     reason: String,
-    /// For how long, from 1m to 7days.
+    /// Duration, from 1m to 7days
     #[arg(long = "for", default_value = "1day", value_name = "TIME")]
     lasts: humantime::Duration,
 }
 
-/// Whom a word means.
-fn whom(word: &str) -> Whom {
-    if word.starts_with("arn:") {
-        Whom::PrincipalArn(word.to_owned())
-    } else if word.len() == 12 && word.bytes().all(|b| b.is_ascii_digit()) {
-        Whom::AccountId(word.to_owned())
+/// Classifies a target as an ARN, an account ID or an access key ID.
+fn parse_target(text: &str) -> Whom {
+    if text.starts_with("arn:") {
+        Whom::PrincipalArn(text.to_owned())
+    } else if text.len() == 12 && text.bytes().all(|b| b.is_ascii_digit()) {
+        Whom::AccountId(text.to_owned())
     } else {
-        Whom::AccessKeyId(word.to_owned())
+        Whom::AccessKeyId(text.to_owned())
     }
 }
 
-pub(super) fn refuse_options(globals: &Globals, waits: bool, names: bool) -> Result<(), Failure> {
-    for (given, option) in [
+pub(super) fn reject_unsupported_options(
+    globals: &GlobalOptions,
+    allow_wait: bool,
+    allow_request_id: bool,
+) -> Result<(), BoxError> {
+    for (is_set, option) in [
         (globals.consistency.0.is_some(), "--consistency"),
-        (globals.wait.is_some() && !waits, "--wait"),
+        (globals.wait.is_some() && !allow_wait, "--wait"),
         (globals.dry_run, "--dry-run"),
-        (globals.request_id.is_some() && !names, "--request-id"),
+        (globals.request_id.is_some() && !allow_request_id, "--request-id"),
         (globals.save_profile.is_some(), "--save-profile"),
     ] {
-        if given {
-            return Err(Usage(format!("this command takes no {option}")).into());
+        if is_set {
+            return Err(UsageError(format!("this command takes no {option}")).into());
         }
     }
     Ok(())
 }
 
-/// Runs a command.
-pub(crate) async fn run(command: Command, globals: &Globals) -> Result<ExitCode, Failure> {
-    let (adds, lifts) =
-        (matches!(command, Command::Add(_)), matches!(command, Command::Lift { .. }));
-    refuse_options(globals, lifts, adds || lifts)?;
+/// Runs a `tidegate quarantine` subcommand.
+pub(crate) async fn run(
+    command: QuarantineCommand,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let (is_add, is_lift) = (
+        matches!(command, QuarantineCommand::Add(_)),
+        matches!(command, QuarantineCommand::Lift { .. }),
+    );
+    reject_unsupported_options(globals, is_lift, is_add || is_lift)?;
     let client = &super::connect(globals).await?;
     match command {
-        Command::Add(args) => add(client, args, globals).await,
-        Command::List { account } => list(client, account, globals).await,
-        Command::Lift { ids, account } => lift(client, ids, account, globals).await,
-        Command::VoidSessions { role_arn } => {
+        QuarantineCommand::Add(args) => add(client, args, globals).await,
+        QuarantineCommand::List { account } => list(client, account, globals).await,
+        QuarantineCommand::Lift { ids, account } => lift(client, ids, account, globals).await,
+        QuarantineCommand::VoidSessions { role_arn } => {
             let request = VoidSessionsRequest { role_arn, issued_before: None };
-            let answer = client.send(&request).await?;
-            let said = typed("tidegate.region.v1.VoidSessionsResponse", &answer)?;
-            if !for_programs(globals.output, &said)? {
-                let before = date(answer.issued_before.as_ref());
+            let response = client.send(&request).await?;
+            let json = proto_to_json("tidegate.region.v1.VoidSessionsResponse", &response)?;
+            if !print_structured(globals.output, &json)? {
+                let before = format_time(response.issued_before.as_ref());
                 print(&format!("sessions issued before {before} are void\n"))?;
             }
             Ok(ExitCode::SUCCESS)
@@ -108,51 +124,58 @@ pub(crate) async fn run(command: Command, globals: &Globals) -> Result<ExitCode,
     }
 }
 
-fn named(globals: &Globals) -> String {
+fn request_id_or_random(globals: &GlobalOptions) -> String {
     globals.request_id.clone().unwrap_or_else(request_id)
 }
 
-fn date(time: Option<&prost_types::Timestamp>) -> String {
+fn format_time(time: Option<&prost_types::Timestamp>) -> String {
     time.map_or_else(|| "-".to_owned(), ToString::to_string)
 }
 
-async fn add(client: &Client, args: AddArgs, globals: &Globals) -> Result<ExitCode, Failure> {
-    let request_id = named(globals);
+async fn add(
+    client: &Client,
+    args: AddArgs,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let request_id = request_id_or_random(globals);
     let request = QuarantineRequest {
         request_id: request_id.clone(),
-        target: Some(Target { target: Some(whom(&args.target)) }),
+        target: Some(Target { target: Some(parse_target(&args.target)) }),
         reason: args.reason,
         duration: Some(wire_duration(*args.lasts)),
         timeout: None,
     };
-    let failed = |source| ChangeFailed { source, request_id: request_id.clone() };
-    let mut receipts = client.quarantine(request, *globals.timeout).await.map_err(failed)?;
+    let to_error = |source| WriteError { source, request_id: request_id.clone() };
+    let mut receipts = client.quarantine(request, *globals.timeout).await.map_err(to_error)?;
     let mut covered = false;
-    while let Some(said) = receipts.message().await.map_err(failed)? {
-        if let Some(Event::Finished(end)) = &said.event {
+    while let Some(update) = receipts.message().await.map_err(to_error)? {
+        if let Some(Event::Finished(end)) = &update.event {
             covered = end.covered;
         }
-        if !one_of_many(globals.output, &typed("tidegate.region.v1.QuarantineResponse", &said)?)? {
-            print(&line(said))?;
+        if !print_structured_item(
+            globals.output,
+            &proto_to_json("tidegate.region.v1.QuarantineResponse", &update)?,
+        )? {
+            print(&line(update))?;
         }
     }
-    Ok(if covered { ExitCode::SUCCESS } else { ExitCode::from(code::NOT_YET) })
+    Ok(if covered { ExitCode::SUCCESS } else { ExitCode::from(code::NOT_PROPAGATED) })
 }
 
-/// One line of a receipt.
-fn line(said: QuarantineResponse) -> String {
-    match said.event {
+/// Formats one progress event of a quarantine.
+fn line(update: QuarantineResponse) -> String {
+    match update.event {
         Some(Event::Accepted(q)) => {
-            let until = date(q.expire_date.as_ref());
+            let until = format_time(q.expire_date.as_ref());
             let Quarantine { quarantine_id, target_arn, node, remaining, .. } = q;
-            let left = remaining.iter().map(|r| format!("    {}: {}\n", r.what, r.command));
-            let left: String = left.collect();
-            let head = if left.is_empty() { "" } else { "  made by it, and still good:\n" };
+            let survivors = remaining.iter().map(|r| format!("    {}: {}\n", r.what, r.command));
+            let survivors: String = survivors.collect();
+            let heading = if survivors.is_empty() { "" } else { "  made by it, and still good:\n" };
             format!(
-                "quarantine {quarantine_id} of {target_arn} until {until}\n  {node} decides on it, durably\n{head}{left}"
+                "quarantine {quarantine_id} of {target_arn} until {until}\n  {node} decides on it, durably\n{heading}{survivors}"
             )
         }
-        Some(Event::Acknowledged(arrival)) => format!("  {}\n", arrived(&arrival.into())),
+        Some(Event::Acknowledged(arrival)) => format!("  {}\n", format_arrival(&arrival.into())),
         Some(Event::Finished(end)) if end.covered => {
             format!("everywhere: {}\n", end.reached.join(" "))
         }
@@ -161,7 +184,11 @@ fn line(said: QuarantineResponse) -> String {
     }
 }
 
-async fn list(client: &Client, account_id: String, globals: &Globals) -> Result<ExitCode, Failure> {
+async fn list(
+    client: &Client,
+    account_id: String,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
     let mut all: Vec<Quarantine> = Vec::new();
     let mut page_token = String::new();
     loop {
@@ -175,12 +202,12 @@ async fn list(client: &Client, account_id: String, globals: &Globals) -> Result<
         }
     }
     all.truncate(globals.max_items);
-    let items = all.iter().map(|q| typed("tidegate.region.v1.Quarantine", q));
+    let items = all.iter().map(|q| proto_to_json("tidegate.region.v1.Quarantine", q));
     let items = items.collect::<Result<Vec<_>, _>>()?;
-    if for_programs(globals.output, &serde_json::json!({ "quarantines": items }))? {
+    if print_structured(globals.output, &serde_json::json!({ "quarantines": items }))? {
         return Ok(ExitCode::SUCCESS);
     }
-    let mut rows = table(&["quarantine", "target", "until", "by", "at", "home", "reason"]);
+    let mut rows = new_table(&["quarantine", "target", "until", "by", "at", "home", "reason"]);
     for q in all {
         let key = if q.access_key_id.is_empty() {
             String::new()
@@ -191,14 +218,14 @@ async fn list(client: &Client, account_id: String, globals: &Globals) -> Result<
         rows.add_row([
             q.quarantine_id,
             format!("{}{key}", q.target_arn),
-            date(q.expire_date.as_ref()),
+            format_time(q.expire_date.as_ref()),
             q.issued_by,
             q.node,
             home.to_owned(),
             q.reason,
         ]);
     }
-    print(&lines(&rows))?;
+    print(&render_table(&rows))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -206,20 +233,22 @@ async fn lift(
     client: &Client,
     quarantine_ids: Vec<String>,
     account_id: String,
-    globals: &Globals,
-) -> Result<ExitCode, Failure> {
-    let request_id = named(globals);
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let request_id = request_id_or_random(globals);
     let request =
         LiftQuarantineRequest { request_id: request_id.clone(), account_id, quarantine_ids };
-    let failed = |source: CallError| ChangeFailed { source, request_id: request_id.clone() };
-    let answer = client.send(&request).await.map_err(failed)?;
-    let token = answer.metadata.as_ref().map(|m| m.token.clone()).unwrap_or_default();
-    if !for_programs(globals.output, &typed("tidegate.region.v1.LiftQuarantineResponse", &answer)?)?
-    {
+    let to_error = |source: CallError| WriteError { source, request_id: request_id.clone() };
+    let response = client.send(&request).await.map_err(to_error)?;
+    let token = response.metadata.as_ref().map(|m| m.token.clone()).unwrap_or_default();
+    if !print_structured(
+        globals.output,
+        &proto_to_json("tidegate.region.v1.LiftQuarantineResponse", &response)?,
+    )? {
         print("lifted; each node lets go as it hears of it\n")?;
     }
     match &globals.wait {
-        Some(place) => wait(client, &token, place, globals).await,
+        Some(scope) => wait(client, &token, scope, globals).await,
         None => Ok(ExitCode::SUCCESS),
     }
 }
@@ -229,9 +258,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_is_an_arn_an_account_or_a_key() {
-        assert_eq!(whom("arn:x"), Whom::PrincipalArn("arn:x".to_owned()));
-        assert_eq!(whom("000000000001"), Whom::AccountId("000000000001".to_owned()));
-        assert_eq!(whom("AKIA12345678"), Whom::AccessKeyId("AKIA12345678".to_owned()));
+    fn parses_arn_account_and_key_targets() {
+        assert_eq!(parse_target("arn:x"), Whom::PrincipalArn("arn:x".to_owned()));
+        assert_eq!(parse_target("000000000001"), Whom::AccountId("000000000001".to_owned()));
+        assert_eq!(parse_target("AKIA12345678"), Whom::AccessKeyId("AKIA12345678".to_owned()));
     }
 }

@@ -1,45 +1,45 @@
-//! Errors as a person wants to read them: what, what was changed, what to do, and under which name to ask again; and their exit codes.
+//! Error reporting: prints what failed, whether anything changed and what to do next, and selects
+//! the exit code.
 
 use std::{error::Error, io, process::ExitCode};
 
 use tidegate_client::CallError;
 use tidegate_proto::common::v1::ErrorReason;
 
-use super::Failure;
+use super::BoxError;
 
-/// Exit codes, as `--help` names them.
+/// Exit codes, as listed in `--help`.
 pub(crate) mod code {
-    /// Anything that has no code of its own.
+    /// Any error without a more specific code.
     pub(crate) const ERROR: u8 = 1;
-    /// A decision that denies.
+    /// The authorization request was denied.
     pub(crate) const DENIED: u8 = 2;
-    /// A change that is not everywhere yet.
-    pub(crate) const NOT_YET: u8 = 3;
-    /// A view that is too old.
+    /// The change has not fully propagated.
+    pub(crate) const NOT_PROPAGATED: u8 = 3;
+    /// The node's data exceeds the staleness bound.
     pub(crate) const TOO_STALE: u8 = 4;
-    /// A guarantee that was broken, or a cluster that is not well.
-    pub(crate) const BROKEN: u8 = 5;
-    /// Words that the command line does not know: `EX_USAGE`.
+    /// A guarantee was violated, or the cluster is unhealthy.
+    pub(crate) const CHECK_FAILED: u8 = 5;
+    /// Invalid arguments (`EX_USAGE`).
     pub(crate) const USAGE: u8 = 64;
 }
 
-/// What the command line was told makes no sense.
+/// Invalid command-line arguments.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Usage(pub(crate) String);
+pub(crate) struct UsageError(pub(crate) String);
 
-/// A change that gave no answer.
+/// A failed write request.
 #[derive(Debug, thiserror::Error)]
 #[error("{source}")]
-pub(crate) struct ChangeFailed {
-    /// Why.
+pub(crate) struct WriteError {
     pub(crate) source: CallError,
-    /// The name under which it was sent.
+    /// The idempotency key to retry with.
     pub(crate) request_id: String,
 }
 
-/// What the person at the terminal can do.
-fn advice(reason: ErrorReason) -> Option<&'static str> {
+/// Returns a suggested next step for an error.
+fn hint(reason: ErrorReason) -> Option<&'static str> {
     Some(match reason {
         ErrorReason::MissingAuthenticationToken
         | ErrorReason::IncompleteSignature
@@ -99,14 +99,14 @@ fn advice(reason: ErrorReason) -> Option<&'static str> {
     })
 }
 
-/// The lines about a call, below what it says itself.
-fn about(error: &CallError, request_id: Option<&str>) -> String {
+/// Returns the detail lines printed below a failed request's message.
+fn call_details(error: &CallError, request_id: Option<&str>) -> String {
     let mut text = String::new();
-    let mut line = |words: &str| text.extend(["  ", words, "\n"]);
-    if let CallError::Refused { tries, .. } = error
-        && *tries > 1
+    let mut line = |message: &str| text.extend(["  ", message, "\n"]);
+    if let CallError::Refused { attempts, .. } = error
+        && *attempts > 1
     {
-        line(&format!("it was tried {tries} times"));
+        line(&format!("it was tried {attempts} times"));
     }
     match (error.outcome_unknown(), request_id) {
         (true, Some(name)) => {
@@ -117,8 +117,8 @@ fn about(error: &CallError, request_id: Option<&str>) -> String {
         (_, Some(_)) if matches!(error, CallError::Refused { .. }) => line("nothing was changed"),
         _ => {}
     }
-    if let Some(advice) = advice(error.kind()) {
-        line(advice);
+    if let Some(hint) = hint(error.kind()) {
+        line(hint);
     } else if error.retryable() {
         line("trying again later may help");
     }
@@ -128,88 +128,89 @@ fn about(error: &CallError, request_id: Option<&str>) -> String {
     text
 }
 
-/// Everything that is written about an error, and its exit code.
+/// Returns the full text and the exit code for an error.
 pub(crate) fn describe(error: &(dyn Error + Send + Sync + 'static)) -> (String, u8) {
     if error.is::<clap::Error>() {
         return (error.to_string(), code::USAGE);
     }
     let mut text = format!("tidegate: {}\n", error.to_string().trim_end());
-    if error.is::<Usage>() {
+    if error.is::<UsageError>() {
         text += "  `tidegate --help` says more\n";
         return (text, code::USAGE);
     }
-    let change = error.downcast_ref::<ChangeFailed>();
-    let call = change.map(|c| &c.source).or_else(|| error.downcast_ref::<CallError>());
+    let write = error.downcast_ref::<WriteError>();
+    let call = write.map(|c| &c.source).or_else(|| error.downcast_ref::<CallError>());
     let Some(call) = call else {
         let mut cause = error.source();
-        while let Some(deeper) = cause {
-            let words = deeper.to_string();
-            // Some errors quote their cause.
-            if !text.contains(words.trim()) {
-                text.extend(["  because ", &words, "\n"]);
+        while let Some(inner) = cause {
+            let message = inner.to_string();
+            // Some errors already include their cause in their message.
+            if !text.contains(message.trim()) {
+                text.extend(["  because ", &message, "\n"]);
             }
-            cause = deeper.source();
+            cause = inner.source();
         }
         return (text, code::ERROR);
     };
-    text += &about(call, change.map(|c| c.request_id.as_str()));
-    let code = match call.kind() {
-        ErrorReason::NotYetPropagated => code::NOT_YET,
+    text += &call_details(call, write.map(|c| c.request_id.as_str()));
+    let exit_code = match call.kind() {
+        ErrorReason::NotYetPropagated => code::NOT_PROPAGATED,
         ErrorReason::TooStale => code::TOO_STALE,
         _ => code::ERROR,
     };
-    (text, code)
+    (text, exit_code)
 }
 
-/// Prints an error and gives its exit code.
-pub(crate) fn report(error: &Failure) -> ExitCode {
-    let nobody_reads = |e: &io::Error| e.kind() == io::ErrorKind::BrokenPipe;
-    if error.downcast_ref::<io::Error>().is_some_and(nobody_reads) {
+/// Prints an error and returns its exit code.
+pub(crate) fn report(error: &BoxError) -> ExitCode {
+    let is_broken_pipe = |e: &io::Error| e.kind() == io::ErrorKind::BrokenPipe;
+    if error.downcast_ref::<io::Error>().is_some_and(is_broken_pipe) {
         return ExitCode::SUCCESS;
     }
-    let (text, code) = describe(&**error);
+    let (text, exit_code) = describe(&**error);
     eprint!("{text}");
-    ExitCode::from(code)
+    ExitCode::from(exit_code)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn refused(code: tonic::Code, reason: &str, retryable: &str) -> CallError {
+    fn call_error(exit_code: tonic::Code, reason: &str, retryable: &str) -> CallError {
         use tonic_types::{ErrorDetails, StatusExt};
         let metadata = [("retryable".to_owned(), retryable.to_owned())];
         let details = ErrorDetails::with_error_info(reason, "tidegate.dev", metadata);
-        CallError::refused(tonic::Status::with_error_details(code, "So it is.", details))
+        CallError::from_status(tonic::Status::with_error_details(exit_code, "So it is.", details))
     }
 
     #[test]
-    fn an_error_says_what_was_changed_what_to_do_and_its_name() {
-        let source = refused(tonic::Code::Aborted, "CONCURRENT_MODIFICATION", "false");
-        let error = ChangeFailed { source, request_id: "r1".to_owned() };
-        let (text, code) = describe(&error);
+    fn includes_outcome_hint_and_request_id() {
+        let source = call_error(tonic::Code::Aborted, "CONCURRENT_MODIFICATION", "false");
+        let error = WriteError { source, request_id: "r1".to_owned() };
+        let (text, exit_code) = describe(&error);
         assert_eq!(
             text,
             "tidegate: So it is. (CONCURRENT_MODIFICATION)\n  nothing was changed\n  read it again and use its new etag\n  request id: r1\n"
         );
-        assert_eq!(code, code::ERROR);
+        assert_eq!(exit_code, code::ERROR);
     }
 
     #[test]
-    fn without_an_answer_a_change_may_have_been_made() {
-        let source = refused(tonic::Code::DeadlineExceeded, "UNKNOWN_OUTCOME", "true");
-        let (text, _) = describe(&ChangeFailed { source, request_id: "r2".to_owned() });
+    fn reports_unknown_outcome() {
+        let source = call_error(tonic::Code::DeadlineExceeded, "UNKNOWN_OUTCOME", "true");
+        let (text, _) = describe(&WriteError { source, request_id: "r2".to_owned() });
         assert!(text.contains("may have taken effect; again with `--request-id r2`"), "{text}");
         assert!(!text.contains("nothing was changed"), "{text}");
     }
 
     #[test]
-    fn each_kind_of_end_has_its_code() {
-        let code = |e: &(dyn Error + Send + Sync + 'static)| describe(e).1;
-        let of = |reason| code(&refused(tonic::Code::FailedPrecondition, reason, "true"));
-        assert_eq!(of("NOT_YET_PROPAGATED"), code::NOT_YET);
-        assert_eq!(of("TOO_STALE"), code::TOO_STALE);
-        assert_eq!(of("NO_SUCH_ENTITY"), code::ERROR);
-        assert_eq!(code(&Usage("what?".to_owned())), code::USAGE);
+    fn maps_errors_to_exit_codes() {
+        let exit_code = |e: &(dyn Error + Send + Sync + 'static)| describe(e).1;
+        let code_for =
+            |reason| exit_code(&call_error(tonic::Code::FailedPrecondition, reason, "true"));
+        assert_eq!(code_for("NOT_YET_PROPAGATED"), code::NOT_PROPAGATED);
+        assert_eq!(code_for("TOO_STALE"), code::TOO_STALE);
+        assert_eq!(code_for("NO_SUCH_ENTITY"), code::ERROR);
+        assert_eq!(exit_code(&UsageError("what?".to_owned())), code::USAGE);
     }
 }

@@ -1,54 +1,56 @@
-//! A node's settings from three places: flags go before the environment, the environment before the file.
+//! Merges a node's settings. Flags override environment variables, which override the config file.
 
 use toml::{Table, Value};
 
-use super::{Failure, report::Usage};
+use super::{BoxError, report::UsageError};
 
-/// What the names of a node's variables begin with. Two underscores lead into a section: `TIDEGATE_NODE_LISTEN__GRPC`.
-const PREFIX: &str = "TIDEGATE_NODE_";
+/// Prefix of a node's environment variables. A double underscore separates sections, as in
+/// `TIDEGATE_NODE_LISTEN__GRPC`.
+const ENV_PREFIX: &str = "TIDEGATE_NODE_";
 
-/// A value as TOML has it; plain text where it is none.
-fn value(text: &str) -> Value {
+/// Parses a TOML value, falling back to a plain string.
+fn parse_value(text: &str) -> Value {
     let line = format!("v = {text}");
-    let read = line.parse::<Table>().ok().filter(|t| t.len() == 1).and_then(|mut t| t.remove("v"));
-    read.unwrap_or_else(|| Value::String(text.to_owned()))
+    let parsed =
+        line.parse::<Table>().ok().filter(|t| t.len() == 1).and_then(|mut t| t.remove("v"));
+    parsed.unwrap_or_else(|| Value::String(text.to_owned()))
 }
 
-fn set(table: &mut Table, key: &str, text: &str) -> Result<(), Failure> {
+fn set(table: &mut Table, key: &str, text: &str) -> Result<(), BoxError> {
     let Some((section, rest)) = key.split_once('.') else {
-        table.insert(key.to_owned(), value(text));
+        table.insert(key.to_owned(), parse_value(text));
         return Ok(());
     };
     let inner = table.entry(section).or_insert_with(|| Value::Table(Table::new()));
     let inner = inner.as_table_mut();
-    set(inner.ok_or_else(|| Usage(format!("`{section}` has no settings within")))?, rest, text)
+    set(inner.ok_or_else(|| UsageError(format!("`{section}` has no settings within")))?, rest, text)
 }
 
-/// The settings of a node as one TOML text. Whether its keys are known is found out by whoever reads it.
-pub(crate) fn merged(
+/// Returns the merged settings as TOML. Keys are validated later, when the result is parsed.
+pub(crate) fn merge(
     file: &str,
     environment: impl Iterator<Item = (String, String)>,
     flags: &[String],
-) -> Result<String, Failure> {
-    let mut said: Vec<(String, String)> = environment
+) -> Result<String, BoxError> {
+    let mut overrides: Vec<(String, String)> = environment
         .filter_map(|(name, text)| {
-            let key = name.strip_prefix(PREFIX)?.to_lowercase().replace("__", ".");
+            let key = name.strip_prefix(ENV_PREFIX)?.to_lowercase().replace("__", ".");
             Some((key, text))
         })
         .collect();
-    said.sort();
+    overrides.sort();
     for flag in flags {
         let (key, text) = flag
             .split_once('=')
-            .ok_or_else(|| Usage(format!("`{flag}` is no setting: expected KEY=VALUE")))?;
-        said.push((key.to_owned(), text.to_owned()));
+            .ok_or_else(|| UsageError(format!("`{flag}` is no setting: expected KEY=VALUE")))?;
+        overrides.push((key.to_owned(), text.to_owned()));
     }
-    if said.is_empty() {
-        // As it stands, so that errors name its own lines.
+    if overrides.is_empty() {
+        // Return the file verbatim so that line numbers in errors match it.
         return Ok(file.to_owned());
     }
     let mut table: Table = file.parse()?;
-    for (key, text) in said {
+    for (key, text) in overrides {
         set(&mut table, &key, &text)?;
     }
     Ok(toml::to_string(&table)?)
@@ -63,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_go_before_the_environment_and_the_environment_before_the_file() {
+    fn flags_override_environment_and_file() {
         let file = "node = 1\nregion = \"a\"\n[listen]\ngrpc = \"h:1\"\npeer = \"h:2\"\n";
         let environment = variables(&[
             ("TIDEGATE_NODE_LISTEN__GRPC", "0.0.0.0:7"),
@@ -71,30 +73,30 @@ mod tests {
             ("TIDEGATE_AT", "n1"),
         ]);
         let flags = ["region=c".to_owned(), "founding.voters=[1, 2]".to_owned()];
-        let table: Table = merged(file, environment, &flags).unwrap().parse().unwrap();
+        let table: Table = merge(file, environment, &flags).unwrap().parse().unwrap();
         let expected: Table = "node = 1\nregion = \"c\"\n[listen]\ngrpc = \"0.0.0.0:7\"\npeer = \"h:2\"\n[founding]\nvoters = [1, 2]\n".parse().unwrap();
         assert_eq!(table, expected);
     }
 
     #[test]
-    fn nothing_said_leaves_the_file_as_it_stands() {
+    fn returns_file_verbatim_without_overrides() {
         assert_eq!(
-            merged("# a word\nnode = 1\n", variables(&[]), &[]).unwrap(),
+            merge("# a word\nnode = 1\n", variables(&[]), &[]).unwrap(),
             "# a word\nnode = 1\n"
         );
     }
 
     #[test]
-    fn what_is_no_toml_is_text_and_what_is_no_setting_is_refused() {
-        assert_eq!(value("n1.example:7401"), Value::String("n1.example:7401".into()));
-        assert_eq!(value("\"12\""), Value::String("12".into()));
-        assert_eq!(value("12"), Value::Integer(12));
+    fn treats_non_toml_as_string_and_rejects_bad_keys() {
+        assert_eq!(parse_value("n1.example:7401"), Value::String("n1.example:7401".into()));
+        assert_eq!(parse_value("\"12\""), Value::String("12".into()));
+        assert_eq!(parse_value("12"), Value::Integer(12));
         assert_eq!(
-            value("1\nx = 2"),
+            parse_value("1\nx = 2"),
             Value::String("1\nx = 2".into()),
             "one value, not a whole file"
         );
-        assert!(merged("", variables(&[]), &["region".to_owned()]).is_err());
-        assert!(merged("node = 1", variables(&[]), &["node.x=1".to_owned()]).is_err());
+        assert!(merge("", variables(&[]), &["region".to_owned()]).is_err());
+        assert!(merge("node = 1", variables(&[]), &["node.x=1".to_owned()]).is_err());
     }
 }

@@ -1,4 +1,5 @@
-//! The table of verbs fits the protocol, and the page about the command line is what the command line says.
+//! Checks the verb table against the protobuf descriptors, and the CLI reference against the
+//! command definitions.
 
 use std::fmt::Write as _;
 
@@ -7,13 +8,13 @@ use prost_reflect::Kind as FieldKind;
 use super::{verbs::VERBS, *};
 
 #[test]
-fn the_command_line_is_sound() {
+fn clap_definition_is_valid() {
     command().debug_assert();
 }
 
 #[test]
-fn every_verb_fits_the_protocol() {
-    let pool = output::pool().unwrap();
+fn verbs_match_protobuf_descriptors() {
+    let pool = output::descriptor_pool().unwrap();
     for verb in VERBS {
         let (service, name) = verb.method.split_once('/').unwrap();
         let service = pool.get_service_by_name(service).unwrap();
@@ -52,10 +53,10 @@ fn every_verb_fits_the_protocol() {
 }
 
 #[test]
-fn every_method_of_the_protocol_has_a_verb() {
-    let pool = output::pool().unwrap();
+fn every_rpc_has_a_command() {
+    let pool = output::descriptor_pool().unwrap();
     // `tidegate whoami` and `tidegate backup create`.
-    let elsewhere = ["GetCallerIdentity", "CreateBackup"];
+    let handwritten = ["GetCallerIdentity", "CreateBackup"];
     for service in [
         "tidegate.iam.v1.IamService",
         "tidegate.iam.v1.AccountService",
@@ -64,24 +65,24 @@ fn every_method_of_the_protocol_has_a_verb() {
         for method in pool.get_service_by_name(service).unwrap().methods() {
             let name = format!("{service}/{}", method.name());
             let known =
-                elsewhere.contains(&method.name()) || VERBS.iter().any(|v| v.method == name);
+                handwritten.contains(&method.name()) || VERBS.iter().any(|v| v.method == name);
             assert!(known, "nobody calls {name}");
         }
     }
 }
 
 #[test]
-fn words_become_consistencies_and_scopes() {
-    assert_eq!(call::consistency("eventual").unwrap(), call::Fresh(None));
-    assert!(call::consistency("bounded:2s").unwrap().0.is_some());
-    assert!(call::consistency("bounded:soon").is_err());
-    assert!(call::consistency("fresh").is_err());
-    assert_eq!(call::place("all").unwrap(), call::Place(None));
-    assert!(call::place("nodes:n4,5").unwrap().0.is_some());
-    assert!(call::place("nodes:x").is_err());
+fn parses_consistency_and_wait_scope() {
+    assert_eq!(call::parse_consistency("eventual").unwrap(), call::ConsistencyArg(None));
+    assert!(call::parse_consistency("bounded:2s").unwrap().0.is_some());
+    assert!(call::parse_consistency("bounded:soon").is_err());
+    assert!(call::parse_consistency("fresh").is_err());
+    assert_eq!(call::parse_wait_scope("all").unwrap(), call::WaitScope(None));
+    assert!(call::parse_wait_scope("nodes:n4,5").unwrap().0.is_some());
+    assert!(call::parse_wait_scope("nodes:x").is_err());
 }
 
-fn describe(page: &mut String, path: &str, command: &mut clap::Command) {
+fn write_reference(page: &mut String, path: &str, command: &mut clap::Command) {
     let arguments: Vec<_> = command
         .get_arguments()
         .filter(|a| !a.is_global_set() && a.get_id() != "help")
@@ -89,8 +90,16 @@ fn describe(page: &mut String, path: &str, command: &mut clap::Command) {
         .collect();
     if command.get_subcommands().next().is_none() || path == "tidegate" {
         writeln!(page, "\n## `{path}`\n").unwrap();
-        writeln!(page, "{}\n", command.get_about().map(ToString::to_string).unwrap_or_default())
-            .unwrap();
+        writeln!(
+            page,
+            "{}\n",
+            command
+                .get_long_about()
+                .or(command.get_about())
+                .map(ToString::to_string)
+                .unwrap_or_default()
+        )
+        .unwrap();
         writeln!(page, "    {}", command.render_usage().to_string().trim_start_matches("Usage: "))
             .unwrap();
         if !arguments.is_empty() {
@@ -98,7 +107,7 @@ fn describe(page: &mut String, path: &str, command: &mut clap::Command) {
         }
         for a in &arguments {
             let name = a.get_long().map_or_else(|| format!("{}", a.get_id()), |l| format!("--{l}"));
-            let help = a.get_help().map(ToString::to_string).unwrap_or_default();
+            let help = argument_help(a);
             writeln!(page, "- `{name}`: {help}").unwrap();
         }
     }
@@ -109,31 +118,42 @@ fn describe(page: &mut String, path: &str, command: &mut clap::Command) {
         .collect();
     for name in names {
         let inner = command.find_subcommand_mut(&name).unwrap();
-        describe(page, &format!("{path} {name}"), inner);
+        write_reference(page, &format!("{path} {name}"), inner);
     }
 }
 
+/// Returns the full help of an argument on one line.
+fn argument_help(arg: &clap::Arg) -> String {
+    let help = arg.get_long_help().or(arg.get_help());
+    help.map(|help| help.to_string().replace("\n\n", ". ")).unwrap_or_default()
+}
+
 #[test]
-fn the_page_about_the_command_line_is_current() {
+fn cli_reference_is_up_to_date() {
     let mut root = command();
     root.build();
     let mut page = String::from(
-        "# The command line\n\nMade from the program itself; a test holds it current: `TIDEGATE_UPDATE=1 cargo test -p tidegate --lib` writes it.\n\n\
-         Exit codes: 0 done or allowed, 1 an error or a policy or case that fails, 2 denied, 3 not yet propagated, 4 too stale, 5 a guarantee broken or a cluster not well, 64 wrong usage. Data goes to standard output, progress and errors to standard error.\n\nEvery client command takes:\n\n",
+        "# Command-line reference\n\n\
+         This page is generated from the program's help. To update it, run\n\
+         `TIDEGATE_UPDATE=1 cargo test -p tidegate --lib`.\n\n\
+         Exit codes: 0 success or allowed, 1 error or failed policy check, 2 denied, 3 not yet\n\
+         propagated, 4 too stale, 5 guarantee violated or cluster unhealthy, 64 invalid usage.\n\
+         Data goes to standard output; progress and errors go to standard error.\n\n\
+         Global options:\n\n",
     );
-    let globals = <Globals as clap::Args>::augment_args(clap::Command::new("x"));
+    let globals = <GlobalOptions as clap::Args>::augment_args(clap::Command::new("x"));
     for a in globals.get_arguments() {
-        let help = a.get_help().map(ToString::to_string).unwrap_or_default();
+        let help = argument_help(a);
         writeln!(page, "- `--{}`: {help}", a.get_long().unwrap_or_default()).unwrap();
     }
-    describe(&mut page, "tidegate", &mut root);
+    write_reference(&mut page, "tidegate", &mut root);
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/cli.md");
     if std::env::var_os("TIDEGATE_UPDATE").is_some() {
         std::fs::write(&path, &page).unwrap();
     }
-    let written = std::fs::read_to_string(&path).unwrap_or_default();
+    let on_disk = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
-        written == page,
+        on_disk == page,
         "docs/reference/cli.md is stale: run this test with TIDEGATE_UPDATE=1"
     );
 }

@@ -1,10 +1,11 @@
-//! The admin endpoint of a development cluster: plain HTTP with JSON, for whoever may read the
-//! profile.
+//! The development cluster's admin endpoint: JSON over plain HTTP, authenticated with the token in
+//! the profile.
 //!
-//! Test suites in any language reset the cluster here and make faults. `docs/guides/testing.md` lists the
-//! orders; each is a `POST` with `authorization: Bearer TOKEN`, and `GET /` shows what is set.
+//! Test suites in any language use it to reset the cluster and inject faults.
+//! `docs/guides/testing.md` lists the commands. Each is a `POST` with
+//! `authorization: Bearer TOKEN`; `GET /` shows the active faults.
 
-mod orders;
+mod commands;
 
 use std::{io, sync::Arc, time::Instant};
 
@@ -16,72 +17,76 @@ use tokio::{
 
 use super::{DevCluster, DevError, faults::FaultError};
 use crate::{
-    http::{self, Answer, Asked},
-    profile::{Admin, Profile},
+    http::{self, HttpRequest, HttpResponse},
+    profile::{AdminEndpoint, Profile},
 };
 
-/// The parts that all orders share.
-pub(crate) struct Served {
-    /// The cluster.
+/// State shared by all admin requests.
+pub(crate) struct AdminState {
     pub(crate) cluster: Arc<Mutex<DevCluster>>,
-    /// How its nodes are called.
+    /// Endpoints and credentials for calling the nodes.
     pub(crate) profile: Profile,
-    /// Becomes true when the process is to end.
+    /// Set to `true` to shut the process down.
     pub(crate) stop: watch::Sender<bool>,
 }
 
-/// A refusal, with a code as the gRPC errors have it.
-fn refused(status: u16, code: &str, message: &str) -> Answer {
-    Answer::json(status, &json!({ "code": code, "message": message }))
+/// Builds an error response. `code` uses the same reason names as gRPC errors.
+fn error_response(status: u16, code: &str, message: &str) -> HttpResponse {
+    HttpResponse::json(status, &json!({ "code": code, "message": message }))
 }
 
-async fn reset(cluster: &Mutex<DevCluster>) -> Answer {
+async fn reset(cluster: &Mutex<DevCluster>) -> HttpResponse {
     let mut cluster = cluster.lock().await;
     let start = Instant::now();
     match cluster.reset().await {
         Ok(id) => {
             let milliseconds = start.elapsed().as_secs_f64() * 1_000.0;
             tracing::warn!(id, milliseconds, "the development cluster begins anew");
-            Answer::json(200, &json!({ "cluster_id": id, "milliseconds": milliseconds }))
+            HttpResponse::json(200, &json!({ "cluster_id": id, "milliseconds": milliseconds }))
         }
-        Err(error @ DevError::NoReset(_)) => refused(403, "DEVELOPMENT_ONLY", &error.to_string()),
+        Err(error @ DevError::NoReset(_)) => {
+            error_response(403, "DEVELOPMENT_ONLY", &error.to_string())
+        }
         Err(error) => {
             let error: &dyn std::error::Error = &error;
             tracing::error!(error, "the development cluster could not begin anew");
-            refused(500, "INTERNAL", &error.to_string())
+            error_response(500, "INTERNAL", &error.to_string())
         }
     }
 }
 
-async fn answer(served: Arc<Served>, token: Arc<str>, asked: Asked) -> Answer {
-    // A page in a browser could ask, too: it has no token.
-    let given = asked.header("authorization").and_then(|a| a.strip_prefix("Bearer "));
-    if given != Some(&*token) {
+async fn handle(state: Arc<AdminState>, token: Arc<str>, request: HttpRequest) -> HttpResponse {
+    // Require the token even on loopback, because any web page could send a request here.
+    let presented = request.header("authorization").and_then(|a| a.strip_prefix("Bearer "));
+    if presented != Some(&*token) {
         let message = "the profile's admin token is needed, as `authorization: Bearer TOKEN`";
-        return refused(401, "MISSING_AUTHENTICATION_TOKEN", message);
+        return error_response(401, "MISSING_AUTHENTICATION_TOKEN", message);
     }
-    match (asked.method.as_str(), asked.path.as_str()) {
-        ("POST", "/reset") => reset(&served.cluster).await,
+    match (request.method.as_str(), request.path.as_str()) {
+        ("POST", "/reset") => reset(&state.cluster).await,
         ("POST", "/stop") => {
-            served.stop.send_replace(true);
-            Answer::json(200, &json!({}))
+            state.stop.send_replace(true);
+            HttpResponse::json(200, &json!({}))
         }
-        (method, path) => match orders::read(method, path, &asked.body) {
-            Ok(order) => match order.carry_out(&served).await {
-                Ok(answer) => Answer::json(200, &answer),
-                Err(FaultError::Asked(message)) => refused(400, "VALIDATION_ERROR", &message),
-                Err(error) => refused(502, "INTERNAL", &error.to_string()),
+        (method, path) => match commands::parse(method, path, &request.body) {
+            Ok(command) => match command.execute(&state).await {
+                Ok(body) => HttpResponse::json(200, &body),
+                Err(FaultError::Asked(message)) => {
+                    error_response(400, "VALIDATION_ERROR", &message)
+                }
+                Err(error) => error_response(502, "INTERNAL", &error.to_string()),
             },
-            Err(refusal) => refused(refusal.status, "VALIDATION_ERROR", &refusal.message),
+            Err(error) => error_response(error.status, "VALIDATION_ERROR", &error.message),
         },
     }
 }
 
-/// Opens the endpoint's listener.
+/// Binds the admin listener.
 ///
 /// # Errors
-/// The address can't be listened on.
-pub(crate) async fn bind(admin: &Admin) -> io::Result<TcpListener> {
+///
+/// Fails if the address cannot be bound.
+pub(crate) async fn bind(admin: &AdminEndpoint) -> io::Result<TcpListener> {
     match admin.listen {
         Some(address) => TcpListener::bind(address).await,
         None => TcpListener::bind(&admin.address).await,
@@ -89,8 +94,8 @@ pub(crate) async fn bind(admin: &Admin) -> io::Result<TcpListener> {
 }
 
 /// Serves until the future is dropped.
-pub(crate) async fn serve(listener: TcpListener, served: Served, admin: &Admin) {
-    let (served, token): (_, Arc<str>) = (Arc::new(served), admin.token.as_str().into());
-    let handler = move |asked| answer(Arc::clone(&served), Arc::clone(&token), asked);
+pub(crate) async fn serve(listener: TcpListener, state: AdminState, admin: &AdminEndpoint) {
+    let (state, token): (_, Arc<str>) = (Arc::new(state), admin.token.as_str().into());
+    let handler = move |request| handle(Arc::clone(&state), Arc::clone(&token), request);
     http::serve(listener, None, handler).await;
 }

@@ -1,8 +1,9 @@
-//! A whole cluster on one machine: three regions, five nodes, real gRPC and mutual TLS between them on loopback.
+//! An in-process development cluster: five nodes in three regions, connected by gRPC with mutual
+//! TLS on loopback.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use tidegate_cluster::propagation_delay::Model;
+use tidegate_cluster::propagation_delay::PropagationModel;
 use tidegate_net::platform::TokioPlatform;
 use tidegate_node::{Node, NodeFailure, StartError};
 use tokio::{sync::watch, task::JoinSet};
@@ -14,106 +15,91 @@ mod pki;
 mod ports;
 pub(crate) mod seed;
 
-use layout::{Layout, LayoutError, Place};
+use layout::{DevLayout, LayoutError, NetworkOptions};
 pub(crate) use pki::write_private;
 use seed::Seed;
 
-/// How long a fresh cluster may take to serve.
-const READY_MAX: Duration = Duration::from_secs(60);
+/// How long the cluster may take to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Why no development cluster came up.
+/// Failure to start, run or reset a development cluster.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DevError {
-    /// Its files.
     #[error(transparent)]
     Layout(#[from] LayoutError),
-    /// One of its nodes.
     #[error("node {node} did not start")]
-    Start {
-        /// Which.
-        node: u64,
-        /// Why.
-        source: StartError,
-    },
+    Start { node: u64, source: StartError },
     /// A running node failed.
     #[error("node {node} failed")]
-    Failed {
-        /// The node's ID.
-        node: u64,
-        /// The cause.
-        source: NodeFailure,
-    },
-    /// It started but does not serve.
-    #[error("the cluster did not serve within {READY_MAX:?}; see the log on standard error")]
+    Failed { node: u64, source: NodeFailure },
+    #[error("the cluster did not serve within {READY_TIMEOUT:?}; see the log on standard error")]
     NotReady,
-    /// What the seed file asks for.
     #[error("the cluster refuses what the seed file asks for: {0}")]
     Seed(String),
-    /// A reset that is not possible.
     #[error("{0}")]
     NoReset(&'static str),
 }
 
-fn refused(e: impl core::fmt::Display) -> DevError {
+fn seed_error(e: impl core::fmt::Display) -> DevError {
     DevError::Seed(e.to_string())
 }
 
-/// Where the nodes keep what they store.
+/// Where the nodes store their data.
 #[derive(Clone, Debug)]
-pub(crate) enum Keeping {
-    /// In the folder: a cluster that is there goes on.
+pub(crate) enum StorageMode {
+    /// In the data directory. An existing cluster is resumed.
     Disk,
-    /// In memory: each start, and each reset, begins anew, from the seed if there is one.
+    /// In memory. Every start and reset begins empty, or from the seed if there is one.
     Memory(Option<Arc<Seed>>),
 }
 
-/// Five running nodes.
+/// A running development cluster.
 pub(crate) struct DevCluster {
     nodes: Vec<Node>,
-    layout: Layout,
-    keeping: Keeping,
-    /// How propagation is modelled, kept through resets.
-    propagation: (Model, u64),
+    layout: DevLayout,
+    storage: StorageMode,
+    /// The propagation model and its seed, preserved across resets.
+    propagation: (PropagationModel, u64),
     /// One task per node, which reports the node's failure to `failure`.
     monitors: JoinSet<()>,
     failure: watch::Sender<Option<(u64, NodeFailure)>>,
 }
 
 impl DevCluster {
-    /// Starts all nodes in `folder`, laying a new cluster out when there is none. Returns once every node decides.
+    /// Starts all nodes, creating the layout first if needed. Returns once every node is ready.
     pub(crate) async fn start(
-        folder: &Path,
-        place: &Place,
-        keeping: Keeping,
+        dir: &Path,
+        network: &NetworkOptions,
+        storage: StorageMode,
     ) -> Result<Self, DevError> {
-        let layout = Layout::at(folder);
+        let layout = DevLayout::new(dir);
         if layout.exists() {
-            layout.check_place(place)?;
+            layout.check_addresses(network)?;
         } else {
-            layout.create(place)?;
+            layout.create(network)?;
         }
         let mut cluster = Self {
             nodes: Vec::new(),
             layout,
-            keeping,
-            propagation: (Model::default(), 1),
+            storage,
+            propagation: (PropagationModel::default(), 1),
             monitors: JoinSet::new(),
             failure: watch::Sender::default(),
         };
-        cluster.begin().await?;
+        cluster.start_nodes().await?;
         Ok(cluster)
     }
 
-    /// Starts the nodes and makes what the seed asks for. Returns once every node decides on it.
-    async fn begin(&mut self) -> Result<(), DevError> {
-        // The first node begins the groups: the others are there to vote for it.
-        let mut numbers = Layout::nodes();
+    /// Starts the nodes and applies the seed. Returns once the seed is visible on every node.
+    async fn start_nodes(&mut self) -> Result<(), DevError> {
+        // Start the first node last: it bootstraps the Raft groups and needs the others' votes.
+        let mut numbers = DevLayout::nodes();
         numbers.rotate_left(1);
         for number in numbers {
             let config = self.layout.config(number)?;
-            let platform = match self.keeping {
-                Keeping::Disk => TokioPlatform::new(),
-                Keeping::Memory(_) => TokioPlatform::in_memory(),
+            let platform = match self.storage {
+                StorageMode::Disk => TokioPlatform::new(),
+                StorageMode::Memory(_) => TokioPlatform::in_memory(),
             };
             let node = Node::start(config, Arc::new(platform))
                 .await
@@ -128,10 +114,10 @@ impl DevCluster {
         let ready = async {
             for node in &self.nodes {
                 node.ready().await;
-                node.bootstrapped(&Layout::nodes()).await;
+                node.bootstrapped(&DevLayout::nodes()).await;
             }
         };
-        tokio::time::timeout(READY_MAX, ready).await.map_err(|_| DevError::NotReady)?;
+        tokio::time::timeout(READY_TIMEOUT, ready).await.map_err(|_| DevError::NotReady)?;
         if let Some(first) = self.nodes.first()
             && let Err(error) = first.seed_root_password(&self.layout.root_password()?).await
         {
@@ -144,43 +130,48 @@ impl DevCluster {
     }
 
     async fn seed(&self) -> Result<(), DevError> {
-        let Keeping::Memory(Some(seed)) = &self.keeping else { return Ok(()) };
+        let StorageMode::Memory(Some(seed)) = &self.storage else { return Ok(()) };
         let Some(first) = self.nodes.first() else { return Ok(()) };
         let accounts = seed.accounts(&mut rand::random);
-        let token = first.seed(&accounts).await.map_err(refused)?;
+        let token = first.seed(&accounts).await.map_err(seed_error)?;
         for node in &self.nodes {
-            let covered = node.covers(&token, READY_MAX).await.map_err(refused)?;
+            let covered = node.covers(&token, READY_TIMEOUT).await.map_err(seed_error)?;
             covered.ok_or(DevError::NotReady)?;
         }
         Ok(())
     }
 
-    /// Models propagation, from now on and after each reset.
-    pub(crate) fn set_propagation(&mut self, model: Model, seed: u64) {
+    /// Sets the propagation model, which also applies after resets.
+    pub(crate) fn set_propagation(&mut self, model: PropagationModel, seed: u64) {
         self.propagation = (model, seed);
         for node in &self.nodes {
             node.propagation_delay().set(model, seed);
         }
     }
 
-    /// Begins anew: another cluster, with empty stores and another key, at the same addresses and with the same operator, from the same
-    /// seed. Nothing of before is good any more, tokens and sessions included. Gives the new cluster's id.
+    /// Replaces the cluster with a new one and returns its ID.
+    ///
+    /// The new cluster has empty stores and a new cluster key, but the same addresses, operator and
+    /// seed. All earlier tokens and sessions become invalid.
     ///
     /// # Errors
-    /// The cluster keeps its data on disk, or was not created in development mode: then it goes on as it is.
+    ///
+    /// Fails without changing anything if the cluster stores its data on disk or is not in
+    /// development mode.
     pub(crate) async fn reset(&mut self) -> Result<String, DevError> {
-        if matches!(self.keeping, Keeping::Disk) {
-            let why = "only a cluster in memory can be reset: start it with --in-memory or --seed";
-            return Err(DevError::NoReset(why));
+        if matches!(self.storage, StorageMode::Disk) {
+            let message =
+                "only a cluster in memory can be reset: start it with --in-memory or --seed";
+            return Err(DevError::NoReset(message));
         }
         let cluster = self.nodes.first().and_then(Node::cluster);
         if cluster.is_some_and(|(_, development)| !development) {
-            let why = "only a cluster that was created in development mode can be reset";
-            return Err(DevError::NoReset(why));
+            let message = "only a cluster that was created in development mode can be reset";
+            return Err(DevError::NoReset(message));
         }
         self.stop().await;
-        self.layout.new_cluster_key()?;
-        self.begin().await?;
+        self.layout.rotate_cluster_key()?;
+        self.start_nodes().await?;
         let cluster = self.nodes.first().and_then(Node::cluster);
         Ok(cluster.map(|(id, _)| id).unwrap_or_default())
     }
@@ -189,24 +180,24 @@ impl DevCluster {
     pub(crate) fn failed(&self) -> impl Future<Output = DevError> + use<> {
         let mut failure = self.failure.subscribe();
         async move {
-            match failure.wait_for(Option::is_some).await.ok().and_then(|seen| seen.clone()) {
+            match failure.wait_for(Option::is_some).await.ok().and_then(|current| current.clone()) {
                 Some((node, source)) => DevError::Failed { node, source },
                 None => core::future::pending().await,
             }
         }
     }
 
-    /// Its files.
-    pub(crate) fn layout(&self) -> &Layout {
+    /// Returns the on-disk layout.
+    pub(crate) fn layout(&self) -> &DevLayout {
         &self.layout
     }
 
-    /// Its nodes, in order of their numbers.
+    /// Returns the nodes, ordered by ID.
     pub(crate) fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
-    /// Stops all nodes, each after what it has accepted is durable.
+    /// Stops all nodes once their accepted writes are durable.
     pub(crate) async fn stop(&mut self) {
         self.monitors.shutdown().await;
         let mut stopping = JoinSet::new();
@@ -216,7 +207,7 @@ impl DevCluster {
         stopping.join_all().await;
     }
 
-    /// Stops all nodes, each after what it has accepted is durable.
+    /// Like [`Self::stop`], but consumes the cluster.
     pub(crate) async fn shutdown(mut self) {
         self.stop().await;
     }

@@ -1,4 +1,4 @@
-//! The certificates of a development cluster: an authority of its own and one certificate a node.
+//! A development cluster's certificate authority (CA) and node certificates.
 
 use std::{fs, io, path::Path};
 
@@ -7,43 +7,36 @@ use rcgen::{
     KeyUsagePurpose, SanType, string::Ia5String,
 };
 
-/// Why no certificate was made.
+/// Failure to create a certificate.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PkiError {
-    /// The library refused.
     #[error("a certificate can't be made")]
     Certificate(#[from] rcgen::Error),
-    /// A file can't be written.
     #[error("`{path}` can't be written")]
-    Write {
-        /// The file.
-        path: String,
-        /// Why.
-        source: io::Error,
-    },
+    Write { path: String, source: io::Error },
 }
 
-/// Signs node certificates.
-pub(crate) struct Authority {
+/// A CA that signs node certificates.
+pub(crate) struct DevCa {
     issuer: Issuer<'static, KeyPair>,
     cluster: String,
 }
 
 /// Writes a file that only its owner may read.
 pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), PkiError> {
-    let fail = |source| PkiError::Write { path: path.display().to_string(), source };
-    fs::write(path, text).map_err(fail)?;
+    let write_error = |source| PkiError::Write { path: path.display().to_string(), source };
+    fs::write(path, text).map_err(write_error)?;
     #[cfg(unix)]
     {
         use std::os::unix::fs::PermissionsExt;
-        fs::set_permissions(path, fs::Permissions::from_mode(0o600)).map_err(fail)?;
+        fs::set_permissions(path, fs::Permissions::from_mode(0o600)).map_err(write_error)?;
     }
     Ok(())
 }
 
-impl Authority {
-    /// Makes a new authority and writes `ca.pem` and `ca.key` into `folder`.
-    pub(crate) fn create(folder: &Path, cluster: &str) -> Result<Self, PkiError> {
+impl DevCa {
+    /// Creates a CA and writes `ca.pem` and `ca.key` to `dir`.
+    pub(crate) fn create(dir: &Path, cluster: &str) -> Result<Self, PkiError> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
         params
@@ -52,15 +45,15 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params.self_signed(&key)?;
-        write_private(&folder.join("ca.pem"), &certificate.pem())?;
-        write_private(&folder.join("ca.key"), &key.serialize_pem())?;
+        write_private(&dir.join("ca.pem"), &certificate.pem())?;
+        write_private(&dir.join("ca.key"), &key.serialize_pem())?;
         Ok(Self { issuer: Issuer::new(params, key), cluster: cluster.to_owned() })
     }
 
-    /// Opens the authority that [`Authority::create`] left in `folder`.
-    pub(crate) fn open(folder: &Path, cluster: &str) -> Result<Self, PkiError> {
+    /// Loads the CA that [`Self::create`] wrote to `dir`.
+    pub(crate) fn open(dir: &Path, cluster: &str) -> Result<Self, PkiError> {
         let read = |name: &str| {
-            let path = folder.join(name);
+            let path = dir.join(name);
             fs::read_to_string(&path)
                 .map_err(|source| PkiError::Write { path: path.display().to_string(), source })
         };
@@ -69,11 +62,11 @@ impl Authority {
         Ok(Self { issuer, cluster: cluster.to_owned() })
     }
 
-    /// Writes `node.pem` and `node.key` for node `number` of `region` into `folder`. The names are the node's own, its SPIFFE
-    /// id, the loopback addresses that development clients dial, and `host`, by which others call.
+    /// Writes `node.pem` and `node.key` to `dir`. The certificate covers the node's name, its
+    /// SPIFFE ID, the loopback names and `host`.
     pub(crate) fn issue(
         &self,
-        folder: &Path,
+        dir: &Path,
         number: u64,
         region: &str,
         host: Option<&str>,
@@ -92,12 +85,12 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        // RFC 5280, section 4.2.1.1. Python 3.13 refuses a certificate without it.
+        // RFC 5280, section 4.2.1.1. Python 3.13 rejects certificates without this extension.
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
-        write_private(&folder.join("node.pem"), &certificate.pem())?;
-        write_private(&folder.join("node.key"), &key.serialize_pem())
+        write_private(&dir.join("node.pem"), &certificate.pem())?;
+        write_private(&dir.join("node.key"), &key.serialize_pem())
     }
 }
 

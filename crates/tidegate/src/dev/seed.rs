@@ -1,7 +1,7 @@
-//! The file that a development cluster begins from: accounts with chosen ids, what is in them, and keys with chosen ids and secrets.
+//! Seed files: the initial accounts, entities and access keys of a development cluster, in TOML.
 //!
-//! TOML. Everything that is wrong in it is said with its line before a node starts: the file's entities are made once in an account of the
-//! model, by the same commands.
+//! Errors are reported with line numbers before any node starts, by applying the file's commands to
+//! an in-memory model.
 
 mod entities;
 
@@ -20,32 +20,27 @@ use toml::Spanned;
 
 use entities::{Group, InstanceProfile, Policy, Role, User};
 
-/// Largest file, in bytes.
-const FILE_MAX: usize = 8 << 20;
+const MAX_FILE_BYTES: usize = 8 << 20;
 
-/// A file that no cluster can begin from. Nothing was made.
+/// An unreadable or invalid seed file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SeedError {
-    /// It can't be read.
     #[error("`{path}` can't be read")]
     Read { path: String, source: std::io::Error },
-    /// Something in it.
-    #[error("{file}:{line}: {what}")]
-    At { file: String, line: usize, what: String },
+    #[error("{file}:{line}: {message}")]
+    At { file: String, line: usize, message: String },
 }
 
-/// An access key.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Key {
+struct KeySpec {
     id: Spanned<String>,
     secret: String,
 }
 
-/// An account.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Account {
+struct AccountSpec {
     id: Spanned<String>,
     #[serde(default)]
     name: String,
@@ -54,7 +49,7 @@ struct Account {
     #[serde(default)]
     partition: String,
     #[serde(default)]
-    root_key: Vec<Key>,
+    root_key: Vec<KeySpec>,
     #[serde(default)]
     policy: Vec<Policy>,
     #[serde(default)]
@@ -69,14 +64,14 @@ struct Account {
 
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct SeedFile {
     #[serde(default)]
-    account: Vec<Account>,
+    account: Vec<AccountSpec>,
 }
 
-/// A file that was read and found good.
+/// A parsed and validated seed file.
 #[derive(Clone)]
-pub(crate) struct Seed(File);
+pub(crate) struct Seed(SeedFile);
 
 impl core::fmt::Debug for Seed {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
@@ -84,65 +79,67 @@ impl core::fmt::Debug for Seed {
     }
 }
 
-/// What draws the unique ids that the file does not choose.
-pub(crate) type Draw<'a> = &'a mut dyn FnMut() -> [u8; 16];
+/// Source of random bytes for the unique IDs that the file does not specify.
+pub(crate) type IdSource<'a> = &'a mut dyn FnMut() -> [u8; 16];
 
-/// A command, and where in the file it comes from.
+/// A command and the byte offset of its source in the file.
 struct Step {
-    at: usize,
+    offset: usize,
     command: Command,
 }
 
-impl Account {
-    fn number(&self) -> Option<AccountId> {
+impl AccountSpec {
+    fn account_id(&self) -> Option<AccountId> {
         self.id.get_ref().parse().ok()
     }
 
-    fn placement(&self, number: u64) -> AccountPlacement {
-        let or = |text: &String, other: String| if text.is_empty() { other } else { text.clone() };
+    fn placement(&self, account_id: u64) -> AccountPlacement {
+        let or_default =
+            |text: &String, other: String| if text.is_empty() { other } else { text.clone() };
         AccountPlacement {
-            account: number,
-            name: or(&self.name, format!("account-{number:012}")),
-            email: or(&self.email, format!("{number:012}@seed.tidegate")),
+            account: account_id,
+            name: or_default(&self.name, format!("account-{account_id:012}")),
+            email: or_default(&self.email, format!("{account_id:012}@seed.tidegate")),
             partition: self.partition.clone(),
             ..AccountPlacement::default()
         }
     }
 
-    /// What makes its entities: policies before those that they are attached to, groups before users, roles before profiles.
-    fn steps(&self, draw: Draw<'_>) -> Vec<Step> {
-        let place = entities::Place {
+    /// Returns the commands that create the account's entities, in dependency order.
+    fn steps(&self, next_id: IdSource<'_>) -> Vec<Step> {
+        let context = entities::AccountContext {
             account: self.id.get_ref(),
             partition: if self.partition.is_empty() { "aws" } else { &self.partition },
-            policies: &self.policy,
+            policy_steps: &self.policy,
         };
         let mut steps = Vec::new();
-        self.policy.iter().for_each(|p| p.steps(draw, &mut steps));
-        self.group.iter().for_each(|g| g.steps(&place, draw, &mut steps));
-        self.user.iter().for_each(|u| u.steps(&place, draw, &mut steps));
-        self.role.iter().for_each(|r| r.steps(&place, draw, &mut steps));
-        self.instance_profile.iter().for_each(|p| p.steps(draw, &mut steps));
+        self.policy.iter().for_each(|p| p.steps(next_id, &mut steps));
+        self.group.iter().for_each(|g| g.steps(&context, next_id, &mut steps));
+        self.user.iter().for_each(|u| u.steps(&context, next_id, &mut steps));
+        self.role.iter().for_each(|r| r.steps(&context, next_id, &mut steps));
+        self.instance_profile.iter().for_each(|p| p.steps(next_id, &mut steps));
         steps
     }
 
-    /// Its keys: whose, and the key.
-    fn keys(&self) -> impl Iterator<Item = (&str, &Key)> {
+    /// Returns each key with its user's name, which is empty for the root user.
+    fn keys(&self) -> impl Iterator<Item = (&str, &KeySpec)> {
         let root = self.root_key.iter().map(|k| ("", k));
         let users = self.user.iter().flat_map(|u| u.key.iter().map(|k| (u.name(), k)));
         root.chain(users)
     }
 }
 
-/// The line of a place in a text, from 1.
-fn line(text: &str, at: usize) -> usize {
-    text.bytes().take(at).filter(|b| *b == b'\n').count() + 1
+/// Returns the 1-based line number of a byte offset.
+fn line(text: &str, offset: usize) -> usize {
+    text.bytes().take(offset).filter(|b| *b == b'\n').count() + 1
 }
 
 impl Seed {
-    /// Reads a file.
+    /// Reads and validates a seed file.
     ///
     /// # Errors
-    /// It can't be read, or something in it can't be made: with its line.
+    ///
+    /// Fails if the file is unreadable or invalid. Validation errors include the line number.
     pub(crate) fn read(path: &Path) -> Result<Self, SeedError> {
         let file = path.display().to_string();
         let text = fs::read_to_string(path)
@@ -151,100 +148,106 @@ impl Seed {
     }
 
     fn parse(file: &str, text: &str) -> Result<Self, SeedError> {
-        let wrong =
-            |at, what: String| SeedError::At { file: file.to_owned(), line: line(text, at), what };
-        if text.len() > FILE_MAX {
-            return Err(wrong(0, format!("the file is longer than {FILE_MAX} bytes")));
+        let invalid = |offset, message: String| SeedError::At {
+            file: file.to_owned(),
+            line: line(text, offset),
+            message,
+        };
+        if text.len() > MAX_FILE_BYTES {
+            return Err(invalid(0, format!("the file is longer than {MAX_FILE_BYTES} bytes")));
         }
-        let read: File = toml::from_str(text).map_err(|e: toml::de::Error| {
-            wrong(e.span().map_or(0, |s| s.start), e.message().to_owned())
+        let parsed: SeedFile = toml::from_str(text).map_err(|e: toml::de::Error| {
+            invalid(e.span().map_or(0, |s| s.start), e.message().to_owned())
         })?;
-        let seed = Self(read);
-        seed.check().map_err(|(at, what)| wrong(at, what))?;
+        let seed = Self(parsed);
+        seed.validate().map_err(|(offset, message)| invalid(offset, message))?;
         Ok(seed)
     }
 
-    /// Makes everything once in the model.
-    fn check(&self) -> Result<(), (usize, String)> {
-        let mut drawn = 0_u128;
-        let mut draw = || {
-            drawn += 1;
-            drawn.to_be_bytes()
+    /// Validates the file by applying it to an in-memory model.
+    fn validate(&self) -> Result<(), (usize, String)> {
+        let mut counter = 0_u128;
+        let mut next_id = || {
+            counter += 1;
+            counter.to_be_bytes()
         };
-        let mut known = std::collections::BTreeSet::new();
+        let mut seen_ids = std::collections::BTreeSet::new();
         for account in &self.0.account {
-            let at = account.id.span().start;
-            let number = account.number().ok_or((at, "an account id has 12 digits".to_owned()))?;
-            if !known.insert(format!("account {number}")) {
-                return Err((at, format!("the account {number} is there twice")));
+            let offset = account.id.span().start;
+            let account_id =
+                account.account_id().ok_or((offset, "an account id has 12 digits".to_owned()))?;
+            if !seen_ids.insert(format!("account {account_id}")) {
+                return Err((offset, format!("the account {account_id} is there twice")));
             }
             if !["", "aws", "aws-cn", "aws-us-gov"].contains(&account.partition.as_str()) {
-                let what =
+                let message =
                     format!("`{}` is no partition: aws, aws-cn or aws-us-gov", account.partition);
-                return Err((at, what));
+                return Err((offset, message));
             }
-            account.check(number.as_u64(), &mut draw)?;
+            account.validate(account_id.as_u64(), &mut next_id)?;
             for (_, key) in account.keys() {
-                let (at, id) = (key.id.span().start, key.id.get_ref());
-                let word = |b: u8| b.is_ascii_alphanumeric() || b == b'_';
+                let (offset, id) = (key.id.span().start, key.id.get_ref());
+                let is_word_char = |b: u8| b.is_ascii_alphanumeric() || b == b'_';
                 if !(16..=128).contains(&id.len())
-                    || !id.bytes().all(word)
+                    || !id.bytes().all(is_word_char)
                     || id.starts_with("ASIA")
                 {
-                    let what = "an access key id has 16 to 128 letters, digits and underscores, and does not begin with ASIA";
-                    return Err((at, what.to_owned()));
+                    let message = "an access key id has 16 to 128 letters, digits and underscores, and does not begin with ASIA";
+                    return Err((offset, message.to_owned()));
                 }
                 if key.secret.is_empty() || key.secret.len() > 256 {
-                    return Err((at, "a secret has 1 to 256 characters".to_owned()));
+                    return Err((offset, "a secret has 1 to 256 characters".to_owned()));
                 }
-                if !known.insert(format!("key {id}")) {
-                    return Err((at, format!("the access key id {id} is there twice")));
+                if !seen_ids.insert(format!("key {id}")) {
+                    return Err((offset, format!("the access key id {id} is there twice")));
                 }
             }
         }
-        self.check_ids()
+        self.check_key_accounts()
     }
 
-    /// That no chosen key id says another account of the file.
-    fn check_ids(&self) -> Result<(), (usize, String)> {
-        let numbers: Vec<_> = self.0.account.iter().filter_map(Account::number).collect();
+    /// Checks that no access key ID encodes a different account in the file.
+    fn check_key_accounts(&self) -> Result<(), (usize, String)> {
+        let numbers: Vec<_> = self.0.account.iter().filter_map(AccountSpec::account_id).collect();
         for account in &self.0.account {
             for (_, key) in account.keys() {
-                let says = tidegate_model::ids::account_of_key(key.id.get_ref());
-                if says != account.number() && says.is_some_and(|a| numbers.contains(&a)) {
-                    let what = format!("the id {} says another account", key.id.get_ref());
-                    return Err((key.id.span().start, what));
+                let encoded_account = tidegate_model::ids::account_of_key(key.id.get_ref());
+                if encoded_account != account.account_id()
+                    && encoded_account.is_some_and(|a| numbers.contains(&a))
+                {
+                    let message = format!("the id {} says another account", key.id.get_ref());
+                    return Err((key.id.span().start, message));
                 }
             }
         }
         Ok(())
     }
 
-    /// The accounts as a node takes them, with fresh unique ids.
-    pub(crate) fn accounts(&self, draw: Draw<'_>) -> Vec<SeedAccount> {
+    /// Converts the file to accounts that a node can load, with new unique IDs.
+    pub(crate) fn accounts(&self, next_id: IdSource<'_>) -> Vec<SeedAccount> {
         let mut all = Vec::new();
         for account in &self.0.account {
-            let Some(number) = account.number() else { continue };
+            let Some(account_id) = account.account_id() else { continue };
             let keys = account.keys().map(|(user, key)| SeedKey {
                 user: user.to_owned(),
                 id: key.id.get_ref().clone(),
                 secret: key.secret.clone(),
             });
             all.push(SeedAccount {
-                account: account.placement(number.as_u64()),
+                account: account.placement(account_id.as_u64()),
                 keys: keys.collect(),
-                commands: account.steps(draw).into_iter().map(|s| s.command).collect(),
+                commands: account.steps(next_id).into_iter().map(|s| s.command).collect(),
             });
         }
         all
     }
 }
 
-impl Account {
-    /// Makes it once in the model.
-    fn check(&self, number: u64, draw: Draw<'_>) -> Result<(), (usize, String)> {
+impl AccountSpec {
+    /// Applies the account's commands to an empty model.
+    fn validate(&self, account_id: u64, next_id: IdSource<'_>) -> Result<(), (usize, String)> {
         let mut state = GroupState::new(GroupId(1));
-        let placement = self.placement(number);
+        let placement = self.placement(account_id);
         let init = Command::InitAccount(InitAccount {
             name: placement.name,
             email: placement.email,
@@ -252,25 +255,26 @@ impl Account {
             partition: placement.partition,
         });
         let keys = self.keys().map(|(user, key)| Step {
-            at: key.id.span().start,
+            offset: key.id.span().start,
             command: Command::CreateAccessKey(CreateAccessKey {
                 user: user.to_owned(),
                 id: key.id.get_ref().clone(),
                 sealed_secret: vec![0; 64],
             }),
         });
-        let first = Step { at: self.id.span().start, command: init };
-        let all: Vec<Step> = core::iter::once(first).chain(self.steps(draw)).chain(keys).collect();
+        let first = Step { offset: self.id.span().start, command: init };
+        let all: Vec<Step> =
+            core::iter::once(first).chain(self.steps(next_id)).chain(keys).collect();
         for (index, step) in (1..).zip(all) {
             let caller = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
             let envelope = Envelope {
-                account: number,
+                account: account_id,
                 caller: Some(caller),
                 command: Some(step.command),
                 ..Envelope::default()
             };
             let applied = state.apply(index, 0, &envelope);
-            applied.outcome.into_result().map_err(|r| (step.at, r.message))?;
+            applied.outcome.into_result().map_err(|r| (step.offset, r.message))?;
         }
         Ok(())
     }

@@ -1,9 +1,11 @@
-//! What a workload's SDK asks of the machine that it runs on: instance metadata as in EC2, version 2 alone, and the credentials endpoint of
-//! containers. Both hand out the credentials of one instance's role, which a source fetches anew before they end.
+//! A local credential service for workloads: EC2 instance metadata (version 2 only) and the
+//! container credentials endpoint.
+//!
+//! Both serve the credentials of one instance's role, which are refreshed before they expire.
 
-mod answers;
+mod handler;
 mod source;
 mod tokens;
 
-pub(crate) use answers::{CONTAINER, Doors, Place};
-pub(crate) use source::{Source, State};
+pub(crate) use handler::{CONTAINER_CREDENTIALS_PATH, MachineInfo, MetadataHandler};
+pub(crate) use source::{CredentialSource, CredentialState};

@@ -1,4 +1,5 @@
-//! Fetches the credentials of an instance's role from whichever node answers, and fetches others before they end.
+//! Fetches an instance role's credentials from any available node, and refreshes them before they
+//! expire.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,16 +14,14 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-/// How long a connection may take to come up.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
-/// How long one node may take to answer.
-const CALL_MAX: Duration = Duration::from_secs(5);
-/// A node without a voter gives short credentials that count only there: they are replaced this soon.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Refresh interval for the short-lived, node-local credentials that a node issues when it cannot
+/// reach a voter.
 const SHORT_ROTATION: Duration = Duration::from_mins(1);
-/// Before nodes are asked again that did not answer, or refused.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// An instance with credentials of its role. Times are in milliseconds since the Unix epoch, by the issuing node's clock.
+/// An instance and its role credentials. Times are Unix milliseconds on the issuing node's clock.
 #[derive(Clone)]
 pub(crate) struct Workload {
     pub(crate) account_id: String,
@@ -46,25 +45,24 @@ impl core::fmt::Debug for Workload {
     }
 }
 
-/// What the source has.
+/// The availability of credentials.
 #[derive(Clone, Debug)]
-pub(crate) enum State {
-    /// Nothing yet, or nothing any more: no node answers.
+pub(crate) enum CredentialState {
+    /// There are no valid credentials, and no node is reachable.
     Waiting(String),
-    /// Nothing, since nodes refuse it.
+    /// The cluster denied the request.
     Refused(String),
-    /// Credentials that have not ended.
+    /// Unexpired credentials.
     Given(Arc<Workload>),
 }
 
-/// Why a try gave nothing.
-enum Failed {
+enum FetchError {
     Refused(String),
     Unreachable(String),
 }
 
-/// Where credentials come from.
-pub(crate) struct Source {
+/// Fetches and refreshes role credentials.
+pub(crate) struct CredentialSource {
     nodes: Vec<Channel>,
     secret: String,
     duration: Duration,
@@ -77,11 +75,12 @@ fn millis(time: Option<prost_types::Timestamp>) -> u64 {
     seconds * 1_000 + u64::try_from(time.nanos).unwrap_or_default() / 1_000_000
 }
 
-impl Source {
-    /// From nodes at `https://host:port`. `duration`: how long each credentials last.
+impl CredentialSource {
+    /// Creates a source for nodes at `https://host:port`. `duration` is the credential lifetime.
     ///
     /// # Errors
-    /// An address or the certificate can't be used.
+    ///
+    /// Fails if an address or the CA certificate is invalid.
     pub(crate) fn new(
         addresses: &[String],
         ca_pem: &str,
@@ -93,16 +92,16 @@ impl Source {
             let endpoint = Endpoint::from_shared(address.clone())?;
             let tls = tidegate_client::tls_config(&endpoint, ca_pem);
             let endpoint = endpoint.tls_config(tls)?;
-            Ok(endpoint.connect_timeout(CONNECT_MAX).timeout(CALL_MAX).connect_lazy())
+            Ok(endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT).connect_lazy())
         };
         let nodes = addresses.iter().map(node).collect::<Result<_, tonic::transport::Error>>()?;
         Ok(Self { nodes, secret, duration, rotate_every })
     }
 
-    /// Asks the nodes in turn, the one that answered last first.
-    async fn fetch(&mut self) -> Result<GetRoleCredentialsResponse, Failed> {
+    /// Tries each node in turn, starting with the last one that succeeded.
+    async fn fetch(&mut self) -> Result<GetRoleCredentialsResponse, FetchError> {
         let seconds = u32::try_from(self.duration.as_secs()).unwrap_or(u32::MAX);
-        let (mut refused, mut last) = (None, "there is no node to ask".to_owned());
+        let (mut denial, mut last_error) = (None, "there is no node to ask".to_owned());
         for n in 0..self.nodes.len() {
             let Some(channel) = self.nodes.get(n).cloned() else { break };
             let request = Request::new(GetRoleCredentialsRequest {
@@ -110,56 +109,56 @@ impl Source {
                 duration_seconds: seconds,
             });
             match WorkloadServiceClient::new(channel).get_role_credentials(request).await {
-                Ok(answer) => {
+                Ok(response) => {
                     self.nodes.rotate_left(n);
-                    return Ok(answer.into_inner());
+                    return Ok(response.into_inner());
                 }
                 Err(status) if is_final(&status) => {
-                    return Err(Failed::Refused(status.message().to_owned()));
+                    return Err(FetchError::Refused(status.message().to_owned()));
                 }
-                // Another node may have heard of the instance.
+                // The instance may have propagated to another node already.
                 Err(status) if status.code() == Code::Unauthenticated => {
-                    refused = Some(status.message().to_owned());
+                    denial = Some(status.message().to_owned());
                 }
-                Err(status) => status.message().clone_into(&mut last),
+                Err(status) => status.message().clone_into(&mut last_error),
             }
         }
-        Err(refused.map_or(Failed::Unreachable(last), Failed::Refused))
+        Err(denial.map_or(FetchError::Unreachable(last_error), FetchError::Refused))
     }
 
-    /// Keeps `state` as it should be, for ever. What has been given stays while no node answers, until it ends; what nodes refuse is taken
-    /// back at once.
-    pub(crate) async fn run(mut self, state: watch::Sender<State>) {
-        let mut ends = tokio::time::Instant::now();
+    /// Keeps `state` up to date forever. Credentials stay available until they expire if no node is
+    /// reachable, but are withdrawn immediately if a node denies them.
+    pub(crate) async fn run(mut self, state: watch::Sender<CredentialState>) {
+        let mut expires_at = tokio::time::Instant::now();
         loop {
             let pause = match self.fetch().await {
-                Ok(answer) => {
-                    let lasts = Duration::from_secs(answer.duration_seconds.into());
-                    let workload = workload(answer, lasts);
+                Ok(response) => {
+                    let lifetime = Duration::from_secs(response.duration_seconds.into());
+                    let to_workload = to_workload(response, lifetime);
                     tracing::info!(
-                        key = workload.access_key_id,
+                        key = to_workload.access_key_id,
                         "the role's credentials are fresh"
                     );
-                    ends = tokio::time::Instant::now() + lasts;
-                    state.send_replace(State::Given(Arc::new(workload)));
-                    if lasts < self.duration {
+                    expires_at = tokio::time::Instant::now() + lifetime;
+                    state.send_replace(CredentialState::Given(Arc::new(to_workload)));
+                    if lifetime < self.duration {
                         self.rotate_every.min(SHORT_ROTATION)
                     } else {
                         self.rotate_every
                     }
                 }
-                Err(Failed::Refused(why)) => {
-                    tracing::warn!(why, "the role's credentials are refused");
-                    state.send_replace(State::Refused(why));
-                    ASK_AGAIN
+                Err(FetchError::Refused(reason)) => {
+                    tracing::warn!(reason, "the role's credentials are refused");
+                    state.send_replace(CredentialState::Refused(reason));
+                    RETRY_DELAY
                 }
-                Err(Failed::Unreachable(why)) => {
-                    tracing::warn!(why, "no node gives the role's credentials");
-                    let given = matches!(&*state.borrow(), State::Given(_));
-                    if !given || tokio::time::Instant::now() >= ends {
-                        state.send_replace(State::Waiting(why));
+                Err(FetchError::Unreachable(reason)) => {
+                    tracing::warn!(reason, "no node gives the role's credentials");
+                    let has_credentials = matches!(&*state.borrow(), CredentialState::Given(_));
+                    if !has_credentials || tokio::time::Instant::now() >= expires_at {
+                        state.send_replace(CredentialState::Waiting(reason));
                     }
-                    ASK_AGAIN
+                    RETRY_DELAY
                 }
             };
             tokio::time::sleep(pause).await;
@@ -167,29 +166,30 @@ impl Source {
     }
 }
 
-/// Whether no other node would answer otherwise for long: the role is contained, or does not trust its service.
+/// Returns `true` if trying another node would not help, for example because the role is
+/// quarantined or does not trust the service.
 fn is_final(status: &Status) -> bool {
     let (reason, _) = reason(status);
     status.code() == Code::PermissionDenied || reason == "VALIDATION_ERROR"
 }
 
-fn workload(answer: GetRoleCredentialsResponse, duration: Duration) -> Workload {
-    let credentials = answer.credentials.unwrap_or_default();
+fn to_workload(response: GetRoleCredentialsResponse, duration: Duration) -> Workload {
+    let credentials = response.credentials.unwrap_or_default();
     let expires = millis(credentials.expiration);
-    let lasts = u64::try_from(duration.as_millis()).unwrap_or_default();
+    let lifetime = u64::try_from(duration.as_millis()).unwrap_or_default();
     Workload {
-        account_id: answer.account_id,
-        instance_id: answer.instance_id,
-        region: answer.region,
-        partition: answer.partition,
-        role_name: answer.role_name,
-        role_arn: answer.role_arn,
-        instance_profile_arn: answer.instance_profile_arn,
-        instance_profile_id: answer.instance_profile_id,
+        account_id: response.account_id,
+        instance_id: response.instance_id,
+        region: response.region,
+        partition: response.partition,
+        role_name: response.role_name,
+        role_arn: response.role_arn,
+        instance_profile_arn: response.instance_profile_arn,
+        instance_profile_id: response.instance_profile_id,
         access_key_id: credentials.access_key_id,
         secret_access_key: credentials.secret_access_key,
         session_token: credentials.session_token,
-        issued: expires.saturating_sub(lasts),
+        issued: expires.saturating_sub(lifetime),
         expires,
     }
 }

@@ -1,31 +1,33 @@
-//! The tokens of instance metadata: drawn, good for a time, bounded in number.
+//! A bounded store of expiring instance metadata session tokens.
 
 use std::{collections::BTreeMap, time::Duration};
 
-/// Tokens that are good at a time. Past it the one that would end first is forgotten: its holder fetches another.
+/// Maximum number of live tokens. At the limit, the one closest to expiry is evicted and its client
+/// must fetch another.
 const TOKENS_MAX: usize = 4_096;
-/// Longest life of a token, in seconds (EC2 User Guide, "Use `IMDSv2`").
-pub(super) const SECONDS_MAX: u32 = 21_600;
+/// Maximum token lifetime (EC2 User Guide, "Use `IMDSv2`").
+pub(super) const MAX_TTL_SECONDS: u32 = 21_600;
 
-/// Tokens that are good, with when each ends on the machine's monotonic clock.
+/// Live tokens with their expiry on the monotonic clock.
 #[derive(Default)]
-pub(super) struct Tokens(BTreeMap<String, Duration>);
+pub(super) struct SessionTokens(BTreeMap<String, Duration>);
 
-impl Tokens {
-    /// Lets a token that was drawn be good for some seconds.
+impl SessionTokens {
+    /// Stores a token that is valid for `seconds`.
     pub(super) fn issue(&mut self, token: String, seconds: u32, now: Duration) {
-        self.0.retain(|_, until| *until > now);
+        self.0.retain(|_, expires_at| *expires_at > now);
         while self.0.len() >= TOKENS_MAX {
-            let first = self.0.iter().min_by_key(|(_, until)| **until).map(|(t, _)| t.clone());
+            let first =
+                self.0.iter().min_by_key(|(_, expires_at)| **expires_at).map(|(t, _)| t.clone());
             let Some(first) = first else { break };
             self.0.remove(&first);
         }
         self.0.insert(token, now + Duration::from_secs(u64::from(seconds)));
     }
 
-    /// Whether a token is good.
-    pub(super) fn holds(&self, token: &str, now: Duration) -> bool {
-        self.0.get(token).is_some_and(|until| *until > now)
+    /// Returns `true` if the token exists and has not expired.
+    pub(super) fn is_valid(&self, token: &str, now: Duration) -> bool {
+        self.0.get(token).is_some_and(|expires_at| *expires_at > now)
     }
 }
 
@@ -34,19 +36,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_good_for_its_time_and_their_number_is_bounded() {
-        let mut tokens = Tokens::default();
-        let at = Duration::from_secs;
-        tokens.issue("a".into(), 60, at(0));
+    fn tokens_expire_and_are_bounded() {
+        let mut tokens = SessionTokens::default();
+        let secs = Duration::from_secs;
+        tokens.issue("a".into(), 60, secs(0));
         assert!(
-            tokens.holds("a", at(59)) && !tokens.holds("a", at(60)) && !tokens.holds("b", at(0))
+            tokens.is_valid("a", secs(59))
+                && !tokens.is_valid("a", secs(60))
+                && !tokens.is_valid("b", secs(0))
         );
         for n in 0..TOKENS_MAX {
-            tokens.issue(format!("t{n}"), 100, at(1));
+            tokens.issue(format!("t{n}"), 100, secs(1));
         }
         assert_eq!(tokens.0.len(), TOKENS_MAX);
-        assert!(!tokens.holds("a", at(1)), "the one that ends first goes");
-        tokens.issue("late".into(), 1, at(200));
+        assert!(!tokens.is_valid("a", secs(1)), "the one that ends first goes");
+        tokens.issue("late".into(), 1, secs(200));
         assert_eq!(tokens.0.len(), 1, "what is over takes no place");
     }
 }

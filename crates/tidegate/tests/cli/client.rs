@@ -1,4 +1,5 @@
-//! The binary as a person and a script meet it: outputs, errors and exit codes against one development cluster.
+//! End-to-end tests of client commands against one development cluster: output, errors and exit
+//! codes.
 
 #![expect(clippy::indexing_slicing, reason = "test helpers fail by panicking")]
 
@@ -13,17 +14,17 @@ use std::{
 use serde_json::Value;
 
 /// Polls until `condition` is true, and fails the test if it never is.
-fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
+fn eventually(description: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(120);
     while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {description}");
         thread::sleep(Duration::from_millis(100));
     }
 }
 
-struct Dev(Child);
+struct DevProcess(Child);
 
-impl Drop for Dev {
+impl Drop for DevProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -34,35 +35,35 @@ fn tidegate() -> Command {
     Command::new(env!("CARGO_BIN_EXE_tidegate"))
 }
 
-fn dev(folder: &Path) -> Dev {
+fn start_dev(dir: &Path) -> DevProcess {
     let args = ["dev", "--base-port", "0", "--print-ready", "--data"];
     let mut child = tidegate()
         .args(args)
-        .arg(folder)
+        .arg(dir)
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
     let out = child.stdout.take().unwrap();
-    let dev = Dev(child);
+    let start_dev = DevProcess(child);
     assert!(
         BufReader::new(out).lines().any(|line| line.unwrap() == "ready"),
         "the cluster did not come up"
     );
-    dev
+    start_dev
 }
 
-/// Runs a client command with words that are separated by blanks.
-fn run(folder: &Path, words: &str, input: &str) -> Output {
+/// Runs a client command with space-separated arguments.
+fn run(dir: &Path, args: &str, input: &str) -> Output {
     let mut child = tidegate()
-        .args(words.split(' '))
-        .env("TIDEGATE_PROFILE", folder.join("profile.toml"))
+        .args(args.split(' '))
+        .env("TIDEGATE_PROFILE", dir.join("profile.toml"))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // A command that does not read its input may be gone already.
+    // A command that ignores stdin may have exited already.
     let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
     child.wait_with_output().unwrap()
 }
@@ -71,25 +72,25 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap()
 }
 
-const ALL: &str =
+const ALLOW_S3_POLICY: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}"#;
 
 #[test]
-fn the_command_line_does_what_it_says() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    let _dev = dev(folder);
-    let ok = |words: &str| {
-        let done = run(folder, words, ALL);
-        let said = [&done.stderr, &done.stdout].map(|said| text(said)).concat();
-        assert!(done.status.success(), "{words}: {said}");
-        text(&done.stdout)
+fn client_commands_end_to_end() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let _dev = start_dev(dir);
+    let ok = |args: &str| {
+        let result = run(dir, args, ALLOW_S3_POLICY);
+        let output = [&result.stderr, &result.stdout].map(|output| text(output)).concat();
+        assert!(result.status.success(), "{args}: {output}");
+        text(&result.stdout)
     };
-    let fails = |words: &str, code: i32, needle: &str| {
-        let done = run(folder, words, "{");
-        let said = text(&done.stderr) + &text(&done.stdout);
-        assert_eq!(done.status.code(), Some(code), "{words}: {said}");
-        assert!(said.contains(needle), "{words}: {said}");
+    let fails = |args: &str, code: i32, needle: &str| {
+        let result = run(dir, args, "{");
+        let output = text(&result.stderr) + &text(&result.stdout);
+        assert_eq!(result.status.code(), Some(code), "{args}: {output}");
+        assert!(output.contains(needle), "{args}: {output}");
     };
 
     // Reads are eventually consistent. With this model each command sees the previous one's write.
@@ -122,35 +123,35 @@ fn the_command_line_does_what_it_says() {
     ok("group add-user team1 ada");
     assert!(ok("user groups ada").contains("team1"));
 
-    an_attached_policy_takes_effect(folder, &ok, &fails);
+    check_policy_attachment(dir, &ok, &fails);
 
-    let made: Value = serde_json::from_str(&ok("policy create mine - -o json")).unwrap();
-    let arn = made.pointer("/policy/arn").unwrap().as_str().unwrap().to_owned();
+    let response: Value = serde_json::from_str(&ok("policy create mine - -o json")).unwrap();
+    let arn = response.pointer("/policy/arn").unwrap().as_str().unwrap().to_owned();
     ok(&format!("policy add-version {arn} - --set-as-default"));
     assert!(ok(&format!("policy versions {arn}")).contains("v2"));
-    ok(&format!("role create deploy --trust {}", write(folder).display()));
+    ok(&format!("role create deploy --trust {}", write_trust_policy(dir).display()));
     ok(&format!("role attach deploy {arn}"));
     assert!(ok(&format!("policy entities {arn}")).contains("deploy"));
     fails(&format!("policy delete {arn}"), 1, "DELETE_CONFLICT");
 
     ok("cluster set-propagation instant");
-    the_cluster_shows_itself(folder, &ok, &fails);
+    check_cluster_commands(dir, &ok, &fails);
 
-    changes_keep_their_names(&ok);
+    check_idempotency_and_tokens(&ok);
     ok("cluster set-propagation none");
-    credentials_go_into_profiles(folder, &ok, &fails);
-    pipes_end_quietly(folder);
-    a_session_keeps_one_token(folder);
+    check_save_profile(dir, &ok, &fails);
+    check_closed_pipe(dir);
+    check_token_merging(dir);
 }
 
-fn an_attached_policy_takes_effect(
-    folder: &Path,
+fn check_policy_attachment(
+    dir: &Path,
     ok: &dyn Fn(&str) -> String,
     fails: &dyn Fn(&str, i32, &str),
 ) {
     ok("cluster set-propagation instant");
     let attached =
-        run(folder, "user attach ada arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess --wait", "");
+        run(dir, "user attach ada arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess --wait", "");
     assert!(attached.status.success());
     assert!(text(&attached.stderr).contains("n1 n2 n3 n4 n5"), "{}", text(&attached.stderr));
     let ada = "--principal arn:aws:iam::000000000001:user/eng/ada --at n5";
@@ -165,22 +166,24 @@ fn an_attached_policy_takes_effect(
     ok("cluster set-propagation none");
 }
 
-fn the_cluster_shows_itself(
-    folder: &Path,
+fn check_cluster_commands(
+    dir: &Path,
     ok: &dyn Fn(&str) -> String,
     fails: &dyn Fn(&str, i32, &str),
 ) {
-    links_are_set_where_they_start(ok, fails);
+    check_link_faults(ok, fails);
     assert!(ok("cluster nodes").contains("ap-southeast-2"));
     assert!(ok("status").contains("eu-central-1"));
     assert!(ok("whoami").contains("arn:aws:iam::000000000001:root"));
-    propagation_is_what_its_model_says(ok, fails);
-    a_region_is_cut_off_in_one_call(ok, fails);
-    eventually("the cluster is healthy again", || run(folder, "doctor", ALL).status.success());
-    the_doctor_says_what_is_wrong(ok);
+    check_propagation_models(ok, fails);
+    check_partition(ok, fails);
+    eventually("the cluster is healthy again", || {
+        run(dir, "doctor", ALLOW_S3_POLICY).status.success()
+    });
+    check_doctor(ok);
 }
 
-fn links_are_set_where_they_start(ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&str, i32, &str)) {
+fn check_link_faults(ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&str, i32, &str)) {
     fails("cluster set-link eu-central-1 us-east-1 --delay 5", 64, "no time");
     ok("cluster set-link eu-central-1 us-east-1 --delay 5ms");
     let links: Value = serde_json::from_str(&ok("cluster links -o json")).unwrap();
@@ -191,13 +194,10 @@ fn links_are_set_where_they_start(ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&s
     assert!(!ok("cluster links").contains("5 ms"));
 }
 
-fn propagation_is_what_its_model_says(
-    ok: &dyn Fn(&str) -> String,
-    fails: &dyn Fn(&str, i32, &str),
-) {
-    let token = |words: &str| {
-        let made: Value = serde_json::from_str(&ok(&format!("{words} -o json"))).unwrap();
-        made["metadata"]["token"].as_str().unwrap().to_owned()
+fn check_propagation_models(ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&str, i32, &str)) {
+    let token = |args: &str| {
+        let response: Value = serde_json::from_str(&ok(&format!("{args} -o json"))).unwrap();
+        response["metadata"]["token"].as_str().unwrap().to_owned()
     };
     fails("cluster set-propagation slow", 1, "worst-legal-order");
     fails("cluster freeze", 64, "say where");
@@ -213,8 +213,8 @@ fn propagation_is_what_its_model_says(
     let held: Value = serde_json::from_str(&ok("cluster held --at n5 -o json")).unwrap();
     assert_eq!(held["changes"][0]["held"], true, "{held}");
     assert_eq!(held["changes"][0]["what"], serde_json::json!(["user/frozen-2 created"]));
-    let said = ok("cluster held --at n5");
-    assert!(said.contains("user/frozen-2 created, by root"), "other nodes know who: {said}");
+    let output = ok("cluster held --at n5");
+    assert!(output.contains("user/frozen-2 created, by root"), "other nodes know who: {output}");
     let health: Value = serde_json::from_str(&ok("cluster node --at n5 -o json")).unwrap();
     assert_eq!(health["propagation_frozen"], true);
     ok("cluster thaw");
@@ -231,7 +231,7 @@ fn propagation_is_what_its_model_says(
     fails(&format!("wait {third} --scope nodes:n4 --timeout 3s"), 3, "not yet at: n4");
     ok(&format!("cluster release {third} --at n4"));
     ok(&format!("wait {third}"));
-    // On both ways: what one region has, it hands on.
+    // Delay both paths, because regions relay changes to each other.
     ok("cluster set-link eu-central-1 ap-southeast-2 --delay 2s");
     ok("cluster set-link us-east-1 ap-southeast-2 --delay 2s");
     ok("cluster set-propagation none");
@@ -246,76 +246,77 @@ fn propagation_is_what_its_model_says(
     ok(&format!("wait {late}"));
 }
 
-fn a_region_is_cut_off_in_one_call(ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&str, i32, &str)) {
+fn check_partition(ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&str, i32, &str)) {
     fails("cluster partition mars", 1, "the regions are ap-southeast-2, eu-central-1, us-east-1");
     ok("cluster partition us-east-1");
-    let made: Value = serde_json::from_str(&ok("user create unheard -o json")).unwrap();
-    let token = made["metadata"]["token"].as_str().unwrap().to_owned();
+    let response: Value = serde_json::from_str(&ok("user create unheard -o json")).unwrap();
+    let token = response["metadata"]["token"].as_str().unwrap().to_owned();
     ok(&format!("wait {token} --scope nodes:n5"));
     fails(&format!("wait {token} --scope nodes:n4 --timeout 1s"), 3, "not yet at: n4");
     ok("cluster heal");
     ok(&format!("wait {token}"));
 }
 
-fn the_doctor_says_what_is_wrong(ok: &dyn Fn(&str) -> String) {
-    let look = || -> Value { serde_json::from_str(&ok("doctor -o json")).unwrap() };
-    let wrong = |report: &Value| -> Vec<String> {
+fn check_doctor(ok: &dyn Fn(&str) -> String) {
+    let run_doctor = || -> Value { serde_json::from_str(&ok("doctor -o json")).unwrap() };
+    let problems = |report: &Value| -> Vec<String> {
         let findings = report["findings"].as_array().unwrap().iter();
-        let wrong = findings.filter(|f| f["level"] != "ok");
-        wrong.map(|f| format!("{} of {}", f["check"], f["about"]).replace('"', "")).collect()
+        let problems = findings.filter(|f| f["level"] != "ok");
+        problems.map(|f| format!("{} of {}", f["check"], f["about"]).replace('"', "")).collect()
     };
     assert!(ok("doctor --all").contains("certificate"));
     ok("cluster set-link eu-central-1 us-east-1 --delay 1ms");
-    let shaped = wrong(&look());
-    assert!(shaped.contains(&"links of n1".to_owned()), "{shaped:?}");
+    let link_problems = problems(&run_doctor());
+    assert!(link_problems.contains(&"links of n1".to_owned()), "{link_problems:?}");
     ok("cluster clear-links");
-    let report = look();
-    assert!(!wrong(&report).iter().any(|w| w.contains("links")), "{report}");
+    let report = run_doctor();
+    assert!(!problems(&report).iter().any(|w| w.contains("links")), "{report}");
     assert_ne!(report["health"], "bad");
 }
 
-fn changes_keep_their_names(ok: &dyn Fn(&str) -> String) {
-    let made = |words: &str| -> Value { serde_json::from_str(&ok(words)).unwrap() };
+fn check_idempotency_and_tokens(ok: &dyn Fn(&str) -> String) {
+    let response = |args: &str| -> Value { serde_json::from_str(&ok(args)).unwrap() };
     let create = "user create twice --request-id t1 -o json";
-    assert_eq!(made(create)["user"]["user_id"], made(create)["user"]["user_id"], "one change");
-    let token = made("user create last -o json")["metadata"]["token"].as_str().unwrap().to_owned();
-    let end = made(&format!("wait {token} --scope quorum -o json"));
+    assert_eq!(
+        response(create)["user"]["user_id"],
+        response(create)["user"]["user_id"],
+        "one change"
+    );
+    let token =
+        response("user create last -o json")["metadata"]["token"].as_str().unwrap().to_owned();
+    let end = response(&format!("wait {token} --scope quorum -o json"));
     assert_eq!(end["covered"], true);
     assert_eq!(end["missing"], serde_json::json!([]));
     let fresh = format!("user get last --at n5 --consistency at-least-as-fresh:{token}");
     assert!(ok(&fresh).starts_with("user name    last\n"), "the name comes first");
     ok("user put-policy last mine -");
     let policy = ok("user get-policy last mine --consistency strong");
-    let on_its_own = |line: &str| line.trim_start().starts_with("\"Effect\": \"Allow\"");
-    assert!(policy.lines().any(on_its_own), "{policy}");
+    let is_effect_line = |line: &str| line.trim_start().starts_with("\"Effect\": \"Allow\"");
+    assert!(policy.lines().any(is_effect_line), "{policy}");
 }
 
-fn credentials_go_into_profiles(
-    folder: &Path,
-    ok: &dyn Fn(&str) -> String,
-    fails: &dyn Fn(&str, i32, &str),
-) {
-    let path = folder.join("shop.toml");
+fn check_save_profile(dir: &Path, ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&str, i32, &str)) {
+    let path = dir.join("shop.toml");
     let path = path.display();
     let create = format!("account create shop root@shop.example --save-profile {path}");
-    let said = ok(&create);
-    assert!(said.contains(&format!("in {path}")), "{said}");
+    let output = ok(&create);
+    assert!(output.contains(&format!("in {path}")), "{output}");
     fails(&create, 64, "exists already");
     fails("user list --save-profile x.toml", 64, "gives no credentials");
-    let written = std::fs::read_to_string(folder.join("shop.toml")).unwrap();
+    let written = std::fs::read_to_string(dir.join("shop.toml")).unwrap();
     let secret = written.lines().find(|l| l.starts_with("secret_access_key")).unwrap();
-    assert!(!said.contains(secret.split('"').nth(1).unwrap()), "the secret is in the file alone");
+    assert!(!output.contains(secret.split('"').nth(1).unwrap()), "the secret is in the file alone");
     let shop = format!("--profile {path}");
     assert!(ok(&format!("whoami {shop}")).contains(":root"));
     ok(&format!("user create sam {shop}"));
     fails(&format!("account list {shop}"), 1, "ACCESS_DENIED");
-    let trust = write(folder);
+    let trust = write_trust_policy(dir);
     ok(&format!("role create hand --trust {}", trust.display()));
-    let session = folder.join("session.toml");
+    let session = dir.join("session.toml");
     let session = session.display();
     let assume = "role assume arn:aws:iam::000000000001:role/hand work";
     fails(assume, 1, "Roles may not be assumed by root accounts");
-    let helper = folder.join("helper.toml");
+    let helper = dir.join("helper.toml");
     let helper = helper.display();
     ok("user create helper");
     ok(&format!("key create helper --save-profile {helper}"));
@@ -324,11 +325,11 @@ fn credentials_go_into_profiles(
     assert!(ok(&format!("whoami --profile {session}")).contains("assumed-role/hand/work"));
 }
 
-/// Who reads the first line only, as `head -1` does, ends the command without noise.
-fn pipes_end_quietly(folder: &Path) {
+/// Checks that a command exits quietly when its reader closes the pipe, as `head -1` does.
+fn check_closed_pipe(dir: &Path) {
     let mut child = tidegate()
         .args(["policy", "list", "--scope", "AWS"])
-        .env("TIDEGATE_PROFILE", folder.join("profile.toml"))
+        .env("TIDEGATE_PROFILE", dir.join("profile.toml"))
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
@@ -338,12 +339,12 @@ fn pipes_end_quietly(folder: &Path) {
     out.read_line(&mut first).unwrap();
     assert!(first.starts_with("policy name"), "a pipe gets no frames: {first}");
     drop(out);
-    let done = child.wait_with_output().unwrap();
-    assert_eq!((done.status.code(), text(&done.stderr).as_str()), (Some(0), ""));
+    let result = child.wait_with_output().unwrap();
+    assert_eq!((result.status.code(), text(&result.stderr).as_str()), (Some(0), ""));
 }
 
-/// A node joins what a session has seen into one token.
-fn a_session_keeps_one_token(folder: &Path) {
+/// Checks that a node merges a session's consistency tokens into one.
+fn check_token_merging(dir: &Path) {
     use tidegate_proto::common::v1::{AtLeastAsFresh, consistency::Mode};
     #[derive(serde::Deserialize)]
     struct Endpoint {
@@ -357,7 +358,7 @@ fn a_session_keeps_one_token(folder: &Path) {
         endpoints: Vec<Endpoint>,
     }
     let profile: Profile =
-        toml::from_str(&std::fs::read_to_string(folder.join("profile.toml")).unwrap()).unwrap();
+        toml::from_str(&std::fs::read_to_string(dir.join("profile.toml")).unwrap()).unwrap();
     let addresses: Vec<String> = profile.endpoints.iter().map(|e| e.address.clone()).collect();
     let ca = std::fs::read_to_string(profile.ca).unwrap();
     let credentials = tidegate_client::Credentials {
@@ -365,10 +366,11 @@ fn a_session_keeps_one_token(folder: &Path) {
         secret_access_key: profile.secret_access_key,
         session_token: None,
     };
-    let held = |client: &tidegate_client::Client| match client.at_least_seen().mode.unwrap() {
-        Mode::AtLeastAsFresh(AtLeastAsFresh { tokens }) => tokens,
-        other => unreachable!("{other:?}"),
-    };
+    let tokens_of =
+        |client: &tidegate_client::Client| match client.session_consistency().mode.unwrap() {
+            Mode::AtLeastAsFresh(AtLeastAsFresh { tokens }) => tokens,
+            other => unreachable!("{other:?}"),
+        };
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = tidegate_client::Client::connect(&addresses, &ca, credentials).await.unwrap();
         for name in ["s1", "s2"] {
@@ -378,10 +380,10 @@ fn a_session_keeps_one_token(folder: &Path) {
             };
             client.send(&request).await.unwrap();
         }
-        let mut later = held(&client);
+        let mut later = tokens_of(&client);
         assert_eq!(later.len(), 1, "the later change of the same group covers the earlier one");
         let mut two = later.clone();
-        // A new account that lives in the users' group gets a token that covers the users, too.
+        // If the new account is in the users' Raft group, its token covers the users too, so retry.
         for n in 0..20 {
             let request = tidegate_proto::iam::v1::CreateAccountRequest {
                 name: "session".to_owned(),
@@ -389,7 +391,7 @@ fn a_session_keeps_one_token(folder: &Path) {
                 ..Default::default()
             };
             client.send(&request).await.unwrap();
-            two = held(&client);
+            two = tokens_of(&client);
             if two.len() > 1 {
                 break;
             }
@@ -398,14 +400,14 @@ fn a_session_keeps_one_token(folder: &Path) {
         }
         assert_eq!((two.len(), &two[..1]), (2, &later[..]), "the directory is a group of its own");
         client.send(&tidegate_proto::sts::v1::GetCallerIdentityRequest {}).await.unwrap();
-        let joined = held(&client);
+        let joined = tokens_of(&client);
         assert_eq!(joined.len(), 1);
         assert!(!two.contains(&joined[0]));
     });
 }
 
-fn write(folder: &Path) -> std::path::PathBuf {
-    let path = folder.join("trust.json");
+fn write_trust_policy(dir: &Path) -> std::path::PathBuf {
+    let path = dir.join("trust.json");
     let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"arn:aws:iam::000000000001:root"},"Action":"sts:AssumeRole"}}"#;
     std::fs::write(&path, trust).unwrap();
     path

@@ -1,15 +1,15 @@
-//! What tests of the program share.
+//! Shared helpers for the CLI tests.
 
 use std::{path::Path, process::Command};
 
-/// Runs words in a folder; gives the exit code, standard output and standard error.
-pub(crate) fn run(folder: &Path, words: &str) -> (i32, String, String) {
-    let done = Command::new(env!("CARGO_BIN_EXE_tidegate"))
-        .args(words.split(' '))
-        .current_dir(folder)
+/// Runs `tidegate` in `dir`, and returns the exit code, stdout and stderr.
+pub(crate) fn run(dir: &Path, args: &str) -> (i32, String, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_tidegate"))
+        .args(args.split(' '))
+        .current_dir(dir)
         .env_remove("TIDEGATE_OUTPUT")
         .output()
         .unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
-    (done.status.code().unwrap(), text(done.stdout), text(done.stderr))
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }

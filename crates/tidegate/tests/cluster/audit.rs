@@ -1,4 +1,4 @@
-//! The audit trail when nodes die and disks fill. `kill_nine` and `power_cut` use its checks, too.
+//! The audit log under node failures and full disks. `kill_nine` and `power_cut` reuse its checks.
 
 use std::{
     collections::BTreeSet,
@@ -21,7 +21,7 @@ use crate::{
 /// How long [`Sessions`] waits for one node before it tries the next.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A workload that asks for one session after the other, at each node in turn.
+/// A workload that repeatedly requests sessions, cycling through the nodes.
 pub(crate) struct Sessions {
     issued: Arc<Mutex<BTreeSet<String>>>,
     _task: tokio::task::JoinSet<()>,
@@ -31,13 +31,13 @@ impl Sessions {
     pub(crate) async fn start(cluster: &Cluster, nodes: &'static [u64], role: &str) -> Self {
         let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"sts:AssumeRole","Principal":{"Service":"ec2.amazonaws.com"}}}"#;
         let client = cluster.client(nodes[0]).await.session();
-        let made = CreateRoleRequest {
+        let create_role = CreateRoleRequest {
             role_name: role.into(),
             assume_role_policy_document: trust.into(),
             request_id: role.into(),
             ..Default::default()
         };
-        eventually("the role is made", async || client.send(&made).await.is_ok()).await;
+        eventually("the role is made", async || client.send(&create_role).await.is_ok()).await;
         let mut request = GetRoleCredentialsRequest::default();
         eventually("the instance has a secret", async || {
             let instance = client
@@ -55,10 +55,10 @@ impl Sessions {
             rate_limit.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
             for node in nodes.iter().cycle() {
                 rate_limit.tick().await;
-                let asked =
+                let fetch =
                     async { profile.connect(*node).await?.send(&request).await.ok()?.credentials };
-                if let Ok(Some(given)) = tokio::time::timeout(REQUEST_TIMEOUT, asked).await {
-                    shared.lock().unwrap().insert(given.access_key_id);
+                if let Ok(Some(credentials)) = tokio::time::timeout(REQUEST_TIMEOUT, fetch).await {
+                    shared.lock().unwrap().insert(credentials.access_key_id);
                 }
             }
         });
@@ -67,7 +67,7 @@ impl Sessions {
         sessions
     }
 
-    /// The ids of their keys.
+    /// Returns the access key IDs of the issued sessions.
     pub(crate) fn issued(&self) -> BTreeSet<String> {
         self.issued.lock().unwrap().clone()
     }
@@ -75,9 +75,10 @@ impl Sessions {
 
 /// Returns a node's records of the successful requests for an operation, or `None` on an error.
 async fn records(cluster: &Cluster, node: u64, name: &str) -> Option<Vec<Value>> {
-    let named = LookupAttribute { attribute_key: "EventName".into(), attribute_value: name.into() };
+    let attribute =
+        LookupAttribute { attribute_key: "EventName".into(), attribute_value: name.into() };
     let mut request = LookupEventsRequest {
-        lookup_attributes: vec![named],
+        lookup_attributes: vec![attribute],
         page_size: 1_000,
         ..Default::default()
     };
@@ -96,29 +97,29 @@ async fn records(cluster: &Cluster, node: u64, name: &str) -> Option<Vec<Value>>
 }
 
 /// Waits until a node has the record of each of these users and sessions.
-pub(crate) async fn has_all(
+pub(crate) async fn wait_for_records(
     cluster: &Cluster,
     node: u64,
     users: &BTreeSet<String>,
     sessions: &BTreeSet<String>,
 ) {
-    has_each(cluster, node, "CreateUser", "/requestParameters/userName", users).await;
+    wait_for_each_record(cluster, node, "CreateUser", "/requestParameters/userName", users).await;
     let key = "/responseElements/credentials/accessKeyId";
-    has_each(cluster, node, "GetRoleCredentials", key, sessions).await;
+    wait_for_each_record(cluster, node, "GetRoleCredentials", key, sessions).await;
 }
 
-/// Waits until a node has, for each of these values, a record of an operation with that value in a member.
-pub(crate) async fn has_each(
+/// Waits until a node has, for each expected value, a `name` record with that value at `member`.
+pub(crate) async fn wait_for_each_record(
     cluster: &Cluster,
     node: u64,
     name: &str,
     member: &str,
-    wanted: &BTreeSet<String>,
+    expected: &BTreeSet<String>,
 ) {
     eventually(&format!("n{node} has a record of each {name}"), async || {
         let Some(all) = records(cluster, node, name).await else { return false };
         let value = |record: &Value| record.pointer(member).unwrap().as_str().unwrap().to_owned();
-        wanted.is_subset(&all.iter().map(value).collect())
+        expected.is_subset(&all.iter().map(value).collect())
     })
     .await;
 }
@@ -126,7 +127,8 @@ pub(crate) async fn has_each(
 /// Users whose creation was acknowledged.
 struct Acknowledged {
     all: BTreeSet<String>,
-    /// The last one. It took a single request, whereas [`Writers`] retry and each retry is recorded.
+    /// The last one. It took a single request, whereas [`Writers`] retry and each retry is
+    /// recorded.
     last: String,
 }
 
@@ -149,7 +151,7 @@ async fn write_and_kill_n1(cluster: &mut Cluster) -> Acknowledged {
 
 /// Waits until `node` has a record of every user, and checks that no request is recorded twice.
 async fn assert_recorded_once(cluster: &Cluster, node: u64, users: &Acknowledged) {
-    has_all(cluster, node, &users.all, &BTreeSet::new()).await;
+    wait_for_records(cluster, node, &users.all, &BTreeSet::new()).await;
     let mut found = None;
     eventually("the lookup succeeds", async || {
         found = records(cluster, node, "CreateUser").await;
@@ -165,7 +167,7 @@ async fn assert_recorded_once(cluster: &Cluster, node: u64, users: &Acknowledged
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn voters_record_the_changes_of_a_node_that_never_comes_back() {
+async fn voters_record_changes_of_lost_node() {
     let mut cluster = Cluster::running().await;
     let users = write_and_kill_n1(&mut cluster).await;
     for node in [2, 4, 5] {
@@ -177,7 +179,7 @@ async fn voters_record_the_changes_of_a_node_that_never_comes_back() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
 async fn outbox_survives_log_purges_and_a_crash() {
-    let mut cluster = Cluster::laid_out().await;
+    let mut cluster = Cluster::configured().await;
     for node in 1..=3 {
         cluster.configure(node, |settings| {
             let raft = settings.entry("raft").or_insert(toml::Table::new().into());
@@ -195,7 +197,7 @@ async fn outbox_survives_log_purges_and_a_crash() {
     for node in [2, 3] {
         cluster.start(node);
     }
-    cluster.serves(2).await;
+    cluster.wait_ready(2).await;
     assert_recorded_once(&cluster, 2, &users).await;
 }
 
@@ -212,15 +214,15 @@ mod privileged {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "integration tier"]
-    async fn a_full_disk_costs_reads_first_and_then_refuses_changes() {
-        let mut cluster = Cluster::laid_out().await;
+    async fn full_disk_drops_read_events_then_rejects_writes() {
+        let mut cluster = Cluster::configured().await;
         let image = cluster.path().join("small.img");
-        disk::make(&image, 64 * MIB).unwrap();
+        disk::make_image(&image, 64 * MIB).unwrap();
         let mounted = disk::mount(&image, &cluster.path().join("small"), "noatime").unwrap();
         for (node, on_failure) in [(1, "refuse"), (2, "alarm")] {
             let text = format!(
                 "folder = '{}'\nreserve_bytes = {}\non_failure = '{on_failure}'",
-                mounted.at.display(),
+                mounted.path.display(),
                 24 * MIB
             );
             cluster.configure(node, |settings| {
@@ -229,25 +231,25 @@ mod privileged {
         }
         cluster.start_all().await;
         let (strict, lenient) = (cluster.client(1).await, cluster.client(2).await);
-        fill(&mounted.at, 16 * MIB);
+        fill(&mounted.path, 16 * MIB);
         eventually("reads lose their records", async || {
             users(&strict, None).await.is_ok()
                 && cluster.metric(1, "tidegate_audit_dropped_total") > 0
         })
         .await;
-        let (mut made, mut number) = (BTreeSet::new(), 0);
+        let (mut created, mut number) = (BTreeSet::new(), 0);
         let mut change = async |client| {
             number += 1;
             let name = format!("u{number}");
             create(client, &name)
                 .await
-                .map(|_| made.insert(name))
+                .map(|_| created.insert(name))
                 .map_err(|status| reason(&status).0)
         };
         eventually("the reserve takes a change", async || change(&strict).await.is_ok()).await;
 
         // The file system keeps some blocks for root.
-        let mut rest = fs::File::create(mounted.at.join("rest")).unwrap();
+        let mut rest = fs::File::create(mounted.path.join("rest")).unwrap();
         eventually("n1 refuses changes, and n2 goes on", async || {
             std::io::copy(&mut std::io::repeat(1), &mut rest).unwrap_err();
             let is_failing = cluster.metric(2, "tidegate_audit_failing") == 1;
@@ -258,10 +260,10 @@ mod privileged {
         .await;
         drop(rest);
         for name in ["rest", "ballast"] {
-            fs::remove_file(mounted.at.join(name)).unwrap();
+            fs::remove_file(mounted.path.join(name)).unwrap();
         }
         eventually("changes are taken again", async || change(&strict).await.is_ok()).await;
-        has_all(&cluster, 1, &made, &BTreeSet::new()).await;
+        wait_for_records(&cluster, 1, &created, &BTreeSet::new()).await;
         assert!(cluster.metric(2, "tidegate_audit_alarms_total{rule=\"RecordsLost\"}") > 0);
         drop(cluster);
     }

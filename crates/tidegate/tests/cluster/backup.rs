@@ -1,5 +1,5 @@
-//! A backup is taken under load and restored beside the cluster that it comes from, with that cluster's own settings: the
-//! worst that a drill can do.
+//! Takes a backup under load and restores it next to the original cluster with the same settings,
+//! which is the worst case for a restore drill.
 
 use std::{
     collections::BTreeSet,
@@ -15,35 +15,36 @@ use tokio::sync::Mutex;
 
 use crate::{
     harness::{Cluster, NODES, create, create_user, eventually, setup, tidegate, users},
-    marks,
+    store_counters,
 };
 
-/// The file of the restored node beside those of the old ones; in it stands the number 1.
+/// Process number of the restored node. Its node ID is 1.
 const DRILL: u64 = 9;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn a_restored_backup_has_every_name_and_the_old_cluster_notices_nothing() {
+async fn restore_has_all_users_and_does_not_affect_original() {
     let mut cluster = Cluster::running().await;
-    let (made, stop) = (Arc::new(Mutex::new(BTreeSet::new())), Arc::new(AtomicBool::new(false)));
-    let (writer, ended, noted) = (cluster.client(1).await, Arc::clone(&stop), Arc::clone(&made));
+    let (created, stop) = (Arc::new(Mutex::new(BTreeSet::new())), Arc::new(AtomicBool::new(false)));
+    let (writer, stopped, recorded) =
+        (cluster.client(1).await, Arc::clone(&stop), Arc::clone(&created));
     let load = tokio::spawn(async move {
         for n in 0.. {
-            if ended.load(Ordering::Acquire) {
+            if stopped.load(Ordering::Acquire) {
                 return;
             }
             let name = format!("u{n}");
             if create(&writer, &name).await.is_ok() {
-                noted.lock().await.insert(name);
+                recorded.lock().await.insert(name);
             }
         }
     });
-    eventually("there is something to back up", async || made.lock().await.len() > 50).await;
+    eventually("there is something to back up", async || created.lock().await.len() > 50).await;
 
-    let before = made.lock().await.clone();
+    let before = created.lock().await.clone();
     let backups = cluster.path().join("backups");
     let profile = cluster.path().join("profile.toml");
-    let taken = tokio::task::spawn_blocking({
+    let backup = tokio::task::spawn_blocking({
         let (profile, backups) = (profile.clone(), backups.clone());
         move || {
             let mut command = tidegate();
@@ -51,17 +52,17 @@ async fn a_restored_backup_has_every_name_and_the_old_cluster_notices_nothing() 
             command.arg("--profile").arg(profile).status().unwrap()
         }
     });
-    assert!(taken.await.unwrap().success());
+    assert!(backup.await.unwrap().success());
     stop.store(true, Ordering::Release);
     load.await.unwrap();
     let file = fs::read_dir(&backups).unwrap().next().unwrap().unwrap().path();
 
-    // Certificates, keys and peers are those of the old n1: only folder and ports are others.
+    // Reuse n1's certificates, keys and peers. Only the data directory and ports differ.
     cluster.clone_config(1, DRILL);
-    let folder = cluster.path().join("drill");
+    let dir = cluster.path().join("drill");
     let mut address = String::new();
     cluster.configure(DRILL, |settings| {
-        settings["data"] = folder.join("store").to_str().unwrap().into();
+        settings["data"] = dir.join("store").to_str().unwrap().into();
 
         address = format!("https://{}", settings["listen"]["grpc"].as_str().unwrap());
     });
@@ -75,27 +76,27 @@ async fn a_restored_backup_has_every_name_and_the_old_cluster_notices_nothing() 
     assert!(!restore().status.success(), "what is there is never overwritten");
     cluster.start(DRILL);
 
-    // The old access key signs.
+    // The original access key still works.
     eventually("every name from before is there", async || {
         let Some(drill) = cluster.profile.connect_to(&address).await else { return false };
-        users(&drill, None).await.is_ok_and(|there| there.is_superset(&before))
+        users(&drill, None).await.is_ok_and(|present| present.is_superset(&before))
     })
     .await;
     let drill = cluster.client_at(&address).await;
     eventually("it takes writes", async || create(&drill, "false").await.is_ok()).await;
-    // By its settings n2 and n3 are the old ones.
+    // In its config, n2 and n3 are the original cluster's nodes.
     let message = ChangeVotersRequest { voters: vec![1, 2, 3], ..ChangeVotersRequest::default() };
     setup(&drill, &message).await;
     eventually("n2 rejects the restored node", async || {
         cluster.logged(2, "a node of another cluster calls this one") > 0
     })
     .await;
-    marks::rounds(&cluster, &NODES, 3).await;
+    store_counters::rounds(&cluster, &NODES, 3).await;
 
     let home = cluster.client(1).await;
     create_user(&home, "true").await;
-    cluster.agree(&NODES).await;
-    let there = users(&home, None).await.unwrap();
-    assert!(there.contains("true") && !there.contains("false"));
-    assert!(there.is_superset(&*made.lock().await));
+    cluster.wait_converged(&NODES).await;
+    let present = users(&home, None).await.unwrap();
+    assert!(present.contains("true") && !present.contains("false"));
+    assert!(present.is_superset(&*created.lock().await));
 }

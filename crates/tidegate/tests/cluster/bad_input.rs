@@ -1,4 +1,4 @@
-//! Input that is wrong: each kind has its reason from the one enum, says whether trying again helps, tells a person what is wrong, and
+//! Each kind of invalid input is rejected with the right reason, retryability and message, and
 //! changes nothing.
 
 use prost::Message;
@@ -20,7 +20,7 @@ use crate::{
         create_user, eventually, rejection, retry, send, set_policy, setup, status, until, user,
         users, users_strong,
     },
-    marks,
+    store_counters,
 };
 
 const ATTACH: &str = "/tidegate.iam.v1.IamService/AttachUserPolicy";
@@ -30,64 +30,68 @@ const GET_ACCOUNT: &str = "/tidegate.iam.v1.AccountService/GetAccount";
 const GET_USER: &str = "/tidegate.iam.v1.IamService/GetUser";
 const UPDATE_USER: &str = "/tidegate.iam.v1.IamService/UpdateUser";
 
-/// What came of each row.
-struct Table {
+/// Runs cases and collects their failures.
+struct Checker {
     client: Client,
-    wrong: Vec<String>,
+    failures: Vec<String>,
 }
 
-impl Table {
-    /// A row: the refusal must have this code and reason, and say this.
-    fn row(
+impl Checker {
+    /// Checks that the result is an error with the expected code, reason, retryability and message.
+    fn expect_error(
         &mut self,
-        what: &str,
-        got: Result<Vec<u8>, Status>,
+        case: &str,
+        result: Result<Vec<u8>, Status>,
         expected: (Code, &str, bool, &str),
     ) {
-        let (code, name, again, says) = expected;
-        let Err(refused) = got else {
-            return self.wrong.push(format!("{what}: it was accepted"));
+        let (code, name, is_retryable, needle) = expected;
+        let Err(error) = result else {
+            return self.failures.push(format!("{case}: it was accepted"));
         };
-        let (reason, retryable) = reason(&refused);
-        if (refused.code(), &*reason, retryable) != (code, name, again)
-            || !refused.message().contains(says)
+        let (reason, retryable) = reason(&error);
+        if (error.code(), &*reason, retryable) != (code, name, is_retryable)
+            || !error.message().contains(needle)
         {
-            self.wrong.push(format!(
-                "{what}:\n  expected {code:?} {name} {again} `{says}`\n  but got  {:?} {reason} {retryable} `{}`",
-                refused.code(),
-                refused.message()
+            self.failures.push(format!(
+                "{case}:\n  expected {code:?} {name} {is_retryable} `{needle}`\n  but got  {:?} {reason} {retryable} `{}`",
+                error.code(),
+                error.message()
             ));
         }
     }
 
-    /// A row with a message that is signed as it should be.
-    async fn sent<M: Message + Clone + Default + 'static>(
+    /// Checks a correctly signed request.
+    async fn check_signed<M: Message + Clone + Default + 'static>(
         &mut self,
-        what: &str,
+        case: &str,
         (path, message): (&'static str, M),
         expected: (Code, &str, bool, &str),
     ) {
-        let got = retry(async || call::<M, Raw>(&self.client, path, message.clone()).await).await;
-        let got = got.map(|_| Vec::new());
-        self.row(what, got, expected);
+        let result =
+            retry(async || call::<M, IgnoredResponse>(&self.client, path, message.clone()).await)
+                .await;
+        let result = result.map(|_| Vec::new());
+        self.expect_error(case, result, expected);
     }
 
-    /// A row with a request made by hand.
-    async fn by_hand(
+    /// Checks a request that is modified after signing.
+    async fn check_tampered(
         &mut self,
-        what: &str,
+        case: &str,
         change: impl FnOnce(&mut Request<CreateUserRequest>),
         expected: (Code, &str, bool, &str),
     ) {
         let mut request = self.client.sign(CREATE_USER, user("byhand")).unwrap();
         change(&mut request);
-        let got = send::<_, Raw>(&self.client, CREATE_USER, request).await.map(|_| Vec::new());
-        self.row(what, got, expected);
+        let result = send::<_, IgnoredResponse>(&self.client, CREATE_USER, request)
+            .await
+            .map(|_| Vec::new());
+        self.expect_error(case, result, expected);
     }
 }
 
-/// An answer of which nothing is read.
-type Raw = tidegate_proto::iam::v1::CreateUserResponse;
+/// Placeholder type for responses that are never read.
+type IgnoredResponse = tidegate_proto::iam::v1::CreateUserResponse;
 
 fn policy(document: &str) -> (&'static str, PutUserPolicyRequest) {
     let message = PutUserPolicyRequest {
@@ -100,20 +104,24 @@ fn policy(document: &str) -> (&'static str, PutUserPolicyRequest) {
     (PUT_USER_POLICY, message)
 }
 
-fn named(name: &str) -> (&'static str, CreateUserRequest) {
+fn create_user_request(name: &str) -> (&'static str, CreateUserRequest) {
     let request_id = format!("{:032x}", rand::random::<u128>());
     (CREATE_USER, CreateUserRequest { request_id, ..user(name) })
 }
 
-fn question(principal: &str, action: &str, mode: Option<Mode>) -> (&'static str, AuthorizeRequest) {
-    let question = Question {
+fn authorize_request(
+    principal: &str,
+    action: &str,
+    mode: Option<Mode>,
+) -> (&'static str, AuthorizeRequest) {
+    let authorization = Question {
         principal: principal.to_owned(),
         action: action.to_owned(),
         resource: "*".to_owned(),
         ..Question::default()
     };
     let consistency = mode.map(|mode| Consistency { mode: Some(mode) });
-    (AUTHORIZE, AuthorizeRequest { question: Some(question), consistency })
+    (AUTHORIZE, AuthorizeRequest { question: Some(authorization), consistency })
 }
 
 fn page(token: &str) -> (&'static str, ListUsersRequest) {
@@ -123,9 +131,9 @@ fn page(token: &str) -> (&'static str, ListUsersRequest) {
 const MALFORMED: &str = "MALFORMED_POLICY_DOCUMENT";
 const INVALID: &str = "VALIDATION_ERROR";
 
-async fn policies(table: &mut Table) {
-    let bad = |says| (Code::InvalidArgument, MALFORMED, false, says);
-    for (what, document, says) in [
+async fn policies(checker: &mut Checker) {
+    let bad = |needle| (Code::InvalidArgument, MALFORMED, false, needle);
+    for (case, document, needle) in [
         ("no JSON", "{\n  \"Version\": }", "Line 2, column 14"),
         ("no statement", r#"{"Version":"2012-10-17"}"#, "at least one statement"),
         (
@@ -154,57 +162,57 @@ async fn policies(table: &mut Table) {
             "Principal",
         ),
     ] {
-        table.sent(&format!("a policy: {what}"), policy(document), bad(says)).await;
+        checker.check_signed(&format!("a policy: {case}"), policy(document), bad(needle)).await;
     }
 }
 
-async fn names(table: &mut Table) {
-    let bad = |says| (Code::InvalidArgument, INVALID, false, says);
-    table.sent("a name with a space", named("a b"), bad("userName")).await;
-    table.sent("no name", named(""), bad("userName")).await;
-    table.sent("a long name", named(&"x".repeat(65)), bad("64")).await;
-    let (path, message) = named("pathless");
+async fn names(checker: &mut Checker) {
+    let bad = |needle| (Code::InvalidArgument, INVALID, false, needle);
+    checker.check_signed("a name with a space", create_user_request("a b"), bad("userName")).await;
+    checker.check_signed("no name", create_user_request(""), bad("userName")).await;
+    checker.check_signed("a long name", create_user_request(&"x".repeat(65)), bad("64")).await;
+    let (path, message) = create_user_request("pathless");
     let wrong_path = CreateUserRequest { path: "no/slash".to_owned(), ..message };
-    table.sent("a wrong path", (path, wrong_path), bad("path")).await;
+    checker.check_signed("a wrong path", (path, wrong_path), bad("path")).await;
     let attach = |arn: &str| AttachUserPolicyRequest {
         user_name: "ada".to_owned(),
         policy_arn: arn.to_owned(),
         request_id: format!("{:032x}", rand::random::<u128>()),
         validate_only: false,
     };
-    table.sent("a wrong ARN", (ATTACH, attach("arn:aws:iam")), bad("arn:aws:iam")).await;
-    let none = (Code::NotFound, "NO_SUCH_ENTITY", false, "NoSuchPolicy");
+    checker.check_signed("a wrong ARN", (ATTACH, attach("arn:aws:iam")), bad("arn:aws:iam")).await;
+    let not_found = (Code::NotFound, "NO_SUCH_ENTITY", false, "NoSuchPolicy");
     let arn = "arn:aws:iam::aws:policy/NoSuchPolicy";
-    table.sent("an ARN of nothing", (ATTACH, attach(arn)), none).await;
-    let taken = (Code::AlreadyExists, "ENTITY_ALREADY_EXISTS", false, "User with name ada");
-    table.sent("a name that is taken", named("ADA"), taken).await;
+    checker.check_signed("an ARN of nothing", (ATTACH, attach(arn)), not_found).await;
+    let exists = (Code::AlreadyExists, "ENTITY_ALREADY_EXISTS", false, "User with name ada");
+    checker.check_signed("a name that is taken", create_user_request("ADA"), exists).await;
     let other = CreateUserRequest { user_name: "other".to_owned(), ..user("ada") };
     let mismatch = (Code::InvalidArgument, "IDEMPOTENCY_MISMATCH", false, "ada");
-    table.sent("a request id of another request", (CREATE_USER, other), mismatch).await;
+    checker.check_signed("a request id of another request", (CREATE_USER, other), mismatch).await;
     let get = GetUserRequest { user_name: "nobody".to_owned(), consistency: None };
-    let none = (Code::NotFound, "NO_SUCH_ENTITY", false, "nobody");
-    table.sent("a user who is not there", (GET_USER, get), none).await;
+    let not_found = (Code::NotFound, "NO_SUCH_ENTITY", false, "nobody");
+    checker.check_signed("a user who is not there", (GET_USER, get), not_found).await;
 }
 
-async fn conflicts(table: &mut Table) {
+async fn conflicts(checker: &mut Checker) {
     let delete = |name: &str, etag: &str| DeleteUserRequest {
         user_name: name.to_owned(),
         etag: etag.to_owned(),
         request_id: format!("{:032x}", rand::random::<u128>()),
         validate_only: false,
     };
-    let held = (Code::FailedPrecondition, "DELETE_CONFLICT", false, "polic");
-    table.sent("a user with a policy", (DELETE_USER, delete("ada", "")), held).await;
+    let conflict = (Code::FailedPrecondition, "DELETE_CONFLICT", false, "polic");
+    checker.check_signed("a user with a policy", (DELETE_USER, delete("ada", "")), conflict).await;
     let stale = (Code::Aborted, "CONCURRENT_MODIFICATION", false, "its etag");
-    table.sent("an old etag", (DELETE_USER, delete("bob", "stale")), stale).await;
+    checker.check_signed("an old etag", (DELETE_USER, delete("bob", "stale")), stale).await;
     let rename = UpdateUserRequest {
         user_name: "bob".to_owned(),
         new_user_name: "ada".to_owned(),
         request_id: "rename".to_owned(),
         ..UpdateUserRequest::default()
     };
-    let taken = (Code::AlreadyExists, "ENTITY_ALREADY_EXISTS", false, "ada");
-    table.sent("a new name that is taken", (UPDATE_USER, rename), taken).await;
+    let exists = (Code::AlreadyExists, "ENTITY_ALREADY_EXISTS", false, "ada");
+    checker.check_signed("a new name that is taken", (UPDATE_USER, rename), exists).await;
     let long = CreatePolicyRequest {
         policy_name: "long".to_owned(),
         policy_document: format!(
@@ -215,67 +223,91 @@ async fn conflicts(table: &mut Table) {
         ..CreatePolicyRequest::default()
     };
     let quota = (Code::ResourceExhausted, "LIMIT_EXCEEDED", false, "6144");
-    table.sent("a policy past its quota", (CREATE_POLICY, long), quota).await;
+    checker.check_signed("a policy past its quota", (CREATE_POLICY, long), quota).await;
 }
 
-async fn questions(table: &mut Table) {
-    let bad = |says| (Code::InvalidArgument, INVALID, false, says);
-    table
-        .sent("an action without a service", question("", "GetObject", None), bad("GetObject"))
+async fn authorization_requests(checker: &mut Checker) {
+    let bad = |needle| (Code::InvalidArgument, INVALID, false, needle);
+    checker
+        .check_signed(
+            "an action without a service",
+            authorize_request("", "GetObject", None),
+            bad("GetObject"),
+        )
         .await;
-    table.sent("a principal that is none", question("ada", "s3:GetObject", None), bad("ada")).await;
+    checker
+        .check_signed(
+            "a principal that is none",
+            authorize_request("ada", "s3:GetObject", None),
+            bad("ada"),
+        )
+        .await;
     let foreign = (Code::PermissionDenied, "ACCESS_DENIED", false, "another account");
     let arn = "arn:aws:iam::999999999999:user/ada";
-    table.sent("another account's user", question(arn, "s3:GetObject", None), foreign).await;
+    checker
+        .check_signed(
+            "another account's user",
+            authorize_request(arn, "s3:GetObject", None),
+            foreign,
+        )
+        .await;
     let unknown = (Code::NotFound, "ACCOUNT_NOT_FOUND", true, "999999999999");
     let account_id = "999999999999".to_owned();
     let get = GetAccountRequest { account_id, consistency: None };
-    table.sent("an unknown account", (GET_ACCOUNT, get), unknown).await;
+    checker.check_signed("an unknown account", (GET_ACCOUNT, get), unknown).await;
     let token = |t: &str| Some(Mode::AtLeastAsFresh(AtLeastAsFresh { tokens: vec![t.to_owned()] }));
     let forged = (Code::InvalidArgument, "INVALID_TOKEN", false, "token");
-    table.sent("a forged token", question("", "s3:GetObject", token("AAAA")), forged).await;
+    checker
+        .check_signed(
+            "a forged token",
+            authorize_request("", "s3:GetObject", token("AAAA")),
+            forged,
+        )
+        .await;
     let empty = AuthorizeRequest::default();
-    table.sent("no question", (AUTHORIZE, empty), bad("question")).await;
+    checker.check_signed("no question", (AUTHORIZE, empty), bad("question")).await;
 }
 
-async fn pages(table: &mut Table) {
-    let bad = |says| (Code::InvalidArgument, INVALID, false, says);
-    table.sent("a page token of nobody's", page("???"), bad("Invalid Marker")).await;
+async fn pages(checker: &mut Checker) {
+    let bad = |needle| (Code::InvalidArgument, INVALID, false, needle);
+    checker.check_signed("a page token of nobody's", page("???"), bad("Invalid Marker")).await;
     let first = setup(
-        &table.client,
+        &checker.client,
         &ListPoliciesRequest { scope: "AWS".to_owned(), page_size: 1, ..Default::default() },
     )
     .await;
     assert!(!first.next_page_token.is_empty(), "AWS's policies are more than one");
     let others = page(&first.next_page_token);
-    table.sent("a page token of another list", others, bad("Invalid Marker")).await;
+    checker.check_signed("a page token of another list", others, bad("Invalid Marker")).await;
     let first =
-        setup(&table.client, &ListUsersRequest { page_size: 1, ..ListUsersRequest::default() })
+        setup(&checker.client, &ListUsersRequest { page_size: 1, ..ListUsersRequest::default() })
             .await;
     let mut token = first.next_page_token;
     let last = token.pop().unwrap();
     token.push(if last == 'A' { 'B' } else { 'A' });
-    table.sent("a page token that was changed", page(&token), bad("Invalid Marker")).await;
+    checker
+        .check_signed("a page token that was changed", page(&token), bad("Invalid Marker"))
+        .await;
     let many = ListUsersRequest { page_size: 1_001, ..ListUsersRequest::default() };
-    table.sent("too large a page", (LIST_USERS, many), bad("1000")).await;
+    checker.check_signed("too large a page", (LIST_USERS, many), bad("1000")).await;
 }
 
-async fn signatures(table: &mut Table) {
-    let refused = |name, says| (Code::Unauthenticated, name, false, says);
-    let unsigned = refused("MISSING_AUTHENTICATION_TOKEN", "authorization");
+async fn signatures(checker: &mut Checker) {
+    let error = |name, needle| (Code::Unauthenticated, name, false, needle);
+    let unsigned = error("MISSING_AUTHENTICATION_TOKEN", "authorization");
     let remove =
         |r: &mut Request<CreateUserRequest>| drop(r.metadata_mut().remove("authorization"));
-    table.by_hand("no signature", remove, unsigned).await;
-    let garbage = refused("INCOMPLETE_SIGNATURE", "");
+    checker.check_tampered("no signature", remove, unsigned).await;
+    let garbage = error("INCOMPLETE_SIGNATURE", "");
     let insert = |name: &'static str, value: &'static str| {
         move |r: &mut Request<CreateUserRequest>| {
             drop(r.metadata_mut().insert(name, value.parse().unwrap()));
         }
     };
-    table
-        .by_hand("a garbled header", insert("authorization", "AWS4-HMAC-SHA256 no"), garbage)
+    checker
+        .check_tampered("a garbled header", insert("authorization", "AWS4-HMAC-SHA256 no"), garbage)
         .await;
-    let skewed = refused("REQUEST_TIME_TOO_SKEWED", "clock");
+    let skewed = error("REQUEST_TIME_TOO_SKEWED", "clock");
     // Twelve hours off, on the same day as the credential's scope.
     let shift = |r: &mut Request<CreateUserRequest>| {
         let date = r.metadata().get("x-amz-date").unwrap().to_str().unwrap().to_owned();
@@ -283,37 +315,38 @@ async fn signatures(table: &mut Table) {
         let shifted = format!("{}{:02}{}", &date[..9], (hour + 12) % 24, &date[11..]);
         drop(r.metadata_mut().insert("x-amz-date", shifted.parse().unwrap()));
     };
-    table.by_hand("a clock that is off", shift, skewed).await;
-    let changed = refused("SIGNATURE_DOES_NOT_MATCH", "");
+    checker.check_tampered("a clock that is off", shift, skewed).await;
+    let changed = error("SIGNATURE_DOES_NOT_MATCH", "");
     let rename =
         |r: &mut Request<CreateUserRequest>| "mallory".clone_into(&mut r.get_mut().user_name);
-    table.by_hand("a message that was changed", rename, changed).await;
-    let honest = table.client.clone();
+    checker.check_tampered("a message that was changed", rename, changed).await;
+    let original = checker.client.clone();
     let with = |id: &str, secret: &str| {
-        honest.with_credentials(Credentials {
+        original.with_credentials(Credentials {
             access_key_id: id.to_owned(),
             secret_access_key: secret.to_owned(),
             session_token: None,
         })
     };
     let unknown = (Code::Unauthenticated, "INVALID_CLIENT_TOKEN_ID", true, "AKIAAAAAAAAAAAAAAAAA");
-    table.client = with("AKIAAAAAAAAAAAAAAAAA", "secret");
-    table.sent("an unknown key", named("byhand"), unknown).await;
-    table.client = honest;
+    checker.client = with("AKIAAAAAAAAAAAAAAAAA", "secret");
+    checker.check_signed("an unknown key", create_user_request("byhand"), unknown).await;
+    checker.client = original;
 }
 
-/// What must not change: users, and every group's state but for the positions that refusals take in its log.
+/// Returns each Raft group's state digest. Log positions are excluded because rejected writes
+/// advance them.
 async fn state(cluster: &Cluster) -> Vec<Vec<u8>> {
-    cluster.agree(&NODES).await;
-    let seen = status(&cluster.profile, 1).await.unwrap();
-    seen.groups.into_iter().map(|g| g.digest.to_vec()).collect()
+    cluster.wait_converged(&NODES).await;
+    let replication = status(&cluster.profile, 1).await.unwrap();
+    replication.groups.into_iter().map(|g| g.digest.to_vec()).collect()
 }
 
-/// The same, once the cluster has written down what its nodes say of themselves: their keys and versions.
+/// Like `state`, but first waits until the nodes have persisted their keys and versions.
 async fn state_at_rest(cluster: &Cluster) -> Vec<Vec<u8>> {
     let mut last = state(cluster).await;
     until("the cluster is at rest", async || {
-        marks::rounds(cluster, &NODES, 3).await;
+        store_counters::rounds(cluster, &NODES, 3).await;
         let before = std::mem::replace(&mut last, state(cluster).await);
         (before == last).then_some(before)
     })
@@ -322,7 +355,7 @@ async fn state_at_rest(cluster: &Cluster) -> Vec<Vec<u8>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn bad_input_is_refused_by_name_and_changes_nothing() {
+async fn rejects_bad_input_without_side_effects() {
     let cluster = Cluster::running().await;
     let client = cluster.client(1).await;
     for name in ["ada", "bob"] {
@@ -334,37 +367,42 @@ async fn bad_input_is_refused_by_name_and_changes_nothing() {
     let at_rest = state_at_rest(&cluster).await;
     let before = (users_strong(&client).await, at_rest);
 
-    let mut table = Table { client: client.clone(), wrong: Vec::new() };
-    policies(&mut table).await;
-    names(&mut table).await;
-    conflicts(&mut table).await;
-    questions(&mut table).await;
-    pages(&mut table).await;
-    signatures(&mut table).await;
+    let mut checker = Checker { client: client.clone(), failures: Vec::new() };
+    policies(&mut checker).await;
+    names(&mut checker).await;
+    conflicts(&mut checker).await;
+    authorization_requests(&mut checker).await;
+    pages(&mut checker).await;
+    signatures(&mut checker).await;
     let large = (Code::ResourceExhausted, "TOO_LARGE", false, "bytes");
-    table.sent("a message that is too large", policy(&"x".repeat(8 << 20)), large).await;
+    checker.check_signed("a message that is too large", policy(&"x".repeat(8 << 20)), large).await;
 
-    assert!(table.wrong.is_empty(), "{} rows:\n{}", table.wrong.len(), table.wrong.join("\n"));
+    assert!(
+        checker.failures.is_empty(),
+        "{} rows:\n{}",
+        checker.failures.len(),
+        checker.failures.join("\n")
+    );
     let after = (users_strong(&client).await, state(&cluster).await);
     assert_eq!(before, after, "a refusal changed something");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn without_a_quorum_writes_are_refused_by_name_and_reads_go_on() {
+async fn rejects_writes_and_serves_reads_without_quorum() {
     let mut cluster = Cluster::running().await;
     let client = cluster.client(1).await;
     create_user(&client, "ada").await;
-    cluster.agree(&NODES).await;
+    cluster.wait_converged(&NODES).await;
     cluster.kill_nine(2);
     cluster.kill_nine(3);
     let check = async |node| {
         let client = cluster.client(node).await;
-        let refused = rejection(&client, &user("lost")).await;
-        let (name, again) = reason(&refused);
-        assert!(again, "n{node}: {name} {}", refused.message());
+        let error = rejection(&client, &user("lost")).await;
+        let (name, is_retryable) = reason(&error);
+        assert!(is_retryable, "n{node}: {name} {}", error.message());
         assert!(["NO_QUORUM", "UNKNOWN_OUTCOME"].contains(&&*name), "n{node}: {name}");
-        assert!(refused.message().contains("group"), "{}", refused.message());
+        assert!(error.message().contains("group"), "{}", error.message());
         assert!(users(&client, None).await.unwrap().contains("ada"), "reads go on at n{node}");
         let consistency = Some(Consistency { mode: Some(Mode::Strong(true)) });
         let message = ListUsersRequest { consistency, ..ListUsersRequest::default() };
@@ -373,12 +411,12 @@ async fn without_a_quorum_writes_are_refused_by_name_and_reads_go_on() {
     };
     tokio::join!(check(1), check(4));
     cluster.start(2);
-    cluster.serves(2).await;
+    cluster.wait_ready(2).await;
     let home = cluster.client(2).await;
-    // Under the same request id: whether or not the first try took effect, there is one.
+    // Reuse the request ID, so there is one user whether or not the first attempt took effect.
     eventually("the write is taken", async || create(&home, "lost").await.is_ok()).await;
     cluster.start(3);
-    cluster.serves(3).await;
-    cluster.agree(&NODES).await;
+    cluster.wait_ready(3).await;
+    cluster.wait_converged(&NODES).await;
     assert_eq!(users_strong(&home).await.len(), 2);
 }

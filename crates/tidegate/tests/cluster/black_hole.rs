@@ -1,8 +1,9 @@
-//! Black-holed connections: nothing is refused or closed, nothing passes, and connections that were
-//! open never recover, as behind a firewall that has dropped their state. A quarantine issued
-//! meanwhile reaches every node once the network heals.
+//! Black-holed connections: packets are silently dropped and open connections never recover, as
+//! behind a firewall that has lost their state. A quarantine issued meanwhile reaches every node
+//! once the network heals.
 //!
-//! Every node is called by way of a proxy, which finds out from the kernel whether the node that stands alone calls.
+//! All peer traffic passes through proxies, which use `/proc` to identify the isolated node's
+//! connections.
 
 use std::{
     collections::BTreeMap,
@@ -26,43 +27,46 @@ use tokio::{
 
 use crate::{
     harness::{Cluster, NODES, TIMEOUT, eventually, setup},
-    quarantine::{accepted, asked, known_everywhere, refusal, rest, user_with_key},
+    quarantine::{
+        drain_receipts, expect_accepted, quarantine_request, rejection_reason, user_with_key,
+        wait_until_accepted,
+    },
 };
 
-/// The node of the last region, which stands alone.
-const ALONE: u64 = 5;
+/// The only node of the last region.
+const ISOLATED_NODE: u64 = 5;
 
-/// Delays between the regions, one way.
-const WAYS: [(&str, &str, i32); 3] = [
+/// One-way delays between regions, in milliseconds.
+const REGION_DELAYS: [(&str, &str, i32); 3] = [
     ("eu-central-1", "us-east-1", 40),
     ("us-east-1", "ap-southeast-2", 80),
     ("eu-central-1", "ap-southeast-2", 120),
 ];
 
-/// What becomes of connections from and to the node that stands alone.
+/// Controls the connections to and from the isolated node.
 #[derive(Debug, Default)]
-struct Hole {
-    alone: AtomicU32,
-    open: AtomicBool,
-    /// Rises with each hole: connections from before never pass anything again.
-    number: AtomicU64,
+struct BlackHole {
+    isolated_pid: AtomicU32,
+    is_active: AtomicBool,
+    /// Incremented for each outage. Connections from earlier generations stay dead.
+    generation: AtomicU64,
     /// Connection attempts swallowed by the current hole, by destination node.
     swallowed: Mutex<BTreeMap<u64, usize>>,
 }
 
-impl Hole {
+impl BlackHole {
     fn begin(&self) {
         self.swallowed.lock().unwrap().clear();
-        self.open.store(true, Ordering::SeqCst);
-        self.number.fetch_add(1, Ordering::SeqCst);
+        self.is_active.store(true, Ordering::SeqCst);
+        self.generation.fetch_add(1, Ordering::SeqCst);
     }
 
     fn heal(&self) {
-        self.open.store(false, Ordering::SeqCst);
+        self.is_active.store(false, Ordering::SeqCst);
     }
 
-    /// Whether a connection from this address was made by the node that stands alone.
-    fn is_from_alone(&self, from: SocketAddr) -> bool {
+    /// Returns `true` if the isolated node opened the connection from this address.
+    fn is_from_isolated(&self, from: SocketAddr) -> bool {
         let port = format!(":{:04X}", from.port());
         let table = fs::read_to_string("/proc/net/tcp").unwrap();
         let inodes: Vec<String> = table
@@ -72,22 +76,22 @@ impl Hole {
             .filter(|cells| cells.get(1).is_some_and(|local| local.ends_with(&port)))
             .filter_map(|cells| cells.get(9).map(|inode| format!("socket:[{inode}]")))
             .collect();
-        let folder = format!("/proc/{}/fd", self.alone.load(Ordering::SeqCst));
-        let Ok(open) = fs::read_dir(folder) else { return false };
+        let fd_dir = format!("/proc/{}/fd", self.isolated_pid.load(Ordering::SeqCst));
+        let Ok(open) = fs::read_dir(fd_dir) else { return false };
         let mut links = open.flatten().filter_map(|file| fs::read_link(file.path()).ok());
         links.any(|link| inodes.iter().any(|inode| link.as_os_str() == inode.as_str()))
     }
 }
 
 async fn pump(
-    hole: Arc<Hole>,
-    concerned: bool,
+    hole: Arc<BlackHole>,
+    is_affected: bool,
     (mut from, mut to): (tokio::net::tcp::OwnedReadHalf, tokio::net::tcp::OwnedWriteHalf),
 ) {
-    let number = hole.number.load(Ordering::SeqCst);
+    let number = hole.generation.load(Ordering::SeqCst);
     let mut buffer = vec![0; 64 << 10];
     while let Ok(read) = from.read(&mut buffer).await {
-        if concerned && hole.number.load(Ordering::SeqCst) != number {
+        if is_affected && hole.generation.load(Ordering::SeqCst) != number {
             std::future::pending::<()>().await;
         }
         if read == 0 || to.write_all(&buffer[..read]).await.is_err() {
@@ -96,31 +100,31 @@ async fn pump(
     }
 }
 
-/// Passes on what comes to a listener to a node.
-async fn proxy(listener: TcpListener, hole: Arc<Hole>, node: u64, target: String) {
+/// Proxies a listener's connections to a node.
+async fn proxy(listener: TcpListener, hole: Arc<BlackHole>, node: u64, target: String) {
     while let Ok((caller, from)) = listener.accept().await {
         let (hole, target) = (Arc::clone(&hole), target.clone());
         tokio::spawn(async move {
-            // A machine with many sockets has a long table, and other connections must not wait for it.
-            let concerned =
-                node == ALONE || tokio::task::block_in_place(|| hole.is_from_alone(from));
-            if concerned && hole.open.load(Ordering::SeqCst) {
+            // Reading the socket table can be slow, so do not block other connections.
+            let is_affected = node == ISOLATED_NODE
+                || tokio::task::block_in_place(|| hole.is_from_isolated(from));
+            if is_affected && hole.is_active.load(Ordering::SeqCst) {
                 *hole.swallowed.lock().unwrap().entry(node).or_default() += 1;
-                // Neither refused nor answered.
+                // Hang without responding or closing.
                 std::future::pending::<()>().await;
             }
             let Ok(callee) = TcpStream::connect(target).await else { return };
             let (caller, callee) = (caller.into_split(), callee.into_split());
-            let there = pump(Arc::clone(&hole), concerned, (caller.0, callee.1));
-            let back = pump(Arc::clone(&hole), concerned, (callee.0, caller.1));
-            tokio::select! { () = there => {}, () = back => {} }
+            let outbound = pump(Arc::clone(&hole), is_affected, (caller.0, callee.1));
+            let inbound = pump(Arc::clone(&hole), is_affected, (callee.0, caller.1));
+            tokio::select! { () = outbound => {}, () = inbound => {} }
         });
     }
 }
 
-/// Five nodes that call each other by way of proxies.
-async fn behind_proxies(hole: &Arc<Hole>) -> Cluster {
-    let mut cluster = Cluster::laid_out().await;
+/// Starts five nodes that connect to each other through proxies.
+async fn behind_proxies(hole: &Arc<BlackHole>) -> Cluster {
+    let mut cluster = Cluster::configured().await;
     let mut addresses = Vec::new();
     for node in NODES {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -142,14 +146,15 @@ async fn behind_proxies(hole: &Arc<Hole>) -> Cluster {
             }
         });
     }
-    // Whose connections are concerned must be known before there is one: else those that it makes while it starts would pass everything.
-    cluster.start(ALONE);
-    hole.alone.store(cluster.process(ALONE), Ordering::SeqCst);
-    for node in NODES.into_iter().filter(|n| *n != ALONE) {
+    // Record the isolated node's PID before other nodes start, or its first connections would
+    // bypass the black hole.
+    cluster.start(ISOLATED_NODE);
+    hole.isolated_pid.store(cluster.pid(ISOLATED_NODE), Ordering::SeqCst);
+    for node in NODES.into_iter().filter(|n| *n != ISOLATED_NODE) {
         cluster.start(node);
     }
     for node in NODES {
-        cluster.serves(node).await;
+        cluster.wait_ready(node).await;
     }
     delay_links(&cluster).await;
     cluster
@@ -158,7 +163,7 @@ async fn behind_proxies(hole: &Arc<Hole>) -> Cluster {
 async fn delay_links(cluster: &Cluster) {
     for node in NODES {
         let client = cluster.client(node).await;
-        for (a, b, ms) in WAYS {
+        for (a, b, ms) in REGION_DELAYS {
             for (from, to) in [(a, b), (b, a)] {
                 let delay = prost_types::Duration { seconds: 0, nanos: ms * 1_000_000 };
                 let link = Link {
@@ -175,29 +180,33 @@ async fn delay_links(cluster: &Cluster) {
     }
 }
 
-/// Contains a user at the node that is cut off; gives how long after the healing everybody refuses him.
-async fn round(cluster: &Cluster, hole: &Hole, name: &str) -> Duration {
+/// Quarantines a user on the isolated node. Returns how long after healing all nodes enforce it.
+async fn round(cluster: &Cluster, hole: &BlackHole, name: &str) -> Duration {
     let user = user_with_key(&cluster.client(1).await, name).await;
-    known_everywhere(cluster, &user).await;
+    wait_until_accepted(cluster, &user).await;
     hole.begin();
     eventually("the nodes have given up their connections and redial", async || {
         let swallowed = hole.swallowed.lock().unwrap();
         NODES.iter().all(|node| swallowed.get(node).is_some_and(|attempts| *attempts > 1))
     })
     .await;
-    let alone = cluster.client(ALONE).await;
-    let request = asked(Whom::AccessKeyId(user.access_key_id.clone()));
-    let mut receipts = alone.quarantine(request, Duration::from_secs(1)).await.unwrap();
-    accepted(&mut receipts).await;
-    assert_eq!(refusal(cluster, ALONE, &user).await, "QUARANTINED", "it denies there at once");
-    assert_eq!(rest(&mut receipts).await.1.missing, ["n1", "n2", "n3", "n4"]);
-    for node in NODES.into_iter().filter(|n| *n != ALONE) {
-        assert_eq!(refusal(cluster, node, &user).await, "", "nothing passes");
+    let isolated = cluster.client(ISOLATED_NODE).await;
+    let request = quarantine_request(Whom::AccessKeyId(user.access_key_id.clone()));
+    let mut receipts = isolated.quarantine(request, Duration::from_secs(1)).await.unwrap();
+    expect_accepted(&mut receipts).await;
+    assert_eq!(
+        rejection_reason(cluster, ISOLATED_NODE, &user).await,
+        "QUARANTINED",
+        "it denies there at once"
+    );
+    assert_eq!(drain_receipts(&mut receipts).await.1.missing, ["n1", "n2", "n3", "n4"]);
+    for node in NODES.into_iter().filter(|n| *n != ISOLATED_NODE) {
+        assert_eq!(rejection_reason(cluster, node, &user).await, "", "nothing passes");
     }
     hole.heal();
     let healed = Instant::now();
     for node in NODES {
-        while refusal(cluster, node, &user).await != "QUARANTINED" {
+        while rejection_reason(cluster, node, &user).await != "QUARANTINED" {
             assert!(healed.elapsed() < TIMEOUT, "n{node} never hears of it");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -208,7 +217,7 @@ async fn round(cluster: &Cluster, hole: &Hole, name: &str) -> Duration {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
 async fn a_quarantine_propagates_after_black_holed_connections_heal() {
-    let hole = Arc::new(Hole::default());
+    let hole = Arc::new(BlackHole::default());
     round(&behind_proxies(&hole).await, &hole, "ada").await;
 }
 
@@ -218,7 +227,7 @@ mod release {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "release check"]
     async fn a_quarantine_propagates_within_two_seconds_of_healing() {
-        let hole = Arc::new(Hole::default());
+        let hole = Arc::new(BlackHole::default());
         let cluster = behind_proxies(&hole).await;
         let mut times = Vec::new();
         for name in ["ada", "bob", "eve"] {

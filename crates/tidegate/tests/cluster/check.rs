@@ -1,5 +1,5 @@
-//! `tidegate check` finds nothing where nothing is wrong, under kills and partitions too, finds each violation that is switched on, and
-//! leaves nothing behind.
+//! `tidegate check` passes on a correct cluster, even under faults, detects each injected bug, and
+//! cleans up after itself.
 
 use std::path::Path;
 
@@ -10,20 +10,20 @@ use crate::harness::{Cluster, seed_or, tidegate, users, users_strong};
 /// Lengths of the workload. A slow machine needs longer to exercise a guarantee at all.
 const DURATIONS: [&str; 5] = ["3s", "6s", "12s", "24s", "60s"];
 
-/// What a check says, its exit code, and what it wrote.
+/// Runs `tidegate check`, and returns its exit code, JSON report and HTML report.
 fn check(args: &[&str], profile: Option<&Path>) -> (Option<i32>, Value, String) {
-    let folder = tempfile::tempdir().unwrap();
-    let page = folder.path().join("page.html");
+    let dir = tempfile::tempdir().unwrap();
+    let page = dir.path().join("page.html");
     let mut command = tidegate();
     if let Some(profile) = profile {
         command.arg("--profile").arg(profile);
     }
-    let done = command.arg("check").args(args).args(["-o", "json", "--page"]).arg(&page).output();
-    let done = done.unwrap();
-    let said = String::from_utf8_lossy(&done.stdout).into_owned();
-    eprintln!("{}", String::from_utf8_lossy(&done.stderr));
-    let report = serde_json::from_str(&said).unwrap();
-    (done.status.code(), report, std::fs::read_to_string(page).unwrap())
+    let output = command.arg("check").args(args).args(["-o", "json", "--page"]).arg(&page).output();
+    let output = output.unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    eprintln!("{}", String::from_utf8_lossy(&output.stderr));
+    let report = serde_json::from_str(&stdout).unwrap();
+    (output.status.code(), report, std::fs::read_to_string(page).unwrap())
 }
 
 fn verdicts<'a>(report: &'a Value, verdict: &str) -> Vec<&'a str> {
@@ -33,15 +33,15 @@ fn verdicts<'a>(report: &'a Value, verdict: &str) -> Vec<&'a str> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn each_violation_that_is_switched_on_is_found_and_nothing_is_left_behind() {
+async fn detects_injected_bugs_and_cleans_up() {
     let cluster = Cluster::running().await;
     let profile = cluster.path().join("profile.toml");
     let before = users(&cluster.client(1).await, None).await.unwrap();
     let seed = seed_or(7).to_string();
-    let run = |lie: &str, duration: &str| {
-        let lie = if lie.is_empty() { Vec::new() } else { vec!["--lie", lie] };
+    let run = |bug: &str, duration: &str| {
+        let bug = if bug.is_empty() { Vec::new() } else { vec!["--lie", bug] };
         let args = ["--duration", duration, "--clients", "6", "--pause", "20ms", "--seed", &seed];
-        tokio::task::block_in_place(|| check(&[&args[..], &lie].concat(), Some(&profile)))
+        tokio::task::block_in_place(|| check(&[&args[..], &bug].concat(), Some(&profile)))
     };
     let covered = DURATIONS.iter().any(|duration| {
         let (code, report, page) = run("", duration);
@@ -50,16 +50,16 @@ async fn each_violation_that_is_switched_on_is_found_and_nothing_is_left_behind(
         verdicts(&report, "not exercised").is_empty()
     });
     assert!(covered, "some guarantee was never exercised");
-    for (lie, found) in [
+    for (bug, found) in [
         ("stale-read", &["token-floor", "read-your-writes"][..]),
         ("lost-write", &["acknowledged-writes-survive"]),
         ("vanishing-deny", &["deny-stays"]),
     ] {
-        let mut runs = DURATIONS.iter().map(|duration| run(lie, duration));
+        let mut runs = DURATIONS.iter().map(|duration| run(bug, duration));
         let (code, report, page) = runs
             .find(|(_, report, _)| verdicts(report, "broken").iter().any(|b| found.contains(b)))
-            .expect(lie);
-        assert_eq!(code, Some(5), "{lie}");
+            .expect(bug);
+        assert_eq!(code, Some(5), "{bug}");
         assert!(page.contains("A guarantee was broken"));
         let guarantees = report["guarantees"].as_array().unwrap();
         let evidence = guarantees
@@ -67,8 +67,8 @@ async fn each_violation_that_is_switched_on_is_found_and_nothing_is_left_behind(
             .filter(|g| found.contains(&g["name"].as_str().unwrap()))
             .flat_map(|g| g["findings"].as_array().unwrap())
             .map(|f| f["evidence"].as_array().unwrap().len());
-        assert!(evidence.clone().all(|n| (2..=4).contains(&n)), "{lie}: {report:#}");
-        assert_eq!(report["left_over"], serde_json::json!([]), "{lie}");
+        assert!(evidence.clone().all(|n| (2..=4).contains(&n)), "{bug}: {report:#}");
+        assert_eq!(report["left_over"], serde_json::json!([]), "{bug}");
     }
     assert_eq!(users_strong(&cluster.client(1).await).await, before);
 }

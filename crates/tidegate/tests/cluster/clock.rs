@@ -1,4 +1,5 @@
-//! The clock of a development cluster is advanced and stands still, everywhere: sessions end by it, and signatures do not.
+//! Advancing or freezing a development cluster's clock affects session expiry on all nodes, but not
+//! signature validation.
 
 use std::time::Instant;
 
@@ -11,11 +12,11 @@ use tonic::Status;
 
 use crate::{
     harness::{Cluster, NODES, call, eventually, setup},
-    quarantine::{assume, refusal, with_role},
+    quarantine::{assume, rejection_reason, with_role},
 };
 
-const SET: &str = "/tidegate.cluster.v1.ClusterService/SetClock";
-const WHO: &str = "/tidegate.sts.v1.StsService/GetCallerIdentity";
+const SET_CLOCK: &str = "/tidegate.cluster.v1.ClusterService/SetClock";
+const GET_CALLER_IDENTITY: &str = "/tidegate.sts.v1.StsService/GetCallerIdentity";
 
 fn advance(seconds: i64) -> SetClockRequest {
     let advance = Some(prost_types::Duration { seconds, nanos: 0 });
@@ -23,8 +24,8 @@ fn advance(seconds: i64) -> SetClockRequest {
 }
 
 async fn set(client: &Client, request: SetClockRequest) -> Result<Clock, Status> {
-    let done: SetClockResponse = call(client, SET, request).await?;
-    Ok(done.clock.unwrap())
+    let response: SetClockResponse = call(client, SET_CLOCK, request).await?;
+    Ok(response.clock.unwrap())
 }
 
 async fn clock(client: &Client) -> Option<Clock> {
@@ -38,7 +39,7 @@ fn millis(clock: &Clock) -> i64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn sessions_end_by_the_clusters_clock_and_signatures_do_not() {
+async fn sessions_follow_cluster_clock_but_signatures_do_not() {
     let mut cluster = Cluster::running().await;
     let root = cluster.client(1).await;
     assert_eq!(clock(&root).await, None);
@@ -47,53 +48,60 @@ async fn sessions_end_by_the_clusters_clock_and_signatures_do_not() {
     let session = assume(&as_ada, "worker").await.unwrap();
     for node in NODES {
         eventually("the session is good", async || {
-            refusal(&cluster, node, &session).await.is_empty()
+            rejection_reason(&cluster, node, &session).await.is_empty()
         })
         .await;
     }
-    let refused = set(&root.with_credentials(session.clone()), advance(1)).await.unwrap_err();
-    assert_eq!(reason(&refused).0, "ACCESS_DENIED");
+    let error = set(&root.with_credentials(session.clone()), advance(1)).await.unwrap_err();
+    assert_eq!(reason(&error).0, "ACCESS_DENIED");
     let both = SetClockRequest { freeze: true, thaw: true, ..SetClockRequest::default() };
     assert_eq!(reason(&set(&root, both).await.unwrap_err()).0, "VALIDATION_ERROR");
     let too_far = set(&root, advance(20 * 365 * 86_400)).await.unwrap_err();
     assert_eq!(reason(&too_far).0, "VALIDATION_ERROR");
     assert_eq!(clock(&root).await, None, "what is refused changes nothing");
 
-    // A session lasts an hour: two hours later it has ended, at every node, and whoever has a key goes on signing.
+    // After two hours, the one-hour session has expired on every node, but access keys still work.
     let later = setup(&root, &advance(7_200)).await.clock.unwrap();
     assert_eq!((later.ahead.unwrap().seconds, later.frozen), (7_200, false));
     for node in NODES {
         eventually("the session has ended", async || {
-            refusal(&cluster, node, &session).await == "EXPIRED_TOKEN"
+            rejection_reason(&cluster, node, &session).await == "EXPIRED_TOKEN"
         })
         .await;
         let client = cluster.client(node).await.with_credentials(ada.clone());
-        let who: Result<GetCallerIdentityResponse, _> =
-            call(&client, WHO, GetCallerIdentityRequest {}).await;
-        assert!(who.is_ok(), "signatures go by real clocks");
+        let identity: Result<GetCallerIdentityResponse, _> =
+            call(&client, GET_CALLER_IDENTITY, GetCallerIdentityRequest {}).await;
+        assert!(identity.is_ok(), "signatures go by real clocks");
     }
     let fresh = assume(&as_ada, "again").await.unwrap();
-    assert_eq!(refusal(&cluster, 1, &fresh).await, "", "a new one begins by the new clock");
+    assert_eq!(
+        rejection_reason(&cluster, 1, &fresh).await,
+        "",
+        "a new one begins by the new clock"
+    );
 
-    // It stands still, also over a restart, and goes on from there.
+    // The clock stays frozen across a restart, and resumes from the same time.
     let freeze = SetClockRequest { freeze: true, ..advance(0) };
-    let stands = setup(&root, &freeze).await.clock.unwrap();
-    assert!(stands.frozen);
+    let frozen = setup(&root, &freeze).await.clock.unwrap();
+    assert!(frozen.frozen);
     cluster.kill_nine(5);
     cluster.start(5);
-    cluster.serves(5).await;
+    cluster.wait_ready(5).await;
 
     let other = cluster.client(5).await;
     eventually("the clock is known elsewhere", async || {
         clock(&other).await.is_some_and(|c| c.frozen)
     })
     .await;
-    assert_eq!(clock(&other).await.map(|c| c.now), Some(stands.now));
+    assert_eq!(clock(&other).await.map(|c| c.now), Some(frozen.now));
     let thawing = Instant::now();
-    let runs = setup(&root, &SetClockRequest { thaw: true, ..advance(0) }).await.clock.unwrap();
+    let resumed = setup(&root, &SetClockRequest { thaw: true, ..advance(0) }).await.clock.unwrap();
     // The time spent frozen does not count: the clock has run only since the request was sent.
     let ran = i64::try_from(thawing.elapsed().as_millis()).unwrap() + 1;
-    assert!(!runs.frozen && millis(&runs) <= millis(&stands) + ran, "{runs:?}, {stands:?}");
-    eventually("it runs", async || millis(&clock(&root).await.unwrap()) > millis(&runs)).await;
-    cluster.agree(&NODES).await;
+    assert!(
+        !resumed.frozen && millis(&resumed) <= millis(&frozen) + ran,
+        "{resumed:?}, {frozen:?}"
+    );
+    eventually("it runs", async || millis(&clock(&root).await.unwrap()) > millis(&resumed)).await;
+    cluster.wait_converged(&NODES).await;
 }

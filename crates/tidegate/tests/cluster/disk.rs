@@ -1,4 +1,4 @@
-//! File systems of a test's own, on loop devices. They need root, loop devices and ext4's tools.
+//! Per-test file systems on loop devices. Requires root and e2fsprogs.
 
 use std::{
     fs,
@@ -7,14 +7,14 @@ use std::{
     process::Command,
 };
 
-/// Runs a tool and gives what it printed.
+/// Runs a program and returns its stdout.
 fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
-    let done = Command::new(program).args(arguments).output();
-    let done = done.map_err(|e| format!("{program} can't be run: {e}"))?;
-    if done.status.success() {
-        Ok(String::from_utf8_lossy(&done.stdout).trim().to_owned())
+    let output = Command::new(program).args(arguments).output();
+    let output = output.map_err(|e| format!("{program} can't be run: {e}"))?;
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     } else {
-        Err(format!("{program} {arguments:?}: {}", String::from_utf8_lossy(&done.stderr).trim()))
+        Err(format!("{program} {arguments:?}: {}", String::from_utf8_lossy(&output.stderr).trim()))
     }
 }
 
@@ -25,72 +25,72 @@ fn requirements(error: &str) -> String {
     )
 }
 
-fn text(path: &Path) -> &str {
+fn path_str(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-/// A mounted image. Unmounted with the value; its loop device goes with the mount.
+/// A mounted image. Dropping it unmounts the image and releases the loop device.
 #[derive(Debug)]
 pub(crate) struct Mounted {
-    pub(crate) at: PathBuf,
+    pub(crate) path: PathBuf,
 }
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        if run("umount", &[text(&self.at)]).is_err() {
-            // A process may still be on its way out.
-            let _tried = run("umount", &["--lazy", text(&self.at)]);
+        if run("umount", &[path_str(&self.path)]).is_err() {
+            // A process may still be exiting.
+            let _best_effort = run("umount", &["--lazy", path_str(&self.path)]);
         }
     }
 }
 
-/// Makes an empty ext4 image.
-pub(crate) fn make(image: &Path, bytes: u64) -> Result<(), String> {
+/// Creates an empty ext4 image.
+pub(crate) fn make_image(image: &Path, bytes: u64) -> Result<(), String> {
     let file = fs::File::create(image).map_err(|e| e.to_string())?;
     file.set_len(bytes).map_err(|e| e.to_string())?;
-    run("mkfs.ext4", &["-q", "-F", text(image)]).map(drop).map_err(|e| requirements(&e))
+    run("mkfs.ext4", &["-q", "-F", path_str(image)]).map(drop).map_err(|e| requirements(&e))
 }
 
-/// Mounts an image. The loop device writes straight to the image: what only the page cache of the mounted file system holds is not in
-/// the image, as it would not be on a disk.
-pub(crate) fn mount(image: &Path, at: &Path, options: &str) -> Result<Mounted, String> {
-    fs::create_dir_all(at).map_err(|e| e.to_string())?;
-    let device = run("losetup", &["--find", "--show", "--direct-io=on", text(image)])
+/// Mounts an image with direct I/O, so that data in the page cache is absent from the image, as on
+/// a real disk.
+pub(crate) fn mount(image: &Path, mount_point: &Path, options: &str) -> Result<Mounted, String> {
+    fs::create_dir_all(mount_point).map_err(|e| e.to_string())?;
+    let device = run("losetup", &["--find", "--show", "--direct-io=on", path_str(image)])
         .map_err(|e| requirements(&e))?;
-    let mounted = run("mount", &["-t", "ext4", "-o", options, &device, text(at)]);
-    // From here on the device lives as long as the mount.
+    let mounted = run("mount", &["-t", "ext4", "-o", options, &device, path_str(mount_point)]);
+    // The device is now released automatically on unmount.
     run("losetup", &["--detach", &device])?;
-    mounted.map(|_| Mounted { at: at.to_path_buf() }).map_err(|e| requirements(&e))
+    mounted.map(|_| Mounted { path: mount_point.to_path_buf() }).map_err(|e| requirements(&e))
 }
 
-/// Runs `work` while the file system stands still: writes to it wait, and what it holds is what it held at one moment.
+/// Runs `work` while the file system is frozen.
 pub(crate) fn while_frozen(file_system: &Mounted, work: impl FnOnce()) {
     struct Thaw<'a>(&'a Path);
     impl Drop for Thaw<'_> {
         fn drop(&mut self) {
-            run("fsfreeze", &["--unfreeze", text(self.0)]).unwrap();
+            run("fsfreeze", &["--unfreeze", path_str(self.0)]).unwrap();
         }
     }
-    // Never by mistake the file system below.
+    // Guard against freezing the parent file system.
     let device = |path: &Path| fs::metadata(path).unwrap().dev();
-    assert_ne!(device(&file_system.at), device(file_system.at.parent().unwrap()));
-    run("fsfreeze", &["--freeze", text(&file_system.at)]).unwrap();
-    let _thaw = Thaw(&file_system.at);
+    assert_ne!(device(&file_system.path), device(file_system.path.parent().unwrap()));
+    run("fsfreeze", &["--freeze", path_str(&file_system.path)]).unwrap();
+    let _thaw = Thaw(&file_system.path);
     work();
 }
 
-/// Lets a file system fail as ext4 does after an error of its disk: it takes no write any more.
+/// Aborts the file system, as ext4 does after a disk error. All later writes fail.
 pub(crate) fn abort(file_system: &Mounted) {
-    run("mount", &["-o", "remount,abort", text(&file_system.at)]).unwrap();
+    run("mount", &["-o", "remount,abort", path_str(&file_system.path)]).unwrap();
 }
 
-/// Copies an image, holes as holes.
+/// Copies an image, keeping it sparse.
 pub(crate) fn copy(from: &Path, to: &Path) {
-    run("cp", &["--sparse=always", text(from), text(to)]).unwrap();
+    run("cp", &["--sparse=always", path_str(from), path_str(to)]).unwrap();
 }
 
 /// Creates an ext4 image and mounts it. Fails the test on a machine that cannot do so.
-pub(crate) fn create(image: &Path, bytes: u64, at: &Path, options: &str) -> Mounted {
-    make(image, bytes).unwrap();
-    mount(image, at, options).unwrap()
+pub(crate) fn create(image: &Path, bytes: u64, mount_point: &Path, options: &str) -> Mounted {
+    make_image(image, bytes).unwrap();
+    mount(image, mount_point, options).unwrap()
 }

@@ -1,5 +1,5 @@
-//! Nodes whose state of an account is not that of the voters: they say so, decide nothing about it, and mend it where they can; and what
-//! `tidegate doctor` says of it.
+//! A node whose copy of an account differs from the voters' fences the account and repairs it if it
+//! can, and `tidegate doctor` reports it.
 
 use std::{path::Path, sync::Arc};
 
@@ -16,32 +16,32 @@ use tidegate_store::{Committer, Engine, NodeStore, SledEngine, SledOptions};
 use tonic_types::StatusExt;
 
 use crate::harness::{
-    Cluster, LIST_USERS, Profile, authorize, call, create, eventually, put_policy, question, setup,
-    tidegate, until, users,
+    Cluster, LIST_USERS, Profile, any_authorize_request, authorize, call, create, eventually,
+    put_policy, setup, tidegate, until, users,
 };
 
 const TRANSFER: &str = "/tidegate.membership.v1.MembershipService/TransferLeader";
 const DENY_ALL: &str =
     r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
 
-/// Makes another account, and gives its root user's profile.
-async fn member(cluster: &Cluster) -> (u64, Profile) {
+/// Creates an account, and returns its ID and its root user's profile.
+async fn create_member_account(cluster: &Cluster) -> (u64, Profile) {
     let message = CreateAccountRequest {
         name: "member".to_owned(),
         email: "member@example.com".to_owned(),
         ..CreateAccountRequest::default()
     };
-    let made = setup(&cluster.client(1).await, &message).await;
-    let key = made.root_access_key.unwrap();
+    let created = setup(&cluster.client(1).await, &message).await;
+    let key = created.root_access_key.unwrap();
     let profile = Profile {
         access_key_id: key.access_key.unwrap().access_key_id,
         secret_access_key: key.secret_access_key,
         ..cluster.profile.clone()
     };
-    (made.account.unwrap().id.parse().unwrap(), profile)
+    (created.account.unwrap().id.parse().unwrap(), profile)
 }
 
-/// Changes a user's row in a stopped node's store behind everybody's back: same place, same stamp, another value.
+/// Corrupts a user's record in a stopped node's store: same key and timestamp, different value.
 fn corrupt(store: &Path, account: u64, user: &str) {
     let options = SledOptions::default();
     let engine: Arc<dyn Engine> = Arc::new(SledEngine::open(store, options).unwrap());
@@ -50,111 +50,116 @@ fn corrupt(store: &Path, account: u64, user: &str) {
     let row = store.record(&key).unwrap().unwrap();
     let mut value = User::decode(row.value.clone().unwrap()).unwrap();
     "/somewhere/else/".clone_into(&mut value.path);
-    let wrong = Record { value: Some(value.encode_to_vec().into()), ..row };
-    let (batch, changes) = store.merge(&[wrong], &Clock::default(), None).unwrap();
+    let corrupted = Record { value: Some(value.encode_to_vec().into()), ..row };
+    let (batch, changes) = store.merge(&[corrupted], &Clock::default(), None).unwrap();
     assert_eq!(changes.len(), 1);
     store.engine().apply(&batch).unwrap();
     store.engine().sync().unwrap();
 }
 
-async fn reason(client: &Client) -> String {
-    match authorize(client, question()).await {
+async fn error_reason(client: &Client) -> String {
+    match authorize(client, any_authorize_request()).await {
         Ok(_) => String::new(),
         Err(status) => status.get_details_error_info().map(|i| i.reason).unwrap_or_default(),
     }
 }
 
-/// What the doctor finds about accounts: level, whose, and what it means.
-fn accounts(cluster: &Cluster) -> Vec<(String, String, String)> {
-    let done = tidegate()
+/// Returns the level, subject and message of the doctor's account findings.
+fn account_findings(cluster: &Cluster) -> Vec<(String, String, String)> {
+    let result = tidegate()
         .args(["doctor", "-o", "json", "--profile"])
         .arg(cluster.path().join("profile.toml"))
         .output()
         .unwrap();
-    let said: serde_json::Value = serde_json::from_slice(&done.stdout).unwrap();
-    let findings = said["findings"].as_array().unwrap();
-    let about = findings.iter().filter(|f| f["check"] == "account");
-    let word = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
-    about.map(|f| (word(&f["level"]), word(&f["about"]), word(&f["means"]))).collect()
+    let report: serde_json::Value = serde_json::from_slice(&result.stdout).unwrap();
+    let findings = report["findings"].as_array().unwrap();
+    let matching = findings.iter().filter(|f| f["check"] == "account");
+    let string = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
+    matching.map(|f| (string(&f["level"]), string(&f["about"]), string(&f["means"]))).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn an_account_that_differs_is_fenced_at_that_node_alone_and_mended() {
+async fn corrupt_account_is_fenced_locally_and_repaired() {
     let mut cluster = Cluster::running().await;
-    let (account, profile) = member(&cluster).await;
+    let (account, profile) = create_member_account(&cluster).await;
     let home = cluster.client(1).await;
     eventually("the account has a user", async || {
         let Some(client) = profile.connect(1).await else { return false };
         create(&client, "ada").await.is_ok()
     })
     .await;
-    cluster.agree(&[1, 2, 3, 4, 5]).await;
-    assert_eq!(accounts(&cluster), []);
+    cluster.wait_converged(&[1, 2, 3, 4, 5]).await;
+    assert_eq!(account_findings(&cluster), []);
 
-    // A reader: it is fetched anew.
+    // A read replica resyncs the account.
     cluster.kill_nine(4);
     corrupt(&cluster.path().join("n4").join("store"), account, "ada");
     cluster.start(4);
-    cluster.serves(4).await;
-    let theirs = profile.connect(4).await.unwrap();
-    // It is fenced for less than a second: the log tells of it.
+    cluster.wait_ready(4).await;
+    let member_client = profile.connect(4).await.unwrap();
+    // The fence lasts under a second, so check the log.
     eventually("it decides nothing about the account", async || {
         let log = std::fs::read_to_string(cluster.log(4)).unwrap();
         log.contains("it decides nothing about the account")
     })
     .await;
-    assert_eq!(reason(&cluster.client(4).await).await, "", "about others it does");
-    assert_eq!(reason(&profile.connect(5).await.unwrap()).await, "", "and other nodes do");
-    eventually("it is mended", async || reason(&theirs).await.is_empty()).await;
-    assert!(users(&theirs, None).await.unwrap().contains("ada"));
-    cluster.agree(&[1, 2, 3, 4, 5]).await;
+    assert_eq!(error_reason(&cluster.client(4).await).await, "", "about others it does");
+    assert_eq!(error_reason(&profile.connect(5).await.unwrap()).await, "", "and other nodes do");
+    eventually("it is mended", async || error_reason(&member_client).await.is_empty()).await;
+    assert!(users(&member_client, None).await.unwrap().contains("ada"));
+    cluster.wait_converged(&[1, 2, 3, 4, 5]).await;
     assert!(cluster.metric(4, "tidegate_alarms_total") > 0);
     eventually("the doctor tells of it", async || {
-        let found = accounts(&cluster);
+        let found = account_findings(&cluster);
         found.len() == 1 && found[0].0 == "warn" && found[0].1 == "n4"
     })
     .await;
 
-    // A voter that does not lead: it stays fenced, and goes on voting.
-    let leads = TransferLeaderRequest { id: 1, groups: Vec::new() };
+    // A follower stays fenced but keeps voting.
+    let transfer = TransferLeaderRequest { id: 1, groups: Vec::new() };
     eventually("another leads", async || {
-        let done: Result<TransferLeaderResponse, _> = call(&home, TRANSFER, leads.clone()).await;
-        done.is_ok()
+        let result: Result<TransferLeaderResponse, _> =
+            call(&home, TRANSFER, transfer.clone()).await;
+        result.is_ok()
     })
     .await;
     cluster.kill_nine(3);
     corrupt(&cluster.path().join("n3").join("store"), account, "ada");
     cluster.start(3);
-    cluster.serves(3).await;
-    let theirs = profile.connect(3).await.unwrap();
+    cluster.wait_ready(3).await;
+    let member_client = profile.connect(3).await.unwrap();
     eventually("it decides nothing about the account", async || {
-        reason(&theirs).await == "ACCOUNT_FENCED"
+        error_reason(&member_client).await == "ACCOUNT_FENCED"
     })
     .await;
-    let (level, about, means) = until("the doctor reports it", async || {
-        accounts(&cluster).into_iter().find(|f| f.0 == "bad")
+    let (level, subject, message) = until("the doctor reports it", async || {
+        account_findings(&cluster).into_iter().find(|f| f.0 == "bad")
     })
     .await;
-    assert_eq!((level.as_str(), about.as_str()), ("bad", format!("{account:012} at n3").as_str()));
-    assert!(means.contains("this node votes there"), "{means}");
+    assert_eq!(
+        (level.as_str(), subject.as_str()),
+        ("bad", format!("{account:012} at n3").as_str())
+    );
+    assert!(message.contains("this node votes there"), "{message}");
     cluster.kill_nine(3);
     cluster.start(3);
-    cluster.serves(3).await;
-    let theirs = profile.connect(3).await.unwrap();
-    assert_eq!(reason(&theirs).await, "ACCOUNT_FENCED", "a restart opens nothing");
-    assert_eq!(reason(&profile.connect(4).await.unwrap()).await, "", "others go on");
+    cluster.wait_ready(3).await;
+    let member_client = profile.connect(3).await.unwrap();
+    assert_eq!(error_reason(&member_client).await, "ACCOUNT_FENCED", "a restart opens nothing");
+    assert_eq!(error_reason(&profile.connect(4).await.unwrap()).await, "", "others go on");
 }
 
-/// True if a node lists `ada` with her original path, which `corrupt` changes.
-async fn has_ada_right(profile: &Profile, node: u64) -> bool {
+/// Returns `true` if a node lists `ada` with the original path, which `corrupt` changes.
+async fn has_intact_user(profile: &Profile, node: u64) -> bool {
     let Some(client) = profile.connect(node).await else { return false };
     let page: Result<ListUsersResponse, _> =
         call(&client, LIST_USERS, ListUsersRequest::default()).await;
     page.is_ok_and(|page| page.users.iter().any(|u| u.user_name == "ada" && u.path == "/"))
 }
 
-/// Delays the voters' messages to node 4 by 10 to 400 ms. On loopback a reader keeps pace with any load, and can always compare.
+/// Delays the voters' messages to node 4 by 10 to 400 ms. Without a delay, a read replica keeps up
+/// with any load and can always compare digests.
 async fn delay_unevenly(cluster: &Cluster) {
     let millis = |n: i32| Some(prost_types::Duration { seconds: 0, nanos: n * 1_000_000 });
     let (from_region, to_region) = ("eu-central-1".to_owned(), "us-east-1".to_owned());
@@ -166,30 +171,32 @@ async fn delay_unevenly(cluster: &Cluster) {
     }
 }
 
-/// Digests are compared at equal positions. A damaged reader that is behind, or whose group never rests, may not get to any.
+/// Digests are compared at equal log positions, which a lagging replica or one in a busy Raft group
+/// may never reach.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn a_damaged_reader_is_mended_when_it_is_behind_and_when_its_group_never_rests() {
+async fn corrupt_replica_is_repaired_when_lagging_or_under_load() {
     let mut cluster = Cluster::running().await;
-    let (account, profile) = member(&cluster).await;
+    let (account, profile) = create_member_account(&cluster).await;
     eventually("the account has a user", async || {
         let Some(client) = profile.connect(1).await else { return false };
         create(&client, "ada").await.is_ok()
     })
     .await;
     let (home, store) = (profile.connect(1).await.unwrap(), cluster.path().join("n4/store"));
-    cluster.agree(&[1, 2, 3, 4, 5]).await;
+    cluster.wait_converged(&[1, 2, 3, 4, 5]).await;
 
     cluster.kill_nine(4);
     corrupt(&store, account, "ada");
     eventually("it misses a write", async || create(&home, "bob").await.is_ok()).await;
     cluster.start(4);
     let log = cluster.log(4);
-    let said = |words: &str| std::fs::read_to_string(&log).unwrap().contains(words);
-    eventually("it finds the account", async || said("it decides nothing about the account")).await;
-    eventually("it opens the account", async || said("are as the voters have them")).await;
-    eventually("it is mended", async || has_ada_right(&profile, 4).await).await;
-    cluster.agree(&[1, 2, 3, 4, 5]).await;
+    let has_logged = |text: &str| std::fs::read_to_string(&log).unwrap().contains(text);
+    eventually("it finds the account", async || has_logged("it decides nothing about the account"))
+        .await;
+    eventually("it opens the account", async || has_logged("are as the voters have them")).await;
+    eventually("it is mended", async || has_intact_user(&profile, 4).await).await;
+    cluster.wait_converged(&[1, 2, 3, 4, 5]).await;
 
     cluster.kill_nine(4);
     corrupt(&store, account, "ada");
@@ -204,13 +211,13 @@ async fn a_damaged_reader_is_mended_when_it_is_behind_and_when_its_group_never_r
         });
     }
     cluster.start(4);
-    eventually("it is mended under load", async || has_ada_right(&profile, 4).await).await;
+    eventually("it is mended under load", async || has_intact_user(&profile, 4).await).await;
     eventually("the doctor tells of it", async || {
-        accounts(&cluster).iter().any(|found| found.0 == "warn" && found.1 == "n4")
+        account_findings(&cluster).iter().any(|found| found.0 == "warn" && found.1 == "n4")
     })
     .await;
     writers.shutdown().await;
-    cluster.agree(&[1, 2, 3, 4, 5]).await;
-    assert!(!said("forgery"), "it blames no peer for its own damage");
+    cluster.wait_converged(&[1, 2, 3, 4, 5]).await;
+    assert!(!has_logged("forgery"), "it blames no peer for its own damage");
     assert!(!std::fs::read_to_string(cluster.log(5)).unwrap().contains("a voter has signed"));
 }

@@ -1,6 +1,7 @@
 //! Heavy write load for the crash tests' release checks: many writers replace one policy.
 //!
-//! Only such a load writes large blocks and ends epochs, which lets a crash hit an index merge.
+//! Only such a load writes large blocks and closes index segments, which lets a crash hit an index
+//! merge.
 
 use std::{
     collections::BTreeSet,
@@ -15,7 +16,7 @@ use crate::{
     harness::{Cluster, create_user, eventually, put_policy},
 };
 
-/// Writes before the first crash. An epoch of the trail ends after 16,384 events at most.
+/// Writes before the first crash. An audit log segment closes after at most 16,384 events.
 const WRITES_MIN: usize = 20_000;
 
 /// The number of writers in the release checks.
@@ -28,7 +29,8 @@ pub(crate) struct Flood {
 }
 
 impl Flood {
-    /// Starts the writers at one node, and waits until an epoch has ended. `name` has letters and digits only.
+    /// Starts the writers on one node, and waits until a segment has closed. `name` must be
+    /// alphanumeric.
     pub(crate) async fn start(cluster: &Cluster, node: u64, name: &str, writers: usize) -> Self {
         let (acknowledged, mut tasks) = (Arc::<Mutex<BTreeSet<String>>>::default(), JoinSet::new());
         if writers == 0 {
@@ -64,10 +66,10 @@ impl Flood {
 }
 
 /// Waits until a search at a node finds the record of each of these writes.
-pub(crate) async fn has_all(cluster: &Cluster, node: u64, documents: &BTreeSet<String>) {
+pub(crate) async fn wait_for_records(cluster: &Cluster, node: u64, documents: &BTreeSet<String>) {
     if !documents.is_empty() {
         let member = "/requestParameters/policyDocument";
-        audit::has_each(cluster, node, "PutUserPolicy", member, documents).await;
+        audit::wait_for_each_record(cluster, node, "PutUserPolicy", member, documents).await;
         println!("n{node} finds the records of all {} writes of the flood", documents.len());
     }
 }

@@ -1,4 +1,5 @@
-//! Most voters are put back from old copies while nobody who knows better is there, and they go on.
+//! A majority of voters is restored from old copies while all other nodes are down, which forks the
+//! Raft group's history.
 
 use std::{
     fs,
@@ -10,20 +11,20 @@ use tidegate_proto::cluster::v1::DescribeNodeRequest;
 use tidegate_store::{Engine, SledEngine, SledOptions, Tree};
 
 use crate::{
-    copies::{copy, folder},
+    disk_replacement::{assert_writes_rejected, create_users, failed_checks, has_users},
     harness::{Cluster, NODES, eventually, tidegate},
-    marks,
-    replaced::{bad, has, no_write, write},
+    store_copies::{copy_dir, data_dir},
+    store_counters,
 };
 
-fn recover(cluster: &Cluster, at: u64) -> Output {
+fn recover(cluster: &Cluster, node: u64) -> Output {
     let mut recover = tidegate();
     recover.args([
         "--at",
-        &format!("n{at}"),
+        &format!("n{node}"),
         "cluster",
         "recover",
-        &at.to_string(),
+        &node.to_string(),
         "--yes",
         "--profile",
     ]);
@@ -33,33 +34,35 @@ fn recover(cluster: &Cluster, at: u64) -> Output {
 /// Forks a group and recovers it. Returns how long the doctor took to report the fork.
 async fn fork_and_recover() -> Duration {
     let mut cluster = Cluster::running().await;
-    marks::rounds(&cluster, &NODES, 1).await;
+    store_counters::rounds(&cluster, &NODES, 1).await;
     let copied = |cluster: &Cluster, node| cluster.path().join(format!("copy-of-n{node}"));
     for node in [2, 3] {
         cluster.kill_nine(node);
     }
     for node in [2, 3] {
-        copy(&folder(&cluster, node), &copied(&cluster, node));
+        copy_dir(&data_dir(&cluster, node), &copied(&cluster, node));
         cluster.start(node);
     }
-    let first = write(&cluster, 1, "first").await;
-    cluster.agree(&NODES).await;
-    marks::persisted(&cluster, &NODES).await;
+    let first = create_users(&cluster, 1, "first").await;
+    cluster.wait_converged(&NODES).await;
+    store_counters::persisted(&cluster, &NODES).await;
     for node in NODES {
         cluster.kill_nine(node);
     }
     for node in [2, 3] {
-        copy(&copied(&cluster, node), &folder(&cluster, node));
+        copy_dir(&copied(&cluster, node), &data_dir(&cluster, node));
         cluster.start(node);
     }
-    let second = write(&cluster, 2, "second").await;
-    cluster.agree(&[2, 3]).await;
+    let second = create_users(&cluster, 2, "second").await;
+    cluster.wait_converged(&[2, 3]).await;
 
-    // A read replica is witness enough.
+    // A single read replica is enough to detect the fork.
     let returned = Instant::now();
     cluster.start(4);
-    eventually("the doctor reports the fork", async || bad(&cluster).contains("two histories"))
-        .await;
+    eventually("the doctor reports the fork", async || {
+        failed_checks(&cluster).contains("two histories")
+    })
+    .await;
     let reported = returned.elapsed();
     cluster.start(1);
     for node in [1, 2, 3, 4] {
@@ -69,27 +72,28 @@ async fn fork_and_recover() -> Duration {
         })
         .await;
     }
-    no_write(&cluster, &[1, 2, 3, 4]).await;
+    assert_writes_rejected(&cluster, &[1, 2, 3, 4]).await;
     for (node, own) in [(1, &first), (2, &second), (3, &second), (4, &first)] {
-        assert!(has(&cluster, node, own).await, "n{node} keeps its copy");
+        assert!(has_users(&cluster, node, own).await, "n{node} keeps its copy");
     }
-    let refused = String::from_utf8(recover(&cluster, 1).stderr).unwrap();
-    assert!(refused.contains("Choose the state to keep"), "{refused}");
+    let error = String::from_utf8(recover(&cluster, 1).stderr).unwrap();
+    assert!(error.contains("Choose the state to keep"), "{error}");
 
     for node in [2, 3] {
         cluster.kill_nine(node);
     }
     let recovered = recover(&cluster, 1);
     assert!(recovered.status.success(), "{recovered:?}");
-    let all = first.union(&write(&cluster, 1, "later").await).cloned().collect();
+    let all = first.union(&create_users(&cluster, 1, "later").await).cloned().collect();
     for node in [2, 3, 5] {
         cluster.start(node);
     }
     for node in NODES {
-        eventually("one history is everywhere", async || has(&cluster, node, &all).await).await;
+        eventually("one history is everywhere", async || has_users(&cluster, node, &all).await)
+            .await;
     }
     let aside =
-        fs::read_dir(folder(&cluster, 2).join("set-aside")).unwrap().next().unwrap().unwrap();
+        fs::read_dir(data_dir(&cluster, 2).join("set-aside")).unwrap().next().unwrap().unwrap();
     let aside = SledEngine::open(&aside.path(), SledOptions::default()).unwrap();
     let any = std::ops::Bound::Unbounded;
     let records = aside.scan(Tree::Record, any, any, usize::MAX).unwrap();
@@ -99,7 +103,7 @@ async fn fork_and_recover() -> Duration {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn a_group_with_two_histories_stops_until_an_operator_chooses_one() {
+async fn forked_group_halts_until_operator_recovers_it() {
     fork_and_recover().await;
 }
 

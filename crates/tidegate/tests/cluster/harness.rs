@@ -1,4 +1,4 @@
-//! Clusters of real processes, and calls to them.
+//! Test harness: clusters of real node processes, and request helpers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -52,7 +52,7 @@ pub(crate) struct Endpoint {
     address: String,
 }
 
-/// Who calls whom.
+/// Endpoints and credentials from the cluster's profile.
 #[derive(Clone, Deserialize)]
 pub(crate) struct Profile {
     pub(crate) access_key_id: String,
@@ -62,26 +62,26 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    /// Where a node serves gRPC.
+    /// Returns a node's gRPC address.
     pub(crate) fn address(&self, node: u64) -> &str {
         &self.endpoints[usize::try_from(node - 1).unwrap()].address
     }
 
-    /// A connection to a node, if it is there.
+    /// Connects to a node, or returns `None` if it is down.
     pub(crate) async fn connect(&self, node: u64) -> Option<Client> {
-        let place = usize::try_from(node - 1).unwrap();
-        self.connect_to(&self.endpoints.get(place)?.address).await
+        let index = usize::try_from(node - 1).unwrap();
+        self.connect_to(&self.endpoints.get(index)?.address).await
     }
 
-    /// A connection to a node as somebody else, if it is there.
+    /// Like [`Self::connect`], with other credentials.
     pub(crate) async fn connect_as(&self, node: u64, credentials: Credentials) -> Option<Client> {
-        let place = usize::try_from(node - 1).unwrap();
-        let address = self.endpoints.get(place)?.address.clone();
+        let index = usize::try_from(node - 1).unwrap();
+        let address = self.endpoints.get(index)?.address.clone();
         let ca = fs::read_to_string(&self.ca).unwrap();
         Client::connect(&[address], &ca, credentials).await.ok()
     }
 
-    /// A connection to an address, if somebody is there.
+    /// Connects to an address, or returns `None` if nothing is listening.
     pub(crate) async fn connect_to(&self, address: &str) -> Option<Client> {
         let ca = fs::read_to_string(&self.ca).unwrap();
         let credentials = Credentials {
@@ -93,9 +93,9 @@ impl Profile {
     }
 }
 
-/// Node processes and their folder. They end with the value.
+/// Node processes and their directory. Dropping it kills the processes.
 pub(crate) struct Cluster {
-    pub(crate) folder: TempDir,
+    pub(crate) dir: TempDir,
     pub(crate) profile: Profile,
     pub(crate) environment: Vec<(String, String)>,
     processes: BTreeMap<u64, Child>,
@@ -118,7 +118,7 @@ impl Drop for Cluster {
     }
 }
 
-/// The program. `TIDEGATE_PROGRAM` names another build, such as a release build for timings.
+/// Returns a command for the `tidegate` binary, or for `TIDEGATE_PROGRAM` if it is set.
 pub(crate) fn tidegate() -> Command {
     Command::new(
         std::env::var_os("TIDEGATE_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_tidegate").into()),
@@ -126,24 +126,24 @@ pub(crate) fn tidegate() -> Command {
 }
 
 impl Cluster {
-    /// The files of a new cluster. Nothing runs yet.
-    pub(crate) async fn laid_out() -> Self {
-        let folder = tempfile::tempdir().unwrap();
+    /// Writes the configs of a new cluster without starting it.
+    pub(crate) async fn configured() -> Self {
+        let dir = tempfile::tempdir().unwrap();
         let mut command = tokio::process::Command::from(tidegate());
         command.args(["dev", "--base-port", "0", "--write-configs-only", "--data"]);
-        assert!(command.arg(folder.path()).status().await.unwrap().success());
-        let profile = fs::read_to_string(folder.path().join("profile.toml")).unwrap();
+        assert!(command.arg(dir.path()).status().await.unwrap().success());
+        let profile = fs::read_to_string(dir.path().join("profile.toml")).unwrap();
         Self {
             profile: toml::from_str(&profile).unwrap(),
-            folder,
+            dir,
             environment: Vec::new(),
             processes: BTreeMap::new(),
         }
     }
 
-    /// Five nodes that serve.
+    /// Starts a five-node cluster and waits until it is ready.
     pub(crate) async fn running() -> Self {
-        let mut cluster = Self::laid_out().await;
+        let mut cluster = Self::configured().await;
         cluster.start_all().await;
         cluster
     }
@@ -154,12 +154,12 @@ impl Cluster {
             self.start(node);
         }
         for node in NODES {
-            self.serves(node).await;
+            self.wait_ready(node).await;
         }
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.folder.path()
+        self.dir.path()
     }
 
     pub(crate) fn config(&self, node: u64) -> PathBuf {
@@ -177,10 +177,10 @@ impl Cluster {
 
     /// Writes the certificate and configuration of another node, with ports of its own.
     pub(crate) fn add_node(&self, node: u64, region: &str) {
-        let place = format!("{node}:{region}");
-        let done =
-            tidegate().args(["dev", "--add-node", &place, "--data"]).arg(self.path()).status();
-        assert!(done.unwrap().success());
+        let spec = format!("{node}:{region}");
+        let status =
+            tidegate().args(["dev", "--add-node", &spec, "--data"]).arg(self.path()).status();
+        assert!(status.unwrap().success());
     }
 
     /// Configures process number `copy` to run as node `original`, on other ports.
@@ -208,13 +208,13 @@ impl Cluster {
         self.start_with(node, &[]);
     }
 
-    /// Starts a node with more words.
-    pub(crate) fn start_with(&mut self, node: u64, words: &[&str]) {
+    /// Starts a node with extra arguments.
+    pub(crate) fn start_with(&mut self, node: u64, args: &[&str]) {
         let log = fs::File::options().create(true).append(true).open(self.log(node)).unwrap();
         let child = tidegate()
             .args(["node", "--config"])
             .arg(self.config(node))
-            .args(words)
+            .args(args)
             .envs(self.environment.iter().cloned())
             .stderr(log)
             .stdout(Stdio::null())
@@ -223,48 +223,48 @@ impl Cluster {
         self.processes.insert(node, child);
     }
 
-    /// The number of a node's process.
-    pub(crate) fn process(&self, node: u64) -> u32 {
+    /// Returns a node's process ID.
+    pub(crate) fn pid(&self, node: u64) -> u32 {
         self.processes[&node].id()
     }
 
-    /// `kill -9`.
+    /// Kills a node with `SIGKILL`.
     pub(crate) fn kill_nine(&mut self, node: u64) {
         let mut child = self.processes.remove(&node).unwrap();
         child.kill().unwrap();
         child.wait().unwrap();
     }
 
-    /// Sends `SIGTERM` and waits until the process has ended well.
+    /// Sends `SIGTERM` and waits for a successful exit.
     pub(crate) async fn stop(&mut self, node: u64) {
         kill_process(Pid::from_child(&self.processes[&node]), Signal::TERM).unwrap();
-        let mut ended = None;
+        let mut exit_status = None;
         eventually("a node ends", async || {
-            ended = self.processes.get_mut(&node).unwrap().try_wait().unwrap();
-            ended.is_some()
+            exit_status = self.processes.get_mut(&node).unwrap().try_wait().unwrap();
+            exit_status.is_some()
         })
         .await;
-        assert!(ended.unwrap().success(), "n{node}");
+        assert!(exit_status.unwrap().success(), "n{node}");
         self.processes.remove(&node);
     }
 
-    /// Waits until a node answers.
-    pub(crate) async fn serves(&self, node: u64) {
+    /// Waits until a node responds.
+    pub(crate) async fn wait_ready(&self, node: u64) {
         eventually("a node serves", async || status(&self.profile, node).await.is_some()).await;
     }
 
-    /// Waits until a node answers, or has given up: then `false`.
-    pub(crate) async fn serves_unless_it_ends(&mut self, node: u64) -> bool {
-        let mut serves = false;
+    /// Waits until a node responds or exits. Returns `false` if it exited.
+    pub(crate) async fn wait_ready_or_exit(&mut self, node: u64) -> bool {
+        let mut is_ready = false;
         eventually("a node serves or exits", async || {
-            serves = status(&self.profile, node).await.is_some();
-            serves || self.processes.get_mut(&node).unwrap().try_wait().unwrap().is_some()
+            is_ready = status(&self.profile, node).await.is_some();
+            is_ready || self.processes.get_mut(&node).unwrap().try_wait().unwrap().is_some()
         })
         .await;
-        serves
+        is_ready
     }
 
-    /// A connection to a node that serves.
+    /// Connects to a node, waiting until it accepts connections.
     pub(crate) async fn client(&self, node: u64) -> Client {
         self.client_at(self.profile.address(node)).await
     }
@@ -274,27 +274,27 @@ impl Cluster {
         until("a node accepts a connection", async || self.profile.connect_to(address).await).await
     }
 
-    /// Registers and starts another node, waits until it has what the first one has, and gives its address.
+    /// Registers and starts a node, waits until it has caught up, and returns its address.
     pub(crate) async fn join(&mut self, node: u64, region: &str) -> String {
-        self.join_by(1, node, region).await
+        self.join_via(1, node, region).await
     }
 
-    /// The same by way of another node than the first.
-    pub(crate) async fn join_by(&mut self, by: u64, node: u64, region: &str) -> String {
-        let home = self.client(by).await;
+    /// Like [`Self::join`], but registers through the given node.
+    pub(crate) async fn join_via(&mut self, via: u64, node: u64, region: &str) -> String {
+        let home = self.client(via).await;
         self.add_node(node, region);
         let mut listen = toml::Table::new();
         self.configure(node, |settings| listen = settings["listen"].as_table().unwrap().clone());
-        let at = |name: &str| listen[name].as_str().unwrap().to_owned();
+        let address_of = |name: &str| listen[name].as_str().unwrap().to_owned();
         let registered = Node {
             id: node,
             region: region.to_owned(),
-            peer_address: at("peer"),
-            client_address: at("grpc"),
+            peer_address: address_of("peer"),
+            client_address: address_of("grpc"),
         };
         setup(&home, &RegisterNodeRequest { node: Some(registered), ..Default::default() }).await;
         self.start(node);
-        let address = format!("https://{}", at("grpc"));
+        let address = format!("https://{}", address_of("grpc"));
         eventually("the new node has what the others have", async || {
             let Some(joined) = self.profile.connect_to(&address).await else { return false };
             let mut states = Vec::new();
@@ -311,7 +311,7 @@ impl Cluster {
         address
     }
 
-    /// A metric of a node that counts and has no labels.
+    /// Returns the value of a node's integer metric.
     pub(crate) fn metric(&self, node: u64, name: &str) -> u64 {
         let mut address = String::new();
         self.configure(node, |settings| {
@@ -325,8 +325,8 @@ impl Cluster {
         line.unwrap().parse().unwrap()
     }
 
-    /// Waits until the nodes have the same states.
-    pub(crate) async fn agree(&self, nodes: &[u64]) {
+    /// Waits until the nodes have the same positions and digests.
+    pub(crate) async fn wait_converged(&self, nodes: &[u64]) {
         eventually("all digests are equal", async || {
             let mut seen = BTreeSet::new();
             for node in nodes {
@@ -345,30 +345,30 @@ impl Cluster {
 }
 
 /// Polls until `condition` is true. Fails the test after [`TIMEOUT`].
-pub(crate) async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    until(what, async || condition().await.then_some(())).await;
+pub(crate) async fn eventually(description: &str, mut condition: impl AsyncFnMut() -> bool) {
+    until(description, async || condition().await.then_some(())).await;
 }
 
 /// Polls until `probe` returns a value. Fails the test after [`TIMEOUT`].
-pub(crate) async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+pub(crate) async fn until<T>(description: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
         if let Some(value) = probe().await {
             return value;
         }
-        assert!(start.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
+        assert!(start.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {description}");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Sends a request that must succeed, retrying retryable errors under one request ID.
 ///
-/// Returns once the node that was asked has applied the change, even if it is not the leader.
+/// Returns once the receiving node has applied the change, even if it is not the leader.
 pub(crate) async fn setup<O: Operation>(client: &Client, request: &O) -> O::Answer {
     let retries = Retries {
-        tries_max: u32::MAX,
-        pause_max: POLL_INTERVAL,
-        all_max: TIMEOUT,
+        max_attempts: u32::MAX,
+        max_backoff: POLL_INTERVAL,
+        total_timeout: TIMEOUT,
         ..Retries::default()
     };
     let session = client.session().with_retries(retries);
@@ -410,7 +410,7 @@ where
     .await
 }
 
-/// One call, signed.
+/// Signs and sends one request.
 pub(crate) async fn call<M, R>(client: &Client, path: &'static str, message: M) -> Result<R, Status>
 where
     M: Message + 'static,
@@ -421,7 +421,7 @@ where
     send(client, path, request).await
 }
 
-/// One call with a request that is made by hand.
+/// Sends a prebuilt request.
 pub(crate) async fn send<M, R>(
     client: &Client,
     path: &'static str,
@@ -443,7 +443,7 @@ pub(crate) const PUT_USER_POLICY: &str = "/tidegate.iam.v1.IamService/PutUserPol
 pub(crate) const AUTHORIZE: &str = "/tidegate.decision.v1.DecisionService/Authorize";
 pub(crate) const STATUS: &str = "/tidegate.propagation.v1.PropagationService/GetReplicationStatus";
 
-/// The request that makes a user; its name is the request's id as well, so that a retry is one.
+/// Builds a `CreateUser` request. The name is also the request ID, so retries are idempotent.
 pub(crate) fn user(name: &str) -> CreateUserRequest {
     CreateUserRequest {
         user_name: name.to_owned(),
@@ -452,7 +452,7 @@ pub(crate) fn user(name: &str) -> CreateUserRequest {
     }
 }
 
-/// Makes a user.
+/// Creates a user, without retries.
 pub(crate) async fn create(client: &Client, name: &str) -> Result<CreateUserResponse, Status> {
     call(client, CREATE_USER, user(name)).await
 }
@@ -481,7 +481,7 @@ pub(crate) async fn set_policy(
     setup(client, &policy(user, document)).await
 }
 
-/// Gives a user an inline policy.
+/// Sets a user's inline policy, without retries.
 pub(crate) async fn put_policy(
     client: &Client,
     user: &str,
@@ -490,17 +490,17 @@ pub(crate) async fn put_policy(
     call(client, PUT_USER_POLICY, policy(user, document)).await
 }
 
-/// Whether the caller may list buckets: any question will do.
-pub(crate) fn question() -> AuthorizeRequest {
-    let question = Question {
+/// Returns an arbitrary valid authorization request.
+pub(crate) fn any_authorize_request() -> AuthorizeRequest {
+    let authorization = Question {
         action: "s3:ListAllMyBuckets".to_owned(),
         resource: "*".to_owned(),
         ..Question::default()
     };
-    AuthorizeRequest { question: Some(question), consistency: None }
+    AuthorizeRequest { question: Some(authorization), consistency: None }
 }
 
-/// Asks for a decision.
+/// Sends an authorization request.
 pub(crate) async fn authorize(
     client: &Client,
     message: AuthorizeRequest,
@@ -508,7 +508,7 @@ pub(crate) async fn authorize(
     call(client, AUTHORIZE, message).await
 }
 
-/// Names of all users as a node has them; by default at once, from its own view.
+/// Lists all user names on a node. The default mode is eventual consistency.
 pub(crate) async fn users(client: &Client, mode: Option<Mode>) -> Result<BTreeSet<String>, Status> {
     let (mut all, mut page_token) = (BTreeSet::new(), String::new());
     loop {
@@ -532,7 +532,7 @@ pub(crate) async fn users_strong(client: &Client) -> BTreeSet<String> {
     retry(async || users(client, Some(Mode::Strong(true))).await).await.unwrap()
 }
 
-/// How a node stands, if it answers.
+/// Returns a node's replication status, or `None` if it does not respond.
 pub(crate) async fn status(profile: &Profile, node: u64) -> Option<GetReplicationStatusResponse> {
     let client = profile.connect(node).await?;
     call(&client, STATUS, GetReplicationStatusRequest {}).await.ok()

@@ -1,30 +1,32 @@
-//! A node joins by itself, with a token that is good for it alone and for one time.
+//! A node joins with a single-use token that is bound to its ID.
 
 use std::process::Output;
 
 use crate::harness::{Cluster, NODES, create_user, eventually, tidegate};
 
-/// Makes a token for a node.
-fn token(cluster: &Cluster, node: &str, more: &[&str]) -> Output {
+/// Creates a join token for a node.
+fn create_token(cluster: &Cluster, node: &str, extra_args: &[&str]) -> Output {
     let profile = cluster.path().join("profile.toml");
     let mut command = tidegate();
     command.arg("--profile").arg(profile);
-    command.args(["cluster", "create-join-token", node, "us-east-1", "-o", "json"]).args(more);
+    command
+        .args(["cluster", "create-join-token", node, "us-east-1", "-o", "json"])
+        .args(extra_args);
     command.output().unwrap()
 }
 
-/// What a node says that starts with a token and ends at once.
-fn refusal(cluster: &Cluster, node: u64, token: &str) -> String {
+/// Starts a node that must fail to join, and returns its stderr.
+fn failed_join_stderr(cluster: &Cluster, node: u64, create_token: &str) -> String {
     let mut command = tidegate();
-    command.args(["node", "--config"]).arg(cluster.config(node)).args(["--join", token]);
-    let done = command.output().unwrap();
-    assert!(!done.status.success());
-    String::from_utf8_lossy(&done.stderr).into_owned()
+    command.args(["node", "--config"]).arg(cluster.config(node)).args(["--join", create_token]);
+    let output = command.output().unwrap();
+    assert!(!output.status.success());
+    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn a_node_joins_by_itself_with_a_token_that_is_good_for_it_alone() {
+async fn node_joins_with_single_use_token() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
     create_user(&home, "ada").await;
@@ -33,20 +35,20 @@ async fn a_node_joins_by_itself_with_a_token_that_is_good_for_it_alone() {
         cluster.configure(node, |settings| drop(settings.remove("peers")));
     }
 
-    let taken = token(&cluster, "3", &[]);
-    assert!(String::from_utf8_lossy(&taken.stderr).contains("n3 can't join"), "{taken:?}");
-    let short = token(&cluster, "6", &["--lifetime", "10s"]);
+    let existing = create_token(&cluster, "3", &[]);
+    assert!(String::from_utf8_lossy(&existing.stderr).contains("n3 can't join"), "{existing:?}");
+    let short = create_token(&cluster, "6", &["--lifetime", "10s"]);
     assert!(String::from_utf8_lossy(&short.stderr).contains("between 900"), "{short:?}");
-    let made = token(&cluster, "6", &["--lifetime", "20m"]);
-    let made: serde_json::Value = serde_json::from_slice(&made.stdout).unwrap();
-    let secret = made["token"].as_str().unwrap();
+    let created = create_token(&cluster, "6", &["--lifetime", "20m"]);
+    let created: serde_json::Value = serde_json::from_slice(&created.stdout).unwrap();
+    let secret = created["token"].as_str().unwrap();
 
-    let said = refusal(&cluster, 6, "tidegate-join-nothing");
-    assert!(said.contains("create-join-token"), "{said}");
-    let said = refusal(&cluster, 7, secret);
+    let output = failed_join_stderr(&cluster, 6, "tidegate-join-nothing");
+    assert!(output.contains("create-join-token"), "{output}");
+    let output = failed_join_stderr(&cluster, 7, secret);
     assert!(
-        said.contains("does not let this node join") && said.contains("ACCESS_DENIED"),
-        "{said}"
+        output.contains("does not let this node join") && output.contains("ACCESS_DENIED"),
+        "{output}"
     );
 
     cluster.environment.push(("TIDEGATE_JOIN".to_owned(), secret.to_owned()));
@@ -58,28 +60,28 @@ async fn a_node_joins_by_itself_with_a_token_that_is_good_for_it_alone() {
     let address = format!("https://{address}");
     eventually("it has what the others have", async || {
         let Some(joined) = cluster.profile.connect_to(&address).await else { return false };
-        crate::harness::users(&joined, None).await.is_ok_and(|there| there.contains("ada"))
+        crate::harness::users(&joined, None).await.is_ok_and(|present| present.contains("ada"))
     })
     .await;
 
-    // It starts again with the same words, whatever has become of the token.
+    // The node restarts with the same arguments, even though the token was used.
     cluster.kill_nine(6);
     cluster.start(6);
     eventually("it serves again", async || cluster.profile.connect_to(&address).await.is_some())
         .await;
     let mut command = tidegate();
     command.args(["node", "--relearn", "--config"]).arg(cluster.config(7));
-    let said = command.output().unwrap();
-    assert!(String::from_utf8_lossy(&said.stderr).contains("needs `peers`"), "{said:?}");
+    let output = command.output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("needs `peers`"), "{output:?}");
 
-    // The token is spent: who has it puts no other node in the place of the one that joined.
+    // The token cannot be reused to replace the node that joined.
     let data = cluster.path().join("elsewhere");
     cluster.configure(6, |settings| {
         settings.insert("data".to_owned(), toml::Value::String(data.display().to_string()));
         let listen = settings["listen"].as_table_mut().unwrap();
         listen.insert("peer".to_owned(), toml::Value::String("127.0.0.1:1".to_owned()));
     });
-    let said = refusal(&cluster, 6, secret);
-    assert!(said.contains("n6 is a member already"), "{said}");
-    cluster.agree(&NODES).await;
+    let output = failed_join_stderr(&cluster, 6, secret);
+    assert!(output.contains("n6 is a member already"), "{output}");
+    cluster.wait_converged(&NODES).await;
 }

@@ -1,5 +1,5 @@
-//! Five real processes, writes under way, `kill -9` of one node after the other, of each in turn, and of all at once: nothing that was
-//! acknowledged may be missing on any node afterwards, and all states must be equal.
+//! Kills nodes under write load: at random, in turn, and all together. Afterward, every node must
+//! have every acknowledged write and the same state.
 
 use std::{
     collections::BTreeSet,
@@ -16,14 +16,14 @@ use crate::{
     harness::{Cluster, NODES, Profile, create, eventually, seed_or, throttle, users},
 };
 
-/// Writers that create users until they are told to stop, each through any node.
+/// Background tasks that create users until stopped.
 pub(crate) struct Writers {
     acknowledged: Arc<Mutex<BTreeSet<String>>>,
     tasks: JoinSet<()>,
 }
 
 impl Writers {
-    /// Four of them, through these nodes.
+    /// Starts four writers that use the given nodes.
     pub(crate) fn start(profile: &Profile, nodes: &'static [u64], prefix: &str) -> Self {
         let acknowledged = Arc::<Mutex<BTreeSet<String>>>::default();
         let tasks = (0..4)
@@ -41,12 +41,12 @@ impl Writers {
         eventually("more writes are acknowledged", async || total() >= target).await;
     }
 
-    /// What was acknowledged until now.
+    /// Returns the writes acknowledged so far.
     pub(crate) fn acknowledged(&self) -> BTreeSet<String> {
         self.acknowledged.lock().unwrap().clone()
     }
 
-    /// What was acknowledged in all.
+    /// Stops the writers and returns all acknowledged writes.
     pub(crate) async fn stop(mut self) -> BTreeSet<String> {
         self.tasks.shutdown().await;
         self.acknowledged()
@@ -61,7 +61,7 @@ async fn write(
 ) {
     for n in 0.. {
         let name = format!("{prefix}-{n}");
-        // Whoever got no answer asks another node under the same request id.
+        // On failure, retry on another node with the same request ID.
         for attempt in 0..50 {
             if let Some(client) = profile.connect(nodes[(n + attempt) % nodes.len()]).await
                 && create(&client, &name).await.is_ok()
@@ -77,48 +77,48 @@ async fn write(
 }
 
 /// Checks that every node has each acknowledged write and its audit record, and that all agree.
-async fn check(cluster: &Cluster, wanted: &BTreeSet<String>, sessions: &BTreeSet<String>) {
+async fn check(cluster: &Cluster, expected: &BTreeSet<String>, sessions: &BTreeSet<String>) {
     for node in NODES {
         eventually("every acknowledged write is on every node", async || {
             let Some(client) = cluster.profile.connect(node).await else { return false };
-            users(&client, None).await.is_ok_and(|have| wanted.is_subset(&have))
+            users(&client, None).await.is_ok_and(|present| expected.is_subset(&present))
         })
         .await;
-        audit::has_all(cluster, node, wanted, sessions).await;
+        audit::wait_for_records(cluster, node, expected, sessions).await;
     }
-    cluster.agree(&NODES).await;
+    cluster.wait_converged(&NODES).await;
 }
 
 /// Kills and restarts a random node under load, `rounds` times.
 async fn kill_random_nodes(rounds: usize) {
-    let mut random = StdRng::seed_from_u64(seed_or(rand::random()));
+    let mut rng = StdRng::seed_from_u64(seed_or(rand::random()));
     let mut cluster = Cluster::running().await;
     let writers = Writers::start(&cluster.profile, &NODES, "w");
     for round in 0..rounds {
-        writers.advance(random.random_range(11..50)).await;
-        // The first round takes a voter, which may well lead.
-        let among = if round == 0 { 3 } else { 5 };
-        let victim = random.random_range(1..=among);
+        writers.advance(rng.random_range(11..50)).await;
+        // The first round kills a voter, which may be a leader.
+        let candidates = if round == 0 { 3 } else { 5 };
+        let victim = rng.random_range(1..=candidates);
         cluster.kill_nine(victim);
-        // The node comes back either at once, or after the others have moved on.
-        if random.random() {
-            writers.advance(random.random_range(1..30)).await;
+        // Restart the node either immediately or after the others have moved on.
+        if rng.random() {
+            writers.advance(rng.random_range(1..30)).await;
         }
         cluster.start(victim);
-        cluster.serves(victim).await;
+        cluster.wait_ready(victim).await;
         let so_far = writers.acknowledged().len();
         println!("round {round}: n{victim} was killed, {so_far} writes are acknowledged");
     }
     writers.advance(1).await;
-    let wanted = writers.stop().await;
-    check(&cluster, &wanted, &BTreeSet::new()).await;
+    let expected = writers.stop().await;
+    check(&cluster, &expected, &BTreeSet::new()).await;
     println!(
         "{} acknowledged writes, none missing on any of five nodes, digests equal",
-        wanted.len()
+        expected.len()
     );
 }
 
-/// Kills each node in turn and then all at once, under `flood_writers` extra writers.
+/// Kills each node in turn and then all together, under `flood_writers` extra writers.
 async fn kill_each_node_then_all(flood_writers: usize) {
     let mut cluster = Cluster::running().await;
     let sessions = Sessions::start(&cluster, &NODES, "web").await;
@@ -128,8 +128,8 @@ async fn kill_each_node_then_all(flood_writers: usize) {
         cluster.kill_nine(victim);
 
         cluster.start(victim);
-        cluster.serves(victim).await;
-        // A leader may have gone: the next goes only once there is one again.
+        cluster.wait_ready(victim).await;
+        // The victim may have been a leader, so wait for a new one before the next kill.
         writers.advance(1).await;
     }
     for node in NODES {
@@ -138,14 +138,17 @@ async fn kill_each_node_then_all(flood_writers: usize) {
     let before = writers.acknowledged().len();
     cluster.start_all().await;
     writers.advance(1).await;
-    let wanted = writers.stop().await;
+    let expected = writers.stop().await;
     let (issued, flooded) = (sessions.issued(), flood.acknowledged());
     drop((sessions, flood));
-    check(&cluster, &wanted, &issued).await;
+    check(&cluster, &expected, &issued).await;
     for node in NODES {
-        flood::has_all(&cluster, node, &flooded).await;
+        flood::wait_for_records(&cluster, node, &flooded).await;
     }
-    println!("{} acknowledged writes, {before} of them before all nodes were killed", wanted.len());
+    println!(
+        "{} acknowledged writes, {before} of them before all nodes were killed",
+        expected.len()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -156,7 +159,7 @@ async fn nothing_acknowledged_is_lost_when_nodes_are_killed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn each_node_in_turn_and_then_all_at_once_come_back() {
+async fn recovers_from_rolling_and_simultaneous_kills() {
     kill_each_node_then_all(0).await;
 }
 

@@ -17,42 +17,42 @@
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::indexing_slicing,
-    reason = "a test may stop where it stands"
+    reason = "tests fail by panicking"
 )]
 
-mod alone;
-mod asking;
+mod account_migration;
 mod audit;
 mod backup;
 mod bad_input;
 mod black_hole;
 mod check;
 mod clock;
-mod copies;
-mod cut_off;
+mod compromised_node;
+mod decision_api;
 mod disk;
+mod disk_replacement;
 mod doctor;
 mod flood;
-mod forgotten;
 mod forks;
 mod full_disk;
 mod harness;
+mod isolated_region;
 mod join;
 mod kill_nine;
-mod marks;
 mod membership;
-mod mistakes;
-mod moves;
-mod one_trace;
+mod operator_mistakes;
+mod partition;
+mod peer_authorization;
 mod power_cut;
 mod quarantine;
 mod recover;
-mod relearn;
-mod replaced;
+mod resync;
 mod secrets;
 mod smoke;
 mod stopping;
-mod strangers;
-mod taken_over;
+mod store_copies;
+mod store_counters;
+mod tombstone_gc;
+mod trace_propagation;
 mod upgrade;
 mod voters;

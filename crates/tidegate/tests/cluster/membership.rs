@@ -1,9 +1,9 @@
-//! Nodes are drained, leave, are evicted and come back: nothing that was acknowledged is lost, nothing that was deleted comes back, and who
-//! was evicted hands over what it alone had.
+//! Draining, decommissioning, evicting and rejoining nodes loses no acknowledged write and
+//! resurrects no deleted data. An evicted node hands off the records that only it has.
 
 use std::time::Duration;
 
-use tidegate_client::{Client, Receipt, request_id};
+use tidegate_client::{Client, QuarantineEvent, request_id};
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, Link, SetLinkRequest, SetLinkResponse},
     iam::v1::DeleteUserRequest,
@@ -30,12 +30,12 @@ const EVICT: &str = "/tidegate.membership.v1.MembershipService/EvictNode";
 const TRANSFER: &str = "/tidegate.membership.v1.MembershipService/TransferLeader";
 const SET_LINK: &str = "/tidegate.cluster.v1.ClusterService/SetLink";
 const QUARANTINES: &str = "/tidegate.region.v1.QuarantineService/ListQuarantines";
-/// The node of the last region, which stands alone.
-const ALONE: u64 = 5;
+/// The only node of the last region.
+const ISOLATED_NODE: u64 = 5;
 
-/// The leader of each group as one of its voters knows it.
-async fn leaders(cluster: &Cluster, at: u64) -> Vec<String> {
-    let status = status(&cluster.profile, at).await;
+/// Returns each Raft group's leader, as seen by one node.
+async fn leaders(cluster: &Cluster, node: u64) -> Vec<String> {
+    let status = status(&cluster.profile, node).await;
     status.map(|s| s.groups.into_iter().map(|g| g.leader).collect()).unwrap_or_default()
 }
 
@@ -49,19 +49,19 @@ async fn evict(client: &Client, id: u64) -> Result<EvictNodeResponse, Status> {
     retry(async || call(client, EVICT, request.clone()).await).await
 }
 
-/// The nodes and their states, as a node knows them.
+/// Returns the members and their states, as seen by one node.
 async fn members(client: &Client) -> Vec<(u64, String)> {
     let members: Result<DescribeMembershipResponse, _> =
         call(client, MEMBERS, DescribeMembershipRequest {}).await;
     members.map(|m| m.nodes.into_iter().map(|n| (n.id, n.state)).collect()).unwrap_or_default()
 }
 
-async fn knows(client: &Client, node: u64) -> bool {
+async fn has_member(client: &Client, node: u64) -> bool {
     members(client).await.iter().any(|(id, _)| *id == node)
 }
 
-/// Cuts the last region off from the others at every node.
-async fn cut(cluster: &Cluster) {
+/// Partitions the last region from the others.
+async fn partition(cluster: &Cluster) {
     for node in NODES {
         let client = cluster.client(node).await;
         for other in ["eu-central-1", "us-east-1"] {
@@ -77,29 +77,29 @@ async fn cut(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn leaders_go_where_they_are_told_and_away_from_who_is_drained() {
+async fn transfers_leadership_and_avoids_drained_nodes() {
     let cluster = Cluster::running().await;
-    let asked = cluster.client(4).await;
+    let client = cluster.client(4).await;
     let message = |id, groups: &[u32]| TransferLeaderRequest { id, groups: groups.to_vec() };
-    for (id, groups, why) in
+    for (id, groups, needle) in
         [(5, &[][..], "no group"), (4, &[0], "does not vote"), (1, &[77], "g77")]
     {
-        let refused: Result<TransferLeaderResponse, _> =
-            call(&asked, TRANSFER, message(id, groups)).await;
-        let refused = refused.unwrap_err();
-        assert_eq!(refused.code(), Code::InvalidArgument);
-        assert!(refused.message().contains(why), "{}", refused.message());
+        let error: Result<TransferLeaderResponse, _> =
+            call(&client, TRANSFER, message(id, groups)).await;
+        let error = error.unwrap_err();
+        assert_eq!(error.code(), Code::InvalidArgument);
+        assert!(error.message().contains(needle), "{}", error.message());
     }
     for id in [2, 3] {
         eventually("it leads all groups", async || {
-            let done: Result<TransferLeaderResponse, _> =
-                call(&asked, TRANSFER, message(id, &[])).await;
-            done.is_ok() && leaders(&cluster, 1).await.iter().all(|l| *l == format!("n{id}"))
+            let result: Result<TransferLeaderResponse, _> =
+                call(&client, TRANSFER, message(id, &[])).await;
+            result.is_ok() && leaders(&cluster, 1).await.iter().all(|l| *l == format!("n{id}"))
         })
         .await;
     }
 
-    drain(&asked, 3, false).await.unwrap();
+    drain(&client, 3, false).await.unwrap();
     eventually("it leads nothing", async || {
         let leaders = leaders(&cluster, 1).await;
         !leaders.is_empty() && leaders.iter().all(|l| ["n1", "n2"].contains(&l.as_str()))
@@ -109,39 +109,40 @@ async fn leaders_go_where_they_are_told_and_away_from_who_is_drained() {
     assert!(members(&third).await.contains(&(3, "DRAINING".to_owned())));
     eventually("it goes on serving who comes", async || create(&third, "late").await.is_ok()).await;
     eventually("the others are drained but for one", async || {
-        drain(&asked, 2, false).await.is_ok()
+        drain(&client, 2, false).await.is_ok()
     })
     .await;
-    let refused = drain(&asked, 1, false).await.unwrap_err();
-    assert!(refused.message().contains("would be left"), "{}", refused.message());
-    drain(&asked, 3, true).await.unwrap();
-    let done = async || {
+    let error = drain(&client, 1, false).await.unwrap_err();
+    assert!(error.message().contains("would be left"), "{}", error.message());
+    drain(&client, 3, true).await.unwrap();
+    let result = async || {
         let message = message(3, &[0]);
-        let done: Result<TransferLeaderResponse, _> = call(&asked, TRANSFER, message).await;
-        done.is_ok()
+        let result: Result<TransferLeaderResponse, _> = call(&client, TRANSFER, message).await;
+        result.is_ok()
     };
-    eventually("it may lead again", done).await;
+    eventually("it may lead again", result).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn a_voter_leaves_and_another_takes_its_place() {
+async fn decommissioned_voter_is_replaced() {
     let mut cluster = Cluster::running().await;
     let joined = cluster.join(6, "eu-central-1").await;
     let home = cluster.client(1).await;
     let retire =
         |id, replacement| RetireNodeRequest { id, replacement, ..RetireNodeRequest::default() };
-    for (id, replacement, why) in [(3, 0, "in its place"), (3, 4, "home region"), (5, 6, "nobody")]
+    for (id, replacement, needle) in
+        [(3, 0, "in its place"), (3, 4, "home region"), (5, 6, "nobody")]
     {
-        let refused: Result<RetireNodeResponse, _> =
+        let error: Result<RetireNodeResponse, _> =
             call(&home, RETIRE, retire(id, replacement)).await;
-        let refused = refused.unwrap_err();
-        assert!(refused.message().contains(why), "{}", refused.message());
+        let error = error.unwrap_err();
+        assert!(error.message().contains(needle), "{}", error.message());
     }
     let third = cluster.client(3).await;
     create_user(&third, "before").await;
     setup(&home, &retire(3, 6)).await;
-    eventually("it is out", async || !knows(&home, 3).await).await;
+    eventually("it is out", async || !has_member(&home, 3).await).await;
     let described = setup(&home, &DescribeClusterRequest {}).await;
     for group in described.groups {
         assert_eq!((group.voters, group.leaving.len()), (vec![1, 2, 6], 0));
@@ -154,84 +155,88 @@ async fn a_voter_leaves_and_another_takes_its_place() {
     eventually("the others write", async || create(&home, "after").await.is_ok()).await;
     let sixth = cluster.client_at(&joined).await;
     eventually("the new voter has all", async || {
-        let there = users(&sixth, None).await.unwrap_or_default();
-        there.contains("after") && there.contains("before")
+        let present = users(&sixth, None).await.unwrap_or_default();
+        present.contains("after") && present.contains("before")
     })
     .await;
-    cluster.agree(&[1, 2, 4, 5]).await;
+    cluster.wait_converged(&[1, 2, 4, 5]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn who_was_evicted_hands_over_what_it_alone_had_and_begins_anew() {
+async fn evicted_node_hands_off_local_records_and_resyncs() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
     for name in ["ada", "bob"] {
         create_user(&home, name).await;
     }
-    cluster.agree(&NODES).await;
-    let refused = evict(&home, 2).await.unwrap_err();
-    assert!(refused.message().contains("out of its groups"), "{}", refused.message());
+    cluster.wait_converged(&NODES).await;
+    let error = evict(&home, 2).await.unwrap_err();
+    assert!(error.message().contains("out of its groups"), "{}", error.message());
 
-    // Cut off, it takes a quarantine that nobody else hears of; and it holds a user that is deleted meanwhile.
-    cut(&cluster).await;
-    let alone = cluster.client(ALONE).await;
+    // While partitioned, n5 accepts a quarantine that no other node has, and misses a deletion.
+    partition(&cluster).await;
+    let isolated = cluster.client(ISOLATED_NODE).await;
     let target = Target {
         target: Some(Whom::PrincipalArn("arn:aws:iam::000000000001:user/ada".to_owned())),
     };
-    let asked = QuarantineRequest {
+    let request = QuarantineRequest {
         target: Some(target),
         reason: "its laptop was stolen".to_owned(),
         duration: Some(prost_types::Duration { seconds: 3_600, nanos: 0 }),
         ..QuarantineRequest::default()
     };
-    let mut receipts = alone.quarantine(asked, Duration::from_secs(1)).await.unwrap();
+    let mut receipts = isolated.quarantine(request, Duration::from_secs(1)).await.unwrap();
     let first = receipts.next().await.unwrap();
-    assert!(matches!(first, Some(Receipt::Accepted(_))));
+    assert!(matches!(first, Some(QuarantineEvent::Accepted(_))));
     drop(receipts);
     let delete = DeleteUserRequest { user_name: "bob".to_owned(), ..DeleteUserRequest::default() };
     setup(&home, &delete).await;
-    evict(&home, ALONE).await.unwrap();
-    eventually("nobody knows it", async || !knows(&home, ALONE).await).await;
-    assert!(users(&alone, None).await.unwrap().contains("bob"), "it knows of nothing");
+    evict(&home, ISOLATED_NODE).await.unwrap();
+    eventually("nobody knows it", async || !has_member(&home, ISOLATED_NODE).await).await;
+    assert!(users(&isolated, None).await.unwrap().contains("bob"), "it knows of nothing");
 
     heal(&cluster).await;
-    eventually("it is back", async || knows(&home, ALONE).await).await;
+    eventually("it is back", async || has_member(&home, ISOLATED_NODE).await).await;
     eventually("what it alone had is everywhere", async || {
         for node in NODES {
             let Some(client) = cluster.profile.connect(node).await else { return false };
             let listed: Result<ListQuarantinesResponse, _> =
                 call(&client, QUARANTINES, ListQuarantinesRequest::default()).await;
-            let held = |l: ListQuarantinesResponse| l.quarantines.iter().any(|q| q.node == "n5");
-            if !listed.is_ok_and(held) {
+            let has_quarantine =
+                |l: ListQuarantinesResponse| l.quarantines.iter().any(|q| q.node == "n5");
+            if !listed.is_ok_and(has_quarantine) {
                 return false;
             }
         }
         true
     })
     .await;
-    let log = std::fs::read_to_string(cluster.log(ALONE)).unwrap();
-    for said in ["was evicted while it was away", "begins anew"] {
-        assert!(log.contains(said), "its log does not say `{said}`");
+    let log = std::fs::read_to_string(cluster.log(ISOLATED_NODE)).unwrap();
+    for needle in ["was evicted while it was away", "begins anew"] {
+        assert!(log.contains(needle), "its log does not say `{needle}`");
     }
-    cluster.agree(&NODES).await;
-    let there = users(&cluster.client(ALONE).await, None).await.unwrap();
-    assert!(there.contains("ada") && !there.contains("bob"), "what was deleted is back: {there:?}");
+    cluster.wait_converged(&NODES).await;
+    let present = users(&cluster.client(ISOLATED_NODE).await, None).await.unwrap();
+    assert!(
+        present.contains("ada") && !present.contains("bob"),
+        "what was deleted is back: {present:?}"
+    );
 
-    // Killed instead of cut off, it finds out when it starts.
-    cluster.kill_nine(ALONE);
-    evict(&home, ALONE).await.unwrap();
+    // A node that is evicted while down finds out at startup.
+    cluster.kill_nine(ISOLATED_NODE);
+    evict(&home, ISOLATED_NODE).await.unwrap();
     create_user(&home, "cleo").await;
-    cluster.start(ALONE);
-    eventually("it is back", async || knows(&home, ALONE).await).await;
-    cluster.agree(&NODES).await;
-    assert!(users(&cluster.client(ALONE).await, None).await.unwrap().contains("cleo"));
+    cluster.start(ISOLATED_NODE);
+    eventually("it is back", async || has_member(&home, ISOLATED_NODE).await).await;
+    cluster.wait_converged(&NODES).await;
+    assert!(users(&cluster.client(ISOLATED_NODE).await, None).await.unwrap().contains("cleo"));
     for node in NODES {
         assert_eq!(cluster.metric(node, "tidegate_state_digest_mismatch_total"), 0);
     }
 }
 
-/// Heals the last region. The node there takes part no more as soon as it learns what happened.
+/// Heals the last region. Its node may stop serving as soon as it learns of its eviction.
 async fn heal(cluster: &Cluster) {
     let mut clients = Vec::new();
     for node in NODES {
@@ -244,7 +249,7 @@ async fn heal(cluster: &Cluster) {
             for (node, client) in &clients {
                 let message = SetLinkRequest { link: Some(link.clone()) };
                 let healed: Result<SetLinkResponse, _> = call(client, SET_LINK, message).await;
-                assert!(healed.is_ok() || *node == ALONE, "{healed:?}");
+                assert!(healed.is_ok() || *node == ISOLATED_NODE, "{healed:?}");
             }
         }
     }

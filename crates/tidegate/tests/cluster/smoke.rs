@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::{
     audit,
+    disk_replacement::has_users,
     harness::{Cluster, NODES, create_user, eventually},
-    replaced::has,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -18,8 +18,9 @@ async fn a_write_and_its_audit_record_survive_kill_nine_and_replicate() {
     cluster.start_all().await;
     let written = BTreeSet::from(["ada".to_owned()]);
     for node in NODES {
-        eventually("the node has the write", async || has(&cluster, node, &written).await).await;
-        audit::has_all(&cluster, node, &written, &BTreeSet::new()).await;
+        eventually("the node has the write", async || has_users(&cluster, node, &written).await)
+            .await;
+        audit::wait_for_records(&cluster, node, &written, &BTreeSet::new()).await;
     }
-    cluster.agree(&NODES).await;
+    cluster.wait_converged(&NODES).await;
 }

@@ -13,7 +13,7 @@ use tidegate_client::Client;
 
 use crate::{
     harness::{Cluster, NODES, create, eventually, throttle, users},
-    marks,
+    store_counters,
 };
 
 #[derive(Default)]
@@ -24,28 +24,28 @@ struct Progress {
 
 /// Creates users without retrying. Returns their names and the longest latency.
 async fn write(client: Client, progress: Arc<Progress>) -> (BTreeSet<String>, Duration) {
-    let (mut made, mut longest) = (BTreeSet::new(), Duration::ZERO);
+    let (mut created, mut longest) = (BTreeSet::new(), Duration::ZERO);
     while !progress.stop.load(Ordering::Relaxed) {
-        let name = format!("user{}", made.len());
-        let began = Instant::now();
+        let name = format!("user{}", created.len());
+        let started = Instant::now();
         create(&client, &name).await.unwrap();
-        longest = longest.max(began.elapsed());
-        made.insert(name);
+        longest = longest.max(started.elapsed());
+        created.insert(name);
         progress.writes.fetch_add(1, Ordering::Relaxed);
-        throttle(made.len()).await;
+        throttle(created.len()).await;
     }
-    (made, longest)
+    (created, longest)
 }
 
 /// Restarts each voter gracefully under load. Returns the longest write latency.
 async fn rolling_restart() -> Duration {
     let mut cluster = Cluster::running().await;
-    cluster.agree(&NODES).await;
+    cluster.wait_converged(&NODES).await;
     let progress = Arc::new(Progress::default());
     let writer = tokio::spawn(write(cluster.client(5).await, Arc::clone(&progress)));
     let settle = async |cluster: &Cluster| {
         let target = progress.writes.load(Ordering::Relaxed) + 10;
-        marks::rounds(cluster, &NODES, 1).await;
+        store_counters::rounds(cluster, &NODES, 1).await;
         eventually("writes continue", async || {
             writer.is_finished() || progress.writes.load(Ordering::Relaxed) >= target
         })
@@ -58,10 +58,10 @@ async fn rolling_restart() -> Duration {
         settle(&cluster).await;
     }
     progress.stop.store(true, Ordering::Relaxed);
-    let (made, longest) = writer.await.unwrap();
-    println!("{} writes, the longest took {longest:?}", made.len());
-    cluster.agree(&NODES).await;
-    assert_eq!(users(&cluster.client(3).await, None).await.unwrap(), made);
+    let (created, longest) = writer.await.unwrap();
+    println!("{} writes, the longest took {longest:?}", created.len());
+    cluster.wait_converged(&NODES).await;
+    assert_eq!(users(&cluster.client(3).await, None).await.unwrap(), created);
     longest
 }
 

@@ -17,11 +17,11 @@ const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
 const GET_USER: &str = "/tidegate.iam.v1.IamService/GetUser";
 const UPDATE_USER: &str = "/tidegate.iam.v1.IamService/UpdateUser";
 
-/// The apply versions of all groups at a node.
+/// Returns the apply versions of all Raft groups, as seen by a node.
 async fn versions(client: &Client) -> BTreeSet<u32> {
-    let said: DescribeClusterResponse =
+    let response: DescribeClusterResponse =
         call(client, DESCRIBE, DescribeClusterRequest {}).await.unwrap_or_default();
-    said.groups.iter().map(|g| g.apply_version).collect()
+    response.groups.iter().map(|g| g.apply_version).collect()
 }
 
 async fn author(client: &Client, name: &str) -> String {
@@ -39,22 +39,22 @@ fn set_version(cluster: &Cluster, node: u64, version: u32) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
 async fn a_version_is_raised_only_once_every_voter_supports_it() {
-    let mut cluster = Cluster::laid_out().await;
+    let mut cluster = Cluster::configured().await;
     cluster.start_all().await;
-    let mut made = BTreeSet::new();
+    let mut created = BTreeSet::new();
     for (n, node) in [4, 2, 1].into_iter().enumerate() {
         set_version(&cluster, node, TEST_VERSION);
         cluster.kill_nine(node);
         cluster.start(node);
-        cluster.serves(node).await;
+        cluster.wait_ready(node).await;
         let name = format!("mixed{n}");
         eventually("writes go on", async || {
             create(&cluster.client(NODES[n]).await, &name).await.is_ok()
         })
         .await;
-        made.insert(name);
+        created.insert(name);
     }
-    cluster.agree(&NODES).await;
+    cluster.wait_converged(&NODES).await;
     let home = cluster.client(1).await;
     assert_eq!(
         versions(&home).await,
@@ -66,15 +66,15 @@ async fn a_version_is_raised_only_once_every_voter_supports_it() {
     set_version(&cluster, 3, TEST_VERSION);
     cluster.kill_nine(3);
     cluster.start(3);
-    cluster.serves(3).await;
+    cluster.wait_ready(3).await;
     eventually("every group is applied by the later version", async || {
         versions(&home).await == BTreeSet::from([TEST_VERSION])
     })
     .await;
-    // The node that is asked may not lead the group: it has the user a moment later.
+    // The node may not be the leader, so read with the write's token.
     let new = create(&home, "new").await.unwrap();
-    home.saw(&new.metadata.unwrap().token);
-    made.insert("new".to_owned());
+    home.observe_token(&new.metadata.unwrap().token);
+    created.insert("new".to_owned());
     assert_eq!(author(&home, "new").await, format!("{TEST_VERSION_PREFIX}{OPERATOR}"));
     // Updating an existing user keeps what the old version wrote.
     let message = UpdateUserRequest {
@@ -83,16 +83,16 @@ async fn a_version_is_raised_only_once_every_voter_supports_it() {
         ..UpdateUserRequest::default()
     };
     let moved: UpdateUserResponse = call(&home, UPDATE_USER, message).await.unwrap();
-    home.saw(&moved.metadata.unwrap().token);
+    home.observe_token(&moved.metadata.unwrap().token);
     assert_eq!(author(&home, "mixed0").await, OPERATOR);
 
-    // A reader of the older build goes on, with the same state; a voter of it is refused.
-    cluster.agree(&NODES).await;
-    assert!(users(&cluster.client(5).await, None).await.unwrap().is_superset(&made));
+    // An older read replica keeps working with the same state, but an older voter fails to start.
+    cluster.wait_converged(&NODES).await;
+    assert!(users(&cluster.client(5).await, None).await.unwrap().is_superset(&created));
     set_version(&cluster, 3, APPLY_VERSION);
     cluster.kill_nine(3);
     cluster.start(3);
-    assert!(!cluster.serves_unless_it_ends(3).await, "it would apply what it does not know");
+    assert!(!cluster.wait_ready_or_exit(3).await, "it would apply what it does not know");
     let log = std::fs::read_to_string(cluster.log(3)).unwrap();
     assert!(log.contains("start a newer build"), "{log}");
     create(&home, "without-it").await.unwrap();

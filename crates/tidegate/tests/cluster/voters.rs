@@ -1,5 +1,5 @@
-//! Voters change under load: nothing that was acknowledged is lost, who leaves goes on as a read replica, and a voter that was away
-//! meanwhile learns that it votes no more.
+//! Changing voters under load loses no acknowledged write. A removed voter continues as a read
+//! replica, even if it was down during the change.
 
 use std::{
     sync::{
@@ -29,10 +29,10 @@ fn change(voters: &[u64]) -> ChangeVotersRequest {
     }
 }
 
-/// Waits until every group has these voters and no others, as a node knows.
-async fn settled(cluster: &Cluster, at: u64, voters: &[u64]) {
+/// Waits until a node sees exactly these voters in every Raft group.
+async fn wait_for_voters(cluster: &Cluster, node: u64, voters: &[u64]) {
     eventually("the voters are changed", async || {
-        let Some(client) = cluster.profile.connect(at).await else { return false };
+        let Some(client) = cluster.profile.connect(node).await else { return false };
         let described: Result<DescribeClusterResponse, _> =
             call(&client, DESCRIBE, DescribeClusterRequest {}).await;
         described.is_ok_and(|d| {
@@ -42,11 +42,11 @@ async fn settled(cluster: &Cluster, at: u64, voters: &[u64]) {
     .await;
 }
 
-/// Makes users until it is told to stop, and says which were acknowledged. Each one is tried until it is.
+/// Creates users until stopped, retrying each until it is acknowledged. Returns their names.
 async fn write(profile: Profile, stop: Arc<AtomicBool>) -> Vec<String> {
-    let mut made = Vec::new();
+    let mut created = Vec::new();
     while !stop.load(Ordering::Relaxed) {
-        let name = format!("written{}", made.len());
+        let name = format!("written{}", created.len());
         'tries: loop {
             for node in NODES {
                 let Some(client) = profile.connect(node).await else { continue };
@@ -57,10 +57,10 @@ async fn write(profile: Profile, stop: Arc<AtomicBool>) -> Vec<String> {
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        made.push(name);
-        throttle(made.len()).await;
+        created.push(name);
+        throttle(created.len()).await;
     }
-    made
+    created
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -68,23 +68,23 @@ async fn write(profile: Profile, stop: Arc<AtomicBool>) -> Vec<String> {
 async fn voters_change_under_load_and_lose_nothing() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
-    let refused: Result<ChangeVotersResponse, _> = call(&home, CHANGE, change(&[1, 2, 4])).await;
-    assert!(refused.unwrap_err().message().contains("home region"));
-    let refused: Result<ChangeVotersResponse, _> = call(&home, CHANGE, change(&[1, 2])).await;
-    assert!(refused.unwrap_err().message().contains("three"));
+    let rejected: Result<ChangeVotersResponse, _> = call(&home, CHANGE, change(&[1, 2, 4])).await;
+    assert!(rejected.unwrap_err().message().contains("home region"));
+    let rejected: Result<ChangeVotersResponse, _> = call(&home, CHANGE, change(&[1, 2])).await;
+    assert!(rejected.unwrap_err().message().contains("three"));
 
     let joined = cluster.join(6, "eu-central-1").await;
     let stop = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn(write(cluster.profile.clone(), Arc::clone(&stop)));
     setup(&home, &change(&[2, 3, 6])).await;
-    settled(&cluster, 4, &[2, 3, 6]).await;
+    wait_for_voters(&cluster, 4, &[2, 3, 6]).await;
 
-    // Two of the three are a quorum, and the new one counts.
+    // Two of three voters form a quorum, and the new voter counts toward it.
     cluster.kill_nine(2);
     let third = cluster.client(3).await;
     eventually("a leader is found", async || create(&third, "without-n2").await.is_ok()).await;
     setup(&third, &change(&[1, 3, 6])).await;
-    settled(&cluster, 4, &[1, 3, 6]).await;
+    wait_for_voters(&cluster, 4, &[1, 3, 6]).await;
     let so_far = users_strong(&third).await.len();
     eventually("writes continue under the new voters", async || {
         users(&third, None)
@@ -93,18 +93,18 @@ async fn voters_change_under_load_and_lose_nothing() {
     })
     .await;
     stop.store(true, Ordering::Relaxed);
-    let made = writer.await.unwrap();
+    let created = writer.await.unwrap();
 
     cluster.start(2);
-    settled(&cluster, 2, &[1, 3, 6]).await;
-    cluster.agree(&NODES).await;
+    wait_for_voters(&cluster, 2, &[1, 3, 6]).await;
+    cluster.wait_converged(&NODES).await;
     let sixth = cluster.client_at(&joined).await;
     let on_the_new_voter = users_strong(&sixth).await;
-    assert!(made.len() > 20, "only {} writes", made.len());
+    assert!(created.len() > 20, "only {} writes", created.len());
     for node in NODES {
-        let there = users(&cluster.client(node).await, None).await.unwrap();
-        assert_eq!(there, on_the_new_voter);
-        assert!(made.iter().all(|name| there.contains(name)), "n{node} lacks some");
+        let present = users(&cluster.client(node).await, None).await.unwrap();
+        assert_eq!(present, on_the_new_voter);
+        assert!(created.iter().all(|name| present.contains(name)), "n{node} lacks some");
         assert!(status(&cluster.profile, node).await.is_some());
         assert_eq!(cluster.metric(node, "tidegate_state_digest_mismatch_total"), 0);
     }

@@ -12,14 +12,14 @@ use tidegate_model::{
 use tidegate_policy::{AccountId, AccountIdError, UnixMillis};
 use tidegate_proto::iam::v1 as pb;
 use tidegate_replica::GroupId;
-use tidegate_service::{Reason, ServiceError, View, makers_across};
+use tidegate_service::{Reason, ServiceError, View, creators_in_account};
 
 use super::confirm_operator;
 use crate::{context::Context, error::ApiError, ops::wire};
 
-/// The smallest generated account id.
+/// The smallest generated account ID.
 const GENERATED_ID_FIRST: u64 = 1_000;
-/// The number of account ids that can be generated. Ids have 12 digits.
+/// The number of account IDs that can be generated. IDs have 12 digits.
 const GENERATED_IDS: u64 = 999_999_999_000;
 
 pub(crate) async fn create(
@@ -32,7 +32,7 @@ pub(crate) async fn create(
         let fold = |number: u64, byte: &u8| (number << 8 | u64::from(*byte)) % GENERATED_IDS;
         cx.random_id().iter().fold(0, fold) + GENERATED_ID_FIRST
     } else {
-        // Existing roles may trust an id that is not yet an account of this cluster.
+        // Existing roles may trust an ID that is not yet an account of this cluster.
         cx.authorize("tidegate:ChooseAccountId", "*")?;
         parse_account_id(&request.account_id)?.as_u64()
     };
@@ -43,7 +43,7 @@ pub(crate) async fn create(
         id: key_id.clone(),
         active: true,
         sealed_secret,
-        makers: makers_across(&creator.reference, &creator.resolved, number),
+        creators: creators_in_account(&creator.reference, &creator.resolved, number),
         ..AccessKey::default()
     };
     let placement = AccountPlacement {
@@ -89,7 +89,7 @@ pub(crate) async fn get(
         view.directory.account(id).ok_or_else(|| wire::no_such("account", &request.account_id))?;
     Ok(pb::GetAccountResponse {
         account: Some(to_account(placement)),
-        evidence: wire::evidence(cx)?,
+        evidence: wire::read_metadata(cx)?,
     })
 }
 
@@ -101,7 +101,7 @@ pub(crate) async fn list(
     let view = cx.view_of(&[GroupId::DIRECTORY]).await?;
     let items = view.directory.accounts().map(to_account).map(|item| (item.id.clone(), item));
     let (accounts, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
-    Ok(pb::ListAccountsResponse { accounts, next_page_token, evidence: wire::evidence(cx)? })
+    Ok(pb::ListAccountsResponse { accounts, next_page_token, evidence: wire::read_metadata(cx)? })
 }
 
 pub(crate) async fn delete(
@@ -117,8 +117,9 @@ pub(crate) async fn delete(
     let is_erased = |view: &View| {
         view.positions.get(directory) >= closed_at && view.directory.account(id).is_none()
     };
-    let pending = format!("the account {id} is closed and will be erased; ask for it later");
-    wait_for_controller(cx, is_erased, &[GroupId::DIRECTORY], pending).await?;
+    let timeout_message =
+        format!("the account {id} is closed and will be erased; ask for it later");
+    wait_for_controller(cx, is_erased, &[GroupId::DIRECTORY], timeout_message).await?;
     Ok(pb::DeleteAccountResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
@@ -140,18 +141,19 @@ async fn wait_until_created(cx: &Context, reserved: &AccountPlacement) -> Result
     let id = AccountId::from_u64(reserved.account)
         .map_err(|error| ApiError::invalid(error.to_string()))?;
     let is_active = |view: &View| view.directory.account(id).is_some_and(|entry| entry.active);
-    let pending = format!("the account {id} is reserved and will be made; ask for it later");
+    let timeout_message =
+        format!("the account {id} is reserved and will be made; ask for it later");
     let groups = [GroupId::DIRECTORY, GroupId(reserved.group)];
-    Ok(wait_for_controller(cx, is_active, &groups, pending).await?)
+    Ok(wait_for_controller(cx, is_active, &groups, timeout_message).await?)
 }
 
 /// Waits until the directory's leader has finished the change, and makes the response's token cover
-/// what it wrote to `groups`. `pending` is the error message if the deadline passes first.
+/// what it wrote to `groups`. Fails with `timeout_message` if the deadline passes first.
 async fn wait_for_controller(
     cx: &Context,
     is_finished: impl Fn(&View) -> bool,
     groups: &[GroupId],
-    pending: String,
+    timeout_message: String,
 ) -> Result<(), ServiceError> {
     let cluster = cx.cluster()?;
     let mut changes = cluster.views.changes();
@@ -159,7 +161,7 @@ async fn wait_for_controller(
         while !is_finished(&cluster.views.load()) && changes.changed().await.is_ok() {}
     });
     if finished.await.is_err() {
-        return Err(ServiceError::new(Reason::UnknownOutcome, pending));
+        return Err(ServiceError::new(Reason::UnknownOutcome, timeout_message));
     }
     for group in groups {
         cx.add_committed(&cluster.read_index(*group, cx.remaining()).await?);

@@ -19,7 +19,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The backup is aborted if the client reads nothing for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Messages that are buffered for the client.
-const PIECES_MAX: usize = 16;
+const BUFFERED_CHUNKS_MAX: usize = 16;
 
 pub(crate) async fn create(
     cx: &Context,
@@ -36,21 +36,21 @@ pub(crate) async fn create(
     if groups.is_empty() {
         return Err(not_ready(format!("{} votes in none of these groups: ask a voter", cx.node())));
     }
-    let permit = cx.limits().backups.of(cx.caller()?.account.as_u64()).await;
+    let permit = cx.limits().backups.acquire(cx.caller()?.account.as_u64()).await;
     if catch_up(&cluster, &groups).await.is_none() && !request.unconfirmed {
         let node = cx.node();
         return Err(not_ready(format!(
             "no quorum confirms that {node} has all that was acknowledged"
         )));
     }
-    let (sender, receiver) = mpsc::channel(PIECES_MAX);
-    // A task of its own releases the permit even if the client stops polling the stream.
+    let (sender, receiver) = mpsc::channel(BUFFERED_CHUNKS_MAX);
+    // A separate task releases the permit even if the client stops polling the stream.
     tokio::spawn(async move {
         let _permit = permit;
         let mut group_ids: Vec<u32> = groups.iter().map(|group| group.id().0).collect();
-        let mut pieces = Box::pin(backup::write(Arc::clone(&cluster), groups, request.backup_id));
+        let mut chunks = Box::pin(backup::write(Arc::clone(&cluster), groups, request.backup_id));
         let mut is_complete = true;
-        while let Some(data) = pieces.next().await {
+        while let Some(data) = chunks.next().await {
             is_complete &= data.is_ok();
             // Only the first message lists the groups.
             let groups = core::mem::take(&mut group_ids);
@@ -59,7 +59,7 @@ pub(crate) async fn create(
                 return;
             }
         }
-        if is_complete && let Err(error) = backup::note(&cluster).await {
+        if is_complete && let Err(error) = backup::record_completion(&cluster).await {
             tracing::warn!(%error, "the time of a backup can't be written down");
         }
     });
@@ -73,5 +73,5 @@ async fn catch_up(cluster: &Cluster, groups: &[Group]) -> Option<()> {
     for position in join_all(reads).await {
         positions.join(&position.ok()?);
     }
-    cluster.views.covering(&positions, CATCH_UP_TIMEOUT).await.map(drop)
+    cluster.views.wait_for(&positions, CATCH_UP_TIMEOUT).await.map(drop)
 }

@@ -44,7 +44,7 @@ pub(crate) async fn describe(
         development: settings.development,
         nodes: view.directory.nodes().map(node).collect(),
         groups: view.directory.placements().map(group).collect(),
-        evidence: wire::evidence_of(cx, &view, &[GroupId::DIRECTORY])?,
+        evidence: wire::read_metadata_for(cx, &view, &[GroupId::DIRECTORY])?,
         clock: development::clock(cluster),
     })
 }
@@ -59,7 +59,8 @@ pub(crate) async fn register_node(
     if texts.into_iter().any(|text| text.contains(char::is_control)) {
         return Err(ApiError::invalid("regions and addresses have no control characters"));
     }
-    let caller = confirm_operator(cx, action, &join_token::new_node(node.id, &node.region)).await?;
+    let caller =
+        confirm_operator(cx, action, &join_token::new_node_arn(node.id, &node.region)).await?;
     // Updating an existing node requires the permission on `*`, which a join token lacks.
     let must_be_new = check(&caller, action, "*").is_err();
     let entry = record::Node {
@@ -69,7 +70,7 @@ pub(crate) async fn register_node(
         client_address: node.client_address.clone(),
         ..record::Node::default()
     };
-    let command = Command::RegisterNode(RegisterNode { node: Some(entry), new: must_be_new });
+    let command = Command::RegisterNode(RegisterNode { node: Some(entry), must_be_new });
     let result = cx.commit_to_directory(&caller, command).await?;
     Ok(pb::RegisterNodeResponse { node: Some(node), metadata: wire::write_metadata(cx, &result)? })
 }
@@ -100,8 +101,8 @@ pub(crate) async fn set_issuing(
 ) -> Result<pb::SetIssuingResponse, ApiError> {
     let action = "tidegate:SetIssuing";
     cx.authorize_operator(action, "*")?;
-    let pb::SetIssuingRequest { id, allowed, everywhere, distrust, .. } = request;
-    if distrust {
+    let pb::SetIssuingRequest { id, allowed, everywhere, distrust: revoke, .. } = request;
+    if revoke {
         cx.authorize("tidegate:RemoveNode", "*")?;
         disconnects(cx, id);
     }
@@ -109,7 +110,7 @@ pub(crate) async fn set_issuing(
         cx.authorize("tidegate:ChangeVoters", "*")?;
     }
     let caller = cx.confirm(action, "*").await?;
-    let command = SetIssuing { node: id, allowed: allowed || everywhere, everywhere, distrust };
+    let command = SetIssuing { node: id, allowed: allowed || everywhere, everywhere, revoke };
     let result = cx.commit_to_directory(&caller, Command::SetIssuing(command)).await?;
     Ok(pb::SetIssuingResponse { metadata: wire::write_metadata(cx, &result)? })
 }

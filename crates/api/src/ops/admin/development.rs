@@ -6,7 +6,7 @@ mod summary;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tidegate_cluster::{Cluster, propagation_delay::NoSuchModel};
+use tidegate_cluster::{Cluster, propagation_delay::UnknownPropagationModel};
 use tidegate_model::{
     Command,
     command::{SetClock, clock_run},
@@ -23,7 +23,7 @@ use crate::{consistency::parse_tokens, context::Context, error::ApiError, ops::w
 const CONFIGURE: &str = "tidegate:ConfigureLinkModel";
 
 fn check_development_mode(cluster: &Cluster) -> Result<(), ServiceError> {
-    if Cluster::development(&cluster.views.load()) {
+    if Cluster::is_development(&cluster.views.load()) {
         return Ok(());
     }
     let message = "links, propagation and the clock can be changed only on a cluster that was \
@@ -53,9 +53,12 @@ pub(crate) async fn set_clock(
     let caller = cx.confirm(action, "*").await?;
     let result = cx.commit_to_directory(&caller, command).await?;
     // The response reports the new time even if a propagation model kept the commit from waiting.
-    let positions: Clock =
-        result.position.iter().map(|at| (cluster.origin(at.group), at.index)).collect();
-    let view = cluster.views.covering(&positions, cx.remaining()).await;
+    let positions: Clock = result
+        .position
+        .iter()
+        .map(|position| (cluster.origin(position.group), position.index))
+        .collect();
+    let view = cluster.views.wait_for(&positions, cx.remaining()).await;
     cluster.clock.follow(view.unwrap_or_else(|| cluster.views.load()).directory.cluster());
     Ok(pb::SetClockResponse { clock: clock(cluster), metadata: wire::write_metadata(cx, &result)? })
 }
@@ -64,20 +67,20 @@ fn clock_command(cluster: &Cluster, request: &pb::SetClockRequest) -> Result<Set
     let run = match (request.freeze, request.thaw) {
         (true, true) => return Err(ApiError::invalid("a clock can't stand still and run on")),
         (true, false) => clock_run::FROZEN,
-        (false, true) => clock_run::RUNS,
-        (false, false) => clock_run::AS_BEFORE,
+        (false, true) => clock_run::RUNNING,
+        (false, false) => clock_run::UNCHANGED,
     };
     let advance = request.advance.as_ref().map(wire::parse_duration).transpose()?;
     let advance = u64::try_from(advance.unwrap_or_default().as_millis())
         .map_err(|_| ApiError::invalid("the clock can't go so far"))?;
-    Ok(SetClock { advance, run, real: cluster.platform.real_wall().0 })
+    Ok(SetClock { advance, run, wall_time: cluster.platform.real_wall().0 })
 }
 
 /// Returns the cluster's simulated clock; `None` if the nodes use their own.
 pub(super) fn clock(cluster: &Cluster) -> Option<pb::Clock> {
     let setting = cluster.views.load().directory.cluster()?.clock?;
     let real = cluster.platform.real_wall();
-    let now = UnixMillis(setting.shows(real.0));
+    let now = UnixMillis(setting.time_at(real.0));
     let mut ahead = wire::duration(Duration::from_millis(now.0.abs_diff(real.0)));
     if now < real {
         ahead = prost_types::Duration { seconds: -ahead.seconds, nanos: -ahead.nanos };
@@ -164,7 +167,9 @@ pub(crate) async fn set_propagation_model(
 ) -> Result<pb::SetPropagationModelResponse, ApiError> {
     let cluster = begin_change(cx)?;
     let pb::SetPropagationModelRequest { model, seed } = request;
-    let model = model.parse().map_err(|error: NoSuchModel| ApiError::invalid(error.to_string()))?;
+    let model = model
+        .parse()
+        .map_err(|error: UnknownPropagationModel| ApiError::invalid(error.to_string()))?;
     tracing::warn!(%model, seed, "the propagation of this development cluster was changed");
     cluster.propagation_delay.set(model, seed);
     Ok(pb::SetPropagationModelResponse {})
@@ -200,8 +205,8 @@ pub(crate) async fn hold_change(
             cluster.me
         )));
     }
-    let held = cluster.propagation_delay.hold(&positions, &cluster.views.load().positions);
-    held.map_err(|error| too_late(error.to_string()))?;
+    let result = cluster.propagation_delay.hold(&positions, &cluster.views.load().positions);
+    result.map_err(|error| too_late(error.to_string()))?;
     Ok(pb::HoldChangeResponse {})
 }
 
@@ -221,13 +226,15 @@ pub(crate) async fn list_held_changes(
     cx.authorize_operator(CONFIGURE, "*")?;
     let cluster = cx.cluster()?;
     let (now, view) = (cx.monotonic(), cluster.views.load());
-    let noted = cluster.propagation_delay.noted();
-    let authors: BTreeMap<(u32, u64), &str> =
-        noted.iter().map(|note| ((note.group.0, note.sequence), note.by.as_str())).collect();
+    let recorded = cluster.propagation_delay.recent_changes();
+    let authors: BTreeMap<(u32, u64), &str> = recorded
+        .iter()
+        .map(|note| ((note.group.0, note.sequence), note.principal.as_str()))
+        .collect();
     let mut changes: Vec<pb::HeldChange> = Vec::new();
     // Whether each key exists after the earlier held changes.
     let mut exists = BTreeMap::new();
-    for step in cluster.propagation_delay.held() {
+    for step in cluster.propagation_delay.delayed_changes() {
         let due = wire::duration(step.due.saturating_sub(now));
         for record in step.records {
             let summary = summary::summarize(&view, exists.get(&record.key).copied(), &record);
@@ -241,17 +248,17 @@ pub(crate) async fn list_held_changes(
                     group,
                     revision,
                     due: Some(due),
-                    held: step.held,
+                    held: step.is_held,
                     what: vec![summary],
                     by: authors.get(&(group, revision)).copied().unwrap_or_default().to_owned(),
                 }),
             }
         }
     }
-    let noted = noted.into_iter().map(|note| pb::NotedChange {
+    let recorded = recorded.into_iter().map(|note| pb::NotedChange {
         group: note.group.0,
         revision: note.sequence,
-        by: note.by,
+        by: note.principal,
     });
-    Ok(pb::ListHeldChangesResponse { changes, noted: noted.collect() })
+    Ok(pb::ListHeldChangesResponse { changes, noted: recorded.collect() })
 }

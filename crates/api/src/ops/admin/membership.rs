@@ -6,13 +6,13 @@ use tidegate_cluster::join_token::{self, JoinToken};
 use tidegate_controllers::{
     membership::decommission,
     recovery::{
-        conduct::{self, RecoveryRequest},
-        order::Signed,
+        coordinator::{self, RecoveryRequest},
+        signed_plan::SignedPlan,
     },
 };
 use tidegate_model::{
     Reply,
-    membership::{AddGroup, Change, DrainNode, EvictNode, MoveAccount, RetireNode},
+    membership::{AddGroup, DrainNode, EvictNode, MembershipChange, MoveAccount, RetireNode},
     record::{self, node_state},
 };
 use tidegate_policy::{AccountId, UnixMillis};
@@ -41,22 +41,22 @@ pub(crate) async fn describe(
     let is_visible = |placement: &&record::AccountPlacement| {
         is_operator(&view, caller) || placement.account == caller.account.as_u64()
     };
-    let migrations = view.directory.moving().filter(is_visible);
+    let migrations = view.directory.migrating().filter(is_visible);
     Ok(pb::DescribeMembershipResponse {
         nodes: view.directory.nodes().map(|node| to_member(&view, node)).collect(),
         moves: migrations.map(|placement| to_migration(&view, placement)).collect(),
-        evidence: wire::evidence_of(cx, &view, &[GroupId::DIRECTORY])?,
+        evidence: wire::read_metadata_for(cx, &view, &[GroupId::DIRECTORY])?,
     })
 }
 
 fn to_member(view: &View, node: &record::Node) -> pb::Member {
     let state = match node.state {
-        _ if view.directory.is_distrusted(node.id) => "DISTRUSTED",
+        _ if view.directory.is_revoked(node.id) => "DISTRUSTED",
         node_state::DRAINING => "DRAINING",
         node_state::LEAVING => "LEAVING",
         _ => "ACTIVE",
     };
-    let groups = view.directory.placements().filter(|p| p.speakers().any(|id| id == node.id));
+    let groups = view.directory.placements().filter(|p| p.members().any(|id| id == node.id));
     pb::Member {
         id: node.id,
         region: node.region.clone(),
@@ -108,8 +108,10 @@ pub(crate) async fn create_join_token(
         return Err(cx.forward_to(group).into());
     }
     // The new node trusts these nodes for the contents of the directory.
-    let voters =
-        view.directory.nodes().filter(|node| view.directory.votes(node.id, GroupId::DIRECTORY));
+    let voters = view
+        .directory
+        .nodes()
+        .filter(|node| view.directory.is_trusted_voter(node.id, GroupId::DIRECTORY));
     let addresses = voters.map(|node| node.client_address.clone());
     let token = JoinToken {
         addresses: addresses.take(JOIN_TOKEN_ADDRESSES).collect(),
@@ -127,7 +129,7 @@ pub(crate) async fn drain_node(
     cx: &Context,
     request: pb::DrainNodeRequest,
 ) -> Result<pb::DrainNodeResponse, ApiError> {
-    let change = Change::Drain(DrainNode { node: request.id, end: request.end });
+    let change = MembershipChange::Drain(DrainNode { node: request.id, undrain: request.end });
     let metadata = commit_as_operator(cx, "tidegate:DrainNode", change.into()).await?;
     if !request.end {
         let node = NodeId(request.id);
@@ -141,7 +143,8 @@ pub(crate) async fn retire_node(
     request: pb::RetireNodeRequest,
 ) -> Result<pb::RetireNodeResponse, ApiError> {
     disconnects(cx, request.id);
-    let change = Change::Retire(RetireNode { node: request.id, replacement: request.replacement });
+    let change =
+        MembershipChange::Retire(RetireNode { node: request.id, replacement: request.replacement });
     let metadata = commit_as_operator(cx, "tidegate:RetireNode", change.into()).await?;
     Ok(pb::RetireNodeResponse { metadata })
 }
@@ -151,7 +154,7 @@ pub(crate) async fn evict_node(
     request: pb::EvictNodeRequest,
 ) -> Result<pb::EvictNodeResponse, ApiError> {
     disconnects(cx, request.id);
-    let change = Change::Evict(EvictNode { node: request.id });
+    let change = MembershipChange::Evict(EvictNode { node: request.id });
     let metadata = commit_as_operator(cx, "tidegate:EvictNode", change.into()).await?;
     Ok(pb::EvictNodeResponse { metadata })
 }
@@ -193,7 +196,7 @@ pub(crate) async fn add_group(
     request: pb::AddGroupRequest,
 ) -> Result<pb::AddGroupResponse, ApiError> {
     let caller = confirm_operator(cx, "tidegate:AddGroup", "*").await?;
-    let change = Change::AddGroup(AddGroup { voters: request.voters });
+    let change = MembershipChange::AddGroup(AddGroup { voters: request.voters });
     let result = cx.commit_to_directory(&caller, change.into()).await?;
     let metadata = wire::write_metadata(cx, &result)?;
     let placement = match result.reply.reply {
@@ -210,7 +213,8 @@ pub(crate) async fn move_account(
     let account: AccountId =
         request.account_id.parse().map_err(|_| ApiError::invalid("an account has 12 digits"))?;
     let caller = confirm_operator(cx, "tidegate:MoveAccount", &cx.account_arn(account)).await?;
-    let change = Change::Move(MoveAccount { account: account.as_u64(), group: request.group });
+    let change =
+        MembershipChange::Move(MoveAccount { account: account.as_u64(), group: request.group });
     let result = cx.commit_to_directory(&caller, change.into()).await?;
     let from = match &result.reply.reply {
         Some(Reply::AccountPlacement(placement)) => placement.previous,
@@ -231,12 +235,12 @@ pub(crate) async fn recover_cluster(
         voters: request.voters,
         caller: cx.caller()?.reference.clone(),
         request_id: cx.next_idempotency_key()?,
-        signed: Signed { order: request.order, signature: request.order_signature },
+        signed: SignedPlan { plan: request.order, signature: request.order_signature },
     };
     if request.execute {
         cx.run_to_completion();
     }
-    let recovered = Box::pin(conduct::recover(
+    let recovered = Box::pin(coordinator::recover(
         Arc::clone(&api.cluster),
         Arc::clone(&api.controllers.admissions),
         Arc::clone(&api.controllers.recovery_lock),

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tidegate_cluster::{Cluster, forks, propagation_delay::Model};
-use tidegate_controllers::{consistency_check::Fenced, key_rotation};
+use tidegate_cluster::{Cluster, forks, propagation_delay::PropagationModel};
+use tidegate_controllers::{consistency_check::FencedAccount, key_rotation};
 use tidegate_model::GroupState;
 use tidegate_proto::cluster::v1 as pb;
 use tidegate_replica::GroupId;
@@ -11,7 +11,7 @@ use tidegate_service::is_operator;
 
 use crate::{context::Context, error::ApiError, ops::wire};
 
-/// Most roles in `roles_trusting_names`.
+/// Maximum number of roles in `roles_trusting_names`.
 const ROLES_MAX: usize = 100;
 
 pub(crate) async fn describe(
@@ -25,12 +25,16 @@ pub(crate) async fn describe(
         return Ok(public_health(cluster));
     }
     // These fields reveal other accounts, and how their secrets are stored.
-    let (fenced, repaired) = api.controllers.fences.all();
+    let (fenced, repaired) = api.controllers.fences.snapshot();
     let seconds = cluster.metrics.last_backup.get();
     Ok(pb::DescribeNodeResponse {
         last_backup: (seconds > 0).then_some(prost_types::Timestamp { seconds, nanos: 0 }),
         sealing_keys: cluster.cluster_key.sealing_keys().map(key_name).collect(),
-        sealed_secrets: if cluster.votes_nowhere() { Vec::new() } else { sealed_secrets(cluster) },
+        sealed_secrets: if cluster.is_read_replica() {
+            Vec::new()
+        } else {
+            sealed_secrets(cluster)
+        },
         recovery_key: cluster.recovery_key.map(hex::encode).unwrap_or_default(),
         roles_trusting_names: roles_trusting_names(cluster),
         forks: forks::describe(cluster),
@@ -42,9 +46,9 @@ pub(crate) async fn describe(
 
 /// Returns the fields that callers of any account may see.
 fn public_health(cluster: &Cluster) -> pb::DescribeNodeResponse {
-    let (model, seed, frozen) = cluster.propagation_delay.setting();
-    let (certificate, authority) = cluster.own.expires;
-    let uptime = cluster.platform.monotonic().saturating_sub(cluster.own.started);
+    let (model, seed, frozen) = cluster.propagation_delay.settings();
+    let (certificate, ca) = cluster.health.certificate_expiry;
+    let uptime = cluster.platform.monotonic().saturating_sub(cluster.health.started);
     let staleness_soft = Duration::from_millis(cluster.config.limits.staleness_soft_ms);
     pb::DescribeNodeResponse {
         node: cluster.me.to_string(),
@@ -54,16 +58,20 @@ fn public_health(cluster: &Cluster) -> pb::DescribeNodeResponse {
         uptime: Some(wire::duration(uptime)),
         now: Some(wire::timestamp(cluster.platform.real_wall())),
         certificate_expires: certificate.map(wire::timestamp),
-        authority_expires: authority.map(wire::timestamp),
-        disk_available: cluster.own.engine.available_bytes(),
+        authority_expires: ca.map(wire::timestamp),
+        disk_available: cluster.health.engine.available_bytes(),
         disk_reserve: cluster.config.store.reserve_bytes,
         alarms: cluster.metrics.alarms.get(),
         digest_mismatches: cluster.metrics.digest_mismatches.get(),
         staleness_soft: Some(wire::duration(staleness_soft)),
-        propagation_model: if model == Model::Instant { String::new() } else { model.to_string() },
+        propagation_model: if model == PropagationModel::Instant {
+            String::new()
+        } else {
+            model.to_string()
+        },
         propagation_seed: seed,
         propagation_frozen: frozen,
-        held_changes: cluster.propagation_delay.held().len() as u64,
+        held_changes: cluster.propagation_delay.delayed_changes().len() as u64,
         learning: learning_groups(cluster),
         ..pb::DescribeNodeResponse::default()
     }
@@ -73,17 +81,17 @@ fn key_name(key: u32) -> String {
     format!("{key:08x}")
 }
 
-fn to_fenced_account(fenced: &Fenced) -> pb::FencedAccount {
+fn to_fenced_account(fenced: &FencedAccount) -> pb::FencedAccount {
     pb::FencedAccount {
         account_id: format!("{:012}", fenced.account),
         group: fenced.group.0,
-        differs_from: fenced.with.to_string(),
-        fetching: fenced.fetching,
+        differs_from: fenced.peer.to_string(),
+        fetching: fenced.is_resyncing,
     }
 }
 
 fn sealed_secrets(cluster: &Cluster) -> Vec<pb::SealedSecrets> {
-    let counts = key_rotation::uses(&cluster.views.load()).into_iter();
+    let counts = key_rotation::count_secrets_by_key(&cluster.views.load()).into_iter();
     counts
         .map(|(key, secrets)| pb::SealedSecrets {
             sealing_key: key.map(key_name).unwrap_or_default(),

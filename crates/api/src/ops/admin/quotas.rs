@@ -16,7 +16,7 @@ pub(crate) async fn list(
     let id = parse_account_id(&request.account_id)?;
     authorize_read(cx, id)?;
     let consistency = cx.options().consistency;
-    let view = ReadView::of_account(cx.cluster()?, &consistency, id, cx.remaining()).await?;
+    let view = ReadView::for_account(cx.cluster()?, &consistency, id, cx.remaining()).await?;
     let account = view.account(id)?;
     let saturated = |value: usize| u32::try_from(value).unwrap_or(u32::MAX);
     let quotas = Quota::ALL.map(|quota| pb::Quota {
@@ -25,7 +25,7 @@ pub(crate) async fn list(
         default_value: saturated(quota.default),
         max_value: saturated(quota.max),
     });
-    let evidence = wire::evidence_of(cx, &view, &view.groups_of(id))?;
+    let evidence = wire::read_metadata_for(cx, &view, &view.groups_of(id))?;
     Ok(pb::ListQuotasResponse { quotas: quotas.into(), evidence })
 }
 

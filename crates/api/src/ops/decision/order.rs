@@ -6,19 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 ///
 /// Invariant: the response to the first of them is not held back.
 #[derive(Debug)]
-pub(super) struct Order<T> {
+pub(super) struct ResponseOrder<T> {
     next: u64,
     pending: BTreeSet<u64>,
     held_back: BTreeMap<u64, T>,
 }
 
-impl<T> Default for Order<T> {
+impl<T> Default for ResponseOrder<T> {
     fn default() -> Self {
         Self { next: 0, pending: BTreeSet::new(), held_back: BTreeMap::new() }
     }
 }
 
-impl<T> Order<T> {
+impl<T> ResponseOrder<T> {
     /// Returns the number of responses that have not been sent.
     pub(super) fn pending(&self) -> usize {
         self.pending.len()
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn only_an_ordered_response_waits_for_earlier_ones() {
-        let mut order = Order::default();
+        let mut order = ResponseOrder::default();
         assert_eq!(order.complete_now("free", true), Some("free"), "nothing is before it");
         let [slow, slower] = [order.begin(), order.begin()];
         assert_eq!(order.complete_now("passes", false), Some("passes"));

@@ -6,9 +6,9 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use futures::{Stream, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use prost::Message as _;
 use tidegate_proto::decision::v1::{AuthorizeStreamRequest, AuthorizeStreamResponse};
-use tidegate_service::{Caller, QUESTIONS_MAX, ServiceError};
+use tidegate_service::{BATCH_REQUESTS_MAX, Caller, ServiceError};
 
-use super::{missing_question, order::Order, to_answer_or_error, to_requests};
+use super::{missing_request, order::ResponseOrder, to_requests, to_wire_decision_or_error};
 use crate::{
     consistency::Consistency,
     decide::{AuthorizationRequest, DecisionView, Decisions},
@@ -21,7 +21,7 @@ use crate::{
 const REVALIDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One message of the stream.
-struct Message {
+struct StreamMessage {
     correlation_id: u64,
     in_order: bool,
     /// One request, or none if the client omitted it.
@@ -29,30 +29,29 @@ struct Message {
 }
 
 /// A message that has finished waiting for its view.
-struct Waited {
+struct ReadyMessage {
     sequence: u64,
     bytes: usize,
-    message: Message,
+    message: StreamMessage,
     view: Result<DecisionView, ServiceError>,
 }
 
 enum Event {
-    Waited(Waited),
+    Waited(ReadyMessage),
     Received(AuthorizeStreamRequest),
     InputEnded,
     Idle,
 }
 
-struct Session {
+struct StreamState {
     api: Arc<Api>,
     caller: Caller,
     input: MessageStream<AuthorizeStreamRequest>,
     has_input_ended: bool,
-    waiting: FuturesUnordered<BoxFuture<'static, Waited>>,
-    /// The total size of the waiting messages. No more are read while it exceeds one message's
-    /// limit.
+    waiting: FuturesUnordered<BoxFuture<'static, ReadyMessage>>,
+    /// The total size of the waiting messages. Reading pauses while it exceeds one message's limit.
     waiting_bytes: usize,
-    order: Order<AuthorizeStreamResponse>,
+    order: ResponseOrder<AuthorizeStreamResponse>,
     ready: VecDeque<AuthorizeStreamResponse>,
 }
 
@@ -62,14 +61,14 @@ pub(super) fn responses(
     caller: Caller,
     input: MessageStream<AuthorizeStreamRequest>,
 ) -> impl Stream<Item = Result<AuthorizeStreamResponse, ApiError>> + Send {
-    let session = Session {
+    let session = StreamState {
         api,
         caller,
         input,
         has_input_ended: false,
         waiting: FuturesUnordered::new(),
         waiting_bytes: 0,
-        order: Order::default(),
+        order: ResponseOrder::default(),
         ready: VecDeque::new(),
     };
     futures::stream::try_unfold(Box::new(session), |mut session| async move {
@@ -78,7 +77,7 @@ pub(super) fn responses(
     })
 }
 
-impl Session {
+impl StreamState {
     /// Returns the next response; `None` after the last. The caller is revalidated for every
     /// request and while the stream is idle, and loses the stream if that fails.
     async fn next_response(&mut self) -> Result<Option<AuthorizeStreamResponse>, ApiError> {
@@ -93,36 +92,37 @@ impl Session {
             tokio::task::coop::consume_budget().await;
             match self.next_event().await? {
                 Event::Received(received) => self.receive(received).await?,
-                Event::Waited(Waited { sequence, bytes, message, view }) => {
+                Event::Waited(ReadyMessage { sequence, bytes, message, view }) => {
                     self.waiting_bytes -= bytes;
                     let in_order = message.in_order;
                     let response = self.respond(message, view).await?;
                     self.ready.extend(self.order.complete(sequence, response, in_order));
                 }
                 Event::InputEnded => self.has_input_ended = true,
-                Event::Idle => self.api.check_may_ask(&mut self.caller)?,
+                Event::Idle => self.api.check_stream_caller(&mut self.caller)?,
             }
         }
     }
 
     async fn next_event(&mut self) -> Result<Event, ApiError> {
-        let has_room = self.order.pending() < QUESTIONS_MAX
+        let has_capacity = self.order.pending() < BATCH_REQUESTS_MAX
             && self.waiting_bytes < self.api.cluster.config.limits.message_bytes_max;
         tokio::select! {
             biased;
-            Some(waited) = self.waiting.next() => Ok(Event::Waited(waited)),
-            received = self.input.next(), if has_room && !self.has_input_ended => {
+            Some(ready) = self.waiting.next() => Ok(Event::Waited(ready)),
+            received = self.input.next(), if has_capacity && !self.has_input_ended => {
                 Ok(received.transpose()?.map_or(Event::InputEnded, Event::Received))
             }
             () = tokio::time::sleep(REVALIDATE_INTERVAL) => Ok(Event::Idle),
         }
     }
 
-    /// Responds at once, unless the consistency option may require waiting.
+    /// Responds immediately, unless the consistency option may require waiting.
     async fn receive(&mut self, received: AuthorizeStreamRequest) -> Result<(), ServiceError> {
         let bytes = received.encoded_len();
-        let AuthorizeStreamRequest { correlation_id, question, consistency, in_order } = received;
-        let message = Message { correlation_id, in_order, requests: to_requests(question) };
+        let AuthorizeStreamRequest { correlation_id, question: request, consistency, in_order } =
+            received;
+        let message = StreamMessage { correlation_id, in_order, requests: to_requests(request) };
         let timeout = self.api.cluster.wait_max();
         let view = match wire::consistency(&self.api.cluster, consistency.as_ref()) {
             Ok(consistency @ (Consistency::Eventual | Consistency::Bounded(_))) => {
@@ -135,7 +135,7 @@ impl Session {
                 self.waiting.push(Box::pin(async move {
                     let view =
                         api.decision_view(&caller, &message.requests, &consistency, timeout).await;
-                    Waited { sequence, bytes, message, view }
+                    ReadyMessage { sequence, bytes, message, view }
                 }));
                 return Ok(());
             }
@@ -146,26 +146,33 @@ impl Session {
         Ok(())
     }
 
+    /// Decides one message.
+    ///
     /// # Errors
-    /// The caller may no longer ask, or this node is not ready. This ends the stream.
+    ///
+    /// The caller may no longer request decisions, or this node is not ready. This ends the stream.
     async fn respond(
         &mut self,
-        message: Message,
+        message: StreamMessage,
         view: Result<DecisionView, ServiceError>,
     ) -> Result<AuthorizeStreamResponse, ServiceError> {
-        let (result, evidence) = match view {
+        let (result, consistency_metadata) = match view {
             Ok(view) => {
                 let Decisions { mut results, metadata } =
                     self.api.decide_in(&mut self.caller, view, message.requests).await?;
-                let result = results.pop().unwrap_or_else(|| Err(missing_question()));
-                (result, Some(wire::to_evidence(&self.api.cluster, metadata)))
+                let result = results.pop().unwrap_or_else(|| Err(missing_request()));
+                (result, Some(wire::to_wire_metadata(&self.api.cluster, metadata)))
             }
             Err(error) => {
-                self.api.check_may_ask(&mut self.caller)?;
+                self.api.check_stream_caller(&mut self.caller)?;
                 (Err(error), None)
             }
         };
-        let answer = Some(to_answer_or_error(result));
-        Ok(AuthorizeStreamResponse { correlation_id: message.correlation_id, answer, evidence })
+        let decision = Some(to_wire_decision_or_error(result));
+        Ok(AuthorizeStreamResponse {
+            correlation_id: message.correlation_id,
+            answer: decision,
+            evidence: consistency_metadata,
+        })
     }
 }

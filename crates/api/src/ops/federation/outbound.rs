@@ -9,7 +9,7 @@ use tidegate_model::{
 };
 use tidegate_net::blocking;
 use tidegate_policy::UnixMillis;
-use tidegate_service::{check, check_tags, describe};
+use tidegate_service::{add_session_context_keys, check, check_tags};
 
 use super::published;
 use crate::{
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The default lifetime of a token in seconds, as in AWS.
-const SECONDS_DEFAULT: u64 = 300;
+const DURATION_SECONDS_DEFAULT: u64 = 300;
 /// The maximum size of the claims. With its signature, a token still fits in most servers' headers.
 const CLAIMS_BYTES_MAX: usize = 4_096;
 /// The claim that describes the principal.
@@ -108,7 +108,7 @@ fn expiry(cx: &Context, input: &Fields, now: u64) -> Result<u64, ApiError> {
             "The requested token duration would extend the session beyond its original expiration time.",
         )),
         Some(seconds) => Ok(now + seconds),
-        None => Ok((now + SECONDS_DEFAULT).min(session_end)),
+        None => Ok((now + DURATION_SECONDS_DEFAULT).min(session_end)),
     }
 }
 
@@ -125,31 +125,32 @@ fn claims(
     let tags = |all: Vec<(String, String)>| -> Map<String, Value> {
         all.into_iter().map(|(key, value)| (key, Value::String(value))).collect()
     };
-    let mut own = Map::new();
-    own.insert("aws_account".to_owned(), json!(caller.account.to_string()));
-    own.insert("source_region".to_owned(), json!(cx.node_region()));
-    own.insert("principal_id".to_owned(), json!(&*principal.arn));
-    let of_principal =
+    let mut sts_claim = Map::new();
+    sts_claim.insert("aws_account".to_owned(), json!(caller.account.to_string()));
+    sts_claim.insert("source_region".to_owned(), json!(cx.node_region()));
+    sts_claim.insert("principal_id".to_owned(), json!(&*principal.arn));
+    let principal_tags =
         principal.tags.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
-    let of_request = input
+    let request_tags = input
         .structures("Tags")
         .map(|t| (t.text_or_empty("Key"), t.text_or_empty("Value")))
         .collect();
-    for (name, tags) in [("principal_tags", tags(of_principal)), ("request_tags", tags(of_request))]
+    for (name, tags) in
+        [("principal_tags", tags(principal_tags)), ("request_tags", tags(request_tags))]
     {
         if !tags.is_empty() {
-            own.insert(name.to_owned(), Value::Object(tags));
+            sts_claim.insert(name.to_owned(), Value::Object(tags));
         }
     }
     if let Some(federation) = &caller.reference.federation {
-        own.insert("federated_provider".to_owned(), json!(federation.provider));
+        sts_claim.insert("federated_provider".to_owned(), json!(federation.provider));
     }
     if !caller.reference.source_identity.is_empty() {
-        own.insert("source_identity".to_owned(), json!(caller.reference.source_identity));
+        sts_claim.insert("source_identity".to_owned(), json!(caller.reference.source_identity));
     }
     if caller.reference.expires != 0 {
         let session_end = UnixMillis(caller.reference.expires / 1000 * 1000);
-        own.insert("original_session_exp".to_owned(), json!(session_end.to_string()));
+        sts_claim.insert("original_session_exp".to_owned(), json!(session_end.to_string()));
     }
     let audiences = input.texts("Audience");
     let audience = match audiences.as_slice() {
@@ -163,7 +164,7 @@ fn claims(
         "iat": now,
         "exp": expires,
         "jti": hex::encode(cx.random_id()),
-        STS_CLAIM: own,
+        STS_CLAIM: sts_claim,
     }))
 }
 
@@ -184,7 +185,7 @@ pub(crate) async fn get_token(cx: &Context, input: &Fields) -> Result<Fields, Ap
     caller.context.insert("sts:DurationSeconds", (expires - now).to_string());
     let tags = shapes::read_tags(input);
     check_tags(&tags)?;
-    describe(&mut caller.context, &tags, &[], "");
+    add_session_context_keys(&mut caller.context, &tags, &[], "");
     cx.authorize_with(|| check(&caller, "sts:GetWebIdentityToken", "*"))?;
     if input.structures("Tags").next().is_some() {
         check(&caller, "sts:TagGetWebIdentityToken", "*")?;
@@ -205,10 +206,10 @@ pub(crate) async fn get_token(cx: &Context, input: &Fields) -> Result<Fields, Ap
         let message = "The policies and tags of the session are too long to stand in a token.";
         return Err(ApiError::new(Code::JwtPayloadSizeExceeded, message));
     };
-    if let Some(own) = claims.get_mut(STS_CLAIM).and_then(Value::as_object_mut) {
-        own.insert(CALLER_CLAIM.to_owned(), json!(caller_token_text));
+    if let Some(sts_claim) = claims.get_mut(STS_CLAIM).and_then(Value::as_object_mut) {
+        sts_claim.insert(CALLER_CLAIM.to_owned(), json!(caller_token_text));
     }
-    let stored = outbound.signing(algorithm.name());
+    let stored = outbound.signing_key(algorithm.name());
     let stored = stored.ok_or_else(|| disabled(Code::OutboundFederationDisabled))?;
     let private = cx.open_secret(cx.caller()?.account, &stored.id, &stored.sealed)?;
     let private = zeroize::Zeroizing::new(private);

@@ -44,7 +44,7 @@ fn keys(outbound: &Outbound) -> Value {
 }
 
 /// Serves a public document, or returns `None` if the request is for something else.
-pub fn published(api: &Api, method: &Method, path: &str) -> Option<Response<Full<Bytes>>> {
+pub fn serve_document(api: &Api, method: &Method, path: &str) -> Option<Response<Full<Bytes>>> {
     if method != Method::GET {
         return None;
     }

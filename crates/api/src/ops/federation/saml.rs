@@ -4,9 +4,9 @@ use tidegate_authn::{SamlExpected, SamlMetadata, saml_recipients, verify_saml};
 use tidegate_aws_protocol::{AwsError, Code, Fields};
 use tidegate_model::{
     ResourceKind,
-    resource::{Body, SamlProvider},
+    resource::{ResourceBody, SamlProvider},
 };
-use tidegate_service::Vouched;
+use tidegate_service::ProviderAssertion;
 
 use super::{account_of, identify, invalid_token, issue_session, view_of_account};
 use crate::{context::Context, error::ApiError};
@@ -23,10 +23,11 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
     let unknown = || invalid_token("Specified provider doesn't exist");
     let state = view.account(account).map_err(|_| unknown())?;
     let prefix = SAML.arn(state, "", "");
-    let found = provider_arn.strip_prefix(&prefix).and_then(|name| state.resource(SAML, name));
-    let found = found.filter(|r| provider_arn.ends_with(&r.value.name)).ok_or_else(unknown)?;
-    let provider = match &found.value.body {
-        Some(Body::SamlProvider(provider)) => provider.clone(),
+    let resource = provider_arn.strip_prefix(&prefix).and_then(|name| state.resource(SAML, name));
+    let resource =
+        resource.filter(|r| provider_arn.ends_with(&r.value.name)).ok_or_else(unknown)?;
+    let provider = match &resource.value.body {
+        Some(ResourceBody::SamlProvider(provider)) => provider.clone(),
         _ => SamlProvider::default(),
     };
     let now = cx.now();
@@ -34,29 +35,30 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
         let message = "The metadata of the provider has expired";
         return Err(ApiError::new(Code::ExpiredTokenException, message));
     }
-    let (assertion, number) = (input.text_or_empty("SAMLAssertion"), account.to_string());
+    let (assertion, account_id) = (input.text_or_empty("SAMLAssertion"), account.to_string());
     let recipients = saml_recipients(&cx.config().federation.saml_recipients, state.partition());
-    let name = found.value.name.clone();
+    let name = resource.value.name.clone();
     let verify = move || {
         let metadata = SamlMetadata::parse(&provider.metadata)?;
-        let expected = SamlExpected { recipients: &recipients, account: &number, provider: &name };
+        let expected =
+            SamlExpected { recipients: &recipients, account: &account_id, provider: &name };
         verify_saml(&assertion, &metadata, &expected, now)
     };
-    let verified = cx.limits().parsers.read(cx.head().source.address, verify).await;
+    let verified = cx.limits().parsers.run(cx.head().source.address, verify).await;
     let response = verified.ok_or_else(ApiError::throttled)?.map_err(AwsError::from)?;
     let (qualifier, subject) = (&response.name_qualifier, &response.identity.subject);
     identify(cx, account, "SAMLUser", qualifier, &format!("{qualifier}:{subject}"), subject)?;
-    if !response.offers(&role_arn, &provider_arn) {
+    if !response.offers_role(&role_arn, &provider_arn) {
         let message = format!("Not authorized to perform {ACTION}");
         return Err(ApiError::new(Code::AccessDenied, message));
     }
-    let claims = Vouched {
+    let claims = ProviderAssertion {
         action: ACTION,
         provider: &provider_arn,
         identity: &response.identity,
         seconds_max: response.session_seconds,
-        until: response.session_until,
-        behind: None,
+        not_after: response.session_until,
+        requester: None,
     };
     let output = Fields::new()
         .with("Subject", &*response.identity.subject)

@@ -5,10 +5,10 @@ use tidegate_aws_protocol::{AwsError, Code, Fields};
 use tidegate_cluster::Cluster;
 use tidegate_model::{
     ResourceKind,
-    resource::{Body, OidcProvider},
+    resource::{OidcProvider, ResourceBody},
 };
 use tidegate_net::egress::{FetchError, is_loopback};
-use tidegate_service::{Vouched, shown};
+use tidegate_service::{ProviderAssertion, open_caller_token};
 
 use super::{
     account_of, identify, invalid_token, issue_session,
@@ -43,8 +43,8 @@ pub fn provider_name(issuer: &str, development: bool) -> Option<&str> {
     let (scheme, rest) = issuer.split_once("://")?;
     let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
     let hostname = host.rsplit_once(':').map_or(host, |(hostname, _)| hostname);
-    let plain = development && scheme == "http" && is_loopback(hostname);
-    (scheme == "https" || plain).then_some(rest)
+    let allows_http = development && scheme == "http" && is_loopback(hostname);
+    (scheme == "https" || allows_http).then_some(rest)
 }
 
 pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -57,42 +57,45 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
     let token =
         IdentityToken::parse(&input.text_or_empty("WebIdentityToken")).map_err(AwsError::from)?;
     let (view, groups) = view_of_account(cx, account).await?;
-    let development = Cluster::development(&view);
+    let development = Cluster::is_development(&view);
     let issuer = token.issuer().to_owned();
     let unknown =
         || invalid_token(format!("No OpenIDConnect provider found in your account for {issuer}"));
     let name = provider_name(&issuer, development).ok_or_else(unknown)?;
     let state = view.account(account).map_err(|_| unknown())?;
     // The provider may be registered without the issuer's trailing slash.
-    let named = |name: &str| state.resource(OIDC, name).filter(|r| r.value.name == name);
-    let found = named(name).or_else(|| named(name.trim_end_matches('/'))).ok_or_else(unknown)?;
-    let name = &*found.value.name;
-    let provider = match &found.value.body {
-        Some(Body::OidcProvider(provider)) => provider.clone(),
+    let find_provider = |name: &str| state.resource(OIDC, name).filter(|r| r.value.name == name);
+    let resource = find_provider(name)
+        .or_else(|| find_provider(name.trim_end_matches('/')))
+        .ok_or_else(unknown)?;
+    let name = &*resource.value.name;
+    let provider = match &resource.value.body {
+        Some(ResourceBody::OidcProvider(provider)) => provider.clone(),
         _ => OidcProvider::default(),
     };
-    let arn = OIDC.arn(state, "", &found.value.name);
-    let requester =
-        token.text_in(STS_CLAIM, CALLER_CLAIM).and_then(|text| shown(text, cx.cluster_key()));
-    let checked = token.check(name, &provider.client_ids, cx.now()).map_err(AwsError::from)?;
+    let arn = OIDC.arn(state, "", &resource.value.name);
+    let requester = token
+        .nested_string(STS_CLAIM, CALLER_CLAIM)
+        .and_then(|text| open_caller_token(text, cx.cluster_key()));
+    let validated = token.check(name, &provider.client_ids, cx.now()).map_err(AwsError::from)?;
     let keys = cx.api()?.jwks.keys(
         account.as_u64(),
         &issuer,
         provider.thumbprints,
         development,
-        checked.jws(),
+        validated.jws(),
     );
     let keys = keys.await.map_err(fetch_error)?;
-    let identity = checked.verify(&keys).map_err(AwsError::from)?;
+    let identity = validated.verify(&keys).map_err(AwsError::from)?;
     let id = format!("{name}:{}:{}", identity.audience, identity.subject);
     identify(cx, account, "WebIdentityUser", name, &id, &identity.subject)?;
-    let claims = Vouched {
+    let claims = ProviderAssertion {
         action: "sts:AssumeRoleWithWebIdentity",
         provider: &arn,
         identity: &identity,
         seconds_max: None,
-        until: None,
-        behind: requester.as_ref(),
+        not_after: None,
+        requester: requester.as_ref(),
     };
     let output = Fields::new()
         .with("SubjectFromWebIdentityToken", &*identity.subject)

@@ -3,7 +3,7 @@
 //! They are [extensions](Fields::with_extension), which never reach an AWS client.
 
 use tidegate_aws_protocol::Fields;
-use tidegate_model::{AccountState, record, region::LastUses};
+use tidegate_model::{AccountState, node_local::LastUses, record};
 use tidegate_policy::UnixMillis;
 
 use super::shapes;

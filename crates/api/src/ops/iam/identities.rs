@@ -1,4 +1,4 @@
-//! Users, groups, roles and what lets a principal assume a role.
+//! Users, groups, roles, instance profiles and identity providers.
 
 pub(crate) mod groups;
 pub(crate) mod instance_profiles;

@@ -4,9 +4,9 @@
 //! for shapes that have all of the members it can set.
 
 use tidegate_aws_protocol::{Fields, Value};
-use tidegate_model::{AccountState, EntityKind, PolicyState, record, region::LastUses};
+use tidegate_model::{AccountState, EntityKind, PolicyState, node_local::LastUses, record};
 use tidegate_policy::{Arn, UnixMillis, aws_managed, parse_date};
-use tidegate_service::shown_trust;
+use tidegate_service::display_trust_policy;
 
 /// The `PermissionsBoundaryType` of every boundary.
 const BOUNDARY_TYPE: &str = "Policy";
@@ -56,7 +56,7 @@ fn base_user(account: &AccountState, u: &record::User) -> Fields {
 /// Returns the time of a user's last sign-in. An empty name means the root user.
 pub(crate) fn last_sign_in(account: &AccountState, user: &str) -> Option<UnixMillis> {
     account
-        .person(user)
+        .sign_in_state(user)
         .filter(|person| person.signed_in > 0)
         .map(|person| UnixMillis(person.signed_in))
 }
@@ -68,13 +68,13 @@ pub(crate) fn user(account: &AccountState, u: &record::User) -> Fields {
 
 /// Returns the root user. AWS omits its name, but clients require one, so it gets the account's.
 pub(crate) fn root(account: &AccountState) -> Fields {
-    let of = account.account().cloned().unwrap_or_default();
+    let record = account.account().cloned().unwrap_or_default();
     Fields::new()
         .with("Path", "/")
-        .with("UserName", of.name)
+        .with("UserName", record.name)
         .with("UserId", account.id().to_string())
         .with("Arn", account.root_arn())
-        .with("CreateDate", UnixMillis(of.created))
+        .with("CreateDate", UnixMillis(record.created))
 }
 
 /// Returns a `Group`.
@@ -95,7 +95,7 @@ pub(crate) fn base_role(account: &AccountState, r: &record::Role) -> Fields {
         .with("RoleId", &*r.id)
         .with("Arn", account.arn(EntityKind::Role, &r.path, &r.name))
         .with("CreateDate", UnixMillis(r.created))
-        .with("AssumeRolePolicyDocument", shown_trust(account, r))
+        .with("AssumeRolePolicyDocument", display_trust_policy(account, r))
 }
 
 /// Returns a `Role` without its boundary and tags, as list operations do.
@@ -168,7 +168,7 @@ fn date(text: &str) -> UnixMillis {
     UnixMillis(parse_date(text).and_then(|d| u64::try_from(d).ok()).unwrap_or_default())
 }
 
-/// Derives the id of an AWS managed policy from its ARN, because AWS does not publish it.
+/// Derives the ID of an AWS managed policy from its ARN, because AWS does not publish it.
 fn aws_policy_id(arn: &str) -> String {
     let hash = tidegate_authn::payload_hash(arn.as_bytes()).to_uppercase();
     let letter =

@@ -3,7 +3,7 @@
 use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_model::{
     AccountState, Command, EntityKind, ResourceKind,
-    resource::{Body, Change, ChangeResource, Resource, holder},
+    resource::{ChangeResource, Resource, ResourceBody, ResourceChange, split_owned_name},
 };
 use tidegate_service::Reason;
 
@@ -52,20 +52,20 @@ pub(crate) async fn replay_or(
 }
 
 /// Returns the command that changes a resource.
-pub(crate) fn change_resource(kind: ResourceKind, name: String, change: Change) -> Command {
+pub(crate) fn change_resource(kind: ResourceKind, name: String, change: ResourceChange) -> Command {
     Command::ChangeResource(ChangeResource::new(kind, name, change))
 }
 
-/// Returns a resource without an id, path or tags.
-pub(crate) fn new_resource(name: &str, body: Body) -> Resource {
+/// Returns a resource without an ID, path or tags.
+pub(crate) fn new_resource(name: &str, body: ResourceBody) -> Resource {
     Resource { name: name.to_owned(), body: Some(body), ..Resource::default() }
 }
 
 /// Returns the request's `UserName`, or else the caller's; empty if the caller is not a user.
 pub(crate) fn user_or_caller(cx: &Context, input: &Fields) -> Result<String, ApiError> {
-    let own = cx.caller()?.resolved.principal.username.as_deref();
-    let named = input.text("UserName").filter(|name| !name.is_empty());
-    Ok(named.or(own).unwrap_or_default().to_owned())
+    let caller_name = cx.caller()?.resolved.principal.username.as_deref();
+    let requested = input.text("UserName").filter(|name| !name.is_empty());
+    Ok(requested.or(caller_name).unwrap_or_default().to_owned())
 }
 
 /// Returns the input member that names an entity of `kind`.
@@ -86,7 +86,7 @@ pub(crate) fn entity_ref(kind: EntityKind, name: &str) -> ResourceRef<'_> {
     }
 }
 
-/// Returns a random id in the format of a UUID.
+/// Returns a random ID in the format of a UUID.
 pub(crate) fn random_uuid(cx: &Context) -> String {
     let id = hex::encode(cx.random_id());
     [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| id.get(range).unwrap_or_default()).join("-")
@@ -149,12 +149,14 @@ pub(crate) fn not_found(kind: ResourceKind, name: &str) -> ApiError {
         ResourceKind::ServerCertificate => {
             format!("The Server Certificate with name {name} cannot be found.")
         }
-        ResourceKind::ServiceCredential => format!("No such credential {} exists", holder(name).1),
-        ResourceKind::SigningCertificate => {
-            format!("The Certificate with id {} cannot be found.", holder(name).1)
+        ResourceKind::ServiceCredential => {
+            format!("No such credential {} exists", split_owned_name(name).1)
         }
-        kind if kind.is_held() => {
-            format!("The {} with id {} cannot be found.", kind.title(), holder(name).1)
+        ResourceKind::SigningCertificate => {
+            format!("The Certificate with id {} cannot be found.", split_owned_name(name).1)
+        }
+        kind if kind.is_user_owned() => {
+            format!("The {} with id {} cannot be found.", kind.title(), split_owned_name(name).1)
         }
         _ => format!("{} {name} cannot be found.", kind.title()),
     };
@@ -172,5 +174,5 @@ pub(crate) fn check_exists(
         EntityKind::Group => account.group(name).is_some(),
         EntityKind::Role => account.role(name).is_some(),
     };
-    if exists { Ok(()) } else { Err(no_such(kind.word(), name)) }
+    if exists { Ok(()) } else { Err(no_such(kind.as_str(), name)) }
 }

@@ -64,13 +64,13 @@ async fn change(cx: &Context, input: &Fields, target: Tagged) -> Result<Fields, 
 
 async fn list(cx: &Context, input: &Fields, target: Tagged) -> Result<Fields, ApiError> {
     let name = target.name(cx, input)?;
-    let subject = match target {
+    let resource = match target {
         Tagged::User => ResourceRef::User(&name),
         Tagged::Role => ResourceRef::Role(&name),
         Tagged::Policy => ResourceRef::Arn(&name),
         Tagged::Resource(kind) => ResourceRef::Resource(kind, &name),
     };
-    let (_, account) = cx.read(subject).await?;
+    let (_, account) = cx.read(resource).await?;
     let tags = match target {
         Tagged::User => {
             account.user(&name).ok_or_else(|| no_such("user", &name))?.value.tags.clone()

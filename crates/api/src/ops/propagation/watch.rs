@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures::Stream;
 use tidegate_cluster::{
     Cluster,
-    gossip::{self, Input},
+    gossip::{self, GossipInput},
 };
 use tidegate_proto::propagation::v1 as pb;
 use tidegate_replica::{Clock, Dot, GroupId, NodeId, Origin, PropagationEvent};
@@ -46,7 +46,11 @@ impl Reported {
     }
 
     /// Like [`Self::advance_node`], for all nodes. `me` is this node.
-    fn advance_all(&mut self, me: NodeId, status: &gossip::Status) -> Vec<(NodeId, GroupId, u64)> {
+    fn advance_all(
+        &mut self,
+        me: NodeId,
+        status: &gossip::GossipStatus,
+    ) -> Vec<(NodeId, GroupId, u64)> {
         let peers = status.peers.iter().filter(|peer| peer.node != me);
         let nodes = peers.map(|peer| (peer.node, &peer.published)).chain([(me, &status.published)]);
         let mut new = Vec::new();
@@ -62,7 +66,7 @@ impl Reported {
 /// an operator, who may watch all.
 fn reauthorize(cluster: &Cluster, caller: &Caller) -> Result<Option<GroupId>, ServiceError> {
     let (view, mut caller) = (cluster.views.load(), caller.clone());
-    caller.renew(&view, cluster.platform.wall())?;
+    caller.revalidate(&view, cluster.platform.wall())?;
     check(&caller, ACTION, "*")?;
     Ok((!is_operator(&view, &caller)).then_some(caller.group))
 }
@@ -101,7 +105,7 @@ pub(super) fn arrivals(
     async_stream::try_stream! {
         let mut skipped = 0;
         let mut reported = Reported::default();
-        let initial = query_gossip(&cluster, GOSSIP_TIMEOUT, Input::Status).await?;
+        let initial = query_gossip(&cluster, GOSSIP_TIMEOUT, GossipInput::Status).await?;
         reported.advance_all(cluster.me, &initial);
         let mut next_poll = cluster.platform.monotonic() + POLL_INTERVAL;
         loop {
@@ -119,7 +123,7 @@ pub(super) fn arrivals(
             let is_visible = |group: GroupId| only_group.is_none_or(|only| only == group);
             let status = if cluster.platform.monotonic() >= next_poll {
                 next_poll = cluster.platform.monotonic() + POLL_INTERVAL;
-                Some(query_gossip(&cluster, GOSSIP_TIMEOUT, Input::Status).await?)
+                Some(query_gossip(&cluster, GOSSIP_TIMEOUT, GossipInput::Status).await?)
             } else {
                 None
             };
@@ -155,15 +159,19 @@ mod tests {
     fn each_position_is_reported_once() {
         let (node, group) = (NodeId(4), GroupId(1));
         let origin = |generation| Origin::Group { group, generation };
-        let at = |position| Clock::from_iter([(origin(0), position)]);
+        let clock_at = |position| Clock::from_iter([(origin(0), position)]);
         let mut reported = Reported::default();
-        assert_eq!(reported.advance_node(node, &at(5)), [(group, 5)]);
+        assert_eq!(reported.advance_node(node, &clock_at(5)), [(group, 5)]);
         assert!(reported.advance(node, Dot { origin: origin(0), sequence: 7 }), "a measured event");
         for old in [5, 7] {
-            assert!(reported.advance_node(node, &at(old)).is_empty());
+            assert!(reported.advance_node(node, &clock_at(old)).is_empty());
         }
-        assert_eq!(reported.advance_node(node, &at(9)), [(group, 9)]);
-        assert_eq!(reported.advance_node(NodeId(5), &at(9)), [(group, 9)], "nodes are independent");
+        assert_eq!(reported.advance_node(node, &clock_at(9)), [(group, 9)]);
+        assert_eq!(
+            reported.advance_node(NodeId(5), &clock_at(9)),
+            [(group, 9)],
+            "nodes are independent"
+        );
         let recovered = Clock::from_iter([(origin(0), 9), (origin(1), 2)]);
         assert_eq!(reported.advance_node(node, &recovered), [(group, 2)], "a new generation");
     }

@@ -4,8 +4,8 @@ use tidegate_authn::{Discovery, SamlMetadata};
 use tidegate_cluster::Cluster;
 use tidegate_model::{
     AccountState, ResourceKind,
-    resource::{Body, OidcProvider, Resource},
-    sign_in::Provider,
+    resource::{OidcProvider, Resource, ResourceBody},
+    sign_in::SignInProvider,
 };
 use tidegate_policy::AccountId;
 use tidegate_service::{Reason, ServiceError};
@@ -27,7 +27,12 @@ pub fn find_in_iam<'a>(account: &'a AccountState, arn: &str) -> Result<&'a Resou
 }
 
 /// Returns the URL that a provider redirects to. Each has its own, which prevents mix-up attacks.
-pub fn redirect_url(origin: &str, account: AccountId, name: &str, provider: &Provider) -> String {
+pub fn redirect_url(
+    origin: &str,
+    account: AccountId,
+    name: &str,
+    provider: &SignInProvider,
+) -> String {
     let protocol = if provider.issuer.is_empty() { "saml" } else { "signin/oidc" };
     format!("{origin}/{protocol}/{account}/{name}")
 }
@@ -36,12 +41,12 @@ pub fn redirect_url(origin: &str, account: AccountId, name: &str, provider: &Pro
 /// sign-in page causes no outbound request.
 pub(super) async fn resolve_endpoints(
     cx: &Context,
-    provider: &mut Provider,
+    provider: &mut SignInProvider,
 ) -> Result<(), ApiError> {
-    let is_development = Cluster::development(&cx.cluster()?.views.load());
+    let is_development = Cluster::is_development(&cx.cluster()?.views.load());
     let resource = find_in_iam(&cx.caller()?.state, &provider.arn)?;
     match &resource.body {
-        Some(Body::OidcProvider(oidc))
+        Some(ResourceBody::OidcProvider(oidc))
             if oidc.client_ids.contains(&provider.client_id) && !provider.allows_unsolicited =>
         {
             let discovery = discover(cx, &resource.name, oidc, is_development).await?;
@@ -51,7 +56,7 @@ pub(super) async fn resolve_endpoints(
             })?;
             provider.issuer = discovery.issuer;
         }
-        Some(Body::SamlProvider(saml)) if provider.client_id.is_empty() => {
+        Some(ResourceBody::SamlProvider(saml)) if provider.client_id.is_empty() => {
             let metadata = SamlMetadata::parse(&saml.metadata).ok();
             provider.sign_in_url = metadata.and_then(|m| m.sign_in_url).unwrap_or_default();
         }
@@ -81,7 +86,8 @@ async fn discover(
     for issuer in ["http", "https"].map(|scheme| format!("{scheme}://{name}")) {
         if provider_name(&issuer, is_development).is_some() {
             let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-            let fetched = jwks.ask(account, &url, None, &oidc.thumbprints, is_development).await;
+            let fetched =
+                jwks.sign_in_request(account, &url, None, &oidc.thumbprints, is_development).await;
             failure = match fetched.map(|document| Discovery::parse(&document, &issuer)) {
                 Ok(Some(discovery)) => return Ok(discovery),
                 Ok(None) => format!("{url} does not describe this issuer"),

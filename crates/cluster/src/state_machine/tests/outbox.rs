@@ -2,10 +2,10 @@
 
 use std::pin::Pin;
 
-use tidegate_audit::{Event, Pending, PendingRow};
+use tidegate_audit::{Event, OutboxEvent, OutboxRow};
 use tidegate_consensus::{
-    ENTRY_MAX, Group, GroupConfig, RaftMessage, Timings, Transport, TransportError, begin_at,
-    forget_group,
+    ENTRY_MAX, Group, GroupConfig, RaftMessage, Timings, Transport, TransportError,
+    delete_group_state, reinitialize_at,
 };
 
 use super::*;
@@ -35,7 +35,7 @@ async fn start(store: &NodeStore) -> Group {
     };
     let config = GroupConfig { me: NodeId(1), group: GROUP, timings, now: Arc::new(|| 1) };
     let applied = tidegate_consensus::applied_index(GROUP, store).unwrap();
-    let machine = Arc::new(rig(store.clone(), applied).machine);
+    let machine = Arc::new(fixture(store.clone(), applied).machine);
     let group = Group::start(config, store.clone(), Arc::new(NoPeers), machine).await.unwrap();
     group.initialize(&[NodeId(1)]).await.unwrap();
     group
@@ -44,14 +44,14 @@ async fn start(store: &NodeStore) -> Group {
 /// Attaches an audit event called `name` to a command.
 fn with_event(envelope: &Envelope, name: &str) -> Envelope {
     let event = Event { id: vec![7; 16].into(), name: name.to_owned(), ..Event::default() };
-    Envelope { audit: Pending::to_entry(&event, 2, ENTRY_MAX).unwrap(), ..envelope.clone() }
+    Envelope { audit: OutboxEvent::to_entry(&event, 2, ENTRY_MAX).unwrap(), ..envelope.clone() }
 }
 
 /// Commits a command and returns its log index.
 async fn propose(group: &Group, envelope: &Envelope) -> u64 {
     for _ in 0..500 {
-        if let Ok(done) = group.propose(envelope.to_bytes(), Duration::from_secs(30)).await {
-            return done.index;
+        if let Ok(committed) = group.propose(envelope.to_bytes(), Duration::from_secs(30)).await {
+            return committed.index;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -80,9 +80,15 @@ fn summary(name: &str, index: u64, error_code: &str) -> Summary {
 /// Returns the events in the outbox, sorted by name.
 fn events(store: &NodeStore) -> Vec<Summary> {
     let rows = audit_outbox::scan(store, None).unwrap();
-    let pending = rows.iter().flat_map(|(_, row)| PendingRow::unpack(row).unwrap());
+    let pending = rows.iter().flat_map(|(_, row)| OutboxRow::unpack(row).unwrap());
     let mut events: Vec<_> = pending
-        .map(|it| (Event::decode_checked(&it.event).unwrap().name, it.place, it.error_code))
+        .map(|entry| {
+            (
+                Event::decode_checked(&entry.event).unwrap().name,
+                entry.log_position,
+                entry.error_code,
+            )
+        })
         .collect();
     events.sort();
     events
@@ -90,10 +96,10 @@ fn events(store: &NodeStore) -> Vec<Summary> {
 
 #[test]
 fn event_is_in_the_same_batch_as_its_change() {
-    let voter = rig(store(), 0);
+    let voter = fixture(store(), 0);
     let at = EntryPosition { index: 1, term: 1, time: 1 };
     let payload = Some(with_event(&history()[0], "init").to_bytes());
-    let applied = voter.machine.apply(&[Committed { at, payload }]).unwrap();
+    let applied = voter.machine.apply(&[CommittedEntry { position: at, payload }]).unwrap();
     assert_eq!((events(&voter.store), voter.store.position(origin(GROUP)).unwrap()), (vec![], 0));
     voter.store.engine().apply(&applied.batch).unwrap();
     assert_eq!(events(&voter.store), [summary("init", 1, "")]);
@@ -102,7 +108,7 @@ fn event_is_in_the_same_batch_as_its_change() {
 
 #[test]
 fn events_survive_a_snapshot_install() {
-    let (leader, follower) = (rig(store(), 0), rig(store(), 0));
+    let (leader, follower) = (fixture(store(), 0), fixture(store(), 0));
     let mut history = history();
     history[0] = with_event(&history[0], "init");
     follower.apply(1, &history[0]);
@@ -136,9 +142,9 @@ async fn events_survive_a_power_cut_purges_recovery_and_leaving_the_group() {
     group.shutdown().await;
     assert_eq!(events(&store), expected, "after a restart and a purge");
 
-    begin_at(GROUP, &store, NodeId(1), 999, 1).await.unwrap();
+    reinitialize_at(GROUP, &store, NodeId(1), 999, 1).await.unwrap();
     assert_eq!(events(&store), expected, "after recovery");
 
-    forget_group(GROUP, &store).await.unwrap();
+    delete_group_state(GROUP, &store).await.unwrap();
     assert_eq!(events(&store), expected, "after leaving the group");
 }

@@ -1,50 +1,54 @@
-//! Compares the policies of one principal before and after a change.
+//! Compares a principal's permissions before and after a policy change.
 
 use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use futures::future::{Either, select};
 use serde_json::json;
-use tidegate_model::Resolved;
+use tidegate_model::ResolvedCaller;
 use tidegate_policy::{
     ActionBlock, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource,
-    PrincipalKind, Request, Statement, authorize, catalogue, wildcard_matches,
+    PrincipalKind, Request, Statement, authorize, catalog, wildcard_matches,
 };
 use tidegate_policy_analysis::reachability::{
-    Comparison, Difference, Limit, Open, Scope, compare_while,
+    CompareScope, Comparison, Difference, SearchLimit, Unknowns, compare_while,
 };
 
-use crate::{node::Refusal, visit::Visit};
+use crate::{node::ConsoleError, visit::PageContext};
 
-/// One comparison ends after this time, with what it has found.
+/// A comparison returns its partial results after this long.
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(10);
-/// Action patterns of a principal that are compared. Telling them apart can't be interrupted.
+/// Maximum number of action patterns per principal. Partitioning them cannot be interrupted.
 const PATTERNS_MAX: usize = 1_000;
 
-/// Runs a comparison that ends when its time is over, or when the browser hangs up.
-pub(super) async fn in_time(
-    visit: &Visit<'_>,
+/// Runs a comparison, stopping it on timeout or when the client disconnects.
+pub(super) async fn run_with_timeout(
+    ctx: &PageContext<'_>,
     work: impl FnOnce(&dyn Fn() -> bool) -> Comparison + Send + 'static,
-) -> Result<Comparison, Refusal> {
-    let waiting = Arc::new(());
-    let watched = Arc::downgrade(&waiting);
-    let result = pin!(visit.compute(move || work(&|| watched.strong_count() > 0)));
-    match select(result, visit.node.sleep(COMPARISON_TIME_MAX)).await {
+) -> Result<Comparison, ConsoleError> {
+    let alive = Arc::new(());
+    let weak = Arc::downgrade(&alive);
+    let result = pin!(ctx.compute(move || work(&|| weak.strong_count() > 0)));
+    match select(result, ctx.node.sleep(COMPARISON_TIME_MAX)).await {
         Either::Left((result, _)) => result,
         Either::Right(((), result)) => {
-            drop(waiting);
+            drop(alive);
             result.await
         }
     }
 }
 
-pub(super) fn of(holder: &Resolved, after: PolicySet, goes_on: &dyn Fn() -> bool) -> Comparison {
-    let mut sets = [holder.policies.clone(), after];
-    // `ReadOnlyAccess` alone has thousands of patterns, and a change concerns few of them.
+pub(super) fn compare_for_principal(
+    principal: &ResolvedCaller,
+    after: PolicySet,
+    should_continue: &dyn Fn() -> bool,
+) -> Comparison {
+    let mut sets = [principal.policies.clone(), after];
+    // `ReadOnlyAccess` alone has thousands of patterns, and a change affects few of them.
     if let Some(services) = changed_services(&sets) {
         for policy in
             sets.iter_mut().flat_map(|set| set.identity.iter_mut().chain(&mut set.boundary))
         {
-            if let Some(narrow) = narrowed(policy, &services) {
+            if let Some(narrow) = restrict_to_services(policy, &services) {
                 *policy = narrow;
             }
         }
@@ -52,67 +56,70 @@ pub(super) fn of(holder: &Resolved, after: PolicySet, goes_on: &dyn Fn() -> bool
     let all: Vec<Statement> = sets.iter().flat_map(policies).flat_map(|p| statements(p)).collect();
     let all: BTreeSet<&str> = all.iter().flat_map(patterns).map(|pattern| &**pattern).collect();
     if all.len() > PATTERNS_MAX {
-        return Comparison { differences: Vec::new(), limits: [Limit::Pairs].into() };
+        return Comparison { differences: Vec::new(), limits: [SearchLimit::Pairs].into() };
     }
-    let is_own =
-        |pattern: &&str| service(pattern).is_some_and(|name| catalogue::service(&name).is_none());
-    with_own_actions(
+    let is_custom =
+        |pattern: &&str| service(pattern).is_some_and(|name| catalog::service(&name).is_none());
+    compare_with_custom_actions(
         sets,
-        &scope(holder),
-        &all.into_iter().filter(is_own).collect::<Vec<_>>(),
-        goes_on,
+        &scope(principal),
+        &all.into_iter().filter(is_custom).collect::<Vec<_>>(),
+        should_continue,
     )
 }
 
-/// Where actions of AWS differ, a comparison leaves out those that the catalogue lacks. But people
-/// guard their own services with Tidegate, so those get a second comparison.
-fn with_own_actions(
+/// Compares twice: once for AWS actions and once for custom ones. When AWS actions differ, a
+/// comparison omits actions that are not in the catalog, but users also protect their own services
+/// with Tidegate.
+fn compare_with_custom_actions(
     [before, after]: [PolicySet; 2],
-    scope: &Scope,
-    own: &[&str],
-    goes_on: &dyn Fn() -> bool,
+    scope: &CompareScope,
+    custom: &[&str],
+    should_continue: &dyn Fn() -> bool,
 ) -> Comparison {
-    let mut whole = compare_while(&before, &after, scope, goes_on);
-    let Some(only_own) = allowing(own) else { return whole };
-    let is_own =
-        |action: &str| own.iter().any(|own| wildcard_matches(&own.to_ascii_lowercase(), action));
-    whole.differences.retain_mut(|difference| {
-        difference.actions.retain(|action| !is_own(action));
+    let mut combined = compare_while(&before, &after, scope, should_continue);
+    let Some(custom_only) = allow_policy(custom) else { return combined };
+    let is_custom = |action: &str| {
+        custom.iter().any(|custom| wildcard_matches(&custom.to_ascii_lowercase(), action))
+    };
+    combined.differences.retain_mut(|difference| {
+        difference.actions.retain(|action| !is_custom(action));
         !difference.actions.is_empty()
     });
-    let [before, after] =
-        [before, after].map(|set| PolicySet { session: Some(vec![Arc::clone(&only_own)]), ..set });
-    let mut second = compare_while(&before, &after, scope, goes_on);
+    let [before, after] = [before, after]
+        .map(|set| PolicySet { session: Some(vec![Arc::clone(&custom_only)]), ..set });
+    let mut second = compare_while(&before, &after, scope, should_continue);
     for action in second.differences.iter_mut().flat_map(|difference| &mut difference.actions) {
-        if let Some(written) = own.iter().find(|written| written.eq_ignore_ascii_case(action)) {
-            (*written).clone_into(action);
+        if let Some(pattern) = custom.iter().find(|pattern| pattern.eq_ignore_ascii_case(action)) {
+            (*pattern).clone_into(action);
         }
     }
-    whole.differences.extend(second.differences);
-    whole.limits.extend(second.limits);
-    whole
+    combined.differences.extend(second.differences);
+    combined.limits.extend(second.limits);
+    combined
 }
 
-/// Takes the shortest resource that shows a difference. The first may be a mix of two patterns.
+/// Picks the shortest resource that demonstrates the difference. The original example may be a mix
+/// of two patterns.
 pub(super) fn shorten_example(difference: &mut Difference, sets: [&PolicySet; 2]) {
     let Difference { witness, resources, .. } = difference;
     let decisions = |resource: &str| {
         sets.map(|set| authorize(set, &Request { resource, ..witness.request() }).is_allowed())
     };
-    let (shown, kind) = (decisions(&witness.resource), witness.resource.split('/').next());
-    let alike = resources
+    let (expected, kind) = (decisions(&witness.resource), witness.resource.split('/').next());
+    let equivalent = resources
         .iter()
-        .filter(|r| r.contains('/') && r.split('/').next() == kind && decisions(r) == shown);
-    if let Some(shortest) = alike.min_by_key(|resource| resource.len()) {
+        .filter(|r| r.contains('/') && r.split('/').next() == kind && decisions(r) == expected);
+    if let Some(shortest) = equivalent.min_by_key(|resource| resource.len()) {
         witness.resource.clone_from(shortest);
     }
 }
 
-fn scope(holder: &Resolved) -> Scope {
-    let mut scope = Scope::of(holder.principal.clone());
-    if holder.principal.kind == PrincipalKind::AssumedRole {
+fn scope(principal: &ResolvedCaller) -> CompareScope {
+    let mut scope = CompareScope::for_principal(principal.principal.clone());
+    if principal.principal.kind == PrincipalKind::AssumedRole {
         for caller in &mut scope.callers {
-            caller.open = Open::SessionName;
+            caller.open = Unknowns::SessionName;
         }
     }
     scope
@@ -132,13 +139,14 @@ fn patterns(statement: &Statement) -> &[Box<str>] {
     patterns
 }
 
-/// The one service of a pattern, in lower case. `None`: it may cover several.
+/// Returns a pattern's service prefix in lowercase, or `None` if it can match several services.
 pub(super) fn service(pattern: &str) -> Option<String> {
     let (name, _) = pattern.split_once(':')?;
     (!name.contains(['*', '?'])).then(|| name.to_ascii_lowercase())
 }
 
-/// The services of the policies that only one of the sets has. `None`: they may be any.
+/// Returns the services named by policies that are in only one of the sets, or `None` if any
+/// service may be affected.
 fn changed_services(sets: &[PolicySet; 2]) -> Option<BTreeSet<String>> {
     let is_shared =
         |policy| sets.iter().all(|set| policies(set).any(|other| Arc::ptr_eq(policy, other)));
@@ -154,30 +162,37 @@ fn changed_services(sets: &[PolicySet; 2]) -> Option<BTreeSet<String>> {
     Some(services)
 }
 
-/// A shorter policy that decides the actions of these services as the whole one does.
-fn narrowed(policy: &CompiledPolicy, services: &BTreeSet<String>) -> Option<Arc<CompiledPolicy>> {
-    let mut kept = Vec::new();
+/// Returns a smaller policy that is equivalent for the actions of `services`.
+fn restrict_to_services(
+    policy: &CompiledPolicy,
+    services: &BTreeSet<String>,
+) -> Option<Arc<CompiledPolicy>> {
+    let mut retained = Vec::new();
     for mut statement in statements(policy) {
         if let ActionBlock::Action(patterns) = &mut statement.actions {
             patterns.retain(|p| service(p).is_none_or(|name| services.contains(&name)));
         }
         if !patterns(&statement).is_empty() {
-            kept.push(statement.to_json());
+            retained.push(statement.to_json());
         }
     }
-    if kept.is_empty() {
-        // A policy needs a statement, and a boundary must stay one. This one covers no resource.
-        kept.push(r#"{"Effect":"Deny","Action":"*","NotResource":"*"}"#.to_owned());
+    if retained.is_empty() {
+        // A policy needs a statement, and a boundary must not disappear. This statement matches no
+        // resource.
+        retained.push(r#"{"Effect":"Deny","Action":"*","NotResource":"*"}"#.to_owned());
     }
-    let whole: serde_json::Value = serde_json::from_str(policy.text()).ok()?;
-    let text =
-        format!(r#"{{"Version":{},"Statement":[{}]}}"#, whole.get("Version")?, kept.join(","));
+    let original: serde_json::Value = serde_json::from_str(policy.text()).ok()?;
+    let text = format!(
+        r#"{{"Version":{},"Statement":[{}]}}"#,
+        original.get("Version")?,
+        retained.join(",")
+    );
     let document = PolicyDocument::parse(&text, PolicyKind::Identity).ok()?;
     Some(Arc::new(CompiledPolicy::compile(policy.source().clone(), &document)))
 }
 
-/// A policy that allows just these actions. `None`: there are none.
-fn allowing(actions: &[&str]) -> Option<Arc<CompiledPolicy>> {
+/// Returns a policy that allows exactly `actions`, or `None` if the list is empty.
+fn allow_policy(actions: &[&str]) -> Option<Arc<CompiledPolicy>> {
     actions.first()?;
     let text = json!({ "Statement": { "Effect": "Allow", "Action": actions, "Resource": "*" } });
     let document = PolicyDocument::parse(&text.to_string(), PolicyKind::Identity).ok()?;
@@ -190,29 +205,31 @@ mod tests {
 
     use super::*;
 
-    /// Compares for a holder of `ReadOnlyAccess` who gets these actions, too.
-    fn adding(actions: &[&str], goes_on: bool) -> Comparison {
+    /// Compares a user with `ReadOnlyAccess` before and after granting `actions`.
+    fn compare_after_adding(actions: &[&str], should_continue: bool) -> Comparison {
         let reads = aws_managed::compiled("arn:aws:iam::aws:policy/ReadOnlyAccess").unwrap();
         let mut set = PolicySet { identity: vec![reads], ..PolicySet::default() };
-        let ada = Resolved::new(
+        let ada = ResolvedCaller::new(
             Principal::user("123456789012".parse().unwrap(), "/", "ada", "AIDA"),
             set.clone(),
         );
-        set.identity.extend(allowing(actions));
-        of(&ada, set, &|| goes_on)
+        set.identity.extend(allow_policy(actions));
+        compare_for_principal(&ada, set, &|| should_continue)
     }
 
     #[test]
-    fn gains_are_what_no_other_policy_gives() {
-        let found = adding(&["s3:GetObject", "s3:PutObject", "shop:Refund"], true);
+    fn gains_exclude_already_allowed_actions() {
+        let found = compare_after_adding(&["s3:GetObject", "s3:PutObject", "shop:Refund"], true);
         let gains: Vec<_> = found.differences.iter().flat_map(|d| &d.actions).collect();
         assert_eq!(gains, ["s3:PutObject", "shop:Refund"]);
     }
 
     #[test]
-    fn a_comparison_that_gives_up_says_so() {
-        for found in [adding(&["s3:PutObject"], false), adding(&["*"], true)] {
-            assert!(found.differences.is_empty() && found.limits.contains(&Limit::Pairs));
+    fn aborted_comparison_reports_limit() {
+        for found in
+            [compare_after_adding(&["s3:PutObject"], false), compare_after_adding(&["*"], true)]
+        {
+            assert!(found.differences.is_empty() && found.limits.contains(&SearchLimit::Pairs));
         }
     }
 }

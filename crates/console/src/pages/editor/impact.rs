@@ -1,80 +1,81 @@
-//! Finds who gains and who loses by a draft, with all the other policies that each principal has.
+//! Computes who gains and loses access from a draft, taking each principal's other policies into
+//! account.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use tidegate_model::{AccountState, EntityKind, Resolved};
+use tidegate_model::{AccountState, EntityKind, ResolvedCaller};
 use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource};
 use tidegate_policy_analysis::reachability::{
-    Change, Comparison, Difference, Scope, Verdict, alone, compare_while,
+    AccessChange, CompareScope, Comparison, Difference, Verdict, compare_while, isolate_policy,
 };
 
 use super::{comparison, target::Target, usage::Usage};
 use crate::{
-    node::Refusal,
-    visit::Visit,
+    node::ConsoleError,
+    visit::PageContext,
     words::{count, several, short},
 };
 
-/// No further comparison begins after so many milliseconds.
-const COMPARING_MILLIS_MAX: u64 = 10_000;
-/// Losses whose uses are counted in the trail.
+/// No new comparison starts after this many milliseconds.
+const TIME_BUDGET_MS: u64 = 10_000;
+/// Maximum number of losses for which the audit log is searched for recent use.
 const COUNTED_LOSSES_MAX: usize = 40;
-/// Gains that are shown, and losses.
+/// Maximum number of gains, and of losses, shown.
 const EFFECTS_MAX: usize = 20;
-/// A policy that holds one of these may treat two holders differently.
-const PERSONAL: [&str; 4] = ["${", "aws:principal", "aws:user", "\\u"];
+/// A policy that contains one of these strings may evaluate differently for different principals.
+const PRINCIPAL_SPECIFIC_MARKERS: [&str; 4] = ["${", "aws:principal", "aws:user", "\\u"];
 
 #[derive(Default)]
 pub(super) struct Impact {
-    pub(super) gains: Vec<Line>,
-    pub(super) losses: Vec<Line>,
-    /// True if an empty list means "nobody".
+    pub(super) gains: Vec<ImpactRow>,
+    pub(super) losses: Vec<ImpactRow>,
+    /// True if the analysis was exhaustive, so an empty list means that no principal is affected.
     pub(super) is_complete: bool,
     pub(super) notes: BTreeSet<String>,
 }
 
-pub(super) struct Line {
+pub(super) struct ImpactRow {
     pub(super) sentence: String,
     pub(super) example: String,
-    /// The audit trail's word on a loss.
+    /// For a loss, a summary of recent use from the audit log.
     pub(super) usage: String,
     pub(super) uses: usize,
 }
 
-/// Principals for whom one comparison holds.
-struct Class {
-    sample: Arc<Resolved>,
+/// Principals with equivalent policies, which can share one comparison.
+struct PrincipalClass {
+    sample: Arc<ResolvedCaller>,
     arns: Vec<Arc<str>>,
 }
 
 impl Impact {
-    pub(super) fn unknown(why: &str) -> Self {
-        Self { notes: [why.to_owned()].into(), ..Self::default() }
+    pub(super) fn unknown(note: &str) -> Self {
+        Self { notes: [note.to_owned()].into(), ..Self::default() }
     }
 
-    pub(super) fn nobody(why: &str) -> Self {
-        Self { is_complete: true, ..Self::unknown(why) }
+    pub(super) fn none(note: &str) -> Self {
+        Self { is_complete: true, ..Self::unknown(note) }
     }
 
-    pub(super) async fn of(
-        visit: &Visit<'_>,
+    pub(super) async fn compute(
+        ctx: &PageContext<'_>,
         target: &Target,
         draft: &str,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, ConsoleError> {
         let Some(source) = &target.source else {
-            return Ok(Self::nobody("A new policy counts once it is attached."));
+            return Ok(Self::none("A new policy counts once it is attached."));
         };
         let draft = compile(source, draft, target.kind())?;
         let mut impact = Self { is_complete: true, ..Self::default() };
         if target.kind() == PolicyKind::Trust {
-            impact.add_trust(visit, target, &draft).await?;
+            impact.add_trust(ctx, target, &draft).await?;
         } else {
-            impact.add_holders(visit, &draft).await?;
+            impact.add_principals(ctx, &draft).await?;
         }
-        impact.losses.sort_by_key(|line| core::cmp::Reverse(line.uses));
+        impact.losses.sort_by_key(|change| core::cmp::Reverse(change.uses));
         for (lines, name) in [(&mut impact.gains, "gains"), (&mut impact.losses, "losses")] {
             if lines.len() > EFFECTS_MAX {
                 impact.notes.insert(format!("{EFFECTS_MAX} of {} {name} are shown.", lines.len()));
@@ -86,98 +87,108 @@ impl Impact {
 
     async fn add_trust(
         &mut self,
-        visit: &Visit<'_>,
+        ctx: &PageContext<'_>,
         target: &Target,
         draft: &Arc<CompiledPolicy>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ConsoleError> {
         self.notes.insert("This assumes that each caller’s own policies allow it.".to_owned());
-        let after = alone(draft, PolicyKind::Trust);
+        let after = isolate_policy(draft, PolicyKind::Trust);
         let before = match target.arn {
-            Some(_) => {
-                alone(&compile(draft.source(), &target.text, PolicyKind::Trust)?, PolicyKind::Trust)
-            }
+            Some(_) => isolate_policy(
+                &compile(draft.source(), &target.text, PolicyKind::Trust)?,
+                PolicyKind::Trust,
+            ),
             None => PolicySet::default(),
         };
         let (account, role) =
-            (visit.viewer.account, target.arn.clone().unwrap_or_else(|| visit.arn("role/new")));
-        let comparison = comparison::in_time(visit, move |goes_on| {
-            let scope = Scope {
+            (ctx.viewer.account, target.arn.clone().unwrap_or_else(|| ctx.arn("role/new")));
+        let comparison = comparison::run_with_timeout(ctx, move |should_continue| {
+            let scope = CompareScope {
                 resource: Some(role),
                 service: Some("sts"),
-                ..Scope::everybody(&before, &after, Some(account))
+                ..CompareScope::all_callers(&before, &after, Some(account))
             };
-            compare_while(&before, &after, &scope, goes_on)
+            compare_while(&before, &after, &scope, should_continue)
         });
         for difference in self.differences(comparison.await?) {
-            let callers: Vec<_> =
-                difference.callers.iter().map(|caller| trusted(caller, account.as_str())).collect();
-            let line = line(&several(&callers), &difference);
+            let callers: Vec<_> = difference
+                .callers
+                .iter()
+                .map(|caller| describe_caller(caller, account.as_str()))
+                .collect();
+            let change = line(&several(&callers), &difference);
             match difference.change {
-                Change::Widened => self.gains.push(line),
-                Change::Narrowed if target.arn.is_some() => self.losses.push(line),
-                Change::Narrowed => {}
+                AccessChange::Widened => self.gains.push(change),
+                AccessChange::Narrowed if target.arn.is_some() => self.losses.push(change),
+                AccessChange::Narrowed => {}
             }
         }
         Ok(())
     }
 
-    async fn add_holders(
+    async fn add_principals(
         &mut self,
-        visit: &Visit<'_>,
+        ctx: &PageContext<'_>,
         draft: &Arc<CompiledPolicy>,
-    ) -> Result<(), Refusal> {
-        visit.require("iam:GetAccountAuthorizationDetails", "*")?;
-        let account = visit.node.snapshot("GetAccountAuthorizationDetails", None).await?.account;
+    ) -> Result<(), ConsoleError> {
+        ctx.require("iam:GetAccountAuthorizationDetails", "*")?;
+        let account = ctx.node.snapshot("GetAccountAuthorizationDetails", None).await?.account;
         let policy = Arc::clone(draft);
-        let classes = visit.compute(move || classes(&account, &policy)).await?;
-        let all: usize = classes.iter().map(|class| class.arns.len()).sum();
-        let (start, mut compared, mut usage) = (visit.node.machine_time().0, 0, Usage::default());
-        for Class { sample, arns } in classes {
+        let classes = ctx.compute(move || classes(&account, &policy)).await?;
+        let total: usize = classes.iter().map(|class| class.arns.len()).sum();
+        let (start, mut compared, mut usage) = (ctx.node.system_time().0, 0, Usage::default());
+        for PrincipalClass { sample, arns } in classes {
             let after = with_draft(&sample.policies, draft);
-            let (holder, policies) = (Arc::clone(&sample), after.clone());
-            let comparison = comparison::in_time(visit, move |goes_on| {
-                comparison::of(&holder, policies, goes_on)
+            let (principal, policies) = (Arc::clone(&sample), after.clone());
+            let comparison = comparison::run_with_timeout(ctx, move |should_continue| {
+                comparison::compare_for_principal(&principal, policies, should_continue)
             })
             .await?;
             let names = several(&arns.iter().map(|arn| short(arn)).collect::<Vec<_>>());
             for mut difference in self.differences(comparison) {
                 comparison::shorten_example(&mut difference, [&sample.policies, &after]);
-                let mut line = line(&names, &difference);
-                if difference.change == Change::Widened {
-                    self.gains.push(line);
+                let mut change = line(&names, &difference);
+                if difference.change == AccessChange::Widened {
+                    self.gains.push(change);
                 } else {
-                    (line.uses, line.usage) = if self.losses.len() < COUNTED_LOSSES_MAX {
-                        usage.of(visit, &arns, &difference, [&sample.policies, &after]).await
+                    (change.uses, change.usage) = if self.losses.len() < COUNTED_LOSSES_MAX {
+                        usage.summarize(ctx, &arns, &difference, [&sample.policies, &after]).await
                     } else {
                         (0, "The trail was not read for this.".to_owned())
                     };
-                    self.losses.push(line);
+                    self.losses.push(change);
                 }
             }
             compared += arns.len();
-            if visit.node.machine_time().0.abs_diff(start) > COMPARING_MILLIS_MAX {
+            if ctx.node.system_time().0.abs_diff(start) > TIME_BUDGET_MS {
                 break;
             }
         }
-        self.is_complete &= compared == all;
-        self.notes.insert(match all {
+        self.is_complete &= compared == total;
+        self.notes.insert(match total {
             0 => "No user or role has this policy.".to_owned(),
-            _ if compared == all => {
-                format!("Compared for {}, with all their other policies.", count(all, "principal"))
+            _ if compared == total => {
+                format!(
+                    "Compared for {}, with all their other policies.",
+                    count(total, "principal")
+                )
             }
             _ => format!(
                 "Compared for only {compared} of {}: the rest would take too long.",
-                count(all, "principal")
+                count(total, "principal")
             ),
         });
         Ok(())
     }
 
-    /// Notes the limits of a comparison, and gives its differences.
+    /// Records any limits that the comparison hit and returns its differences.
     fn differences(&mut self, comparison: Comparison) -> Vec<Difference> {
         self.is_complete &= comparison.limits.is_empty();
         self.notes.extend(
-            comparison.limits.iter().map(|limit| format!("There may be more: {}.", limit.words())),
+            comparison
+                .limits
+                .iter()
+                .map(|limit| format!("There may be more: {}.", limit.description())),
         );
         comparison.differences
     }
@@ -187,14 +198,15 @@ fn compile(
     source: &PolicySource,
     text: &str,
     kind: PolicyKind,
-) -> Result<Arc<CompiledPolicy>, Refusal> {
+) -> Result<Arc<CompiledPolicy>, ConsoleError> {
     let document = PolicyDocument::parse(text, kind)
-        .map_err(|error| Refusal::invalid(format!("The text is no policy yet: {error}")))?;
+        .map_err(|error| ConsoleError::invalid(format!("The text is no policy yet: {error}")))?;
     Ok(Arc::new(CompiledPolicy::compile(source.clone(), &document)))
 }
 
-/// Names a caller of a role. The comparison makes up two who stand for all that no policy names.
-fn trusted<'a>(caller: &'a str, account: &str) -> &'a str {
+/// Returns a display name for a caller of a role. The analysis uses two placeholder ARNs to
+/// represent all principals that no policy names.
+fn describe_caller<'a>(caller: &'a str, account: &str) -> &'a str {
     match caller.split_once(&format!("::{account}:")).map_or(caller, |(_, name)| name) {
         "user/somebody" => "any other user",
         "assumed-role/some-role/*" => "any other role",
@@ -203,9 +215,9 @@ fn trusted<'a>(caller: &'a str, account: &str) -> &'a str {
     }
 }
 
-fn line(names: &str, difference: &Difference) -> Line {
+fn line(names: &str, difference: &Difference) -> ImpactRow {
     let witness = &difference.witness;
-    // Of a wildcard the comparison lists only the actions that fit its example.
+    // For a wildcard, the comparison lists only the actions that match its example.
     let actions = match difference.actions.split_at_checked(3) {
         Some((first, rest @ [_, ..])) => {
             format!("{} and at least {}", first.join(", "), count(rest.len(), "more action"))
@@ -213,14 +225,16 @@ fn line(names: &str, difference: &Difference) -> Line {
         _ => several(&difference.actions),
     };
     let sentence = match (difference.change, &difference.after) {
-        (Change::Widened, when @ Verdict::When(_)) => format!("{names} may do {actions} {when}"),
-        (Change::Widened, _) => format!("{names} may do {actions}"),
-        (Change::Narrowed, when @ Verdict::When(_)) => {
+        (AccessChange::Widened, when @ Verdict::When(_)) => {
+            format!("{names} may do {actions} {when}")
+        }
+        (AccessChange::Widened, _) => format!("{names} may do {actions}"),
+        (AccessChange::Narrowed, when @ Verdict::When(_)) => {
             format!("{names} may do {actions} only {when}")
         }
-        (Change::Narrowed, _) => format!("{names} can no longer do {actions}"),
+        (AccessChange::Narrowed, _) => format!("{names} can no longer do {actions}"),
     };
-    Line {
+    ImpactRow {
         sentence: sentence.replace('`', ""),
         example: format!("For example {} on {}.", witness.action, witness.resource),
         usage: String::new(),
@@ -228,8 +242,11 @@ fn line(names: &str, difference: &Difference) -> Line {
     }
 }
 
-/// The users and roles that a policy counts for, by their names in lower case.
-fn holders(account: &AccountState, source: &PolicySource) -> BTreeSet<(EntityKind, String)> {
+/// Returns the lowercase names of the users and roles that a policy applies to.
+fn affected_principals(
+    account: &AccountState,
+    source: &PolicySource,
+) -> BTreeSet<(EntityKind, String)> {
     let direct: Vec<(EntityKind, &str)> = match source {
         PolicySource::Managed(arn) => {
             let arn = arn.as_str();
@@ -264,37 +281,39 @@ fn holders(account: &AccountState, source: &PolicySource) -> BTreeSet<(EntityKin
     all
 }
 
-/// Groups the holders that have the same policies, unless one of those looks at who is asking.
-fn classes(account: &AccountState, draft: &Arc<CompiledPolicy>) -> Vec<Class> {
-    let is_personal = |policy: &CompiledPolicy| {
+/// Groups principals that have the same policies, unless one of those policies depends on the
+/// principal.
+fn classes(account: &AccountState, draft: &Arc<CompiledPolicy>) -> Vec<PrincipalClass> {
+    let is_principal_specific = |policy: &CompiledPolicy| {
         let text = policy.text().to_ascii_lowercase();
-        PERSONAL.iter().any(|sign| text.contains(sign))
+        PRINCIPAL_SPECIFIC_MARKERS.iter().any(|marker| text.contains(marker))
     };
-    let (mut classes, mut personal, is_draft_personal) =
-        (BTreeMap::new(), BTreeMap::new(), is_personal(draft));
-    for (kind, name) in holders(account, draft.source()) {
+    let (mut classes, mut cache, is_draft_specific) =
+        (BTreeMap::new(), BTreeMap::new(), is_principal_specific(draft));
+    for (kind, name) in affected_principals(account, draft.source()) {
         let found = match kind {
             EntityKind::Role => account
                 .role(&name)
-                .and_then(|role| account.role_resolved(&role.value.id, "decision")),
-            _ => account.user_resolved(&name),
+                .and_then(|role| account.resolve_role_session(&role.value.id, "decision")),
+            _ => account.resolve_user(&name),
         };
         let Some(sample) = found else { continue };
         let (set, arn) = (&sample.policies, Arc::clone(&sample.principal.principal_arn));
         let mut policies = set.identity.iter().chain(&set.boundary);
         let sources: Vec<_> = policies.clone().map(|policy| policy.source().clone()).collect();
-        let is_alone = is_draft_personal
-            || policies
-                .any(|p| *personal.entry(p.source().clone()).or_insert_with(|| is_personal(p)));
-        let key = (kind, sources, set.boundary.is_some(), is_alone.then_some(name));
-        classes.entry(key).or_insert(Class { sample, arns: Vec::new() }).arns.push(arn);
+        let needs_own_class = is_draft_specific
+            || policies.any(|p| {
+                *cache.entry(p.source().clone()).or_insert_with(|| is_principal_specific(p))
+            });
+        let key = (kind, sources, set.boundary.is_some(), needs_own_class.then_some(name));
+        classes.entry(key).or_insert(PrincipalClass { sample, arns: Vec::new() }).arns.push(arn);
     }
-    let mut classes: Vec<Class> = classes.into_values().collect();
+    let mut classes: Vec<PrincipalClass> = classes.into_values().collect();
     classes.sort_by_key(|class| core::cmp::Reverse(class.arns.len()));
     classes
 }
 
-/// Puts the draft in each place of its policy, or adds it if it is new.
+/// Replaces every occurrence of the edited policy with the draft, or adds the draft if it is new.
 fn with_draft(policies: &PolicySet, draft: &Arc<CompiledPolicy>) -> PolicySet {
     let (mut after, name, mut is_new) = (policies.clone(), draft.source().to_string(), true);
     for policy in after.identity.iter_mut().chain(&mut after.boundary) {

@@ -1,48 +1,48 @@
-//! The policy that the editor works on, and the operation that saves it.
+//! The policy being edited and the operation that saves it.
 
 use tidegate_policy::{Arn, PolicyKind, PolicySource};
 
 use crate::{
     command::{Command, option},
     kind::Kind,
-    node::Refusal,
+    node::ConsoleError,
     pages::{entity::Entity, policy},
-    visit::Visit,
+    visit::PageContext,
 };
 
-/// The text that a new policy begins with.
+/// The initial text of a new policy.
 const EXAMPLE: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::example-bucket/*"}]}"#;
 
 pub(super) struct Target {
     pub(super) heading: String,
-    /// The page that the editor was opened from.
+    /// URL of the page that the editor was opened from.
     pub(super) back: String,
-    /// The saved text, or the example for a new one.
+    /// The saved text, or the example for a new policy.
     pub(super) text: String,
-    /// `None`: a new managed policy, which nobody has.
+    /// `None` for a new managed policy, which is not attached to anything.
     pub(super) source: Option<PolicySource>,
     pub(super) operation: String,
-    /// The resource of the operation, if it exists already.
+    /// The operation's resource, if it already exists.
     pub(super) arn: Option<String>,
     pub(super) fixed: Vec<(&'static str, String)>,
     pub(super) text_field: &'static str,
-    /// The parameter for the name of something new.
+    /// The request parameter for the name, when creating a policy or role.
     pub(super) name_field: Option<&'static str>,
-    /// The name of the inline policy that a new one would replace.
-    pub(super) taken: Option<String>,
+    /// Name of the existing inline policy that the new one would replace.
+    pub(super) existing_name: Option<String>,
 }
 
 impl Target {
-    pub(super) async fn read(visit: &Visit<'_>) -> Result<Self, Refusal> {
-        match (visit.query("kind"), visit.query("name")) {
+    pub(super) async fn read(ctx: &PageContext<'_>) -> Result<Self, ConsoleError> {
+        match (ctx.query("kind"), ctx.query("name")) {
             ("policy", "") => Ok(Self::new_policy()),
-            ("policy", _) => Self::managed(&Entity::get(visit, Kind::Policy).await?).await,
-            ("trust", "") => Ok(Self::new_role(visit)),
-            ("trust", _) => Ok(Self::trust(&Entity::get(visit, Kind::Role).await?)),
-            (word, _) => {
-                let kind = Kind::named(word)
-                    .ok_or_else(|| Refusal::invalid("The address names no policy."))?;
-                Self::inline(&Entity::get(visit, kind).await?).await
+            ("policy", _) => Self::managed(&Entity::get(ctx, Kind::Policy).await?).await,
+            ("trust", "") => Ok(Self::new_role(ctx)),
+            ("trust", _) => Ok(Self::trust(&Entity::get(ctx, Kind::Role).await?)),
+            (kind_name, _) => {
+                let kind = Kind::parse(kind_name)
+                    .ok_or_else(|| ConsoleError::invalid("The address names no policy."))?;
+                Self::inline(&Entity::get(ctx, kind).await?).await
             }
         }
     }
@@ -58,12 +58,12 @@ impl Target {
             fixed: Vec::new(),
             text_field: "PolicyDocument",
             name_field: Some("PolicyName"),
-            taken: None,
+            existing_name: None,
         }
     }
 
-    fn new_role(visit: &Visit<'_>) -> Self {
-        let root = visit.arn("root");
+    fn new_role(ctx: &PageContext<'_>) -> Self {
+        let root = ctx.arn("root");
         Self {
             heading: "A new role, and who may use it".to_owned(),
             back: Kind::Role.list_path().to_owned(),
@@ -78,9 +78,9 @@ impl Target {
         }
     }
 
-    /// The parts that all policies of an existing entity share.
-    fn of(entity: &Entity<'_>, operation: &str) -> Self {
-        let (kind, reference) = (entity.kind, entity.reference());
+    /// Fills in the fields common to all policies of an existing entity.
+    fn for_entity(entity: &Entity<'_>, operation: &str) -> Self {
+        let (kind, reference) = (entity.kind, entity.identifier());
         Self {
             heading: entity.name().to_owned(),
             back: kind.page(reference),
@@ -92,10 +92,10 @@ impl Target {
         }
     }
 
-    async fn managed(entity: &Entity<'_>) -> Result<Self, Refusal> {
-        let mut target = Self::of(entity, "CreatePolicyVersion");
+    async fn managed(entity: &Entity<'_>) -> Result<Self, ConsoleError> {
+        let mut target = Self::for_entity(entity, "CreatePolicyVersion");
         target.text =
-            policy::document(entity.visit, entity.arn(), entity.facts().get("DefaultVersionId"))
+            policy::document(entity.visit, entity.arn(), entity.details().get("DefaultVersionId"))
                 .await?;
         target.source = Arn::parse(entity.arn()).ok().map(PolicySource::Managed);
         target.fixed.push(("SetAsDefault", "true".to_owned()));
@@ -105,42 +105,42 @@ impl Target {
     fn trust(role: &Entity<'_>) -> Self {
         Self {
             heading: format!("Who may use {}", role.name()),
-            text: role.facts().document("AssumeRolePolicyDocument"),
+            text: role.details().document("AssumeRolePolicyDocument"),
             source: Some(PolicySource::Trust(role.name().into())),
-            ..Self::of(role, "UpdateAssumeRolePolicy")
+            ..Self::for_entity(role, "UpdateAssumeRolePolicy")
         }
     }
 
-    async fn inline(entity: &Entity<'_>) -> Result<Self, Refusal> {
-        let (visit, kind, holder) = (entity.visit, entity.kind, entity.name());
-        let mut target = Self::of(entity, &format!("Put{}Policy", kind.title()));
-        let mut name = visit.query("inline");
+    async fn inline(entity: &Entity<'_>) -> Result<Self, ConsoleError> {
+        let (ctx, kind, owner) = (entity.visit, entity.kind, entity.name());
+        let mut target = Self::for_entity(entity, &format!("Put{}Policy", kind.title()));
+        let mut name = ctx.query("inline");
         if name.is_empty() {
-            // A name that is taken replaces that policy, and the comparison must show it.
-            name = visit.posted("PolicyName");
-            target.heading = format!("A new policy of {holder}");
+            // Reusing a name replaces that policy, and the comparison must reflect this.
+            name = ctx.posted("PolicyName");
+            target.heading = format!("A new policy of {owner}");
             target.name_field = Some("PolicyName");
-            if visit.request.form.has("Action") {
+            if ctx.request.form.has("Action") {
                 let listed = entity.list("List*Policies").await.unwrap_or_default();
                 let mut names = listed.list("PolicyNames").iter().map(|old| &old.text);
-                target.taken = names.find(|old| old.eq_ignore_ascii_case(name)).cloned();
+                target.existing_name = names.find(|old| old.eq_ignore_ascii_case(name)).cloned();
             }
         } else {
-            let answer = visit
+            let response = ctx
                 .iam(
                     &format!("Get{}Policy", kind.title()),
-                    &[(kind.parameter(), holder), ("PolicyName", name)],
+                    &[(kind.parameter(), owner), ("PolicyName", name)],
                 )
                 .await?;
-            target.heading = format!("{name}, a policy of {holder}");
-            target.text = answer.document("PolicyDocument");
+            target.heading = format!("{name}, a policy of {owner}");
+            target.text = response.document("PolicyDocument");
             target.fixed.push(("PolicyName", name.to_owned()));
         }
-        let (holder, name) = (holder.into(), name.into());
+        let (owner, name) = (owner.into(), name.into());
         target.source = Some(match kind {
-            Kind::Group => PolicySource::GroupInline { group: holder, name },
-            Kind::Role => PolicySource::RoleInline { role: holder, name },
-            _ => PolicySource::UserInline { user: holder, name },
+            Kind::Group => PolicySource::GroupInline { group: owner, name },
+            Kind::Role => PolicySource::RoleInline { role: owner, name },
+            _ => PolicySource::UserInline { user: owner, name },
         });
         Ok(target)
     }

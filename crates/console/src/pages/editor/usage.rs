@@ -1,4 +1,4 @@
-//! Counts how often principals have lately done what a draft takes from them.
+//! Counts how often principals recently used the access that a draft would remove.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,44 +11,44 @@ use tidegate_proto::audit::v1::LookupEventsRequest;
 
 use super::comparison::service;
 use crate::{
-    node::Refusal,
-    trail::{self, text},
-    visit::Visit,
+    audit_log::{self, text},
+    node::ConsoleError,
+    visit::PageContext,
     words::{self, DAY_MILLIS, several, short},
 };
 
-/// Principals whose trails are read for one draft.
-const TRAILS_MAX: usize = 5;
-const DAYS: u64 = 30;
+/// Maximum number of principals whose audit events are read for one draft.
+const MAX_PRINCIPALS: usize = 5;
+const LOOKBACK_DAYS: u64 = 30;
 
-/// The allowed requests of one principal.
+/// The requests that one principal was allowed to make.
 #[derive(Default)]
-struct Deeds {
-    /// The times of each action on each resource.
+struct Activity {
+    /// Request times by action and resource.
     times: BTreeMap<(String, String), Vec<UnixMillis>>,
-    /// True if the trail has more events than one page, or lacks those of a node.
+    /// True if there was more than one page of events, or a node's events may be missing.
     is_partial: bool,
 }
 
-/// The trails that were read so far, by ARN.
+/// The activity loaded so far, by principal ARN.
 #[derive(Default)]
-pub(super) struct Usage(BTreeMap<Arc<str>, Arc<Deeds>>);
+pub(super) struct Usage(BTreeMap<Arc<str>, Arc<Activity>>);
 
-async fn deeds(visit: &Visit<'_>, arn: &str) -> Result<Deeds, Refusal> {
-    let since = visit.node.machine_time().0.saturating_sub(DAYS * DAY_MILLIS);
+async fn load_activity(ctx: &PageContext<'_>, arn: &str) -> Result<Activity, ConsoleError> {
+    let since = ctx.node.system_time().0.saturating_sub(LOOKBACK_DAYS * DAY_MILLIS);
     let start_time =
         Some(prost_types::Timestamp { seconds: (since / 1_000).cast_signed(), nanos: 0 });
-    let (mut deeds, mut events) = (Deeds::default(), BTreeMap::new());
-    // Its own calls, its questions about itself, and the questions of services about it.
-    for (category, part) in
+    let (mut activity, mut events) = (Activity::default(), BTreeMap::new());
+    // Its own API calls, its own authorization requests, and those that services made about it.
+    for (category, attribute) in
         [("Management", "Principal"), ("Data", "Principal"), ("Data", "ResourceName")]
     {
         let search = LookupEventsRequest {
             start_time,
-            ..trail::having(&[(part, arn), ("Category", category)], 1_000)
+            ..audit_log::lookup_request(&[(attribute, arn), ("Category", category)], 1_000)
         };
-        let found = trail::search(visit, search).await?;
-        deeds.is_partial |= !found.next.is_empty() || !found.gaps.is_empty();
+        let found = audit_log::search(ctx, search).await?;
+        activity.is_partial |= !found.next.is_empty() || !found.gaps.is_empty();
         events.extend(
             found.events.into_iter().map(|event| (event.get("/eventID").to_owned(), event)),
         );
@@ -59,24 +59,25 @@ async fn deeds(visit: &Visit<'_>, arn: &str) -> Result<Deeds, Refusal> {
             .iter()
             .filter(|d| text(d, "/effect") == "Allow")
         {
-            let deed =
+            let key =
                 (text(decision, "/action").to_owned(), text(decision, "/resource").to_owned());
-            deeds.times.entry(deed).or_default().push(event.time());
+            activity.times.entry(key).or_default().push(event.time());
         }
     }
-    Ok(deeds)
+    Ok(activity)
 }
 
-/// True if the draft refuses this request, under the circumstances in which the loss shows.
+/// Returns whether the draft newly denies this request, using the request context of the loss's
+/// example.
 fn is_lost(
     loss: &Difference,
     [before, after]: [&PolicySet; 2],
     action: &str,
     resource: &str,
 ) -> bool {
-    // A loss does not list every action of a wildcard, so all actions of its services are tried.
-    let wanted = service(action);
-    loss.actions.iter().any(|lost| service(lost) == wanted)
+    // A loss does not list every action of a wildcard, so check all actions of its services.
+    let action_service = service(action);
+    loss.actions.iter().any(|lost| service(lost) == action_service)
         && Action::parse(action).is_ok_and(|action| {
             let request =
                 Request::new(&loss.witness.principal, &action, resource, &loss.witness.context);
@@ -85,29 +86,29 @@ fn is_lost(
 }
 
 impl Usage {
-    /// Gives the number of recorded requests that a loss concerns, and a sentence about them.
-    pub(super) async fn of(
+    /// Returns the number of recorded requests that a loss would affect, and a summary of them.
+    pub(super) async fn summarize(
         &mut self,
-        visit: &Visit<'_>,
+        ctx: &PageContext<'_>,
         arns: &[Arc<str>],
         loss: &Difference,
         policies: [&PolicySet; 2],
     ) -> (usize, String) {
-        let (mut read, mut doers, mut times, mut is_partial) =
+        let (mut searched, mut users, mut times, mut is_partial) =
             (Vec::new(), Vec::new(), Vec::new(), false);
         let mut actions = BTreeSet::new();
-        for arn in arns.iter().take(TRAILS_MAX) {
-            if !self.0.contains_key(arn) && self.0.len() < TRAILS_MAX {
-                match deeds(visit, arn).await {
-                    Ok(deeds) => self.0.insert(Arc::clone(arn), Arc::new(deeds)),
-                    Err(refusal) => {
-                        return (0, format!("The trail was not read. {}", refusal.message));
+        for arn in arns.iter().take(MAX_PRINCIPALS) {
+            if !self.0.contains_key(arn) && self.0.len() < MAX_PRINCIPALS {
+                match load_activity(ctx, arn).await {
+                    Ok(activity) => self.0.insert(Arc::clone(arn), Arc::new(activity)),
+                    Err(error) => {
+                        return (0, format!("The trail was not read. {}", error.message));
                     }
                 };
             }
-            let Some(deeds) = self.0.get(arn) else { break };
+            let Some(activity) = self.0.get(arn) else { break };
             let (all, loss, policies) =
-                (Arc::clone(deeds), loss.clone(), policies.map(Clone::clone));
+                (Arc::clone(activity), loss.clone(), policies.map(Clone::clone));
             let find = move || {
                 let mut lost = all.times.clone();
                 lost.retain(|(action, resource), _| {
@@ -115,37 +116,40 @@ impl Usage {
                 });
                 lost
             };
-            let Ok(lost) = visit.compute(find).await else { break };
-            let own: Vec<UnixMillis> = lost.values().flatten().copied().collect();
+            let Ok(lost) = ctx.compute(find).await else { break };
+            let lost_times: Vec<UnixMillis> = lost.values().flatten().copied().collect();
             actions.extend(lost.into_keys().map(|(action, _)| action));
-            read.push(short(arn));
-            doers.extend((!own.is_empty()).then(|| short(arn)));
-            times.extend(own);
-            is_partial |= deeds.is_partial;
+            searched.push(short(arn));
+            users.extend((!lost_times.is_empty()).then(|| short(arn)));
+            times.extend(lost_times);
+            is_partial |= activity.is_partial;
         }
-        // A record lacks most of the circumstances of its request.
-        let unchecked = if matches!(loss.after, Verdict::When(_)) {
+        // Audit records omit most of the request context.
+        let caveat = if matches!(loss.after, Verdict::When(_)) {
             " These calls may have met the draft’s condition: the trail can’t tell."
         } else {
             ""
         };
         let sentence = match times.iter().max() {
             Some(last) => format!(
-                "{} did so {}{} in {DAYS} days, most recently {}: {}.{unchecked}",
-                several(&doers),
+                "{} did so {}{} in {LOOKBACK_DAYS} days, most recently {}: {}.{caveat}",
+                several(&users),
                 if is_partial { "at least " } else { "" },
                 words::count(times.len(), "time"),
-                words::ago(*last, visit.node.machine_time()),
+                words::ago(*last, ctx.node.system_time()),
                 several(&Vec::from_iter(actions))
             ),
-            None if read.is_empty() => "The trail was not read for them.".to_owned(),
+            None if searched.is_empty() => "The trail was not read for them.".to_owned(),
             None if is_partial => {
                 format!(
                     "Only a part of the trail of {} was read. It shows no such call.",
-                    several(&read)
+                    several(&searched)
                 )
             }
-            None => format!("No such call of {} is recorded in {DAYS} days.", several(&read)),
+            None => format!(
+                "No such call of {} is recorded in {LOOKBACK_DAYS} days.",
+                several(&searched)
+            ),
         };
         (times.len(), sentence)
     }

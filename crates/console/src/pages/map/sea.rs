@@ -1,90 +1,94 @@
-//! Lays the map out. Distance is time: a region stands as far from the shore of home as the change
-//! took to get there. Each region has a lane of its own, so that labels never meet.
+//! Lays out the propagation diagram. A region's distance from the home circle is proportional to
+//! the time that the change took to reach it. Each region has its own track so that labels never
+//! overlap.
 
 use std::time::Duration;
 
 use askama::Template;
 
-use super::Journey;
+use super::Propagation;
 use crate::{
     node::Member,
-    pulse::{mark, region_of},
-    words::span,
+    pulse::{indicator_class, region_of},
+    words::duration,
 };
 
-/// The rings between the shore and the furthest region.
+/// Number of time rings between the home circle and the farthest region.
 const RINGS: u32 = 6;
-/// Nodes of home that are drawn. The table has all.
+/// Maximum number of home region nodes drawn. The table lists all of them.
 const HOME_NODES_MAX: usize = 3;
 
 type Point = (f64, f64);
 
-/// One drawing. Home lies at the left, or on a phone at the top.
+/// One diagram. The home region is on the left, or at the top in the vertical layout for phones.
 #[derive(Template)]
 #[template(path = "parts/sea.html")]
-pub(super) struct Sea<'a> {
-    journey: &'a Journey,
+pub(super) struct Diagram<'a> {
+    journey: &'a Propagation,
     is_upright: bool,
-    /// The size of the drawing away from home, and across the lanes.
+    /// Size along the time axis and across the tracks.
     size: Point,
-    /// The radius of home, and that of the last ring.
     shore: f64,
-    horizon: f64,
-    /// The time between two rings.
+    outer_radius: f64,
+    /// Time between two rings.
     step: Duration,
 }
 
-/// A node of home, or another region with its slowest node.
-struct Spot<'a> {
+/// A node in the home region, or a remote region represented by its slowest node.
+struct Marker<'a> {
     member: &'a Member,
     region: &'a str,
     label: String,
     class: &'static str,
     radius: f64,
     at: Point,
-    /// The point of the shore that is nearest to it.
+    /// The nearest point on the home circle.
     harbour: Point,
 }
 
-/// The least round time of which [`RINGS`] reach as far as `furthest`.
-fn step_for(furthest: Duration) -> Duration {
+/// Returns the smallest round step for which [`RINGS`] rings cover `max_time`.
+fn step_for(max_time: Duration) -> Duration {
     let round = (0..9).flat_map(|power| [1, 2, 3, 5].map(|digit| digit * 10_u64.pow(power)));
-    round.map(Duration::from_millis).find(|step| *step * RINGS >= furthest).unwrap_or(furthest)
+    round.map(Duration::from_millis).find(|step| *step * RINGS >= max_time).unwrap_or(max_time)
 }
 
-impl Journey {
-    fn abroad(&self) -> impl Iterator<Item = &[Member]> {
+impl Propagation {
+    fn remote_regions(&self) -> impl Iterator<Item = &[Member]> {
         self.pulse.regions().filter(|region| region_of(region) != self.pulse.home)
     }
 
-    /// The time at which a node is drawn: its arrival, or else its usual distance.
-    fn place(&self, member: &Member) -> Option<Duration> {
-        self.arrival(member).or(self.distance(member))
+    /// Returns the time at which a node is plotted: its arrival time, or else its usual latency.
+    fn plotted_time(&self, member: &Member) -> Option<Duration> {
+        self.arrival(member).or(self.latency(member))
     }
 }
 
-impl<'a> Sea<'a> {
-    pub(super) fn new(journey: &'a Journey, is_upright: bool) -> Self {
-        let lanes = journey.abroad().map(|_| 1.0).sum::<f64>().max(2.0);
-        let furthest = journey.abroad().flatten().filter_map(|member| journey.place(member)).max();
-        let across = if is_upright { lanes * 195.0 } else { 120.0 + lanes * 140.0 };
-        // The shore must cross every lane.
-        let shore = (across / 2.0).max(if is_upright { 0.0 } else { 310.0 });
-        let (water, labels) = if is_upright { (220.0, 100.0) } else { (840.0, 230.0) };
+impl<'a> Diagram<'a> {
+    pub(super) fn new(propagation: &'a Propagation, is_vertical: bool) -> Self {
+        let tracks = propagation.remote_regions().map(|_| 1.0).sum::<f64>().max(2.0);
+        let max_time = propagation
+            .remote_regions()
+            .flatten()
+            .filter_map(|member| propagation.plotted_time(member))
+            .max();
+        let across = if is_vertical { tracks * 195.0 } else { 120.0 + tracks * 140.0 };
+        // The home circle must cross every track.
+        let home_radius = (across / 2.0).max(if is_vertical { 0.0 } else { 310.0 });
+        let (ring_span, labels) = if is_vertical { (220.0, 100.0) } else { (840.0, 230.0) };
         Self {
-            journey,
-            is_upright,
-            size: (shore + water + labels, across),
-            shore,
-            horizon: shore + water,
-            step: step_for(furthest.unwrap_or_default()),
+            journey: propagation,
+            is_upright: is_vertical,
+            size: (home_radius + ring_span + labels, across),
+            shore: home_radius,
+            outer_radius: home_radius + ring_span,
+            step: step_for(max_time.unwrap_or_default()),
         }
     }
 
-    /// Turns a distance from home's centre and an offset across the lanes into x and y.
-    fn point(&self, away: f64, offset: f64) -> Point {
-        let (away, across) = (away.round(), (self.size.1 / 2.0 + offset).round());
-        if self.is_upright { (across, away) } else { (away, across) }
+    /// Converts a distance along the time axis and an offset across the tracks to x and y.
+    fn point(&self, distance: f64, offset: f64) -> Point {
+        let (distance, across) = (distance.round(), (self.size.1 / 2.0 + offset).round());
+        if self.is_upright { (across, distance) } else { (distance, across) }
     }
 
     fn corner(&self) -> Point {
@@ -92,56 +96,67 @@ impl<'a> Sea<'a> {
     }
 
     fn radius(&self, time: Duration) -> f64 {
-        (self.shore + (self.horizon - self.shore) * time.div_duration_f64(self.step * RINGS))
+        (self.shore + (self.outer_radius - self.shore) * time.div_duration_f64(self.step * RINGS))
             .round()
     }
 
-    /// Each ring's radius, its label, and the place of that.
+    /// Returns each ring's radius, label and label position.
     fn rings(&self) -> Vec<(f64, String, Point)> {
         let offset = if self.is_upright { 0.0 } else { self.size.1 / 2.0 - 14.0 };
         let ring = |number| {
             let radius = self.radius(self.step * number);
             (
                 radius,
-                span(self.step * number),
+                duration(self.step * number),
                 self.point((radius.powi(2) - offset.powi(2)).sqrt() - 6.0, offset),
             )
         };
         (1..=RINGS).map(ring).collect()
     }
 
-    fn home(&self) -> Vec<Spot<'a>> {
-        let (journey, pulse) = (self.journey, &self.journey.pulse);
-        let (away, gap) = if self.is_upright { (74.0, 100.0) } else { (74.0, 66.0) };
+    fn home(&self) -> Vec<Marker<'a>> {
+        let (propagation, replication) = (self.journey, &self.journey.pulse);
+        let (distance, gap) = if self.is_upright { (74.0, 100.0) } else { (74.0, 66.0) };
         let offsets: [f64; HOME_NODES_MAX] = [-gap, 0.0, gap];
-        let spot = |(member, offset): (&'a Member, f64)| {
-            let (at, class) =
-                (self.point(away, offset), mark(core::slice::from_ref(member), |m| journey.has(m)));
-            Spot {
+        let marker = |(member, offset): (&'a Member, f64)| {
+            let (position, class) = (
+                self.point(distance, offset),
+                indicator_class(core::slice::from_ref(member), |m| propagation.has(m)),
+            );
+            Marker {
                 member,
                 region: "",
                 label: format!("n{}", member.node),
                 class,
                 radius: 0.0,
-                at,
-                harbour: at,
+                at: position,
+                harbour: position,
             }
         };
-        pulse.members.iter().filter(|m| m.region == pulse.home).zip(offsets).map(spot).collect()
+        replication
+            .members
+            .iter()
+            .filter(|m| m.region == replication.home)
+            .zip(offsets)
+            .map(marker)
+            .collect()
     }
 
-    fn spots(&self) -> Vec<Spot<'a>> {
-        let (journey, mut spots) = (self.journey, self.home());
-        let (margin, lane) = if self.is_upright { (-7.0, 202.0) } else { (60.0, 140.0) };
-        for (number, region) in (0..).zip(journey.abroad()) {
-            let slowest =
-                region.iter().max_by_key(|m| (!journey.has(m), m.silent, journey.place(m)));
+    fn spots(&self) -> Vec<Marker<'a>> {
+        let (propagation, mut markers) = (self.journey, self.home());
+        let (margin, track_width) = if self.is_upright { (-7.0, 202.0) } else { (60.0, 140.0) };
+        for (number, region) in (0..).zip(propagation.remote_regions()) {
+            let slowest = region
+                .iter()
+                .max_by_key(|m| (!propagation.has(m), m.silent, propagation.plotted_time(m)));
             let Some(member) = slowest else { continue };
-            let radius = journey.place(member).map_or(self.horizon, |time| self.radius(time));
-            let offset = margin + (f64::from(number) + 0.5) * lane - self.size.1 / 2.0;
-            let (away, share) = ((radius.powi(2) - offset.powi(2)).sqrt(), self.shore / radius);
-            let reached = region.iter().filter(|m| journey.has(m)).count();
-            spots.push(Spot {
+            let radius = propagation
+                .plotted_time(member)
+                .map_or(self.outer_radius, |time| self.radius(time));
+            let offset = margin + (f64::from(number) + 0.5) * track_width - self.size.1 / 2.0;
+            let (distance, scale) = ((radius.powi(2) - offset.powi(2)).sqrt(), self.shore / radius);
+            let reached = region.iter().filter(|m| propagation.has(m)).count();
+            markers.push(Marker {
                 member,
                 region: region_of(region),
                 label: if region.len() == 1 {
@@ -149,12 +164,12 @@ impl<'a> Sea<'a> {
                 } else {
                     format!("{reached}/{}", region.len())
                 },
-                class: mark(region, |m| journey.has(m)),
+                class: indicator_class(region, |m| propagation.has(m)),
                 radius,
-                at: self.point(away, offset),
-                harbour: self.point(away * share, offset * share),
+                at: self.point(distance, offset),
+                harbour: self.point(distance * scale, offset * scale),
             });
         }
-        spots
+        markers
     }
 }

@@ -32,7 +32,7 @@ const CONDITIONAL_WRITES: [&str; 6] = [
     "UpdateUser",
 ];
 
-fn methods() -> impl Iterator<Item = (Asked, &'static prost_reflect::MethodDescriptor)> {
+fn methods() -> impl Iterator<Item = (OperationRef, &'static prost_reflect::MethodDescriptor)> {
     routes::all().filter_map(|method| match method.handler {
         Handler::Transcoded(model, _) => Some((model, &method.descriptor)),
         Handler::Native(_) => None,

@@ -1,4 +1,4 @@
-//! An account as an issuer, and sessions for which a provider vouched.
+//! Tests for outbound federation and federated sessions.
 
 use tidegate_policy::AccountId;
 
@@ -33,15 +33,15 @@ fn account(world: &World) -> AccountState {
 }
 
 #[test]
-fn turning_off_and_on_changes_the_key_keeps_the_issuer_and_publishes_the_old_key() {
+fn reenabling_rotates_key_and_keeps_issuer_and_old_keys() {
     let mut world = World::new();
     let kind = |world: &mut World, command| world.root(command).unwrap_err().kind();
     assert_eq!(kind(&mut world, disable()), RejectionKind::NoSuchEntity);
     assert_eq!(account(&world).outbound(), None);
     world.root(enable("k1")).unwrap();
     assert_eq!(kind(&mut world, enable("k2")), RejectionKind::EntityAlreadyExists);
-    assert_eq!(account(&world).outbound().unwrap().signing("ES384").unwrap().id, "k1");
-    assert_eq!(account(&world).outbound().unwrap().signing("RS256"), None);
+    assert_eq!(account(&world).outbound().unwrap().signing_key("ES384").unwrap().id, "k1");
+    assert_eq!(account(&world).outbound().unwrap().signing_key("RS256"), None);
     world.root(disable()).unwrap();
     assert!(!account(&world).outbound().unwrap().enabled);
     for n in 2..12 {
@@ -50,22 +50,23 @@ fn turning_off_and_on_changes_the_key_keeps_the_issuer_and_publishes_the_old_key
     }
     let outbound = account(&world).outbound().cloned().unwrap();
     assert_eq!(outbound.issuer, "https://k1.example.com");
-    assert_eq!(outbound.signing("ES384").unwrap().id, "k11");
+    assert_eq!(outbound.signing_key("ES384").unwrap().id, "k11");
     assert_eq!((outbound.keys.len(), &*outbound.keys[1].id), (KEYS_MAX, "k10"));
     assert!(outbound.keys[0].created > 0);
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn without_a_key_nothing_is_turned_on() {
+fn rejects_enabling_without_key() {
     let mut world = World::new();
-    let none = ChangeOutbound { enabled: true, issuer: "https://x".to_owned(), keys: vec![] };
-    let refused = world.root(Command::ChangeOutbound(none)).unwrap_err();
-    assert_eq!(refused.kind(), RejectionKind::ValidationError);
+    let without_keys =
+        ChangeOutbound { enabled: true, issuer: "https://x".to_owned(), keys: vec![] };
+    let rejection = world.root(Command::ChangeOutbound(without_keys)).unwrap_err();
+    assert_eq!(rejection.kind(), RejectionKind::ValidationError);
 }
 
 #[test]
-fn a_federated_session_has_its_own_tags_and_what_its_provider_said() {
+fn federated_session_has_session_tags_and_provider_claims() {
     let mut world = World::new();
     let role = CreateRole {
         name: "r".into(),
@@ -107,7 +108,7 @@ fn a_federated_session_has_its_own_tags_and_what_its_provider_said() {
         let found = session.get(key).map(|v| v.as_slice().to_vec());
         assert_eq!(found, Some(vec![value.to_owned()]), "{key}");
     }
-    // Sessions of the same role and name for which nobody vouched have none of it.
+    // A non-federated session with the same role and name has none of these tags or claims.
     let bare = CallerRef { federation: None, session_tags: vec![], ..caller };
     let found = account(&world).resolve(&bare, 1).unwrap();
     assert_eq!(found.principal.tag("Team"), Some("red"));

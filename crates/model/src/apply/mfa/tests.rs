@@ -1,26 +1,26 @@
-//! Devices, codes that are used once in one order, and own passwords.
+//! Tests for MFA devices, single-use codes and self-service password changes.
 
 use super::*;
 use crate::{
     CallerRef, Command, EntityKind, Rejection,
     apply::tests::{ACCOUNT, World, create_user, root},
-    command::{CreateAccessKey, Delete, PutInline, ReplyBox, UpdateUser},
+    command::{CreateAccessKey, Delete, PutInline, UpdateUser, VersionedReply},
     mfa::MFA_STEP_MILLIS,
-    resource::{Change, ChangeResource, PasswordPolicy},
+    resource::{ChangeResource, PasswordPolicy, ResourceChange},
 };
 use tidegate_policy::AccountId;
 
-/// The step at which these tests stand.
+/// The TOTP time step at which these tests start.
 const STEP: u64 = 1_000;
 
-fn change(kind: ResourceKind, name: &str, change: Change) -> Command {
+fn change(kind: ResourceKind, name: &str, change: ResourceChange) -> Command {
     Command::ChangeResource(ChangeResource::new(kind, name.to_owned(), change))
 }
 
 fn phone(name: &str) -> Command {
     let device = MfaDevice {
         sealed_seed: b"sealed".to_vec(),
-        // What only commands of their own say is not taken from whoever makes one.
+        // Creating a device must ignore fields that only the MFA commands can set.
         user: Some("ada".to_owned()),
         last_step: u64::MAX,
         ..MfaDevice::default()
@@ -28,14 +28,14 @@ fn phone(name: &str) -> Command {
     let resource = Resource {
         name: name.to_owned(),
         id: format!("id of {name}"),
-        body: Some(Body::MfaDevice(device)),
+        body: Some(ResourceBody::MfaDevice(device)),
         ..Resource::default()
     };
-    change(ResourceKind::MfaDevice, name, Change::Create(resource))
+    change(ResourceKind::MfaDevice, name, ResourceChange::Create(resource))
 }
 
 fn delete_phone() -> Command {
-    change(ResourceKind::MfaDevice, "phone", Change::Delete(true))
+    change(ResourceKind::MfaDevice, "phone", ResourceChange::Delete(true))
 }
 
 fn enable(user: &str, step: u64) -> Command {
@@ -58,15 +58,15 @@ fn use_code(step: u64) -> Command {
     Command::UseMfaCode(UseMfaCode { name, id, step })
 }
 
-fn user_of(name: &str) -> CallerRef {
+fn user_caller(name: &str) -> CallerRef {
     let access_key = format!("{name}KEY");
     CallerRef { kind: caller_kind::USER, account: ACCOUNT, access_key, ..CallerRef::default() }
 }
 
-/// `ada` and `bob` with an access key each, and a device that nobody has.
+/// Creates users `ada` and `bob`, each with an access key, and one unassigned device.
 fn world() -> World {
     let mut world = World::new();
-    world.later = STEP * MFA_STEP_MILLIS;
+    world.time_offset = STEP * MFA_STEP_MILLIS;
     for name in ["ada", "bob"] {
         world.root(create_user(name)).unwrap();
         let key = CreateAccessKey {
@@ -80,67 +80,69 @@ fn world() -> World {
     world
 }
 
-fn kind(result: Result<ReplyBox, Rejection>) -> RejectionKind {
+fn kind(result: Result<VersionedReply, Rejection>) -> RejectionKind {
     result.unwrap_err().kind()
 }
 
 fn device(world: &World) -> MfaDevice {
     let account = world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap();
-    of_resource(&account.resource(ResourceKind::MfaDevice, "phone").unwrap().value).unwrap().clone()
+    as_mfa_device(&account.resource(ResourceKind::MfaDevice, "phone").unwrap().value)
+        .unwrap()
+        .clone()
 }
 
 #[test]
-fn a_new_device_is_nobodys_whatever_its_maker_says() {
+fn new_device_is_always_unassigned() {
     let world = world();
-    let made = MfaDevice { sealed_seed: b"sealed".to_vec(), ..MfaDevice::default() };
-    assert_eq!(device(&world), made);
+    let expected = MfaDevice { sealed_seed: b"sealed".to_vec(), ..MfaDevice::default() };
+    assert_eq!(device(&world), expected);
 }
 
 #[test]
-fn a_code_is_used_once_and_none_before_it_is_good_any_more() {
+fn using_code_invalidates_it_and_earlier_codes() {
     let mut world = world();
     world.root(enable("Ada", STEP)).unwrap();
-    let ada = |world: &mut World, step| world.apply_as(user_of("ada"), "", use_code(step));
-    // The codes that enabled the device are used up.
+    let ada = |world: &mut World, step| world.apply_as(user_caller("ada"), "", use_code(step));
+    // The codes that enabled the device are already consumed.
     for step in [STEP - 1, STEP] {
         assert_eq!(kind(ada(&mut world, step)), RejectionKind::InvalidAuthenticationCode);
     }
-    // One step ahead is good, two are the future.
+    // One step ahead is accepted, but two are not.
     assert_eq!(kind(ada(&mut world, STEP + 2)), RejectionKind::InvalidAuthenticationCode);
     ada(&mut world, STEP + 1).unwrap();
     assert_eq!(kind(ada(&mut world, STEP + 1)), RejectionKind::InvalidAuthenticationCode);
-    world.later += 5 * MFA_STEP_MILLIS;
+    world.time_offset += 5 * MFA_STEP_MILLIS;
     assert_eq!(kind(ada(&mut world, STEP + 3)), RejectionKind::InvalidAuthenticationCode);
     ada(&mut world, STEP + 4).unwrap();
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn a_retried_request_is_the_same_use() {
+fn retried_request_uses_code_once() {
     let mut world = world();
     world.root(enable("ada", STEP)).unwrap();
     for _ in 0..2 {
-        world.apply_as(user_of("ada"), "request", use_code(STEP + 1)).unwrap();
+        world.apply_as(user_caller("ada"), "request", use_code(STEP + 1)).unwrap();
     }
-    let again = world.apply_as(user_of("ada"), "another", use_code(STEP + 1));
+    let again = world.apply_as(user_caller("ada"), "another", use_code(STEP + 1));
     assert_eq!(kind(again), RejectionKind::InvalidAuthenticationCode);
 }
 
 #[test]
-fn nobody_uses_the_code_of_another() {
+fn rejects_code_from_another_users_device() {
     let mut world = world();
-    let ada = world.apply_as(user_of("ada"), "", use_code(STEP));
+    let ada = world.apply_as(user_caller("ada"), "", use_code(STEP));
     assert_eq!(kind(ada), RejectionKind::AccessDenied);
     world.root(enable("ada", STEP - 1)).unwrap();
-    for caller in [user_of("bob"), root()] {
+    for caller in [user_caller("bob"), root()] {
         let denied = world.apply_as(caller, "", use_code(STEP));
         assert_eq!(kind(denied), RejectionKind::AccessDenied);
     }
-    world.apply_as(user_of("ada"), "", use_code(STEP)).unwrap();
+    world.apply_as(user_caller("ada"), "", use_code(STEP)).unwrap();
 }
 
 #[test]
-fn the_root_users_credentials_are_its_own_affair() {
+fn only_root_manages_root_credentials() {
     let mut world = world();
     let all =
         r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
@@ -154,15 +156,15 @@ fn the_root_users_credentials_are_its_own_affair() {
         .unwrap();
     let key = CreateAccessKey { id: "NEWKEY".into(), ..CreateAccessKey::default() };
     for command in [enable("", STEP), deactivate(""), Command::CreateAccessKey(key)] {
-        let refused = world.apply_as(user_of("ada"), "", command);
-        assert_eq!(kind(refused), RejectionKind::ValidationError);
+        let result = world.apply_as(user_caller("ada"), "", command);
+        assert_eq!(kind(result), RejectionKind::ValidationError);
     }
     world.root(enable("", STEP)).unwrap();
     world.apply_as(root(), "", use_code(STEP + 1)).unwrap();
 }
 
 #[test]
-fn a_device_has_one_user_and_a_user_eight_devices() {
+fn limits_users_per_device_and_devices_per_user() {
     let mut world = world();
     assert_eq!(kind(world.root(enable("nobody", STEP))), RejectionKind::NoSuchEntity);
     assert_eq!(kind(world.root(enable("ada", STEP - 2))), RejectionKind::InvalidAuthenticationCode);
@@ -180,7 +182,7 @@ fn a_device_has_one_user_and_a_user_eight_devices() {
 }
 
 #[test]
-fn a_device_in_use_holds_on_to_its_user() {
+fn assigned_device_blocks_deletion_and_follows_rename() {
     let mut world = world();
     world.root(enable("ada", STEP)).unwrap();
     assert_eq!(kind(world.root(delete_phone())), RejectionKind::DeleteConflict);
@@ -198,16 +200,16 @@ fn a_device_in_use_holds_on_to_its_user() {
     assert_eq!(device(&world).user.as_deref(), Some("eve"));
     assert_eq!(kind(world.root(deactivate("bob"))), RejectionKind::NoSuchEntity);
     world.root(deactivate("EVE")).unwrap();
-    // What was used stays used.
+    // Consumed codes remain invalid after deactivation.
     assert_eq!(kind(world.root(enable("bob", STEP))), RejectionKind::InvalidAuthenticationCode);
     world.root(delete("eve")).unwrap();
     world.root(delete_phone()).unwrap();
     assert_eq!(kind(world.root(delete_phone())), RejectionKind::NoSuchEntity);
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn a_device_that_was_made_anew_is_not_the_one_that_was_looked_at() {
+fn rejects_recreated_device() {
     let mut world = world();
     let command = EnableMfaDevice {
         name: "phone".into(),
@@ -215,21 +217,21 @@ fn a_device_that_was_made_anew_is_not_the_one_that_was_looked_at() {
         user: "ada".into(),
         step: STEP,
     };
-    let refused = world.root(Command::EnableMfaDevice(command));
-    assert_eq!(kind(refused), RejectionKind::EntityTemporarilyUnmodifiable);
+    let result = world.root(Command::EnableMfaDevice(command));
+    assert_eq!(kind(result), RejectionKind::EntityTemporarilyUnmodifiable);
 }
 
 #[test]
-fn a_clock_that_is_off_is_followed_after_a_resynchronisation() {
+fn resync_corrects_clock_drift() {
     let mut world = world();
     world.root(enable("ada", STEP)).unwrap();
-    let ada = |world: &mut World, step| world.apply_as(user_of("ada"), "", use_code(step));
+    let ada = |world: &mut World, step| world.apply_as(user_caller("ada"), "", use_code(step));
     assert_eq!(kind(world.root(resync(STEP))), RejectionKind::InvalidAuthenticationCode);
     assert_eq!(kind(world.root(resync(STEP + 21))), RejectionKind::InvalidAuthenticationCode);
     world.root(resync(STEP + 7)).unwrap();
     assert_eq!(kind(ada(&mut world, STEP + 1)), RejectionKind::InvalidAuthenticationCode);
     ada(&mut world, STEP + 8).unwrap();
-    world.later += 100 * MFA_STEP_MILLIS;
+    world.time_offset += 100 * MFA_STEP_MILLIS;
     ada(&mut world, STEP + 107).unwrap();
 }
 
@@ -237,53 +239,57 @@ fn login(hash: &str) -> Resource {
     let login = LoginProfile { hash: hash.to_owned(), ..LoginProfile::default() };
     Resource {
         name: "ada".to_owned(),
-        body: Some(Body::LoginProfile(login)),
+        body: Some(ResourceBody::LoginProfile(login)),
         ..Resource::default()
     }
 }
 
-fn own_password(user: &str, old: &str, new: &str) -> Command {
+fn change_password(user: &str, old: &str, new: &str) -> Command {
     let (user, old_hash, hash) = (user.to_owned(), old.to_owned(), new.to_owned());
     Command::ChangePassword(ChangePassword { user, old_hash, hash })
 }
 
 #[test]
-fn users_change_their_own_password_where_the_account_lets_them() {
+fn users_change_own_password_if_policy_allows() {
     let mut world = world();
-    let ada = |world: &mut World, command| world.apply_as(user_of("ada"), "", command);
-    let own = || own_password("Ada", "one", "two");
+    let ada = |world: &mut World, command| world.apply_as(user_caller("ada"), "", command);
+    let own = || change_password("Ada", "one", "two");
     assert_eq!(kind(ada(&mut world, own())), RejectionKind::AccessDenied);
-    let policy = PasswordPolicy { users_may_change: true, ..PasswordPolicy::default() };
+    let policy = PasswordPolicy { users_can_change: true, ..PasswordPolicy::default() };
     let name = AccountId::from_u64(ACCOUNT).unwrap().to_string();
     let policy = Resource {
         name: name.clone(),
-        body: Some(Body::PasswordPolicy(policy)),
+        body: Some(ResourceBody::PasswordPolicy(policy)),
         ..Resource::default()
     };
-    world.root(change(ResourceKind::PasswordPolicy, &name, Change::Update(policy))).unwrap();
+    world
+        .root(change(ResourceKind::PasswordPolicy, &name, ResourceChange::Update(policy)))
+        .unwrap();
     assert_eq!(kind(ada(&mut world, own())), RejectionKind::NoSuchEntity);
-    world.root(change(ResourceKind::LoginProfile, "ada", Change::Create(login("one")))).unwrap();
+    world
+        .root(change(ResourceKind::LoginProfile, "ada", ResourceChange::Create(login("one"))))
+        .unwrap();
     ada(&mut world, own()).unwrap();
-    // It was changed since the old one was looked at.
+    // The password changed after the old one was verified.
     assert_eq!(kind(ada(&mut world, own())), RejectionKind::EntityTemporarilyUnmodifiable);
-    let another = own_password("bob", "two", "three");
+    let another = change_password("bob", "two", "three");
     assert_eq!(kind(ada(&mut world, another)), RejectionKind::AccessDenied);
-    // The root user has another way.
-    let roots = own_password("ada", "two", "three");
-    assert_eq!(kind(world.root(roots)), RejectionKind::AccessDenied);
+    // The root user's password is changed by a different command.
+    let as_root = change_password("ada", "two", "three");
+    assert_eq!(kind(world.root(as_root)), RejectionKind::AccessDenied);
     for n in 0..30 {
-        let update = Change::Update(login(&format!("password {n}")));
+        let update = ResourceChange::Update(login(&format!("password {n}")));
         world.root(change(ResourceKind::LoginProfile, "ada", update)).unwrap();
     }
     let account = world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap();
     let stored = account.resource(ResourceKind::LoginProfile, "ada").unwrap();
-    let Some(Body::LoginProfile(stored)) = &stored.value.body else { panic!("{stored:?}") };
+    let Some(ResourceBody::LoginProfile(stored)) = &stored.value.body else { panic!("{stored:?}") };
     assert_eq!((stored.previous.len(), stored.previous[0].as_str()), (24, "password 28"));
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn sessions_without_a_code_and_federated_users_change_nothing() {
+fn non_mfa_and_federated_sessions_cannot_write() {
     let mut world = world();
     let issued = world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap().created();
     let session = |kind, mfa_at| CallerRef {
@@ -293,21 +299,21 @@ fn sessions_without_a_code_and_federated_users_change_nothing() {
         issued,
         expires: u64::MAX,
         mfa_at,
-        ..user_of("ada")
+        ..user_caller("ada")
     };
     for caller in [
         session(caller_kind::USER_SESSION, None),
         session(caller_kind::FEDERATED_SESSION, None),
         session(caller_kind::FEDERATED_SESSION, Some(1)),
     ] {
-        let refused = world.apply_as(caller, "", create_user("eve"));
-        assert_eq!(kind(refused), RejectionKind::InvalidClientTokenId);
+        let result = world.apply_as(caller, "", create_user("eve"));
+        assert_eq!(kind(result), RejectionKind::InvalidClientTokenId);
     }
     let with_code = session(caller_kind::USER_SESSION, Some(1));
     let denied = world.apply_as(with_code, "", create_user("eve"));
     assert_eq!(kind(denied), RejectionKind::AccessDenied);
-    // But for using the code of an own device, to assume a role with.
+    // The one exception: such a session can use its own device's code to assume a role.
     world.root(enable("ada", STEP)).unwrap();
-    let without = session(caller_kind::USER_SESSION, None);
-    world.apply_as(without, "", use_code(STEP + 1)).unwrap();
+    let without_code = session(caller_kind::USER_SESSION, None);
+    world.apply_as(without_code, "", use_code(STEP + 1)).unwrap();
 }

@@ -1,4 +1,5 @@
-//! Instance profiles, providers, the alias, the password policy, passwords, tags and renamed groups.
+//! Tests for instance profiles, providers, aliases, password policies, login profiles, tags and
+//! group renames.
 
 use super::*;
 use crate::{
@@ -13,19 +14,19 @@ use crate::{
 };
 use tidegate_policy::AccountId;
 
-fn change(name: &str, kind: ResourceKind, change: Change) -> Command {
+fn change(name: &str, kind: ResourceKind, change: ResourceChange) -> Command {
     Command::ChangeResource(ChangeResource::new(kind, name.to_owned(), change))
 }
 
-fn resource(name: &str, body: Body) -> Resource {
+fn resource(name: &str, body: ResourceBody) -> Resource {
     Resource { name: name.to_owned(), body: Some(body), ..Resource::default() }
 }
 
-fn create(name: &str, body: Body) -> Command {
-    change(name, body.kind(), Change::Create(resource(name, body)))
+fn create(name: &str, body: ResourceBody) -> Command {
+    change(name, body.kind(), ResourceChange::Create(resource(name, body)))
 }
 
-fn refused(world: &mut World, command: Command) -> (RejectionKind, String) {
+fn rejection_for(world: &mut World, command: Command) -> (RejectionKind, String) {
     let rejection = world.root(command).unwrap_err();
     (rejection.kind(), rejection.message)
 }
@@ -49,120 +50,133 @@ fn delete(kind: impl Into<ObjectKind>, name: &str) -> Command {
 }
 
 #[test]
-fn an_instance_profile_holds_one_role_and_holds_on_to_it() {
+fn instance_profile_has_one_role_and_blocks_deletion() {
     let mut world = World::new();
     let kind = ResourceKind::InstanceProfile;
-    world.root(create("Web", Body::InstanceProfile(InstanceProfile::default()))).unwrap();
+    world.root(create("Web", ResourceBody::InstanceProfile(InstanceProfile::default()))).unwrap();
     world.root(role("server")).unwrap();
-    let add = |name: &str| change("web", kind, Change::Add(name.to_owned()));
-    assert_eq!(refused(&mut world, add("nobody")).0, RejectionKind::NoSuchEntity);
+    let add = |name: &str| change("web", kind, ResourceChange::Add(name.to_owned()));
+    assert_eq!(rejection_for(&mut world, add("nobody")).0, RejectionKind::NoSuchEntity);
     world.root(add("Server")).unwrap();
-    assert_eq!(refused(&mut world, add("server")).0, RejectionKind::LimitExceeded);
-    let gone = change("web", kind, Change::Delete(true));
-    assert_eq!(refused(&mut world, gone.clone()).0, RejectionKind::DeleteConflict);
+    assert_eq!(rejection_for(&mut world, add("server")).0, RejectionKind::LimitExceeded);
+    let deletion = change("web", kind, ResourceChange::Delete(true));
+    assert_eq!(rejection_for(&mut world, deletion.clone()).0, RejectionKind::DeleteConflict);
     assert_eq!(
-        refused(&mut world, delete(EntityKind::Role, "server")).0,
+        rejection_for(&mut world, delete(EntityKind::Role, "server")).0,
         RejectionKind::DeleteConflict
     );
-    let remove = change("web", kind, Change::Remove("SERVER".to_owned()));
+    let remove = change("web", kind, ResourceChange::Remove("SERVER".to_owned()));
     world.root(remove.clone()).unwrap();
-    assert_eq!(refused(&mut world, remove).0, RejectionKind::NoSuchEntity);
-    world.root(gone.clone()).unwrap();
+    assert_eq!(rejection_for(&mut world, remove).0, RejectionKind::NoSuchEntity);
+    world.root(deletion.clone()).unwrap();
     assert_eq!(
-        refused(&mut world, gone),
+        rejection_for(&mut world, deletion),
         (RejectionKind::NoSuchEntity, "Instance Profile web cannot be found.".to_owned())
     );
     world.root(delete(EntityKind::Role, "server")).unwrap();
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn an_update_of_thumbprints_leaves_the_client_ids() {
+fn thumbprint_update_preserves_client_ids() {
     let mut world = World::new();
-    let provider = |ids: &[&str], prints: &[&str]| {
+    let provider = |ids: &[&str], thumbprints: &[&str]| {
         let owned = |all: &[&str]| all.iter().map(|s| (*s).to_owned()).collect();
-        Body::OidcProvider(OidcProvider { client_ids: owned(ids), thumbprints: owned(prints) })
+        ResourceBody::OidcProvider(OidcProvider {
+            client_ids: owned(ids),
+            thumbprints: owned(thumbprints),
+        })
     };
     let (name, kind) = ("token.example.com/a", ResourceKind::OidcProvider);
     world.root(create(name, provider(&["one"], &["aa"]))).unwrap();
     assert_eq!(
-        refused(&mut world, create(name, provider(&[], &[]))).1,
+        rejection_for(&mut world, create(name, provider(&[], &[]))).1,
         "Provider with url https://token.example.com/a already exists."
     );
-    world.root(change(name, kind, Change::Add("two".to_owned()))).unwrap();
-    world.root(change(name, kind, Change::Remove("one".to_owned()))).unwrap();
+    world.root(change(name, kind, ResourceChange::Add("two".to_owned()))).unwrap();
+    world.root(change(name, kind, ResourceChange::Remove("one".to_owned()))).unwrap();
     let update = resource(name, provider(&["ignored"], &["bb", "cc"]));
-    world.root(change(name, kind, Change::Update(update))).unwrap();
+    world.root(change(name, kind, ResourceChange::Update(update))).unwrap();
     let stored = account(&world).resource(kind, name).unwrap().value.body.clone();
     assert_eq!(stored, Some(provider(&["two"], &["bb", "cc"])));
     let six = resource(name, provider(&[], &["a"; 6]));
-    let six = refused(&mut world, change(name, kind, Change::Update(six)));
+    let six = rejection_for(&mut world, change(name, kind, ResourceChange::Update(six)));
     assert_eq!(six.0, RejectionKind::InvalidInput);
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
-/// Whatever order the account meets them in: what was reserved last in the directory stays, and nothing that was given up comes back.
+/// The alias reserved last in the directory wins regardless of apply order, and a released alias is
+/// never restored.
 #[test]
-fn of_two_aliases_at_once_the_one_reserved_last_stays() {
+fn last_reserved_alias_wins() {
     let kind = ResourceKind::AccountAlias;
-    let alias = |name: &str, reserved| create(name, Body::AccountAlias(AccountAlias { reserved }));
+    let alias =
+        |name: &str, reserved| create(name, ResourceBody::AccountAlias(AccountAlias { reserved }));
     for order in [[("first", 10), ("second", 11)], [("second", 11), ("first", 10)]] {
         let mut world = World::new();
         for (name, reserved) in order {
             world.root(alias(name, reserved)).unwrap();
         }
-        let now = account(&world);
-        let names: Vec<_> = now.resources(kind).map(|r| r.value.name.clone()).collect();
+        let current = account(&world);
+        let names: Vec<_> = current.resources(kind).map(|r| r.value.name.clone()).collect();
         assert_eq!(names, ["second"], "{order:?}");
-        assert_eq!(now.account().unwrap().aliases_upto, 11);
-        let gone = world.root(change("second", kind, Change::Delete(true))).unwrap();
-        let Some(Reply::Resource(gone)) = gone.reply else { panic!("no alias") };
-        assert_eq!(gone.body, Some(Body::AccountAlias(AccountAlias { reserved: 11 })));
-        // One that was on its way all the while.
+        assert_eq!(current.account().unwrap().aliases_up_to, 11);
+        let deletion = world.root(change("second", kind, ResourceChange::Delete(true))).unwrap();
+        let Some(Reply::Resource(deletion)) = deletion.reply else { panic!("no alias") };
+        assert_eq!(deletion.body, Some(ResourceBody::AccountAlias(AccountAlias { reserved: 11 })));
+        // A delayed command with an older reservation.
         world.root(alias("late", 9)).unwrap();
         assert_eq!(account(&world).resources(kind).count(), 0);
         world.root(alias("third", 12)).unwrap();
         assert_eq!(account(&world).resources(kind).count(), 1);
-        world.check_fold();
+        world.assert_replay_matches();
     }
 }
 
 #[test]
-fn there_is_one_alias_and_one_password_policy() {
+fn alias_and_password_policy_are_singletons() {
     let mut world = World::new();
     for alias in ["first", "second"] {
-        world.root(create(alias, Body::AccountAlias(AccountAlias::default()))).unwrap();
+        world.root(create(alias, ResourceBody::AccountAlias(AccountAlias::default()))).unwrap();
     }
     let account_now = account(&world);
     let aliases: Vec<_> = account_now.resources(ResourceKind::AccountAlias).collect();
     assert_eq!((aliases.len(), aliases[0].value.name.as_str()), (1, "second"));
     let kind = ResourceKind::PasswordPolicy;
-    let gone = change("here", kind, Change::Delete(true));
-    assert_eq!(refused(&mut world, gone.clone()).0, RejectionKind::NoSuchEntity);
+    let deletion = change("here", kind, ResourceChange::Delete(true));
+    assert_eq!(rejection_for(&mut world, deletion.clone()).0, RejectionKind::NoSuchEntity);
     for length_min in [8, 12] {
-        let body = Body::PasswordPolicy(PasswordPolicy { length_min, ..PasswordPolicy::default() });
-        world.root(change("here", kind, Change::Update(resource("here", body.clone())))).unwrap();
+        let body = ResourceBody::PasswordPolicy(PasswordPolicy {
+            length_min,
+            ..PasswordPolicy::default()
+        });
+        world
+            .root(change("here", kind, ResourceChange::Update(resource("here", body.clone()))))
+            .unwrap();
         assert_eq!(account(&world).resource(kind, "here").unwrap().value.body, Some(body));
     }
-    world.root(gone).unwrap();
-    world.check_fold();
+    world.root(deletion).unwrap();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn a_password_belongs_to_its_user_whatever_the_user_is_called() {
+fn login_profile_follows_user_rename() {
     let mut world = World::new();
     let login = |hash: &str, reset_required| {
-        Body::LoginProfile(LoginProfile {
+        ResourceBody::LoginProfile(LoginProfile {
             hash: hash.to_owned(),
             reset_required,
             ..LoginProfile::default()
         })
     };
-    assert_eq!(refused(&mut world, create("ada", login("h", None))).0, RejectionKind::NoSuchEntity);
+    assert_eq!(
+        rejection_for(&mut world, create("ada", login("h", None))).0,
+        RejectionKind::NoSuchEntity
+    );
     world.root(create_user("ada")).unwrap();
     world.root(create("ada", login("h", Some(true)))).unwrap();
     assert_eq!(
-        refused(&mut world, delete(EntityKind::User, "ada")).0,
+        rejection_for(&mut world, delete(EntityKind::User, "ada")).0,
         RejectionKind::DeleteConflict
     );
     let rename = UpdateUser {
@@ -174,24 +188,24 @@ fn a_password_belongs_to_its_user_whatever_the_user_is_called() {
     let kind = ResourceKind::LoginProfile;
     assert!(account(&world).resource(kind, "ada").is_none());
     let update = resource("grace", login("", Some(false)));
-    world.root(change("grace", kind, Change::Update(update))).unwrap();
+    world.root(change("grace", kind, ResourceChange::Update(update))).unwrap();
     let stored = account(&world).resource(kind, "grace").unwrap().value.clone();
-    let Some(Body::LoginProfile(profile)) = stored.body else { panic!("no password") };
+    let Some(ResourceBody::LoginProfile(profile)) = stored.body else { panic!("no password") };
     assert_eq!((&*profile.hash, profile.reset_required), ("h", Some(false)));
     assert_eq!(profile.changed, stored.created, "the password itself is as it was");
     let update = resource("grace", login("other", None));
-    world.root(change("grace", kind, Change::Update(update))).unwrap();
+    world.root(change("grace", kind, ResourceChange::Update(update))).unwrap();
     let stored = account(&world).resource(kind, "grace").unwrap().value.clone();
-    let Some(Body::LoginProfile(profile)) = stored.body else { panic!("no password") };
+    let Some(ResourceBody::LoginProfile(profile)) = stored.body else { panic!("no password") };
     assert!(profile.changed > stored.created && profile.reset_required == Some(false));
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn tags_are_replaced_where_they_stand_and_taken_off_by_key() {
+fn replaces_tags_in_place_and_removes_by_key() {
     let mut world = World::new();
     world.root(create_user("ada")).unwrap();
-    world.root(create("web", Body::InstanceProfile(InstanceProfile::default()))).unwrap();
+    world.root(create("web", ResourceBody::InstanceProfile(InstanceProfile::default()))).unwrap();
     let tag = |key: &str, value: &str| Tag { key: key.to_owned(), value: value.to_owned() };
     let tags = |kind: ObjectKind, name: &str, put: Vec<Tag>, remove: &[&str]| {
         let remove = remove.iter().map(|s| (*s).to_owned()).collect();
@@ -204,22 +218,23 @@ fn tags_are_replaced_where_they_stand_and_taken_off_by_key() {
         world.root(tags(kind, name, vec![tag("team", "b")], &[])).unwrap();
         world.root(tags(kind, name, vec![], &["STAGE", "absent"])).unwrap();
     }
-    let now = account(&world);
-    assert_eq!(now.user("ada").unwrap().value.tags, [tag("team", "b")]);
-    let profile = now.resource(ResourceKind::InstanceProfile, "web").unwrap();
+    let current = account(&world);
+    assert_eq!(current.user("ada").unwrap().value.tags, [tag("team", "b")]);
+    let profile = current.resource(ResourceKind::InstanceProfile, "web").unwrap();
     assert_eq!(profile.value.tags, [tag("team", "b")]);
     let many: Vec<Tag> = (0..50).map(|n| tag(&format!("k{n}"), "")).collect();
-    let many = refused(&mut world, tags(EntityKind::User.into(), "ada", many, &[]));
+    let many = rejection_for(&mut world, tags(EntityKind::User.into(), "ada", many, &[]));
     assert_eq!(many.0, RejectionKind::LimitExceeded);
     assert_eq!(
-        refused(&mut world, tags(EntityKind::Role.into(), "none", vec![tag("a", "b")], &[])).0,
+        rejection_for(&mut world, tags(EntityKind::Role.into(), "none", vec![tag("a", "b")], &[]))
+            .0,
         RejectionKind::NoSuchEntity
     );
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn a_renamed_group_keeps_its_members_and_policies() {
+fn renamed_group_keeps_members_and_policies() {
     let mut world = World::new();
     world.root(create_user("ada")).unwrap();
     let group = CreateGroup { name: "devs".into(), id: "AGPA1".into(), ..CreateGroup::default() };
@@ -232,16 +247,16 @@ fn a_renamed_group_keeps_its_members_and_policies() {
     let rename =
         UpdateGroup { name: "devs".into(), new_name: "Ops".into(), new_path: "/a/".into() };
     world.root(Command::UpdateGroup(rename)).unwrap();
-    let now = account(&world);
-    assert!(now.group("devs").is_none());
-    assert_eq!(now.group("ops").unwrap().value.path, "/a/");
-    assert_eq!(now.members_of("ops").map(|u| &**u).collect::<Vec<_>>(), ["ada"]);
-    assert_eq!(now.attached(EntityKind::Group, "ops").count(), 1);
-    world.check_fold();
+    let current = account(&world);
+    assert!(current.group("devs").is_none());
+    assert_eq!(current.group("ops").unwrap().value.path, "/a/");
+    assert_eq!(current.members_of("ops").map(|u| &**u).collect::<Vec<_>>(), ["ada"]);
+    assert_eq!(current.attached(EntityKind::Group, "ops").count(), 1);
+    world.assert_replay_matches();
 }
 
 #[test]
-fn an_instance_is_given_a_role_that_lets_instances_have_it() {
+fn instance_role_must_trust_ec2() {
     const SERVICE: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"Service":"ec2.amazonaws.com"},"Action":"sts:AssumeRole"}}"#;
     let mut world = World::new();
     world.root(role("people")).unwrap();
@@ -252,7 +267,9 @@ fn an_instance_is_given_a_role_that_lets_instances_have_it() {
         ..CreateRole::default()
     };
     world.root(Command::CreateRole(trusting)).unwrap();
-    world.root(create("profile", Body::InstanceProfile(InstanceProfile::default()))).unwrap();
+    world
+        .root(create("profile", ResourceBody::InstanceProfile(InstanceProfile::default())))
+        .unwrap();
     let id = "i-0123456789abcdef0";
     let instance = |profile: &str, role: &str| {
         let body = Instance {
@@ -261,10 +278,11 @@ fn an_instance_is_given_a_role_that_lets_instances_have_it() {
             secret_hash: vec![7; 32],
             ..Instance::default()
         };
-        let new = Resource { path: "eu-central-1".into(), ..resource(id, Body::Instance(body)) };
-        change(id, ResourceKind::Instance, Change::Create(new))
+        let new =
+            Resource { path: "eu-central-1".into(), ..resource(id, ResourceBody::Instance(body)) };
+        change(id, ResourceKind::Instance, ResourceChange::Create(new))
     };
-    for (profile, role, why) in [
+    for (profile, role, expected) in [
         ("", "", "either an instance profile or a role"),
         ("profile", "web", "either an instance profile or a role"),
         ("none", "", "Instance Profile none cannot be found."),
@@ -272,21 +290,22 @@ fn an_instance_is_given_a_role_that_lets_instances_have_it() {
         ("", "nobody", "role with name nobody"),
         ("", "people", "does not let ec2.amazonaws.com"),
     ] {
-        let refused = world.root(instance(profile, role)).unwrap_err().message;
-        assert!(refused.contains(why), "{refused} is not {why}");
+        let message = world.root(instance(profile, role)).unwrap_err().message;
+        assert!(message.contains(expected), "{message} is not {expected}");
     }
     for (name, region) in [("i-0", "eu-central-1"), (id, "no region"), (id, "")] {
         let body = Instance { role: "web".into(), secret_hash: vec![7; 32], ..Instance::default() };
-        let new = Resource { path: region.into(), ..resource(name, Body::Instance(body)) };
-        world.root(change(name, ResourceKind::Instance, Change::Create(new))).unwrap_err();
+        let new = Resource { path: region.into(), ..resource(name, ResourceBody::Instance(body)) };
+        world.root(change(name, ResourceKind::Instance, ResourceChange::Create(new))).unwrap_err();
     }
     world
-        .root(change("profile", ResourceKind::InstanceProfile, Change::Add("Web".into())))
+        .root(change("profile", ResourceKind::InstanceProfile, ResourceChange::Add("Web".into())))
         .unwrap();
-    let needed = crate::needs::needs(&instance("profile", ""), &account(&world));
-    let needed: Vec<_> = needed.iter().map(|n| (n.action(), n.resource())).collect();
+    let required =
+        crate::permissions::required_permissions(&instance("profile", ""), &account(&world));
+    let required: Vec<_> = required.iter().map(|n| (n.action(), n.resource())).collect();
     assert_eq!(
-        needed,
+        required,
         [
             (
                 "tidegate:RegisterInstance",
@@ -296,12 +315,12 @@ fn an_instance_is_given_a_role_that_lets_instances_have_it() {
         ]
     );
     world.root(instance("profile", "")).unwrap();
-    assert!(refused(&mut world, instance("", "web")).1.contains("already exists"));
-    let end = || change(id, ResourceKind::Instance, Change::Delete(true));
-    let needed = crate::needs::needs(&end(), &account(&world));
-    assert_eq!(needed[0].action(), "tidegate:EndInstance");
-    assert!(needed[0].resource().contains(":eu-central-1:"), "{needed:?}");
-    world.root(end()).unwrap();
-    assert_eq!(refused(&mut world, end()).0, RejectionKind::NoSuchEntity);
-    world.check_fold();
+    assert!(rejection_for(&mut world, instance("", "web")).1.contains("already exists"));
+    let deregister = || change(id, ResourceKind::Instance, ResourceChange::Delete(true));
+    let required = crate::permissions::required_permissions(&deregister(), &account(&world));
+    assert_eq!(required[0].action(), "tidegate:EndInstance");
+    assert!(required[0].resource().contains(":eu-central-1:"), "{required:?}");
+    world.root(deregister()).unwrap();
+    assert_eq!(rejection_for(&mut world, deregister()).0, RejectionKind::NoSuchEntity);
+    world.assert_replay_matches();
 }

@@ -1,26 +1,26 @@
-//! Checks that `is_administrator` follows each change of policies, names and groups.
+//! Tests that `is_administrator` tracks changes to policies, names and group membership.
 
 use super::*;
 
 #[test]
-fn the_administrators_follow_their_policies() {
-    // With many granting policies the set is searched in another way.
+fn is_administrator_tracks_policy_changes() {
+    // With many granting policies, the lookup uses a range query instead of a scan.
     for others in [0, 20] {
         let mut world = World::new();
         let put = |kind, name: &str, document: &str| {
-            let (name, policy, document) = (named(name), named("P"), named(document));
+            let (name, policy, document) = (owned(name), owned("P"), owned(document));
             Command::PutInline(PutInline::new(kind, name, policy, document))
         };
         for name in (0..others).map(|n| format!("ada{n}")) {
             world.root(create_user(&name)).unwrap();
             world.root(put(EntityKind::User, &name, POLICY)).unwrap();
         }
-        let group = CreateGroup { name: named("Ada"), ..CreateGroup::default() };
+        let group = CreateGroup { name: owned("Ada"), ..CreateGroup::default() };
         let member = |member| {
-            Command::Membership(Membership { group: named("Ada"), user: named("Eve"), member })
+            Command::Membership(Membership { group: owned("Ada"), user: owned("Eve"), member })
         };
         let rename =
-            UpdateUser { name: named("Ada"), new_name: named("Eve"), ..UpdateUser::default() };
+            UpdateUser { name: owned("Ada"), new_name: owned("Eve"), ..UpdateUser::default() };
         let steps = [
             (create_user("Ada"), ""),
             (Command::CreateGroup(group), ""),
@@ -42,7 +42,9 @@ fn the_administrators_follow_their_policies() {
             world.root(command).unwrap();
             let account = world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap();
             let mut found = vec!["user/Ada", "user/Eve", "group/Ada"];
-            found.retain(|who| account.is_administrator(&format!("arn:aws:iam::{ACCOUNT}:{who}")));
+            found.retain(|entity| {
+                account.is_administrator(&format!("arn:aws:iam::{ACCOUNT}:{entity}"))
+            });
             assert_eq!(found.join(" "), expected);
         }
     }

@@ -1,4 +1,4 @@
-//! Several commands at once, and the end of an account.
+//! Tests for batches and the account lifecycle.
 
 use super::*;
 use crate::command::{Batch, EraseAccount};
@@ -7,17 +7,17 @@ fn system() -> CallerRef {
     CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }
 }
 
-fn of_system(command: Command) -> Envelope {
+fn system_envelope(command: Command) -> Envelope {
     let caller = Some(system());
     Envelope { account: ACCOUNT, caller, command: Some(command), ..Envelope::default() }
 }
 
 fn batch(commands: Vec<Command>) -> Command {
-    Command::Batch(Batch { commands: commands.into_iter().map(of_system).collect() })
+    Command::Batch(Batch { commands: commands.into_iter().map(system_envelope).collect() })
 }
 
 #[test]
-fn a_batch_takes_effect_together_or_not_at_all() {
+fn batch_is_atomic() {
     let mut world = World::new();
     let commands = vec![create_user("ada"), attach("ada", READ_ONLY, true)];
     assert_eq!(kind(world.root(batch(commands.clone()))), RejectionKind::AccessDenied);
@@ -28,15 +28,15 @@ fn a_batch_takes_effect_together_or_not_at_all() {
     assert_eq!(kind(world.apply_as(system(), "", twice)), RejectionKind::EntityAlreadyExists);
     let nested = batch(vec![batch(vec![create_user("bob")])]);
     assert_eq!(kind(world.apply_as(system(), "", nested)), RejectionKind::ValidationError);
-    // Of one key the last write counts, and there is one record of it.
+    // The last write to a key wins and produces a single record.
     let undone = vec![attach("ada", READ_ONLY, false), attach("ada", READ_ONLY, true)];
     world.apply_as(system(), "", batch(undone)).unwrap();
     assert_eq!(world.state.account(id).unwrap().attached(EntityKind::User, "ada").count(), 1);
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn an_account_is_erased_some_records_at_a_time_and_nobody_in_it_is_known_from_the_first_on() {
+fn erases_account_in_steps_and_hides_it_after_first() {
     let mut world = World::new();
     for name in ["ada", "bob"] {
         world.root(create_user(name)).unwrap();
@@ -58,21 +58,24 @@ fn an_account_is_erased_some_records_at_a_time_and_nobody_in_it_is_known_from_th
     // The account, its key, two users and two attachments.
     assert_eq!((steps, world.state.accounts().count()), (3, 0));
     assert_eq!(kind(world.apply_as(system(), "", erase())), RejectionKind::AccountNotFound);
-    world.check_fold();
+    world.assert_replay_matches();
     let init = InitAccount { name: "again".into(), email: "c@d".into(), ..InitAccount::default() };
     world.apply_as(system(), "", Command::InitAccount(init)).unwrap();
-    let again = world.state.account(id).unwrap();
-    assert_eq!((again.users().count(), again.account().unwrap().name.as_str()), (0, "again"));
-    world.check_fold();
+    let recreated = world.state.account(id).unwrap();
+    assert_eq!(
+        (recreated.users().count(), recreated.account().unwrap().name.as_str()),
+        (0, "again")
+    );
+    world.assert_replay_matches();
 }
 
 #[test]
-fn an_account_of_another_partition_has_its_own_arns_and_policies_of_aws() {
+fn partition_determines_arns_and_managed_policies() {
     let mut world = World::new();
     let china = 222_222_222_222;
     let init = InitAccount { partition: "aws-cn".into(), ..InitAccount::default() };
     let mut run = |command| {
-        let envelope = Envelope { account: china, ..of_system(command) };
+        let envelope = Envelope { account: china, ..system_envelope(command) };
         world.index += 1;
         world.state.apply(world.index, 0, &envelope).outcome.into_result()
     };
@@ -82,14 +85,14 @@ fn an_account_of_another_partition_has_its_own_arns_and_policies_of_aws() {
     run(attach("li", &READ_ONLY.replace("arn:aws:", "arn:aws-cn:"), true)).unwrap();
     let account = world.state.account(AccountId::from_u64(china).unwrap()).unwrap();
     assert_eq!(account.root_arn(), "arn:aws-cn:iam::222222222222:root");
-    let li = account.user_resolved("li").unwrap();
+    let li = account.resolve_user("li").unwrap();
     assert_eq!(&*li.principal.arn, "arn:aws-cn:iam::222222222222:user/li");
     assert_eq!(li.policies.identity.len(), 1);
 }
 
-/// Sessions of an earlier account's root user are refused in a new account with the same number.
+/// A new account rejects the root sessions of a deleted account with the same ID.
 #[test]
-fn a_session_that_is_older_than_the_account_is_void() {
+fn rejects_session_older_than_account() {
     let mut world = World::new();
     let created = world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap().created();
     let session = |issued| CallerRef {
@@ -101,16 +104,16 @@ fn a_session_that_is_older_than_the_account_is_void() {
         mfa_at: Some(issued),
         ..CallerRef::default()
     };
-    let refused = world.apply_as(session(created - 1), "", create_user("bob"));
-    assert_eq!(kind(refused), RejectionKind::InvalidClientTokenId);
+    let result = world.apply_as(session(created - 1), "", create_user("bob"));
+    assert_eq!(kind(result), RejectionKind::InvalidClientTokenId);
     world.apply_as(session(created), "", create_user("bob")).unwrap();
 }
 
 #[test]
-fn a_renamed_user_is_found_by_her_id_in_any_order_of_records() {
+fn user_id_index_survives_rename_in_any_record_order() {
     let mut world = World::new();
     world.root(create_user("eve")).unwrap();
     let rename = UpdateUser { name: "eve".into(), new_name: "ada".into(), ..Default::default() };
     world.root(Command::UpdateUser(rename)).unwrap();
-    world.check_fold();
+    world.assert_replay_matches();
 }

@@ -1,4 +1,5 @@
-//! Tests of policies: a call brings what AWS takes, and a log holds more.
+//! Tests for policy validation. Requests are held to AWS's rules, while `apply` accepts anything
+//! that parses.
 
 use super::*;
 use crate::check_documents;
@@ -7,7 +8,7 @@ use crate::check_documents;
 const WITH_ID: &str = r#"{"Version":"2012-10-17","Id":"x",
     "Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}"#;
 /// A policy that AWS rejects and the parser accepts.
-const OF_ANY_SERVICE: &str =
+const WILDCARD_SERVICE: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*:Get*","Resource":"*"}}"#;
 
 fn create(name: &str, document: &str) -> Command {
@@ -19,13 +20,13 @@ fn create(name: &str, document: &str) -> Command {
 fn apply_accepts_what_the_parser_accepts() {
     let mut world = World::new();
     world.root(create("id", WITH_ID)).unwrap();
-    world.root(create("any", OF_ANY_SERVICE)).unwrap();
-    world.check_fold();
+    world.root(create("any", WILDCARD_SERVICE)).unwrap();
+    world.assert_replay_matches();
 }
 
 #[test]
 fn apply_compares_conditions_as_aws_does() {
-    let (mut world, ada) = region::with_ada();
+    let (mut world, ada) = node_local::with_ada();
     let short = POLICY.replace(
         r#""Resource":"*""#,
         r#""Resource":"*","Condition":{"ArnLike":{"aws:PrincipalArn":"arn:aws:iam"}}"#,
@@ -36,7 +37,7 @@ fn apply_compares_conditions_as_aws_does() {
 }
 
 #[test]
-fn a_call_brings_only_what_aws_takes() {
+fn requests_accept_only_policies_valid_in_aws() {
     let inline = |document: &str| {
         let document = document.to_owned();
         Command::PutInline(PutInline::new(EntityKind::User, String::new(), String::new(), document))
@@ -47,18 +48,19 @@ fn a_call_brings_only_what_aws_takes() {
     };
     let old = POLICY.replace("2012-10-17", "2008-10-17");
     let any = TRUST.replace("sts:AssumeRole", "*");
-    for (command, sentence) in [
+    for (command, expected) in [
         (create("p", POLICY), None),
         (create("p", WITH_ID), None),
         (create("p", &old), Some("Policy document must be version 2012-10-17 or greater.")),
         (inline(&old), None),
         (inline(""), None),
-        (inline(OF_ANY_SERVICE), Some("Action vendors (e.g., aws, ec2, etc.) must not")),
+        (inline(WILDCARD_SERVICE), Some("Action vendors (e.g., aws, ec2, etc.) must not")),
         (role(TRUST), None),
         (role(&any), Some("AssumeRole policy may only specify STS AssumeRole actions.")),
     ] {
-        let refused = check_documents(&command).err();
-        let begins = |start: &str| refused.as_ref().is_some_and(|r| r.message.starts_with(start));
-        assert!(sentence.map_or(refused.is_none(), begins), "{command:?}: {refused:?}");
+        let rejection = check_documents(&command).err();
+        let starts_with =
+            |start: &str| rejection.as_ref().is_some_and(|r| r.message.starts_with(start));
+        assert!(expected.map_or(rejection.is_none(), starts_with), "{command:?}: {rejection:?}");
     }
 }

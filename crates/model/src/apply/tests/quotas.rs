@@ -1,9 +1,9 @@
-//! Quotas that the operator raises.
+//! Tests for adjustable quotas.
 
 use super::*;
 use crate::{Quota, SetQuota};
 
-fn set(world: &mut World, name: &str, value: u32) -> Result<ReplyBox, Rejection> {
+fn set(world: &mut World, name: &str, value: u32) -> Result<VersionedReply, Rejection> {
     let operator = CallerRef { account: 1, ..root() };
     world.apply_as(operator, "", Command::SetQuota(SetQuota { name: name.into(), value }))
 }
@@ -14,7 +14,7 @@ fn group(number: usize) -> Command {
 }
 
 #[test]
-fn a_raised_quota_holds_until_it_is_set_back() {
+fn raised_quota_applies_until_reset() {
     let mut world = World::new();
     set(&mut world, "GroupsPerAccount", 301).unwrap();
     for number in 0..=Quota::GROUPS.default {
@@ -23,11 +23,11 @@ fn a_raised_quota_holds_until_it_is_set_back() {
     assert_eq!(world.root(group(301)), Err(Rejection::limit("GroupsPerAccount", 301)));
     set(&mut world, "GroupsPerAccount", 300).unwrap();
     assert_eq!(world.root(group(301)), Err(Rejection::limit("GroupsPerAccount", 300)));
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn a_quota_stays_within_the_range_of_aws() {
+fn rejects_quota_outside_aws_range() {
     let mut world = World::new();
     for (name, value) in [
         ("PoliciesPerRole", 9),

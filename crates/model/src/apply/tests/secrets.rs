@@ -1,27 +1,28 @@
-//! Secrets that are sealed anew.
+//! Tests for re-encrypting stored secrets.
 
 use super::*;
 use crate::{
     federation::{ChangeOutbound, OutboundKey},
     mfa::MfaDevice,
-    resource::{Body, Change, ChangeResource, Resource, ResourceKind},
-    secrets::{Reseal, Resealed, secret_kind},
+    resource::{ChangeResource, Resource, ResourceBody, ResourceChange, ResourceKind},
+    secrets::{Reseal, ResealedSecret, secret_kind},
 };
 
 fn system() -> CallerRef {
     CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }
 }
 
-fn anew(kind: u32, id: &str, from: &[u8], sealed: &[u8]) -> Resealed {
-    Resealed { kind, id: id.into(), from: from.to_vec(), sealed: sealed.to_vec() }
+fn resealed(kind: u32, id: &str, from: &[u8], world_with_secrets: &[u8]) -> ResealedSecret {
+    ResealedSecret { kind, id: id.into(), from: from.to_vec(), sealed: world_with_secrets.to_vec() }
 }
 
-fn reseal(secrets: &[Resealed]) -> Command {
+fn reseal(secrets: &[ResealedSecret]) -> Command {
     Command::Reseal(Reseal { secrets: secrets.to_vec() })
 }
 
-/// Root with a key, a device and two keys for tokens, each sealed as `old` and its number.
-fn sealed() -> World {
+/// Creates an account with a root access key, an MFA device and two token signing keys, sealed as
+/// `old1` to `old4`.
+fn world_with_secrets() -> World {
     let mut world = World::new();
     let key = CreateAccessKey {
         id: "AKIA1".into(),
@@ -32,7 +33,7 @@ fn sealed() -> World {
     let device = Resource {
         name: "Phone".into(),
         id: "d".into(),
-        body: Some(Body::MfaDevice(MfaDevice {
+        body: Some(ResourceBody::MfaDevice(MfaDevice {
             sealed_seed: b"old2".to_vec(),
             ..MfaDevice::default()
         })),
@@ -42,7 +43,7 @@ fn sealed() -> World {
         .root(Command::ChangeResource(ChangeResource::new(
             ResourceKind::MfaDevice,
             "Phone".into(),
-            Change::Create(device),
+            ResourceChange::Create(device),
         )))
         .unwrap();
     let key = |n: u8| OutboundKey {
@@ -62,7 +63,7 @@ fn sealed() -> World {
     world
 }
 
-fn stands(world: &World) -> Vec<(u32, String, String, String)> {
+fn stored_secrets(world: &World) -> Vec<(u32, String, String, String)> {
     let account = world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap();
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     account
@@ -71,41 +72,48 @@ fn stands(world: &World) -> Vec<(u32, String, String, String)> {
         .collect()
 }
 
-fn row(kind: u32, id: &str, owner: &str, sealed: &str) -> (u32, String, String, String) {
-    (kind, id.into(), owner.into(), sealed.into())
+fn row(
+    kind: u32,
+    id: &str,
+    owner: &str,
+    world_with_secrets: &str,
+) -> (u32, String, String, String) {
+    (kind, id.into(), owner.into(), world_with_secrets.into())
 }
 
 #[test]
-fn secrets_are_sealed_anew_where_they_still_are_what_was_looked_at() {
-    let mut world = sealed();
+fn reseals_only_unchanged_secrets() {
+    let mut world = world_with_secrets();
     let (key, device, outbound) =
         (secret_kind::ACCESS_KEY, secret_kind::MFA_DEVICE, secret_kind::OUTBOUND_KEY);
     let all = [
-        anew(key, "AKIA1", b"old1", b"new1"),
-        anew(device, "Phone", b"old2", b"new2"),
-        anew(outbound, "k3", b"old3", b"new3"),
-        anew(outbound, "k4", b"old4", b"new4"),
+        resealed(key, "AKIA1", b"old1", b"new1"),
+        resealed(device, "Phone", b"old2", b"new2"),
+        resealed(outbound, "k3", b"old3", b"new3"),
+        resealed(outbound, "k4", b"old4", b"new4"),
     ];
     assert!(world.root(reseal(&all)).is_err(), "the cluster alone");
-    assert!(world.apply_as(system(), "", reseal(&[anew(9, "AKIA1", b"old1", b"new1")])).is_err());
-    assert!(world.apply_as(system(), "", reseal(&[anew(key, "AKIA1", b"old1", b"")])).is_err());
+    assert!(
+        world.apply_as(system(), "", reseal(&[resealed(9, "AKIA1", b"old1", b"new1")])).is_err()
+    );
+    assert!(world.apply_as(system(), "", reseal(&[resealed(key, "AKIA1", b"old1", b"")])).is_err());
 
-    // What was changed or deleted meanwhile stays as it is.
-    let before = stands(&world);
+    // Secrets that were changed or deleted in the meantime are left alone.
+    let before = stored_secrets(&world);
     let stale = [
-        anew(key, "AKIA1", b"older", b"new1"),
-        anew(key, "AKIA2", b"old1", b"new1"),
-        anew(device, "Phone", b"older", b"new2"),
-        anew(device, "Pad", b"old2", b"new2"),
-        anew(outbound, "k3", b"older", b"new3"),
+        resealed(key, "AKIA1", b"older", b"new1"),
+        resealed(key, "AKIA2", b"old1", b"new1"),
+        resealed(device, "Phone", b"older", b"new2"),
+        resealed(device, "Pad", b"old2", b"new2"),
+        resealed(outbound, "k3", b"older", b"new3"),
     ];
     world.apply_as(system(), "", reseal(&stale)).unwrap();
-    assert_eq!(stands(&world), before);
+    assert_eq!(stored_secrets(&world), before);
 
     world.apply_as(system(), "", reseal(&all)).unwrap();
     let serial = "arn:aws:iam::123456789012:mfa/Phone";
     assert_eq!(
-        stands(&world),
+        stored_secrets(&world),
         [
             row(key, "AKIA1", "AKIA1", "new1"),
             row(device, "Phone", serial, "new2"),
@@ -118,34 +126,34 @@ fn secrets_are_sealed_anew_where_they_still_are_what_was_looked_at() {
 }
 
 /// Creates a virtual device. Its name starts with its path.
-fn make_device(world: &mut World, name: &str) -> Result<ReplyBox, Rejection> {
+fn create_device(world: &mut World, name: &str) -> Result<VersionedReply, Rejection> {
     let new = Resource {
         name: name.to_owned(),
-        body: Some(Body::MfaDevice(MfaDevice::default())),
+        body: Some(ResourceBody::MfaDevice(MfaDevice::default())),
         ..Resource::default()
     };
-    let (kind, change) = (ResourceKind::MfaDevice, Change::Create(new));
+    let (kind, change) = (ResourceKind::MfaDevice, ResourceChange::Create(new));
     world.root(Command::ChangeResource(ChangeResource::new(kind, name.to_owned(), change)))
 }
 
 #[test]
-fn devices_of_one_name_have_different_paths() {
+fn devices_with_same_name_need_different_paths() {
     let mut world = World::new();
-    make_device(&mut world, "x/phone").unwrap();
-    make_device(&mut world, "x/y/phone").unwrap();
-    make_device(&mut world, "tablet").unwrap();
-    for taken in ["x/phone", "X/PHONE", "tablet"] {
-        let refused = make_device(&mut world, taken);
-        assert_eq!(kind(refused), RejectionKind::EntityAlreadyExists, "{taken}");
+    create_device(&mut world, "x/phone").unwrap();
+    create_device(&mut world, "x/y/phone").unwrap();
+    create_device(&mut world, "tablet").unwrap();
+    for duplicate in ["x/phone", "X/PHONE", "tablet"] {
+        let result = create_device(&mut world, duplicate);
+        assert_eq!(kind(result), RejectionKind::EntityAlreadyExists, "{duplicate}");
     }
     for name in ["x/phone", "x/y/phone", "tablet"] {
         let serial = format!("arn:aws:iam::{ACCOUNT}:mfa/{name}");
         let found = world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap();
         assert_eq!(found.mfa_device(&serial).unwrap().0.name, name, "{serial}");
     }
-    for wrong in ["x//phone", "/phone", "x/", "x y/phone"] {
-        let refused = make_device(&mut world, wrong);
-        assert_eq!(kind(refused), RejectionKind::ValidationError, "{wrong}");
+    for invalid in ["x//phone", "/phone", "x/", "x y/phone"] {
+        let result = create_device(&mut world, invalid);
+        assert_eq!(kind(result), RejectionKind::ValidationError, "{invalid}");
     }
-    world.check_fold();
+    world.assert_replay_matches();
 }

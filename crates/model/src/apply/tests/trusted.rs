@@ -1,4 +1,5 @@
-//! Trust policies trust whoever was meant, and nobody who has the name later.
+//! Tests that a trust policy is bound to the original principal, not to a later one with the same
+//! name.
 
 use tidegate_policy::{Action, Context, PolicySet, Principal, Request};
 
@@ -18,7 +19,7 @@ impl World {
         self.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap()
     }
 
-    /// Whether the trust policy of the role `app` lets a principal in.
+    /// Returns `true` if the trust policy of the role `app` allows `principal`.
     fn trusts(&self, principal: &Principal) -> bool {
         let set = PolicySet { resource: self.account().trust("app"), ..PolicySet::default() };
         let (action, context) = (Action::parse("sts:AssumeRole").unwrap(), Context::default());
@@ -32,14 +33,14 @@ fn trust(principal: &str) -> String {
     TRUST.replace("123456789012", principal)
 }
 
-fn create_role(principal: &str, found: &[(&str, &str)]) -> Command {
-    let found =
-        found.iter().map(|(name, id)| TrustedPrincipal { name: named(name), id: named(id) });
+fn create_role(principal: &str, resolved: &[(&str, &str)]) -> Command {
+    let resolved =
+        resolved.iter().map(|(name, id)| TrustedPrincipal { name: owned(name), id: owned(id) });
     Command::CreateRole(CreateRole {
         name: "app".into(),
         id: "AROAAPP".into(),
         trust_policy: trust(principal),
-        principals: found.collect(),
+        principals: resolved.collect(),
         ..CreateRole::default()
     })
 }
@@ -49,7 +50,7 @@ fn ada(id: &str) -> Principal {
 }
 
 #[test]
-fn who_is_deleted_and_made_again_is_not_trusted() {
+fn recreated_principal_is_not_trusted() {
     let mut world = World::new();
     world.user("ada", "AIDAFIRST");
     world.root(create_role(ADA, &[])).unwrap();
@@ -59,41 +60,41 @@ fn who_is_deleted_and_made_again_is_not_trusted() {
     world.user("ada", "AIDASECOND");
     assert!(!world.trusts(&ada("AIDASECOND")));
     assert_eq!(world.account().name_of_principal("AIDAFIRST"), None);
-    // Written again as it is, it means the one who has the name now.
+    // Rewriting the same policy binds it to the principal that has the name now.
     let update = UpdateRole { name: "app".into(), trust_policy: trust(ADA), ..Default::default() };
     world.root(Command::UpdateRole(update)).unwrap();
     assert!(world.trusts(&ada("AIDASECOND")) && !world.trusts(&ada("AIDAFIRST")));
-    world.check_fold();
+    world.assert_replay_matches();
 }
 
 #[test]
-fn principals_that_are_not_there_are_refused_by_name() {
+fn rejects_unknown_principals() {
     let mut world = World::new();
     world.user("ada", "AIDAFIRST");
     let other_case = "arn:aws:iam::123456789012:user/ADA";
     let other_path = "arn:aws:iam::123456789012:user/team/ada";
     let session = "arn:aws:sts::123456789012:assumed-role/nobody/s1";
     for bad in [other_case, other_path, session, FOREIGN, "AIDA1234567890NOBODY"] {
-        // A serving node has no say about this account.
-        let refused = world.root(create_role(bad, &[(ADA, "AIDAX")])).unwrap_err();
-        assert_eq!(refused.kind(), RejectionKind::MalformedPolicyDocument);
-        let words = format!(r#"Invalid principal in policy: "AWS":"{bad}""#);
-        assert_eq!(refused.message, words);
+        // IDs supplied by the serving node are ignored for principals in this account.
+        let rejection = world.root(create_role(bad, &[(ADA, "AIDAX")])).unwrap_err();
+        assert_eq!(rejection.kind(), RejectionKind::MalformedPolicyDocument);
+        let expected = format!(r#"Invalid principal in policy: "AWS":"{bad}""#);
+        assert_eq!(rejection.message, expected);
     }
     let forged = world.root(create_role(other_path, &[(other_path, "AIDAFIRST")]));
     assert_eq!(kind(forged), RejectionKind::MalformedPolicyDocument);
 
     world.root(create_role(FOREIGN, &[(FOREIGN, "AROACI")])).unwrap();
-    let elsewhere = AccountId::from_u64(210_987_654_321).unwrap();
-    let session = |id| Principal::role_session(elsewhere, "/", "ci", id, "s1");
-    // The role's own policies are asked besides, across accounts.
+    let other_account = AccountId::from_u64(210_987_654_321).unwrap();
+    let session = |id| Principal::role_session(other_account, "/", "ci", id, "s1");
+    // Cross-account access also depends on the calling role's own policies.
     let by_id = world.account().role("app").unwrap().value.trusted.clone();
-    assert_eq!(by_id, [TrustedPrincipal { name: named(FOREIGN), id: named("AROACI") }]);
+    assert_eq!(by_id, [TrustedPrincipal { name: owned(FOREIGN), id: owned("AROACI") }]);
     assert!(!world.trusts(&session("AROAAGAIN")));
 }
 
 #[test]
-fn a_session_is_meant_by_its_roles_id() {
+fn session_principal_is_bound_to_role_id() {
     let mut world = World::new();
     let worker = CreateRole {
         name: "worker".into(),
@@ -111,7 +112,7 @@ fn a_session_is_meant_by_its_roles_id() {
 }
 
 #[test]
-fn seeded_policies_keep_names_until_they_are_written_again() {
+fn seeded_policies_trust_by_name_until_rewritten() {
     let mut world = World::new();
     let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
     world.apply_as(system, "", create_role(ADA, &[])).unwrap();

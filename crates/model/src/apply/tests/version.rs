@@ -1,10 +1,10 @@
-//! Raising the apply version of a group of accounts.
+//! Tests for raising the apply version of an account Raft group.
 
 use super::*;
 use crate::version::{APPLY_VERSION, RaiseVersion};
 
 #[test]
-fn a_raise_changes_how_later_entries_are_applied() {
+fn raising_version_affects_only_later_entries() {
     let mut world = World::new();
     assert_eq!(world.state.version(), APPLY_VERSION, "a new group needs no raise");
     world.root(create_user("before")).unwrap();
@@ -20,5 +20,5 @@ fn a_raise_changes_how_later_entries_are_applied() {
     let creator = |name| account.user(name).unwrap().value.created_by.clone();
     assert_eq!(creator("before"), ACCOUNT.to_string());
     assert_eq!(creator("after"), format!("{TEST_VERSION_PREFIX}{ACCOUNT}"));
-    world.check_fold();
+    world.assert_replay_matches();
 }

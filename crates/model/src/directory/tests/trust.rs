@@ -1,10 +1,10 @@
-//! Former voters and distrusted nodes.
+//! Tests for former voters and revoked nodes.
 
 use super::*;
-use crate::{command::CallerRef, region::SESSION_MILLIS_MAX};
+use crate::{command::CallerRef, node_local::SESSION_MILLIS_MAX};
 
 fn with_signing_keys() -> DirectoryState {
-    let mut directory = founded();
+    let mut directory = bootstrapped();
     for node in 1..=5 {
         let command = Command::AddSigningKey(AddSigningKey {
             node: node.into(),
@@ -17,35 +17,41 @@ fn with_signing_keys() -> DirectoryState {
 }
 
 #[test]
-fn a_former_voter_s_sessions_last_and_it_begins_no_more() {
+fn former_voter_sessions_stay_valid_but_new_ones_are_not() {
     let (mut directory, account) = (with_signing_keys(), AccountId::from_u64(7).unwrap());
-    assert!(directory.speaks_for(3, account) && !directory.speaks_for(4, account));
+    assert!(
+        directory.is_authoritative_for(3, account) && !directory.is_authoritative_for(4, account)
+    );
     run(&mut directory, change(&[], &[1, 2, 4])).unwrap();
     run(&mut directory, Command::VotersChanged(VotersChanged { group: 0, change: 1 })).unwrap();
-    assert!(!directory.speaks_for(3, account) && directory.speaks_for(4, account));
-    assert!(directory.spoke_for(3, account, 7, SESSION_MILLIS_MAX));
-    assert!(!directory.spoke_for(3, account, 3_600_000, SESSION_MILLIS_MAX));
-    assert!(!directory.spoke_for(3, account, 7, 2 * SESSION_MILLIS_MAX));
-    assert!(!directory.spoke_for(5, account, 7, 8));
+    assert!(
+        !directory.is_authoritative_for(3, account) && directory.is_authoritative_for(4, account)
+    );
+    assert!(directory.was_authoritative_for(3, account, 7, SESSION_MILLIS_MAX));
+    assert!(!directory.was_authoritative_for(3, account, 3_600_000, SESSION_MILLIS_MAX));
+    assert!(!directory.was_authoritative_for(3, account, 7, 2 * SESSION_MILLIS_MAX));
+    assert!(!directory.was_authoritative_for(5, account, 7, 8));
 }
 
 #[test]
-fn distrust_is_for_good_and_spares_the_quorum() {
+fn revocation_is_permanent_and_preserves_quorum() {
     let mut directory = with_signing_keys();
-    let say = |node, distrust| {
-        Command::SetIssuing(SetIssuing { node, allowed: true, everywhere: true, distrust })
+    let set_issuing = |node, revoke| {
+        Command::SetIssuing(SetIssuing { node, allowed: true, everywhere: true, revoke })
     };
-    run(&mut directory, say(3, true)).unwrap();
+    run(&mut directory, set_issuing(3, true)).unwrap();
     assert!(!directory.issues_everywhere(3, AccountId::from_u64(7).unwrap()));
-    assert!(run(&mut directory, say(3, false)).unwrap_err().contains("for good"));
-    assert!(run(&mut directory, say(2, true)).unwrap_err().contains("no quorum without n2"));
+    assert!(run(&mut directory, set_issuing(3, false)).unwrap_err().contains("for good"));
+    assert!(
+        run(&mut directory, set_issuing(2, true)).unwrap_err().contains("no quorum without n2")
+    );
 }
 
 #[test]
-fn a_node_without_a_key_is_distrusted_too() {
-    let mut directory = founded();
-    let distrust =
-        |node| Command::SetIssuing(SetIssuing { node, distrust: true, ..SetIssuing::default() });
-    run(&mut directory, distrust(5)).unwrap();
-    assert!(directory.is_distrusted(5) && run(&mut directory, distrust(9)).is_err());
+fn revokes_node_without_signing_key() {
+    let mut directory = bootstrapped();
+    let revoke =
+        |node| Command::SetIssuing(SetIssuing { node, revoke: true, ..SetIssuing::default() });
+    run(&mut directory, revoke(5)).unwrap();
+    assert!(directory.is_revoked(5) && run(&mut directory, revoke(9)).is_err());
 }

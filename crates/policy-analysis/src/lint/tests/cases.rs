@@ -1,11 +1,11 @@
-//! For each code a policy that has it, and one that nearly has it and is clean.
+//! For each lint code, a policy that triggers it and a similar one that is clean.
 
 use super::LintCode::{self, *};
 use tidegate_policy::PolicyKind::{
     self, Identity, Resource, ResourceControl, ServiceControl, Session, Trust,
 };
 
-/// A statement stands for the policy of version 2012-10-17 that has it alone.
+/// A bare statement is shorthand for a 2012-10-17 policy with only that statement.
 pub(super) struct Case {
     pub(super) code: LintCode,
     pub(super) kind: PolicyKind,
@@ -532,7 +532,7 @@ cases! {
     }
 }
 
-/// Codes of lengths, with the kind of policy and the longest text that does not have them: the characters that count.
+/// Size limit codes, each with a policy type and the maximum number of counted characters.
 pub(super) const LENGTHS: &[(LintCode, PolicyKind, usize)] = &[
     (PolicySizeExceedsIdentityPolicyQuota, Identity, 6144),
     (PolicySizeExceedsIdentityPolicyQuota, PolicyKind::Boundary, 6144),

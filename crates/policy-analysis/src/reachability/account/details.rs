@@ -1,122 +1,100 @@
-//! An account in the shape in which AWS dumps it: `aws iam get-account-authorization-details`.
+//! The output format of `aws iam get-account-authorization-details`.
 
 use serde::{Deserialize, Deserializer};
 use serde_yaml_ng::Value as Yaml;
 
-/// What `GetAccountAuthorizationDetails` answers, as far as decisions depend on it. Members that are not listed here are left alone.
-/// What a page of an answer leaves out is empty.
+/// The parts of a `GetAccountAuthorizationDetails` response that affect decisions. Other members
+/// are ignored, and missing lists are empty.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AccountDetails {
-    /// Users.
     pub user_detail_list: Vec<UserDetail>,
-    /// Groups.
     pub group_detail_list: Vec<GroupDetail>,
-    /// Roles.
     pub role_detail_list: Vec<RoleDetail>,
     /// Managed policies.
     pub policies: Vec<ManagedPolicyDetail>,
 }
 
-/// A user.
+/// An IAM user.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct UserDetail {
-    /// Its ARN.
     pub arn: String,
-    /// `AIDA…`.
+    /// The unique ID (`AIDA…`).
     #[serde(default)]
     pub user_id: String,
-    /// Inline policies.
     #[serde(default)]
     pub user_policy_list: Vec<InlinePolicy>,
-    /// Names of its groups.
+    /// Names of the user's groups.
     #[serde(default)]
     pub group_list: Vec<String>,
-    /// Managed policies.
     #[serde(default)]
     pub attached_managed_policies: Vec<AttachedPolicy>,
-    /// Its boundary.
     #[serde(default)]
     pub permissions_boundary: Option<BoundaryDetail>,
-    /// Its tags.
     #[serde(default)]
     pub tags: Vec<Tag>,
 }
 
-/// A group.
+/// An IAM group.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct GroupDetail {
-    /// Its name.
     pub group_name: String,
-    /// Inline policies.
     #[serde(default)]
     pub group_policy_list: Vec<InlinePolicy>,
-    /// Managed policies.
     #[serde(default)]
     pub attached_managed_policies: Vec<AttachedPolicy>,
 }
 
-/// A role.
+/// An IAM role.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RoleDetail {
-    /// Its ARN.
     pub arn: String,
-    /// `AROA…`.
+    /// The unique ID (`AROA…`).
     #[serde(default)]
     pub role_id: String,
-    /// Who may assume it.
+    /// The trust policy.
     #[serde(default)]
     pub assume_role_policy_document: Option<Document>,
-    /// Inline policies.
     #[serde(default)]
     pub role_policy_list: Vec<InlinePolicy>,
-    /// Managed policies.
     #[serde(default)]
     pub attached_managed_policies: Vec<AttachedPolicy>,
-    /// Its boundary.
     #[serde(default)]
     pub permissions_boundary: Option<BoundaryDetail>,
-    /// Its tags.
     #[serde(default)]
     pub tags: Vec<Tag>,
 }
 
-/// A policy that stands in a user, a group or a role.
+/// An inline policy of a user, group or role.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct InlinePolicy {
-    /// Its name.
     pub policy_name: String,
-    /// What it says.
     pub policy_document: Document,
 }
 
-/// A managed policy that is attached.
+/// A reference to an attached managed policy.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AttachedPolicy {
-    /// Its ARN.
     pub policy_arn: String,
 }
 
-/// A managed policy that bounds.
+/// A reference to the managed policy used as a permissions boundary.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct BoundaryDetail {
-    /// Its ARN.
     pub permissions_boundary_arn: String,
 }
 
-/// A tag.
+/// A tag on a user or role.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Tag {
-    /// Its key.
     pub key: String,
-    /// Its value.
     #[serde(default)]
     pub value: String,
 }
@@ -125,9 +103,8 @@ pub struct Tag {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ManagedPolicyDetail {
-    /// Its ARN.
     pub arn: String,
-    /// Its versions, of which one is in force.
+    /// Only the default version is used.
     #[serde(default)]
     pub policy_version_list: Vec<VersionDetail>,
 }
@@ -136,15 +113,13 @@ pub struct ManagedPolicyDetail {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct VersionDetail {
-    /// What it says.
     pub document: Document,
-    /// Whether it is in force.
     #[serde(default)]
     pub is_default_version: bool,
 }
 
-/// A policy's JSON. It is read from an object, as AWS's command line writes it, or from a text, percent-encoded as AWS's API sends it
-/// or plain.
+/// A policy's JSON text. Deserializes from an object (as the AWS CLI prints it), a percent-encoded
+/// string (as the API returns it) or a plain string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Document(pub String);
 
@@ -152,9 +127,9 @@ impl<'de> Deserialize<'de> for Document {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = match Yaml::deserialize(deserializer)? {
             Yaml::String(text) if text.trim_start().starts_with('{') => Ok(text),
-            Yaml::String(text) => tidegate_policy::percent_decoded(&text)
+            Yaml::String(text) => tidegate_policy::percent_decode(&text)
                 .ok_or_else(|| "a policy document is neither JSON nor percent-encoded".to_owned()),
-            value => crate::cases::json(&value),
+            value => crate::cases::to_json(&value),
         };
         text.map(Self).map_err(serde::de::Error::custom)
     }

@@ -1,4 +1,4 @@
-//! A dump of AWS, read.
+//! Tests for loading account details.
 
 use super::*;
 
@@ -28,7 +28,7 @@ fn read(text: &str) -> Result<Account, AccountError> {
 }
 
 #[test]
-fn a_dump_becomes_members_with_their_policies() {
+fn compiles_members_and_policies() {
     let account = read(DUMP).unwrap();
     assert_eq!(account.id.to_string(), "123456789012");
     let found: Vec<(String, Vec<String>, Option<String>)> = account
@@ -72,7 +72,7 @@ fn a_dump_becomes_members_with_their_policies() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn errors_name_the_missing_entity() {
     for (from, to, expected) in [
         (
             r#""GroupName": "ops""#,

@@ -1,4 +1,4 @@
-//! Every cell that a short text can be in has a text.
+//! Checks that the cell of every short string has a representative.
 
 use std::collections::BTreeSet;
 
@@ -6,30 +6,31 @@ use proptest::prelude::*;
 
 use super::*;
 
-const ANYTHING: Wanted<'_> = Wanted { like: None, of: |_| true };
+const NO_FILTER: CellFilter<'_> = CellFilter { must_match: None, allows_char: |_| true };
 
 fn glob(text: &str) -> Matcher {
     Matcher::glob(&Glob::new(text))
 }
 
 #[test]
-fn each_side_of_each_pattern() {
+fn finds_every_cell() {
     let patterns = ["arn:aws:s3:::b/*", "arn:aws:s3:::*/k", "*"].map(glob);
-    let found = cells(&patterns, [], ANYTHING);
+    let found = cells(&patterns, [], NO_FILTER);
     assert_eq!(found.texts, ["", "arn:aws:s3:::/k", "arn:aws:s3:::b/", "arn:aws:s3:::b/k"]);
     assert!(found.complete);
-    let found = cells(&patterns, ["arn:aws:s3:::b/photo".to_owned()], ANYTHING);
+    let found = cells(&patterns, ["arn:aws:s3:::b/photo".to_owned()], NO_FILTER);
     assert!(found.texts.contains(&"arn:aws:s3:::b/photo".to_owned()));
     assert!(!found.texts.contains(&"arn:aws:s3:::b/".to_owned()));
 }
 
 #[test]
-fn actions_and_arns_are_what_they_must_be() {
+fn filters_actions_and_arns() {
     let any = Matcher::any_action();
-    let wanted = Wanted { like: Some(&any), of: |c| c.is_ascii_lowercase() || c == ':' };
-    let found = cells(&["*", "iam:get*", "*user"].map(glob), [], wanted);
+    let filter =
+        CellFilter { must_match: Some(&any), allows_char: |c| c.is_ascii_lowercase() || c == ':' };
+    let found = cells(&["*", "iam:get*", "*user"].map(glob), [], filter);
     assert_eq!(found.texts, ["x:x", "x:user", "iam:get", "iam:getuser"]);
-    for (text, arn, named) in [
+    for (text, arn, strict) in [
         ("arn:aws:s3:::b", true, true),
         ("x:aws:s3:::b", true, false),
         (":::::", true, false),
@@ -37,18 +38,18 @@ fn actions_and_arns_are_what_they_must_be() {
         ("arn:aws:s3:::", true, false),
     ] {
         assert_eq!(Matcher::any_arn(false).matches(text), arn, "{text}");
-        assert_eq!(Matcher::any_arn(true).matches(text), named, "{text}");
+        assert_eq!(Matcher::any_arn(true).matches(text), strict, "{text}");
     }
 }
 
 #[test]
-fn patterns_that_tell_too_much_apart_are_said_to() {
+fn reports_incomplete_search() {
     let patterns: Vec<Matcher> =
         ('a'..='p').map(|c| glob(&format!("*{c}*{}*", c.to_ascii_uppercase()))).collect();
-    assert!(!cells(&patterns, [], ANYTHING).complete);
+    assert!(!cells(&patterns, [], NO_FILTER).complete);
 }
 
-fn every_text() -> Vec<String> {
+fn all_short_strings() -> Vec<String> {
     let mut all = vec![String::new()];
     let mut last = all.clone();
     for _ in 0..4 {
@@ -65,24 +66,24 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_text_is_in_a_cell_without_one(
+    fn every_cell_has_a_representative(
         globs in prop::collection::vec("[ab:*?]{0,4}", 1..4),
         cased in "[aAb]{0,3}",
         arn in "[ab*?]{0,2}:{3,5}[a*]{0,2}",
     ) {
         let mut patterns: Vec<Matcher> = globs.iter().map(|text| glob(text)).collect();
-        patterns.push(Matcher::text_of_any_case(&cased));
+        patterns.push(Matcher::literal_ignore_case(&cased));
         patterns.extend(Matcher::arn(&Glob::new(&arn)));
         patterns.push(Matcher::any_arn(false));
-        let found = cells(&patterns, [], ANYTHING);
+        let found = cells(&patterns, [], NO_FILTER);
         prop_assert!(found.complete);
-        let mine: BTreeSet<_> = found.texts.iter().map(|text| signature(&patterns, text)).collect();
-        prop_assert_eq!(mine.len(), found.texts.len());
-        for text in every_text() {
-            prop_assert!(mine.contains(&signature(&patterns, &text)), "{}", text);
+        let signatures: BTreeSet<_> = found.texts.iter().map(|text| signature(&patterns, text)).collect();
+        prop_assert_eq!(signatures.len(), found.texts.len());
+        for text in all_short_strings() {
+            prop_assert!(signatures.contains(&signature(&patterns, &text)), "{}", text);
         }
         for (text, pattern) in globs.iter().zip(&patterns) {
-            for other in every_text() {
+            for other in all_short_strings() {
                 prop_assert_eq!(pattern.matches(&other), tidegate_policy::wildcard_matches(text, &other));
             }
         }

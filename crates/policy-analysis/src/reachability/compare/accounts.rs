@@ -1,40 +1,42 @@
-//! Two versions of an account: each member's policies, and each role's trust policy.
+//! Compares two versions of an account: identity policies and trust policies.
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Change, Comparison, Scope, alone, compare};
+use super::{AccessChange, CompareScope, Comparison, compare, isolate_policy};
 use crate::reachability::account::Account;
 use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySet};
 
-/// Compares what members may do in their own account, and who may assume roles. Somebody who is in one version only had, or will have,
-/// no policies in the other. `only`: the ARN of the one member that is asked about.
+/// Compares what each member can do in its own account and who can assume each role.
+///
+/// A member that is missing from one version has no policies in it. `only` restricts the comparison
+/// to one member's ARN.
 pub fn compare_accounts(old: &Account, new: &Account, only: Option<&str>) -> Comparison {
-    let mut whole = Comparison::default();
+    let mut total = Comparison::default();
     let mut seen = BTreeSet::new();
-    let is_asked = |arn: &str| only.is_none_or(|only| only == arn);
+    let is_selected = |arn: &str| only.is_none_or(|only| only == arn);
     let members = new.members.iter().chain(&old.members);
-    for member in members.filter(|member| is_asked(&member.arn)) {
+    for member in members.filter(|member| is_selected(&member.arn)) {
         if !seen.insert(Arc::clone(&member.arn)) {
             continue;
         }
         let set = |account: &Account| {
             let known = account.members.iter().find(|other| other.arn == member.arn);
-            known.map_or_else(PolicySet::default, |known| account.set(known, None))
+            known.map_or_else(PolicySet::default, |known| account.policy_set(known, None))
         };
-        // A member whose tags or id changed is taken as it is now.
-        join(&mut whole, compare(&set(old), &set(new), &Scope::member(member)));
+        // If a member's tags or ID changed, use the new ones.
+        merge(&mut total, compare(&set(old), &set(new), &CompareScope::for_member(member)));
     }
     let roles: BTreeSet<&String> = old.trust.keys().chain(new.trust.keys()).collect();
-    for role in roles.into_iter().filter(|role| is_asked(role)) {
-        join(&mut whole, trust(old, new, role));
+    for role in roles.into_iter().filter(|role| is_selected(role)) {
+        merge(&mut total, compare_trust(old, new, role));
     }
-    whole.differences.sort_by_key(|difference| difference.change);
-    whole
+    total.differences.sort_by_key(|difference| difference.change);
+    total
 }
 
-fn trust(old: &Account, new: &Account, role: &str) -> Comparison {
+fn compare_trust(old: &Account, new: &Account, role: &str) -> Comparison {
     let set = |account: &Account| match account.trust.get(role) {
-        Some(policy) => alone(policy, PolicyKind::Trust),
+        Some(policy) => isolate_policy(policy, PolicyKind::Trust),
         None => PolicySet::default(),
     };
     let same = |a: &Arc<CompiledPolicy>, b: &Arc<CompiledPolicy>| a.text() == b.text();
@@ -42,23 +44,24 @@ fn trust(old: &Account, new: &Account, role: &str) -> Comparison {
         return Comparison::default();
     }
     let (before, after) = (set(old), set(new));
-    let mut scope = Scope::everybody(&before, &after, Some(new.id));
+    let mut scope = CompareScope::all_callers(&before, &after, Some(new.id));
     scope.resource = Some(role.to_owned());
-    // Nothing else that is done to a role is asked of its trust policy.
+    // Trust policies govern only STS actions.
     scope.service = Some("sts");
-    let mut found = compare(&before, &after, &scope);
-    // Nobody may use a role that is not there, not even the root user, who needs no policy for the rest.
-    let is_there = |account: &Account| account.trust.contains_key(role);
-    found.differences.retain(|difference| match difference.change {
-        Change::Widened => is_there(new),
-        Change::Narrowed => is_there(old),
+    let mut comparison = compare(&before, &after, &scope);
+    // A role that does not exist cannot be used, even by the root user, which otherwise needs no
+    // policy.
+    let exists = |account: &Account| account.trust.contains_key(role);
+    comparison.differences.retain(|difference| match difference.change {
+        AccessChange::Widened => exists(new),
+        AccessChange::Narrowed => exists(old),
     });
-    found
+    comparison
 }
 
-fn join(whole: &mut Comparison, part: Comparison) {
-    whole.differences.extend(part.differences);
-    whole.limits.extend(part.limits);
+fn merge(total: &mut Comparison, part: Comparison) {
+    total.differences.extend(part.differences);
+    total.limits.extend(part.limits);
 }
 
 #[cfg(test)]

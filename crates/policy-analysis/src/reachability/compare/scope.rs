@@ -1,4 +1,4 @@
-//! Who is asked about when two sets of policies are compared.
+//! Selects the callers and resources of a comparison.
 
 use std::sync::Arc;
 
@@ -6,169 +6,185 @@ use crate::reachability::{
     account::{ANY_SESSION, Member},
     caller::{self, Caller, CallerKind},
     dimension::example,
-    documents::{Documents, policies},
+    documents::{DocumentCache, policies},
     glob::Glob,
-    known::Open,
-    who_can::everything,
+    known::Unknowns,
+    who_can::allow_all_policy,
 };
 use tidegate_policy::{
     AccountId, CompiledPolicy, ConditionEntry, PolicyDocument, PolicyKind, PolicySet, Principal,
 };
 
-/// Whose requests are compared, and on whose resources.
+/// The callers and resources that a comparison covers.
 #[derive(Clone, Debug)]
-pub struct Scope {
-    /// The callers.
+pub struct CompareScope {
     pub callers: Vec<Caller>,
-    /// The account that owns the resources; `None`: the caller's.
+    /// The account that owns the resources. `None` means the caller's.
     pub owner: Option<AccountId>,
-    /// Whether the resource's policy must allow whatever others do, as that of a KMS key must.
+    /// Requires an allow in the resource policy, as for a KMS key.
     pub policy_must_allow: bool,
-    /// The only resource that is asked about; `None`: all.
+    /// Restricts the comparison to one resource.
     pub resource: Option<String>,
-    /// The only service whose actions are asked about, in lower case; `None`: all.
+    /// Restricts the comparison to one service's actions, by lowercase prefix.
     pub service: Option<&'static str>,
 }
 
-impl Scope {
-    /// One caller, just as it is: only its session is open.
-    pub fn of(principal: Principal) -> Self {
+impl CompareScope {
+    /// Creates a scope for one principal. Only its session stays symbolic.
+    pub fn for_principal(principal: Principal) -> Self {
         let name = Arc::clone(&principal.arn);
-        Self::asking(Caller { kind: CallerKind::User, name, principal, open: Open::Session })
+        Self::for_caller(Caller {
+            kind: CallerKind::User,
+            name,
+            principal,
+            open: Unknowns::Session,
+        })
     }
 
-    /// A member of an account: of a role a session of any name.
-    pub fn member(member: &Member) -> Self {
-        Self::asking(Caller::member(member))
+    /// Creates a scope for an account member. A role covers any session name.
+    pub fn for_member(member: &Member) -> Self {
+        Self::for_caller(Caller::from_member(member))
     }
 
-    fn among(callers: Vec<Caller>, owner: Option<AccountId>) -> Self {
+    fn new(callers: Vec<Caller>, owner: Option<AccountId>) -> Self {
         Self { callers, owner, policy_must_allow: false, resource: None, service: None }
     }
 
-    fn asking(caller: Caller) -> Self {
-        Self::among(vec![caller], None)
+    fn for_caller(caller: Caller) -> Self {
+        Self::new(vec![caller], None)
     }
 
-    /// Callers of each kind that the policies speak of: somebody of each account, user, role, session, service and provider that they
-    /// name in a principal or in a condition on one, and somebody whom they do not name. They are representatives: other callers that
-    /// conditions on several keys of the caller at once tell apart may be missing.
+    /// Creates a scope with representative callers: one for each account, user, role, session,
+    /// service and provider that the policies name in a principal or a condition, plus callers that
+    /// they do not name.
     ///
-    /// `owner`: the account that owns the resources. `None`: the caller's own where no policy of the sets names principals, else an
-    /// account that no policy names.
-    pub fn everybody(old: &PolicySet, new: &PolicySet, owner: Option<AccountId>) -> Self {
-        let mut documents = Documents::default();
-        documents.read(old);
-        documents.read(new);
+    /// Callers that differ only in a combination of several principal keys may be missed.
+    ///
+    /// `owner` is the account that owns the resources. If `None`, it is the caller's account or,
+    /// when there is a resource policy, an account that no policy mentions.
+    pub fn all_callers(old: &PolicySet, new: &PolicySet, owner: Option<AccountId>) -> Self {
+        let mut documents = DocumentCache::default();
+        documents.load(old);
+        documents.load(new);
         let all: Vec<&Arc<CompiledPolicy>> = policies(old).chain(policies(new)).collect();
         let others: Vec<AccountId> = owner.into_iter().collect();
-        let Some(own) = caller::stranger(all.iter().copied(), &others) else {
-            return Self::among(Vec::new(), owner);
+        let Some(unmentioned) = caller::unmentioned_account(all.iter().copied(), &others) else {
+            return Self::new(Vec::new(), owner);
         };
         let documents: Vec<&PolicyDocument> =
-            all.iter().filter_map(|policy| documents.of(policy)).collect();
-        let names = old.resource.is_some() || new.resource.is_some();
-        let home = if names { owner.unwrap_or(own) } else { own };
+            all.iter().filter_map(|policy| documents.get(policy)).collect();
+        let has_resource_policy = old.resource.is_some() || new.resource.is_some();
+        let home = if has_resource_policy { owner.unwrap_or(unmentioned) } else { unmentioned };
         let mut callers = vec![
-            someone(Principal::user(home, "/", "somebody", "AIDASOMEBODY"), CallerKind::User),
-            someone(
+            representative(
+                Principal::user(home, "/", "somebody", "AIDASOMEBODY"),
+                CallerKind::User,
+            ),
+            representative(
                 Principal::role_session(home, "/", "some-role", "AROASOMEROLE", ANY_SESSION),
                 CallerKind::Role,
             ),
         ];
-        if names {
-            let taken = [home, own];
-            let stranger = caller::stranger(all.iter().copied(), &taken).unwrap_or(own);
-            let everybody: tidegate_policy::PrincipalPair = ("*".into(), "*".into());
-            let mut pairs = caller::pairs(documents.iter().copied());
-            pairs.insert(&everybody);
-            callers.push(someone(Principal::root(home), CallerKind::Root));
-            callers.extend(pairs.into_iter().flat_map(|pair| Caller::named(pair, stranger)));
+        if has_resource_policy {
+            let used = [home, unmentioned];
+            let outside_account =
+                caller::unmentioned_account(all.iter().copied(), &used).unwrap_or(unmentioned);
+            let wildcard: tidegate_policy::PrincipalPair = ("*".into(), "*".into());
+            let mut pairs = caller::principal_entries(documents.iter().copied());
+            pairs.insert(&wildcard);
+            callers.push(representative(Principal::root(home), CallerKind::Root));
+            callers.extend(
+                pairs
+                    .into_iter()
+                    .flat_map(|pair| Caller::from_principal_entry(pair, outside_account)),
+            );
         }
         let statements = documents.iter().flat_map(|document| document.statements());
         for entry in statements.flat_map(|statement| &statement.conditions) {
-            callers.extend(of_condition(entry, home));
+            callers.extend(callers_in_condition(entry, home));
         }
         let mut seen: Vec<Principal> = Vec::new();
         callers.retain(|caller| {
-            let fresh = !seen.contains(&caller.principal);
+            let is_new = !seen.contains(&caller.principal);
             seen.push(caller.principal.clone());
-            fresh
+            is_new
         });
         for caller in &mut callers {
-            // Representatives have an ARN, but neither tags nor an organization that anybody would know.
-            caller.open = Open::Facts;
+            // A representative's ARN is known, but its tags and organization are not.
+            caller.open = Unknowns::Facts;
         }
-        let owner = owner.or(names.then_some(home));
-        Self::among(callers, owner)
+        let owner = owner.or(has_resource_policy.then_some(home));
+        Self::new(callers, owner)
     }
 }
 
-fn someone(principal: Principal, kind: CallerKind) -> Caller {
-    Caller { kind, name: Arc::clone(&principal.arn), principal, open: Open::Facts }
+fn representative(principal: Principal, kind: CallerKind) -> Caller {
+    Caller { kind, name: Arc::clone(&principal.arn), principal, open: Unknowns::Facts }
 }
 
-/// Callers whom a condition on the caller is about.
-pub(crate) fn of_condition(entry: &ConditionEntry, home: AccountId) -> Vec<Caller> {
+/// Returns callers that match a condition on a principal key.
+pub(crate) fn callers_in_condition(entry: &ConditionEntry, home: AccountId) -> Vec<Caller> {
     let values = entry.values.iter().map(|value| example(&Glob::new(value)));
     let key = entry.key.to_ascii_lowercase();
     let by_value = |value: String| match key.as_str() {
-        "aws:principalarn" => by_pattern(&value, home),
-        "aws:principalaccount" => Caller::by_arn(&value),
+        "aws:principalarn" => caller_from_arn_pattern(&value, home),
+        "aws:principalaccount" => Caller::from_arn(&value),
         "aws:username" => {
             let user = Principal::user(home, "/", &value, "AIDASOMEBODY");
-            (!value.is_empty()).then(|| someone(user, CallerKind::User))
+            (!value.is_empty()).then(|| representative(user, CallerKind::User))
         }
-        "aws:userid" => by_id(&value, home),
+        "aws:userid" => caller_from_user_id(&value, home),
         "aws:principaltype" if value == "Account" => {
-            Some(someone(Principal::root(home), CallerKind::Root))
+            Some(representative(Principal::root(home), CallerKind::Root))
         }
         "aws:principalservicename" => {
-            Some(someone(Principal::service(&value), CallerKind::Service))
+            Some(representative(Principal::service(&value), CallerKind::Service))
         }
         "aws:principalisawsservice" => {
-            Some(someone(Principal::service("any.amazonaws.com"), CallerKind::Service))
+            Some(representative(Principal::service("any.amazonaws.com"), CallerKind::Service))
         }
         _ => None,
     };
     values.filter_map(by_value).collect()
 }
 
-/// By the example of a pattern of ARNs, which has no account where the pattern leaves it open.
-fn by_pattern(text: &str, home: AccountId) -> Option<Caller> {
+/// Creates a caller from an example of an ARN pattern. A wildcard account becomes `home`.
+fn caller_from_arn_pattern(text: &str, home: AccountId) -> Option<Caller> {
     let parts: Vec<&str> = text.splitn(6, ':').collect();
     let [arn, partition, service, region, account, resource] = parts.as_slice() else {
         return None;
     };
     let account = if account.parse::<AccountId>().is_ok() { account } else { home.as_str() };
     let region = if region.is_empty() { "" } else { region };
-    let found = Caller::by_arn(&[arn, partition, service, region, account, resource].join(":"));
-    // `aws:PrincipalArn` never holds an account's name alone, but the ARN of its root user.
+    let found = Caller::from_arn(&[arn, partition, service, region, account, resource].join(":"));
+    // For an account, `aws:PrincipalArn` is the ARN of its root user.
     found.map(|caller| match (caller.kind, caller.principal.account) {
-        (CallerKind::Account, Some(account)) => someone(Principal::root(account), CallerKind::Root),
+        (CallerKind::Account, Some(account)) => {
+            representative(Principal::root(account), CallerKind::Root)
+        }
         _ => caller,
     })
 }
 
-/// By what `aws:userid` holds.
-fn by_id(id: &str, home: AccountId) -> Option<Caller> {
+/// Creates a caller from an `aws:userid` value.
+fn caller_from_user_id(id: &str, home: AccountId) -> Option<Caller> {
     match id.split_once(':') {
         Some((role, session)) if role.starts_with("AROA") => {
             let principal = Principal::role_session(home, "/", "some-role", role, session);
-            Some(someone(principal, CallerKind::RoleSession))
+            Some(representative(principal, CallerKind::RoleSession))
         }
         None if id.starts_with("AIDA") => {
-            Some(someone(Principal::user(home, "/", "somebody", id), CallerKind::User))
+            Some(representative(Principal::user(home, "/", "somebody", id), CallerKind::User))
         }
         _ => None,
     }
 }
 
-/// A policy of one kind beside others that allow everything, so that it alone decides.
-pub fn alone(policy: &Arc<CompiledPolicy>, kind: PolicyKind) -> PolicySet {
+/// Returns a policy set in which `policy` alone decides, because everything else allows.
+pub fn isolate_policy(policy: &Arc<CompiledPolicy>, kind: PolicyKind) -> PolicySet {
     let one = || vec![vec![Arc::clone(policy)]];
     let mut set =
-        PolicySet { identity: everything().into_iter().collect(), ..PolicySet::default() };
+        PolicySet { identity: allow_all_policy().into_iter().collect(), ..PolicySet::default() };
     match kind {
         PolicyKind::Identity => set.identity = vec![Arc::clone(policy)],
         PolicyKind::Boundary => set.boundary = Some(Arc::clone(policy)),

@@ -1,4 +1,4 @@
-//! Small policies whose differences can be seen with the eye.
+//! Comparison tests on small policies.
 
 use std::sync::Arc;
 
@@ -8,83 +8,84 @@ use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, 
 fn set(text: &str, kind: PolicyKind) -> PolicySet {
     let document = PolicyDocument::parse(text, kind).unwrap();
     let source = PolicySource::Resource("p".into());
-    alone(&Arc::new(CompiledPolicy::compile(source, &document)), kind)
+    isolate_policy(&Arc::new(CompiledPolicy::compile(source, &document)), kind)
 }
 
 fn statement(text: &str) -> String {
     format!(r#"{{"Version": "2012-10-17", "Statement": [{text}]}}"#)
 }
 
-fn ada() -> Scope {
+fn ada() -> CompareScope {
     let account = "123456789012".parse().unwrap();
-    Scope::of(Principal::user(account, "/", "ada", "AIDAADA"))
+    CompareScope::for_principal(Principal::user(account, "/", "ada", "AIDAADA"))
 }
 
-fn told(old: &str, new: &str) -> Vec<String> {
+fn differences(old: &str, new: &str) -> Vec<String> {
     let set = |text| set(&statement(text), PolicyKind::Identity);
     let found = compare(&set(old), &set(new), &ada());
     assert_eq!(found.limits, BTreeSet::new());
-    let told = |difference: &Difference| format!("{:?}: {}", difference.change, difference.witness);
-    found.differences.iter().map(told).collect()
+    let describe =
+        |difference: &Difference| format!("{:?}: {}", difference.change, difference.witness);
+    found.differences.iter().map(describe).collect()
 }
 
 const READS: &str =
     r#"{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/*"}"#;
-const BY: &str = " by arn:aws:iam::123456789012:user/ada";
+const BY_ADA: &str = " by arn:aws:iam::123456789012:user/ada";
 
 #[test]
-fn the_same_policy_is_equal() {
-    assert!(told(READS, READS).is_empty());
+fn equivalent_policies_have_no_differences() {
+    assert!(differences(READS, READS).is_empty());
     let other =
         r#"{"Effect": "Allow", "Resource": ["arn:aws:s3:::photos/*"], "Action": ["S3:getobject"]}"#;
-    assert!(told(READS, other).is_empty());
+    assert!(differences(READS, other).is_empty());
     let split = r#"{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/a*"},
         {"Effect": "Allow", "Action": "s3:GetObject", "NotResource": "arn:aws:s3:::photos/a*"},
         {"Effect": "Deny", "Action": "*", "NotResource": "arn:aws:s3:::photos/*"}"#;
-    assert!(told(READS, split).is_empty());
+    assert!(differences(READS, split).is_empty());
 }
 
 #[test]
-fn each_difference_is_shown_by_a_request() {
+fn each_difference_has_a_witness() {
     let narrower = READS.replace("photos/*", "photos/2026/*");
     assert_eq!(
-        told(READS, &narrower),
-        [format!("Narrowed: s3:GetObject on arn:aws:s3:::photos/x{BY}")]
+        differences(READS, &narrower),
+        [format!("Narrowed: s3:GetObject on arn:aws:s3:::photos/x{BY_ADA}")]
     );
     assert_eq!(
-        told(&narrower, READS),
-        [format!("Widened: s3:GetObject on arn:aws:s3:::photos/x{BY}")]
+        differences(&narrower, READS),
+        [format!("Widened: s3:GetObject on arn:aws:s3:::photos/x{BY_ADA}")]
     );
     let both = READS.replace("photos/*", "films/*");
     assert_eq!(
-        told(READS, &both),
+        differences(READS, &both),
         [
-            format!("Widened: s3:GetObject on arn:aws:s3:::films/x{BY}"),
-            format!("Narrowed: s3:GetObject on arn:aws:s3:::photos/x{BY}")
+            format!("Widened: s3:GetObject on arn:aws:s3:::films/x{BY_ADA}"),
+            format!("Narrowed: s3:GetObject on arn:aws:s3:::photos/x{BY_ADA}")
         ]
     );
 }
 
 #[test]
-fn what_is_left_out_is_told_apart() {
-    let but = |element: &str| format!(r#"{{"Effect": "Allow", {element}}}"#);
-    let all = but(r#""Action": "*", "Resource": "*""#);
+fn handles_not_action_and_not_resource() {
+    let allow = |element: &str| format!(r#"{{"Effect": "Allow", {element}}}"#);
+    let all = allow(r#""Action": "*", "Resource": "*""#);
     assert_eq!(
-        told(&all, &but(r#""NotAction": "sts:Assume*", "Resource": "*""#)).len(),
+        differences(&all, &allow(r#""NotAction": "sts:Assume*", "Resource": "*""#)).len(),
         1,
         "an action"
     );
-    let found = told(
-        &but(r#""NotAction": "s3:*", "Resource": "*""#),
-        &but(r#""NotAction": "s3:Get*", "Resource": "*""#),
+    let found = differences(
+        &allow(r#""NotAction": "s3:*", "Resource": "*""#),
+        &allow(r#""NotAction": "s3:Get*", "Resource": "*""#),
     );
     assert!(found.len() == 1 && found[0].starts_with("Widened: s3:"), "{found:?}");
-    let found = told(&all, &but(r#""Action": "*", "NotResource": "arn:aws:s3:::b/*""#));
+    let found = differences(&all, &allow(r#""Action": "*", "NotResource": "arn:aws:s3:::b/*""#));
     assert!(found.len() == 1 && found[0].starts_with("Narrowed: s3:"), "{found:?}");
 }
 
 #[test]
-fn conditions_are_told_apart_by_their_values() {
+fn distinguishes_condition_values() {
     let when = |condition: &str| {
         READS.replace(
             r#""Effect": "Allow""#,
@@ -133,19 +134,19 @@ fn conditions_are_told_apart_by_their_values() {
             "Widened",
         ),
     ] {
-        let found = told(&when(old), &when(new));
-        let said = found.iter().map(|line| {
+        let found = differences(&when(old), &when(new));
+        let summary = found.iter().map(|line| {
             let change = line.split(':').next().unwrap();
             let with = line.split_once(" with ").map(|(_, with)| format!(" {with}"));
             change.to_owned() + &with.unwrap_or_default()
         });
-        let said = said.collect::<Vec<_>>().join(" ");
-        assert!(said.starts_with(expected), "{old} {new}: {said}");
+        let summary = summary.collect::<Vec<_>>().join(" ");
+        assert!(summary.starts_with(expected), "{old} {new}: {summary}");
     }
 }
 
 #[test]
-fn who_is_named_is_told_apart() {
+fn distinguishes_principals() {
     let bucket = |principal: &str| {
         set(
             &statement(&format!(
@@ -156,23 +157,26 @@ fn who_is_named_is_told_apart() {
     };
     let (old, new) = (bucket(r#"{"AWS": "111122223333"}"#), bucket(r#""*""#));
     let owner = "123456789012".parse().ok();
-    let found = compare(&old, &new, &Scope::everybody(&old, &new, owner));
+    let found = compare(&old, &new, &CompareScope::all_callers(&old, &new, owner));
     let names: Vec<&str> =
         found.differences.iter().flat_map(|d| d.callers.iter().map(|name| &**name)).collect();
     assert!(names.contains(&"*") && names.contains(&"anonymous"), "{names:?}");
     assert!(!names.contains(&"111122223333"), "{names:?}");
-    assert!(found.any(Change::Widened) && !found.any(Change::Narrowed));
-    assert!(found.limits.contains(&Limit::Callers));
+    assert!(found.has_change(AccessChange::Widened) && !found.has_change(AccessChange::Narrowed));
+    assert!(found.limits.contains(&SearchLimit::Callers));
 }
 
 #[test]
-fn what_hangs_on_variables_is_found_and_said_to_be_incomplete() {
-    let of = |variable: &str| {
+fn open_variables_make_result_incomplete() {
+    let with_variable = |variable: &str| {
         let text = READS.replace("photos/*", &format!("photos/${{{variable}}}/*"));
         set(&statement(&text), PolicyKind::Identity)
     };
-    let (old, new) = (of("aws:username"), of("s3:prefix"));
+    let (old, new) = (with_variable("aws:username"), with_variable("s3:prefix"));
     let found = compare(&old, &new, &ada());
-    assert!(found.limits.contains(&Limit::OpenVariables));
-    assert!(found.any(Change::Widened) && found.any(Change::Narrowed), "{found:#?}");
+    assert!(found.limits.contains(&SearchLimit::OpenVariables));
+    assert!(
+        found.has_change(AccessChange::Widened) && found.has_change(AccessChange::Narrowed),
+        "{found:#?}"
+    );
 }

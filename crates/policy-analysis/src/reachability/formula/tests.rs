@@ -1,4 +1,4 @@
-//! Formulas stay small.
+//! Tests for formula simplification.
 
 use std::sync::Arc;
 
@@ -10,12 +10,12 @@ fn action(pattern: &str) -> Formula {
     let document = PolicyDocument::parse(text, PolicyKind::Identity).unwrap();
     let policy = Arc::new(CompiledPolicy::compile(PolicySource::Session(0), &document));
     let statement = StatementRef { policy, index: 0 };
-    let asks = Asks::Action(pattern.into());
-    Formula::Is(Literal { asks, statement, place: 0, needed: Truth::True })
+    let predicate = Predicate::Action(pattern.into());
+    Formula::Is(Literal { predicate, statement, index: 0, min_truth: Truth::True })
 }
 
 #[test]
-fn what_is_needless_is_left_out() {
+fn simplifies_formulas() {
     let (a, b, c) = (action("a:*"), action("b:*"), action("c:*"));
     assert_eq!(Formula::all([]), Formula::True);
     assert_eq!(Formula::any([]), Formula::False);
@@ -32,7 +32,7 @@ fn what_is_needless_is_left_out() {
 }
 
 #[test]
-fn twice_negated_is_the_same() {
+fn double_negation_is_identity() {
     let formula = Formula::any([Formula::all([action("a:*"), action("b:*")]), action("c:*")]);
     assert_eq!(formula.clone().negated().negated(), formula);
 }

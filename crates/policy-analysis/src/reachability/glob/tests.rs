@@ -1,4 +1,4 @@
-//! Patterns against each other, and against every short text.
+//! Tests of pattern relations, by example and against brute force.
 
 use proptest::prelude::*;
 
@@ -6,8 +6,8 @@ use super::*;
 use tidegate_policy::wildcard_matches;
 
 #[test]
-fn nested_and_crossing_patterns() {
-    for (first, second, covers, meets) in [
+fn covers_and_intersects() {
+    for (first, second, covers, intersects) in [
         ("*", "", true, true),
         ("s3:*", "s3:Get*", true, true),
         ("s3:Get*", "s3:*", false, true),
@@ -22,7 +22,7 @@ fn nested_and_crossing_patterns() {
         ("?*", "???", true, true),
     ] {
         let (a, b) = (Glob::new(first), Glob::new(second));
-        assert_eq!((a.covers(&b), a.meets(&b)), (covers, meets), "{first} {second}");
+        assert_eq!((a.covers(&b), a.intersects(&b)), (covers, intersects), "{first} {second}");
     }
     let star = Glob::from_steps([Step::Char('*')]);
     assert!(!star.covers(&Glob::new("*")) && Glob::new("*").covers(&star));
@@ -30,7 +30,7 @@ fn nested_and_crossing_patterns() {
     assert_eq!(Glob::new("a?*?*b").to_string(), "a??*b");
 }
 
-fn every_text() -> Vec<String> {
+fn all_short_strings() -> Vec<String> {
     let mut all = vec![String::new()];
     let mut last = all.clone();
     for _ in 0..5 {
@@ -42,14 +42,14 @@ fn every_text() -> Vec<String> {
 
 proptest! {
     #[test]
-    fn what_is_said_of_two_patterns_is_so(first in "[ab*?]{0,4}", second in "[ab*?]{0,4}") {
+    fn agrees_with_brute_force(first in "[ab*?]{0,4}", second in "[ab*?]{0,4}") {
         let (a, b) = (Glob::new(&first), Glob::new(&second));
-        let texts = every_text();
-        let of = |pattern: &str| -> Vec<bool> { texts.iter().map(|t| wildcard_matches(pattern, t)).collect() };
-        let (mine, theirs) = (of(&first), of(&second));
-        let nested = mine.iter().zip(&theirs).all(|(a, b)| *a || !b);
-        let crossing = mine.iter().zip(&theirs).any(|(a, b)| *a && *b);
+        let texts = all_short_strings();
+        let matches = |pattern: &str| -> Vec<bool> { texts.iter().map(|t| wildcard_matches(pattern, t)).collect() };
+        let (first_matches, second_matches) = (matches(&first), matches(&second));
+        let nested = first_matches.iter().zip(&second_matches).all(|(a, b)| *a || !b);
+        let overlap = first_matches.iter().zip(&second_matches).any(|(a, b)| *a && *b);
         prop_assert!(!a.covers(&b) || nested);
-        prop_assert!(!crossing || a.meets(&b));
+        prop_assert!(!overlap || a.intersects(&b));
     }
 }

@@ -1,4 +1,4 @@
-//! Grants of a user with a boundary.
+//! Tests of effective permissions for a user with a permissions boundary.
 
 use super::*;
 use crate::reachability::AccountDetails;
@@ -16,7 +16,7 @@ fn account(policy: &str, boundary: &str) -> Account {
 
 const ALL: &str = r#"{"Effect": "Allow", "Action": "*", "Resource": "*"}"#;
 
-fn told(policy: &str, boundary: &str) -> Vec<String> {
+fn describe_grants(policy: &str, boundary: &str) -> Vec<String> {
     let account = account(policy, boundary);
     let member = account.member("arn:aws:iam::123456789012:user/ada").unwrap();
     let found = what_can(&account, &member);
@@ -24,27 +24,30 @@ fn told(policy: &str, boundary: &str) -> Vec<String> {
 }
 
 #[test]
-fn grants_without_what_is_taken_out_again() {
+fn grants_reflect_denies_and_boundary() {
     let home = r#"{"Effect": "Allow", "Action": ["s3:Get*", "s3:GetObject"], "Resource": "arn:aws:s3:::home/${aws:username}/*"}"#;
-    assert_eq!(told(home, ALL), ["s3:Get* on arn:aws:s3:::home/ada/*: always"]);
+    assert_eq!(describe_grants(home, ALL), ["s3:Get* on arn:aws:s3:::home/ada/*: always"]);
     let not = r#"{"Effect": "Allow", "NotAction": "iam:*", "Resource": "*"},
         {"Effect": "Deny", "Action": "s3:*", "Resource": "arn:aws:s3:::secret/*"}"#;
     assert_eq!(
-        told(not, ALL),
+        describe_grants(not, ALL),
         [
             "* on *: not action `iam:*` and (not action `s3:*` or not resource `arn:aws:s3:::secret/*`)"
         ]
     );
     let only = r#"{"Effect": "Allow", "Action": "s3:Get*", "Resource": "*", "Condition": {"Bool": {"aws:SecureTransport": "true"}}}"#;
     assert_eq!(
-        told(home, only),
+        describe_grants(home, only),
         ["s3:Get* on arn:aws:s3:::home/ada/*: Bool aws:SecureTransport `true`"]
     );
-    assert!(told(r#"{"Effect": "Allow", "Action": "ec2:*", "Resource": "*"}"#, only).is_empty());
+    assert!(
+        describe_grants(r#"{"Effect": "Allow", "Action": "ec2:*", "Resource": "*"}"#, only)
+            .is_empty()
+    );
 }
 
 #[test]
-fn services_are_summed_up() {
+fn summarizes_services() {
     let policy = r#"{"Effect": "Allow", "Action": "sts:*", "Resource": "*"}, {"Effect": "Deny", "Action": "sts:Assume*", "Resource": "*"},
         {"Effect": "Allow", "Action": "sqs:SendMessage", "Resource": "arn:aws:sqs:eu-west-1:123456789012:q"}"#;
     let account = account(policy, ALL);

@@ -1,4 +1,4 @@
-//! Answers about a small account.
+//! Tests of `who_can` on a small account.
 
 use super::*;
 use crate::reachability::AccountDetails;
@@ -34,18 +34,19 @@ fn account() -> Account {
     Account::new(&details, None).unwrap()
 }
 
-fn told(account: &Account, target: &Target<'_>) -> Vec<String> {
-    let said = |can: &Can| {
-        let own = if can.own_account_decides { ", if its account lets it" } else { "" };
-        format!("{} {}: {}{own}", can.caller.kind.name(), can.caller.name, can.verdict)
+fn describe_access(account: &Account, target: &Target<'_>) -> Vec<String> {
+    let describe = |access: &PrincipalAccess| {
+        let own =
+            if access.requires_caller_account_allow { ", if its account lets it" } else { "" };
+        format!("{} {}: {}{own}", access.caller.kind.name(), access.caller.name, access.verdict)
     };
-    who_can(account, target).iter().map(said).collect()
+    who_can(account, target).iter().map(describe).collect()
 }
 
 #[test]
-fn everybody_of_the_account() {
+fn lists_all_account_principals() {
     assert_eq!(
-        told(&account(), &Target::new("s3:GetObject", "arn:aws:s3:::b/k")),
+        describe_access(&account(), &Target::new("s3:GetObject", "arn:aws:s3:::b/k")),
         [
             "root arn:aws:iam::123456789012:root: always",
             "user arn:aws:iam::123456789012:user/ada: always",
@@ -57,7 +58,7 @@ fn everybody_of_the_account() {
 }
 
 #[test]
-fn the_resource_names_others() {
+fn includes_principals_from_resource_policy() {
     let text = r#"{"Statement": [
         {"Effect": "Allow", "Principal": {"AWS": ["arn:aws:iam::123456789012:user/cy", "arn:aws:sts::123456789012:assumed-role/deploy/s1",
             "210987654321", "arn:aws:iam::210987654321:role/x/theirs"], "Service": "logs.amazonaws.com"}, "Action": "s3:PutObject", "Resource": "*"},
@@ -69,7 +70,7 @@ fn the_resource_names_others() {
     let https = "not Bool aws:SecureTransport `false`";
     let org = "StringEquals aws:PrincipalOrgID `o-1`";
     assert_eq!(
-        told(&account(), &target),
+        describe_access(&account(), &target),
         [
             format!("root arn:aws:iam::123456789012:root: when {https}"),
             "user arn:aws:iam::123456789012:user/ada: never".to_owned(),
@@ -90,10 +91,12 @@ fn the_resource_names_others() {
 }
 
 #[test]
-fn a_role_is_assumed_by_those_whom_it_trusts() {
+fn only_trusted_principals_can_assume_role() {
     let target = Target::new("sts:AssumeRole", "arn:aws:iam::123456789012:role/deploy");
-    let allowed: Vec<String> =
-        told(&account(), &target).into_iter().filter(|line| !line.ends_with("never")).collect();
+    let allowed: Vec<String> = describe_access(&account(), &target)
+        .into_iter()
+        .filter(|line| !line.ends_with("never"))
+        .collect();
     assert_eq!(
         allowed,
         [

@@ -1,4 +1,4 @@
-//! The corpus decided in every other way that there is: composed, explained, and by the naive evaluator.
+//! Checks that composed evaluation, explanation and the reference evaluator agree on the corpus.
 
 use std::collections::BTreeSet;
 
@@ -8,60 +8,60 @@ use super::{files, load, naive};
 use crate::tests::oracle::decide;
 
 #[test]
-fn every_way_to_decide_gives_one_effect() {
+fn all_evaluation_paths_agree() {
     for file in files() {
-        for (name, situation) in file.situations(&load) {
+        for (name, situation) in file.resolved_cases(&load) {
             let situation = situation.unwrap_or_else(|e| panic!("{name}: {e}"));
-            let composed = ComposedPolicies::new(situation.set.clone());
+            let composed = ComposedPolicies::new(situation.policies.clone());
             for request in situation.requests() {
-                let effect = authorize(&situation.set, &request).effect;
+                let effect = authorize(&situation.policies, &request).effect;
                 assert_eq!(composed.authorize(&request).effect, effect, "composed: {name}");
-                let explained = explain(&situation.set, &request).decision.effect;
+                let explained = explain(&situation.policies, &request).decision.effect;
                 assert_eq!(explained, effect, "explained: {name}");
             }
         }
     }
 }
 
-/// No more than this share of the cases may hold words that the naive evaluator does not know, in per cent.
-const LEFT_OUT_MAX: usize = 10;
+/// Maximum percentage of cases that may use features the reference evaluator does not support.
+const MAX_SKIPPED_PERCENT: usize = 10;
 
 #[test]
-fn the_naive_evaluator_agrees_where_it_knows_the_words() {
-    let (mut cases, mut left_out) = (0, Vec::new());
-    let mut differing = Vec::new();
+fn reference_evaluator_agrees_on_supported_cases() {
+    let (mut cases, mut skipped) = (0, Vec::new());
+    let mut mismatches = Vec::new();
     for file in files() {
         let report = file.run(&load);
         let known: BTreeSet<&str> = report.known().map(|case| case.name.as_str()).collect();
-        for (name, situation) in file.situations(&load) {
+        for (name, situation) in file.resolved_cases(&load) {
             cases += 1;
             let situation = situation.unwrap_or_else(|e| panic!("{name}: {e}"));
-            let Some(texts) = naive::texts(&situation).filter(|_| !known.contains(name)) else {
-                left_out.push(name.to_owned());
+            let Some(texts) = naive::convert_policies(&situation).filter(|_| !known.contains(name))
+            else {
+                skipped.push(name.to_owned());
                 continue;
             };
             for request in situation.requests() {
-                let engine = naive::verdict(&authorize(&situation.set, &request));
-                let other = decide(&texts, &naive::ask(&situation, &request));
+                let engine = naive::verdict(&authorize(&situation.policies, &request));
+                let other = decide(&texts, &naive::convert_request(&situation, &request));
                 if engine != other {
-                    differing.push(format!("{name}: engine {engine:?}, naive {other:?}"));
+                    mismatches.push(format!("{name}: engine {engine:?}, naive {other:?}"));
                 }
             }
         }
     }
-    assert!(differing.is_empty(), "{}", differing.join("\n"));
-    let share = left_out.len() * 100 / cases;
-    assert!(share <= LEFT_OUT_MAX, "{share} % of {cases} cases left out: {left_out:#?}");
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+    let percent = skipped.len() * 100 / cases;
+    assert!(percent <= MAX_SKIPPED_PERCENT, "{percent} % of {cases} cases left out: {skipped:#?}");
 }
 
-/// Every type of policy decides some case.
 #[test]
-fn every_type_of_policy_decides_some_case() {
+fn corpus_covers_every_policy_type() {
     let mut seen = BTreeSet::new();
     for file in files() {
-        for (_, situation) in file.situations(&load) {
+        for (_, situation) in file.resolved_cases(&load) {
             let situation = situation.unwrap();
-            let types = |request| authorize(&situation.set, &request).policy_type;
+            let types = |request| authorize(&situation.policies, &request).policy_type;
             seen.extend(situation.requests().filter_map(types));
         }
     }

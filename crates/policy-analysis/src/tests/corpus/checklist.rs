@@ -1,4 +1,5 @@
-//! The checklist of AWS's rules: every entry has a case, and every case names entries that there are.
+//! Checks that every entry in the checklist of AWS rules has a case, and that cases refer only to
+//! existing entries.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,7 +8,7 @@ use std::{
 
 use super::{reports, testdata};
 
-/// Entries by slug, in groups.
+/// Rules by group, then by slug.
 type Checklist = BTreeMap<String, BTreeMap<String, String>>;
 
 fn checklist() -> BTreeMap<String, String> {
@@ -20,7 +21,7 @@ fn checklist() -> BTreeMap<String, String> {
 }
 
 #[test]
-fn every_entry_has_a_case_and_every_case_names_entries_that_there_are() {
+fn checklist_and_cases_match() {
     let checklist = checklist();
     let mut covered = BTreeSet::new();
     for report in reports() {
@@ -49,9 +50,9 @@ fn every_entry_has_a_case_and_every_case_names_entries_that_there_are() {
     );
 }
 
-/// Each trap has two sides: falling in, and the near miss that only looks like it.
+/// Each pitfall needs two entries: one that triggers it and a near miss that does not.
 #[test]
-fn each_trap_has_both_sides() {
+fn each_pitfall_has_near_miss() {
     let checklist = checklist();
     let traps: Vec<&String> = checklist.keys().filter(|slug| slug.starts_with("trap/")).collect();
     assert!(traps.len() >= 20, "only {}", traps.len());

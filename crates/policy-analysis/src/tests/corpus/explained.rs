@@ -1,5 +1,5 @@
-//! Golden texts of explanations. To regenerate them, run
-//! `TIDEGATE_UPDATE=1 cargo test -p tidegate-policy-analysis corpus::explained`.
+//! Golden tests for explanations. To regenerate the files, run `TIDEGATE_UPDATE=1 cargo test -p
+//! tidegate-policy-analysis corpus::explained`.
 
 use std::{collections::BTreeSet, fs};
 
@@ -10,26 +10,26 @@ use super::{load, testdata};
 
 fn file() -> CaseFile {
     let text = fs::read_to_string(testdata().join("explain/cases.yaml")).unwrap();
-    CaseFile::read("explain/cases.yaml", &text).unwrap_or_else(|e| panic!("{e}"))
+    CaseFile::parse("explain/cases.yaml", &text).unwrap_or_else(|e| panic!("{e}"))
 }
 
 #[test]
-fn each_case_is_explained_as_it_is_written() {
+fn explanations_match_golden_files() {
     let file = file();
     let report = file.run(&load);
     assert!(report.passed(), "{:?}", report.failed().collect::<Vec<_>>());
     let folder = testdata().join("explain");
     let mut names = BTreeSet::new();
-    for (name, situation) in file.situations(&load) {
+    for (name, situation) in file.resolved_cases(&load) {
         let situation = situation.unwrap();
         let request = situation.requests().next().unwrap();
-        let told = explain(&situation.set, &request).to_string();
+        let actual = explain(&situation.policies, &request).to_string();
         let path = folder.join(format!("{name}.txt"));
         if std::env::var_os("TIDEGATE_UPDATE").is_some() {
-            fs::write(&path, &told).unwrap();
+            fs::write(&path, &actual).unwrap();
         }
-        let written = fs::read_to_string(&path).unwrap_or_default();
-        assert_eq!(told, written, "{name}.txt is stale: run this test with TIDEGATE_UPDATE=1");
+        let expected = fs::read_to_string(&path).unwrap_or_default();
+        assert_eq!(actual, expected, "{name}.txt is stale: run this test with TIDEGATE_UPDATE=1");
         names.insert(format!("{name}.txt"));
     }
     let found = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());

@@ -1,8 +1,9 @@
-//! A case in the words of the naive evaluator, which knows one account and reads whatever it can from text.
+//! Converts corpus cases for the reference evaluator, which supports a single account and works on
+//! policy JSON directly.
 
 use std::sync::Arc;
 
-use crate::cases::Situation;
+use crate::cases::ResolvedCase;
 use serde_json::Value as Json;
 use tidegate_policy::{
     CompiledPolicy, Context, Decision, Effect, Organization, PolicySource, Principal,
@@ -10,11 +11,11 @@ use tidegate_policy::{
 };
 
 use crate::tests::{
-    case::{ACCOUNT, Ask, Caller, Entry, Facts, Texts, Who},
+    case::{ACCOUNT, Caller, CallerIdentity, Entry, PolicyJsonSet, RequestSpec, ResourceSpec},
     oracle::Verdict,
 };
 
-/// Without their negations.
+/// Supported operators, excluding negated forms.
 const OPERATORS: [&str; 19] = [
     "StringEquals",
     "StringEqualsIgnoreCase",
@@ -37,27 +38,28 @@ const OPERATORS: [&str; 19] = [
     "Null",
 ];
 
-/// The verdict of the engine in the same words.
+/// Converts an engine decision to the reference evaluator's verdict.
 pub(crate) fn verdict(decision: &Decision) -> Verdict {
-    let by = decision.policy_type.map(|by| leak(&by.to_string())).unwrap_or_default();
+    let policy_type =
+        decision.policy_type.map(|policy_type| leak(&policy_type.to_string())).unwrap_or_default();
     match decision.effect {
         Effect::Allow => Verdict::Allow,
-        Effect::ImplicitDeny => Verdict::Silence(by),
-        Effect::ExplicitDeny => Verdict::Deny(by),
+        Effect::ImplicitDeny => Verdict::Silence(policy_type),
+        Effect::ExplicitDeny => Verdict::Deny(policy_type),
     }
 }
 
-/// The policies; `None` where one of them has words that the naive evaluator does not know.
-pub(crate) fn texts(situation: &Situation) -> Option<Texts> {
-    // It knows a service by one name.
+/// Converts the policies. Returns `None` if any uses a feature that the reference evaluator lacks.
+pub(crate) fn convert_policies(situation: &ResolvedCase) -> Option<PolicyJsonSet> {
+    // The reference evaluator supports only one name per service principal.
     if situation.principal.service_names.len() > 1 {
         return None;
     }
-    let set = &situation.set;
+    let set = &situation.policies;
     let policy = |policy: &Arc<CompiledPolicy>| {
-        let text = moved(policy.text(), &situation.principal);
+        let text = normalize_account(policy.text(), &situation.principal);
         let json: Json = serde_json::from_str(&text).unwrap();
-        list(&json["Statement"]).iter().all(is_known).then_some(json)
+        list(&json["Statement"]).iter().all(is_supported).then_some(json)
     };
     let many = |list: &[Arc<CompiledPolicy>]| list.iter().map(policy).collect::<Option<Vec<_>>>();
     let one = |one: &Option<Arc<CompiledPolicy>>| {
@@ -65,7 +67,7 @@ pub(crate) fn texts(situation: &Situation) -> Option<Texts> {
     };
     let levels = |levels: &[Vec<_>]| levels.iter().map(|level| many(level)).collect::<Option<_>>();
     let trust = set.resource.as_ref().map(|policy| policy.source().clone());
-    Some(Texts {
+    Some(PolicyJsonSet {
         identity: many(&set.identity)?,
         boundary: one(&set.boundary)?,
         session: set.session.as_deref().map(many).map_or(Some(None), |s| s.map(Some))?,
@@ -77,28 +79,29 @@ pub(crate) fn texts(situation: &Situation) -> Option<Texts> {
     })
 }
 
-/// The request.
-pub(crate) fn ask(situation: &Situation, request: &Request<'_>) -> Ask {
+/// Converts the request.
+pub(crate) fn convert_request(situation: &ResolvedCase, request: &Request<'_>) -> RequestSpec {
     let principal = &situation.principal;
-    let word = |text: &str| leak(&moved(text, principal));
-    let tags =
-        |tags: &[(Arc<str>, Arc<str>)]| tags.iter().map(|(k, v)| (word(k), word(v))).collect();
+    let convert = |text: &str| leak(&normalize_account(text, principal));
+    let tags = |tags: &[(Arc<str>, Arc<str>)]| {
+        tags.iter().map(|(k, v)| (convert(k), convert(v))).collect()
+    };
     let organization = |organization: &Organization| {
         let path = organization.paths().first().map_or("", String::as_str);
-        (word(organization.id()), word(path))
+        (convert(organization.id()), convert(path))
     };
-    Ask {
+    RequestSpec {
         caller: Caller {
-            who: who(principal),
+            identity: caller_identity(principal),
             tags: tags(&principal.tags),
             organization: principal.organization.as_deref().map(organization),
             session: session(principal),
             canonical: principal.canonical_user_id.as_deref().map(leak),
         },
         action: request.action.as_str().to_owned(),
-        resource: word(request.resource),
-        owner: request.resource_account.map(|owner| word(owner.as_str())),
-        facts: request.resource_facts.map(|facts| Facts {
+        resource: convert(request.resource),
+        owner: request.resource_account.map(|owner| convert(owner.as_str())),
+        facts: request.resource_facts.map(|facts| ResourceSpec {
             organization: facts.organization.as_deref().map(organization),
             tags: tags(&facts.tags),
             must_allow: facts.policy_must_allow,
@@ -111,15 +114,15 @@ fn leak(text: &str) -> &'static str {
     Box::leak(text.to_owned().into_boxed_str())
 }
 
-/// The text with the caller's account in the place that the naive evaluator expects.
-fn moved(text: &str, principal: &Principal) -> String {
+/// Replaces the caller's account ID with the one that the reference evaluator expects.
+fn normalize_account(text: &str, principal: &Principal) -> String {
     match principal.account {
         Some(account) => text.replace(account.as_str(), ACCOUNT),
         None => text.to_owned(),
     }
 }
 
-fn who(principal: &Principal) -> Who {
+fn caller_identity(principal: &Principal) -> CallerIdentity {
     let resource = |arn: &str| arn.splitn(6, ':').nth(5).unwrap_or_default().to_owned();
     let entity = resource(&principal.entity_arn);
     let entity = entity.trim_start_matches("user").trim_start_matches("role");
@@ -127,17 +130,19 @@ fn who(principal: &Principal) -> Who {
     let (path, name, id) = (leak(path), leak(name), leak(&principal.entity_id));
     let session = leak(principal.arn.rsplit('/').next().unwrap_or_default());
     match principal.kind {
-        PrincipalKind::Root => Who::Root,
-        PrincipalKind::User => Who::User { path, name, id },
-        PrincipalKind::AssumedRole => Who::Role { path, name, id, session },
-        PrincipalKind::FederatedUser => Who::Guest { path, name, id, session },
-        PrincipalKind::Service => Who::Service(leak(&principal.arn)),
-        PrincipalKind::Federated => Who::Provider(leak(&moved(&principal.arn, principal))),
-        PrincipalKind::Anonymous => Who::Anonymous,
+        PrincipalKind::Root => CallerIdentity::Root,
+        PrincipalKind::User => CallerIdentity::User { path, name, id },
+        PrincipalKind::AssumedRole => CallerIdentity::Role { path, name, id, session },
+        PrincipalKind::FederatedUser => CallerIdentity::Guest { path, name, id, session },
+        PrincipalKind::Service => CallerIdentity::Service(leak(&principal.arn)),
+        PrincipalKind::Federated => {
+            CallerIdentity::Provider(leak(&normalize_account(&principal.arn, principal)))
+        }
+        PrincipalKind::Anonymous => CallerIdentity::Anonymous,
     }
 }
 
-/// The keys of the session, asked for one by one: it does not list them.
+/// Returns the session's values for a fixed list of condition keys.
 fn session(principal: &Principal) -> Option<Vec<Entry>> {
     const KEYS: [&str; 12] = [
         "aws:TokenIssueTime",
@@ -158,14 +163,14 @@ fn session(principal: &Principal) -> Option<Vec<Entry>> {
     Some(KEYS.into_iter().filter_map(found).collect())
 }
 
-/// The context, and the keys of the session that the naive evaluator takes for those of any request.
+/// Returns the context plus the session keys, which the reference evaluator treats as request keys.
 fn entries(context: &Context, principal: &Principal) -> Vec<Entry> {
-    let of_request = context.iter().map(|(key, value)| entry(key, value, principal));
-    of_request.chain(session(principal).unwrap_or_default()).collect()
+    let request_entries = context.iter().map(|(key, value)| entry(key, value, principal));
+    request_entries.chain(session(principal).unwrap_or_default()).collect()
 }
 
 fn entry(key: &str, value: &Value, principal: &Principal) -> Entry {
-    let values = value.as_slice().iter().map(|value| leak(&moved(value, principal)));
+    let values = value.as_slice().iter().map(|value| leak(&normalize_account(value, principal)));
     (leak(key), values.collect(), matches!(value, Value::Many(_)))
 }
 
@@ -176,19 +181,21 @@ fn list(value: &Json) -> Vec<Json> {
     }
 }
 
-/// `2026-01-02T03:04:05Z`: it reads no other date, and no fraction of a second.
+/// Returns `true` for dates like `2026-01-02T03:04:05Z`, the only format that the reference
+/// evaluator parses.
 fn is_plain_date(text: &str) -> bool {
     let shape = text.chars().map(|c| if c.is_ascii_digit() { '0' } else { c });
     shape.collect::<String>() == "0000-00-00T00:00:00Z"
 }
 
-fn is_known(statement: &Json) -> bool {
+fn is_supported(statement: &Json) -> bool {
     let operators = statement["Condition"].as_object().cloned().unwrap_or_default();
     operators.iter().all(|(operator, keys)| {
         let base = operator.rsplit(':').next().unwrap_or_default().trim_end_matches("IfExists");
         let known = OPERATORS.contains(&&*base.replace("Not", ""));
         let values = keys.as_object().into_iter().flat_map(|keys| keys.values()).flat_map(list);
-        let mut texts = values.map(|value| value.as_str().unwrap_or_default().to_owned());
-        known && (!base.starts_with("Date") || texts.all(|text| is_plain_date(&text)))
+        let mut convert_policies =
+            values.map(|value| value.as_str().unwrap_or_default().to_owned());
+        known && (!base.starts_with("Date") || convert_policies.all(|text| is_plain_date(&text)))
     })
 }

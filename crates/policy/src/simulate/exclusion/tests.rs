@@ -1,4 +1,4 @@
-//! What is left out, and what stays.
+//! Tests of policy exclusions.
 
 use std::sync::Arc;
 
@@ -35,8 +35,8 @@ fn set() -> PolicySet {
     }
 }
 
-/// What is left, by its printed source.
-fn left(item: &PolicyExclusion) -> Vec<String> {
+/// Returns the sources of the policies that remain.
+fn remaining(item: &PolicyExclusion) -> Vec<String> {
     let mut set = set();
     apply(&mut set, std::slice::from_ref(item)).unwrap();
     let all = set.identity.iter().chain(&set.boundary);
@@ -44,7 +44,7 @@ fn left(item: &PolicyExclusion) -> Vec<String> {
     all.chain(set.resource_control.iter().flatten()).map(|p| p.source().to_string()).collect()
 }
 
-fn check(item: &PolicyExclusion, gone: &[usize]) {
+fn check(item: &PolicyExclusion, excluded: &[usize]) {
     let all = [
         AWS,
         OWN,
@@ -56,60 +56,62 @@ fn check(item: &PolicyExclusion, gone: &[usize]) {
         "service-control/p-last",
         "resource-control/p-rcp",
     ];
-    let kept = all.iter().enumerate().filter(|(n, _)| !gone.contains(n));
-    let kept: Vec<_> = kept.map(|(_, name)| (*name).to_owned()).collect();
-    assert_eq!(left(item), kept, "{item:?}");
+    let expected = all.iter().enumerate().filter(|(n, _)| !excluded.contains(n));
+    let expected: Vec<_> = expected.map(|(_, name)| (*name).to_owned()).collect();
+    assert_eq!(remaining(item), expected, "{item:?}");
 }
 
-fn of_type(text: &str) -> PolicyExclusion {
+fn by_type(text: &str) -> PolicyExclusion {
     PolicyExclusion { policy_type: Some(text.to_owned()), ..PolicyExclusion::default() }
 }
 
-fn of_arn(text: &str) -> PolicyExclusion {
+fn by_arn(text: &str) -> PolicyExclusion {
     PolicyExclusion { policy_arn: Some(text.to_owned()), ..PolicyExclusion::default() }
 }
 
-fn one(kind: &str, owner: &str, name: &str) -> PolicyExclusion {
-    let one = InlinePolicyIdentifier {
+fn by_inline_name(kind: &str, owner: &str, name: &str) -> PolicyExclusion {
+    let by_inline_name = InlinePolicyIdentifier {
         policy_name: name.to_owned(),
         attachment_type: kind.to_owned(),
         attachment_name: owner.to_owned(),
     };
-    PolicyExclusion { inline_policy_identifier: Some(one), ..PolicyExclusion::default() }
+    PolicyExclusion { inline_policy_identifier: Some(by_inline_name), ..PolicyExclusion::default() }
 }
 
 #[test]
-fn whole_types_and_single_policies_are_left_out() {
-    check(&of_type("aws-managed"), &[0]);
-    check(&of_type("user-managed"), &[1]);
-    check(&of_type("inline"), &[2, 3]);
-    check(&of_type("permission-boundary"), &[4]);
-    check(&of_type("scp"), &[5, 6, 7]);
-    check(&of_type("rcp"), &[8]);
-    check(&of_arn(AWS), &[0]);
-    check(&of_arn(OWN), &[1, 4]);
-    check(&of_arn("p-some"), &[6]);
-    check(&of_arn("p-nobody"), &[]);
-    check(&one("user", "ada", "p"), &[2]);
-    check(&one("group", "ada", "p"), &[3]);
-    check(&one("role", "ada", "p"), &[]);
-    check(&one("user", "ada", "q"), &[]);
+fn excludes_by_type_arn_and_name() {
+    check(&by_type("aws-managed"), &[0]);
+    check(&by_type("user-managed"), &[1]);
+    check(&by_type("inline"), &[2, 3]);
+    check(&by_type("permission-boundary"), &[4]);
+    check(&by_type("scp"), &[5, 6, 7]);
+    check(&by_type("rcp"), &[8]);
+    check(&by_arn(AWS), &[0]);
+    check(&by_arn(OWN), &[1, 4]);
+    check(&by_arn("p-some"), &[6]);
+    check(&by_arn("p-nobody"), &[]);
+    check(&by_inline_name("user", "ada", "p"), &[2]);
+    check(&by_inline_name("group", "ada", "p"), &[3]);
+    check(&by_inline_name("role", "ada", "p"), &[]);
+    check(&by_inline_name("user", "ada", "q"), &[]);
 }
 
 #[test]
-fn a_level_of_which_nothing_is_left_has_no_say() {
+fn drops_fully_excluded_level() {
     let mut set = set();
-    apply(&mut set, &[of_arn("p-last")]).unwrap();
+    apply(&mut set, &[by_arn("p-last")]).unwrap();
     assert_eq!(set.service_control.len(), 1);
 }
 
 #[test]
-fn an_exclusion_names_just_one_thing() {
-    let both = PolicyExclusion { policy_arn: Some(AWS.to_owned()), ..of_type("inline") };
-    for wrong in [PolicyExclusion::default(), both, of_type("managed"), one("team", "ada", "p")] {
-        let list = [of_type("scp"), wrong];
+fn rejects_invalid_exclusions() {
+    let both = PolicyExclusion { policy_arn: Some(AWS.to_owned()), ..by_type("inline") };
+    for invalid in
+        [PolicyExclusion::default(), both, by_type("managed"), by_inline_name("team", "ada", "p")]
+    {
+        let list = [by_type("scp"), invalid];
         assert_eq!(apply(&mut set(), &list), Err(SimulationError::Exclusion(2)));
     }
-    let many = vec![of_type("scp"); 257];
+    let many = vec![by_type("scp"); 257];
     assert!(matches!(apply(&mut set(), &many), Err(SimulationError::TooMany { found: 257, .. })));
 }

@@ -1,4 +1,4 @@
-//! Keys as policies ask for them.
+//! Tests of context key extraction.
 
 use super::*;
 use crate::{CompiledPolicy, PolicySet, PolicySource};
@@ -31,20 +31,20 @@ fn each_key_comes_once_as_it_is_spelled_first() {
 }
 
 #[test]
-fn the_old_version_knows_no_variables() {
+fn old_version_has_no_variables() {
     let policy = r#"{"Statement":{"Effect":"Allow","Action":"*","Resource":"arn:aws:s3:::${aws:username}","Condition":{"StringEquals":{"aws:SourceVpc":"${aws:userid}"}}}}"#;
     assert_eq!(keys(&[policy]), ["aws:SourceVpc"]);
 }
 
 #[test]
-fn every_kind_of_policy_asks_for_keys() {
+fn accepts_every_policy_kind() {
     let bucket = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":"*","Action":"s3:*","Resource":"*","Condition":{"StringEquals":{"aws:PrincipalOrgID":"o-a"}}}}"#;
     let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":"*","Action":"sts:AssumeRole","Condition":{"StringEquals":{"sts:ExternalId":"1"}}}}"#;
     assert_eq!(keys(&[bucket, trust]), ["aws:PrincipalOrgID", "sts:ExternalId"]);
 }
 
 #[test]
-fn no_policy_is_an_error_with_its_place() {
+fn error_names_invalid_parameter() {
     assert_eq!(context_keys(&[]), Err(SimulationError::Empty("PolicyInputList".to_owned())));
     let good = r#"{"Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#.to_owned();
     let error = context_keys(&[good.clone(), String::new()]).unwrap_err();

@@ -1,17 +1,18 @@
-//! Whatever a member says: nothing panics, no clock goes back, and what is published was merged.
+//! Arbitrary messages from members must not cause a panic, rewind a clock or publish unmerged data.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::memory::Memory;
+use super::memory::MemoryStore;
 use crate::{
     Clock, Continuation, Dot, Frame, GroupId, Member, Message, NodeId, Origin, Output, Record,
     RegionName, Replica, ReplicaConfig, Stamp,
 };
 
-/// Few origins and small numbers, so that messages meet; and the largest, where sums overflow.
+/// Uses few origins and small numbers so that messages interact, plus huge numbers to test
+/// overflow.
 fn origin() -> impl Strategy<Value = Origin> {
     let group = (0..3u32, 0..2u32)
         .prop_map(|(group, generation)| Origin::Group { group: GroupId(group), generation });
@@ -67,7 +68,7 @@ fn message() -> impl Strategy<Value = Message> {
         (frame(), sequence(), continuation(), any::<bool>()).prop_map(
             |(frame, cut, next, replaces)| Message::PullReply {
                 nonce: 0,
-                answer: 0,
+                response_id: 0,
                 frame,
                 cut,
                 next,
@@ -96,28 +97,28 @@ fn machine() -> Replica {
     replica
 }
 
-/// Replies answer the last question, or nothing of them would be heard.
-fn answering(asked: &BTreeMap<Origin, u64>, mut message: Message) -> Message {
+/// Gives a pull reply the nonce of the latest request, so that it is not ignored.
+fn with_matching_nonce(nonces: &BTreeMap<Origin, u64>, mut message: Message) -> Message {
     if let Message::PullReply { nonce, frame, .. } = &mut message {
-        *nonce = asked.get(&frame.origin).copied().unwrap_or_default();
+        *nonce = nonces.get(&frame.origin).copied().unwrap_or_default();
     }
     message
 }
 
 proptest! {
     #[test]
-    fn no_conversation_does_harm(said in prop::collection::vec((2..5u64, message(), 0..700u64), 1..60)) {
-        let (mut replica, mut store, mut now) = (machine(), Memory::default(), Duration::ZERO);
-        let mut asked = BTreeMap::new();
-        for (from, message, pause) in said {
+    fn arbitrary_messages_preserve_invariants(messages in prop::collection::vec((2..5u64, message(), 0..700u64), 1..60)) {
+        let (mut replica, mut store, mut now) = (machine(), MemoryStore::default(), Duration::ZERO);
+        let mut nonces = BTreeMap::new();
+        for (from, message, pause) in messages {
             now += Duration::from_millis(pause);
-            let message = answering(&asked, message);
+            let message = with_matching_nonce(&nonces, message);
             let before = (replica.merged_clock().clone(), replica.published_clock().clone());
             replica.receive(now, NodeId(from), message, &store);
             replica.tick(now, &store);
             while let Some(output) = replica.poll() {
                 if let Output::Send { message: Message::Pull { origin, nonce, .. }, .. } = &output {
-                    asked.insert(*origin, *nonce);
+                    nonces.insert(*origin, *nonce);
                 }
                 if let Output::Merge(batch) = output {
                     prop_assert!(batch.clock.iter().all(|(o, _)| o.group() != Some(GroupId(1))));
@@ -134,9 +135,8 @@ proptest! {
         }
     }
 
-    /// Bytes that are nearly a message.
     #[test]
-    fn bytes_that_were_tampered_with_do_no_harm(
+    fn tampered_bytes_decode_safely(
         message in message(),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         cut in any::<prop::sample::Index>(),
@@ -151,9 +151,9 @@ proptest! {
             }
         }
         tampered.truncate(cut.index(tampered.len() + 1));
-        // What can be read can be written, and reads the same: the encoding is canonical.
-        if let Ok(read) = Message::decode(tampered.into()) {
-            prop_assert_eq!(Message::decode(read.encode()), Ok(read));
+        // Anything that decodes also round-trips.
+        if let Ok(decoded) = Message::decode(tampered.into()) {
+            prop_assert_eq!(Message::decode(decoded.encode()), Ok(decoded));
         }
     }
 }

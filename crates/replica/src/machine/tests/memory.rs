@@ -1,19 +1,20 @@
-//! A store in memory, as naive as can be: the second implementation that the machine is checked against.
+//! A naive in-memory store that serves as the reference implementation in tests.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use crate::{
-    Clock, GroupId, Header, MergeBatch, Origin, RangePage, Record, Records, Replaced, StateDigest,
+    Clock, GroupId, Header, MergeBatch, Origin, RangePage, Record, Records, Replacement,
+    StateDigest,
 };
 
-/// Records of one page, so that a catch-up takes several.
+/// Records per page. Small, so that a catch-up needs several pages.
 const PAGE_RECORDS: usize = 3;
 
-/// Records, clock, floors and digests; all of it durable at once.
+/// A store in which every write is immediately durable.
 #[derive(Clone, Default)]
-pub(super) struct Memory {
+pub(super) struct MemoryStore {
     pub(super) records: BTreeMap<Bytes, Record>,
     pub(super) clock: Clock,
     digests: BTreeMap<GroupId, StateDigest>,
@@ -24,8 +25,8 @@ fn group(record: &Record) -> GroupId {
     record.dot.origin.group().unwrap_or_default()
 }
 
-impl Memory {
-    /// Writes a record where it is newer than what stands.
+impl MemoryStore {
+    /// Writes a record if it is newer than the stored one.
     pub(super) fn write(&mut self, record: &Record) {
         if self.records.get(&record.key).is_some_and(|old| old.stamp >= record.stamp) {
             return;
@@ -37,29 +38,30 @@ impl Memory {
         }
     }
 
-    /// One batch, atomically.
+    /// Applies a batch atomically.
     pub(super) fn merge(&mut self, batch: &MergeBatch) {
-        if let Some(Replaced { origin, kept }) = &batch.replaced {
+        if let Some(Replacement { origin, kept }) = &batch.replaced {
             let kept =
                 |key: &Bytes| kept.contains(key) || batch.writes.iter().any(|w| w.key == *key);
-            let void: Vec<Record> = self
+            let stale: Vec<Record> = self
                 .records
                 .values()
                 .filter(|r| r.dot.origin == *origin && !kept(&r.key))
                 .cloned()
                 .collect();
-            for record in void {
+            for record in stale {
                 self.records.remove(&record.key);
                 self.digests.entry(group(&record)).or_default().remove(&record);
             }
-            // What was collected here before is collected at the source, too, or comes anew as tombstone.
+            // Tombstones that were collected here are either collected at the source too, or sent
+            // again.
             self.floors.insert(*origin, batch.clock.get(*origin));
         }
         batch.writes.iter().for_each(|record| self.write(record));
         self.clock.join(&batch.clock);
     }
 
-    /// Forgets tombstones up to a position.
+    /// Removes tombstones up to a position.
     pub(super) fn collect(&mut self, origin: Origin, upto: u64) {
         let upto = upto.min(self.clock.get(origin));
         self.records
@@ -77,14 +79,14 @@ impl Memory {
     }
 }
 
-impl Records for Memory {
+impl Records for MemoryStore {
     fn header(&self, key: &[u8]) -> Option<Header> {
         self.records.get(key).map(|r| Header { stamp: r.stamp, dot: r.dot })
     }
 
     fn range(&self, origin: Origin, after: u64, _limit_bytes: usize) -> RangePage {
-        let behind = |r: &&Record| r.dot.origin == origin && r.dot.sequence > after;
-        let mut all: Vec<_> = self.records.values().filter(behind).cloned().collect();
+        let is_after = |r: &&Record| r.dot.origin == origin && r.dot.sequence > after;
+        let mut all: Vec<_> = self.records.values().filter(is_after).cloned().collect();
         all.sort_by_key(|r| r.dot.sequence);
         let more = all.len() > PAGE_RECORDS;
         all.truncate(PAGE_RECORDS);

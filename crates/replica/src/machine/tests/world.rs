@@ -1,8 +1,10 @@
-//! A world of replicas under one seed: delays, loss, doubling, reordering, partitions, crashes and clocks that disagree.
+//! A deterministic simulation of replicas with delays, loss, duplication, reordering, partitions,
+//! crashes and clock skew.
 //!
-//! Two groups write: one in region `a` with two voters, one in region `c` with one; and each node writes for itself. Each node has a store that is durable some time
-//! after it was told to be, and a clock of its own that begins anew with each life. What must hold is checked as it happens, against
-//! the log of each group, and what does not is collected in `violations`.
+//! Two Raft groups write: one in region `a` with two voters, and one in region `c` with one. Each
+//! node also writes its local log. Stores become durable after a delay, and each node's clock
+//! restarts when it does. Invariants are checked continuously against each group's log, and
+//! failures are collected in `violations`.
 
 use core::time::Duration;
 use std::{
@@ -12,16 +14,16 @@ use std::{
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-mod region;
+mod local_log;
 
-use super::memory::Memory;
+use super::memory::MemoryStore;
 use crate::{
-    Alarm, Clock, Continuation, Dot, Frame, GroupId, Member, MergeBatch, Message, NodeId, Origin,
-    Output, PropagationEvent, Record, RegionName, Replica, ReplicaConfig, Scope, Stamp,
+    Alarm, Clock, Continuation, CoverageScope, Dot, Frame, GroupId, Member, MergeBatch, Message,
+    NodeId, Origin, Output, PropagationEvent, Record, RegionName, Replica, ReplicaConfig, Stamp,
     StateDigest,
 };
 
-/// Nodes, their regions and the group that each votes in. The first voter of a group leads it.
+/// Each node's ID, region and the group in which it votes. A group's first voter is its leader.
 const LAYOUT: [(u64, &str, Option<u32>); 8] = [
     (1, "a", Some(1)),
     (2, "a", Some(1)),
@@ -33,30 +35,30 @@ const LAYOUT: [(u64, &str, Option<u32>); 8] = [
     (8, "c", None),
 ];
 const LEADERS: [(GroupId, NodeId); 2] = [(GroupId(1), NodeId(1)), (GroupId(2), NodeId(7))];
-/// How coarsely time passes.
+/// The simulation's time step.
 const STEP: Duration = Duration::from_millis(5);
-/// Keys of a group: few, so that they are written over and deleted all the time.
+/// Keys per group. Few, so that they are constantly overwritten and deleted.
 const KEYS: u8 = 12;
 
-/// A deliberate fault of the machine or of its driver. Each must be found.
+/// A bug injected into the state machine or its driver. The simulation must detect each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     None,
-    /// Frames are merged whatever they begin behind.
+    /// Frames are merged without checking for a gap.
     NoGapCheck,
-    /// A page is taken for the whole catch-up.
+    /// One page is treated as the whole catch-up.
     HalfCatchUp,
-    /// A whole state is merged into what stands, instead of replacing it.
+    /// A full state is merged into the stored one instead of replacing it.
     OldStateKept,
     /// The view is published before it is durable.
     PublishBeforeDurable,
-    /// A home answers a probe by what it knew a little earlier, as a lease would have it.
+    /// A leader responds to probes with a slightly old position, as a lease would.
     EchoByLease,
-    /// Acknowledgements name what is merged, not what is published.
+    /// Acknowledgments report merged positions instead of published ones.
     AcknowledgeMerged,
-    /// A node sends what it writes before that is durable.
+    /// A node sends its local writes before they are durable.
     AppendBeforeDurable,
-    /// A node whose store was lost goes on under its old incarnation.
+    /// A node that lost its store keeps its old incarnation.
     SameIncarnation,
 }
 
@@ -66,33 +68,32 @@ pub(super) fn origin(group: GroupId) -> Origin {
 
 pub(super) struct Node {
     pub(super) replica: Replica,
-    pub(super) store: Memory,
+    pub(super) store: MemoryStore,
     region: &'static str,
     votes: Option<GroupId>,
-    /// What this life's clock shows when the world's shows zero.
+    /// The offset of this run's clock from the simulation's.
     clock_offset: Duration,
-    life: u32,
-    /// Under which incarnation it writes.
+    run_id: u32,
     incarnation: u32,
-    /// Its how-manieth write is under way.
+    /// The sequence of the latest local write that was started.
     appending: u64,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
     Deliver { from: NodeId, to: NodeId, bytes: Vec<u8> },
-    Durable { node: NodeId, life: u32, batch: u64 },
+    Durable { node: NodeId, run_id: u32, batch: u64 },
     Apply { node: NodeId },
-    Appended { node: NodeId, life: u32, sequence: u64, key: u8 },
+    Appended { node: NodeId, run_id: u32, sequence: u64, key: u8 },
 }
 
-/// What a group has committed, which is the truth.
+/// A group's committed log, which is the ground truth.
 #[derive(Default)]
 struct Log {
     frames: Vec<(Duration, Frame)>,
     /// The state at each position.
     digests: BTreeMap<u64, StateDigest>,
-    truth: Memory,
+    truth: MemoryStore,
 }
 
 impl Log {
@@ -100,14 +101,14 @@ impl Log {
         self.frames.last().map_or(0, |(_, f)| f.upto)
     }
 
-    /// What was committed behind a position.
-    fn behind(&self, position: u64) -> &[(Duration, Frame)] {
+    /// Returns the frames committed after a position.
+    fn after(&self, position: u64) -> &[(Duration, Frame)] {
         let start = self.frames.partition_point(|(_, f)| f.upto <= position);
         self.frames.get(start..).unwrap_or_default()
     }
 
     fn committed_at(&self, sequence: u64) -> Duration {
-        self.behind(sequence - 1).first().unwrap().0
+        self.after(sequence - 1).first().unwrap().0
     }
 
     fn end_at(&self, time: Duration) -> u64 {
@@ -116,19 +117,19 @@ impl Log {
     }
 }
 
-/// How likely a message is lost or doubled, and how much later it may come.
-struct Mix {
+/// The probabilities of loss and duplication, and the maximum extra delay.
+struct FaultMix {
     loss: f64,
-    doubling: f64,
+    duplication: f64,
     jitter_max: u64,
 }
 
-impl Mix {
+impl FaultMix {
     fn new(rng: &mut StdRng) -> Self {
         let loss = [0.0, 0.01, 0.08, 0.2][rng.random_range(0..4)];
-        let doubling = [0.0, 0.08, 0.3][rng.random_range(0..3)];
+        let duplication = [0.0, 0.08, 0.3][rng.random_range(0..3)];
         let jitter_max = [1, 40, 200][rng.random_range(0..3)];
-        Self { loss, doubling, jitter_max }
+        Self { loss, duplication, jitter_max }
     }
 }
 
@@ -138,18 +139,18 @@ pub(super) struct World {
     events: BinaryHeap<Reverse<(Duration, u64, Event)>>,
     batches: BTreeMap<u64, MergeBatch>,
     logs: BTreeMap<GroupId, Log>,
-    /// What each incarnation of each node wrote and had durable: the truth.
-    pub(super) writings: BTreeMap<Origin, BTreeMap<u64, (Duration, Record)>>,
+    /// The durable local writes of each incarnation, which are the ground truth.
+    pub(super) local_writes: BTreeMap<Origin, BTreeMap<u64, (Duration, Record)>>,
     rng: StdRng,
     count: u64,
     bug: Bug,
     pub(super) faults: bool,
     /// Each seed has its own mix of faults.
-    mix: Mix,
-    /// These hear nobody but each other.
-    pub(super) island: BTreeSet<NodeId>,
+    fault_mix: FaultMix,
+    /// Nodes that can only reach each other.
+    pub(super) partition: BTreeSet<NodeId>,
     published_at: BTreeMap<(NodeId, Dot), Duration>,
-    pub(super) arrivals: Vec<PropagationEvent>,
+    pub(super) propagation_events: Vec<PropagationEvent>,
     pub(super) violations: Vec<String>,
 }
 
@@ -174,7 +175,7 @@ fn start(
     let mut replica = Replica::new(config, clock, seed);
     replica.set_members(members());
     replica.set_own_groups(votes);
-    replica.write_as(incarnation);
+    replica.set_incarnation(incarnation);
     replica
 }
 
@@ -185,11 +186,20 @@ impl World {
             let (node, votes) = (NodeId(n), votes.map(GroupId));
             let replica = start(node, region, votes, 1, Clock::default(), rng.random());
             let clock_offset = Duration::from_secs(rng.random_range(0..1_000_000));
-            let store = Memory::default();
-            let (life, incarnation, appending) = (0, 1, 0);
+            let store = MemoryStore::default();
+            let (run_id, incarnation, appending) = (0, 1, 0);
             (
                 node,
-                Node { replica, store, region, votes, clock_offset, life, incarnation, appending },
+                Node {
+                    replica,
+                    store,
+                    region,
+                    votes,
+                    clock_offset,
+                    run_id,
+                    incarnation,
+                    appending,
+                },
             )
         });
         Self {
@@ -197,16 +207,16 @@ impl World {
             nodes: nodes.into_iter().collect(),
             events: BinaryHeap::new(),
             batches: BTreeMap::new(),
-            writings: BTreeMap::new(),
+            local_writes: BTreeMap::new(),
             logs: LEADERS.map(|(group, _)| (group, Log::default())).into_iter().collect(),
             count: 0,
             bug,
             faults: true,
-            mix: Mix::new(&mut rng),
+            fault_mix: FaultMix::new(&mut rng),
             rng,
-            island: BTreeSet::new(),
+            partition: BTreeSet::new(),
             published_at: BTreeMap::new(),
-            arrivals: Vec::new(),
+            propagation_events: Vec::new(),
             violations: Vec::new(),
         }
     }
@@ -215,12 +225,12 @@ impl World {
         self.nodes.get_mut(&node).unwrap()
     }
 
-    fn local(&self, node: NodeId) -> Duration {
+    fn local_time(&self, node: NodeId) -> Duration {
         self.now + self.nodes[&node].clock_offset
     }
 
-    fn violated(&mut self, what: impl core::fmt::Display) {
-        self.violations.push(format!("{:?}: {what}", self.now));
+    fn record_violation(&mut self, message: impl core::fmt::Display) {
+        self.violations.push(format!("{:?}: {message}", self.now));
     }
 
     fn schedule(&mut self, after: Duration, event: Event) {
@@ -228,7 +238,7 @@ impl World {
         self.events.push(Reverse((self.now + after, self.count, event)));
     }
 
-    /// The leader of a group commits a change, or nothing, after a hole now and then.
+    /// Commits a change or an empty entry on a group's leader, sometimes skipping an index.
     pub(super) fn write(&mut self, group: GroupId) {
         let leader = LEADERS.iter().find(|(g, _)| *g == group).unwrap().1;
         let key = vec![u8::try_from(group.0).unwrap(), self.rng.random_range(0..KEYS)];
@@ -257,78 +267,78 @@ impl World {
         }
     }
 
-    /// A voter applies what its log holds beyond its state.
+    /// Applies a voter's unapplied log entries.
     fn apply(&mut self, node: NodeId) {
         let Some(group) = self.nodes[&node].votes else { return };
-        let have = self.nodes[&node].store.clock.get(origin(group));
-        let behind = self.logs[&group].behind(have);
-        let frames: Vec<Frame> = behind.iter().map(|(_, f)| f.clone()).collect();
-        let leads = LEADERS.contains(&(group, node));
-        let now = self.local(node);
+        let position = self.nodes[&node].store.clock.get(origin(group));
+        let missing = self.logs[&group].after(position);
+        let frames: Vec<Frame> = missing.iter().map(|(_, f)| f.clone()).collect();
+        let is_leader = LEADERS.contains(&(group, node));
+        let now = self.local_time(node);
         for frame in frames {
             let n = self.node(node);
             frame.records.iter().for_each(|r| n.store.write(r));
             n.store.clock.advance(frame.origin, frame.upto);
-            n.replica.committed(now, frame, leads);
+            n.replica.committed(now, frame, is_leader);
         }
         self.publish(node);
         self.drain(node);
     }
 
-    /// Carries out what a machine wants done.
+    /// Processes a node's outputs.
     fn drain(&mut self, node: NodeId) {
         while let Some(output) = self.node(node).replica.poll() {
             match output {
-                Output::Send { to, message, .. } => self.fly(node, to, message),
+                Output::Send { to, message, .. } => self.transmit(node, to, message),
                 Output::Merge(batch) => self.merge(node, batch),
-                Output::Answer(answer) => {
+                Output::Answer(response) => {
                     let n = self.node(node);
-                    n.replica.answer_on(answer, &n.store);
+                    n.replica.send_next_page(response, &n.store);
                 }
                 Output::Check(state) => panic!("nobody vouches for anything here: {state:?}"),
                 Output::Confirm { id, groups } => {
-                    let leads = |g: &GroupId| LEADERS.contains(&(*g, node));
+                    let is_leader = |g: &GroupId| LEADERS.contains(&(*g, node));
                     let lease =
                         u32::from(self.bug == Bug::EchoByLease) * Duration::from_millis(200);
-                    let begun = self.now.saturating_sub(lease);
-                    let end = |g: GroupId| self.logs[&g].end_at(begun);
-                    let led = groups.iter().filter(|g| leads(g));
+                    let started_at = self.now.saturating_sub(lease);
+                    let end = |g: GroupId| self.logs[&g].end_at(started_at);
+                    let led = groups.iter().filter(|g| is_leader(g));
                     let positions = led.map(|g| (origin(*g), end(*g))).collect();
-                    let now = self.local(node);
+                    let now = self.local_time(node);
                     self.node(node).replica.confirmed(now, id, positions);
                 }
-                Output::Propagated(event) => self.arrived(node, event),
-                Output::Alarm(alarm) => self.alarmed(node, &alarm),
+                Output::Propagated(event) => self.on_propagated(node, event),
+                Output::Alarm(alarm) => self.on_alarm(node, &alarm),
             }
         }
     }
 
-    fn alarmed(&mut self, node: NodeId, alarm: &Alarm) {
-        self.violated(format_args!("{node} alarms: {alarm:?}"));
+    fn on_alarm(&mut self, node: NodeId, alarm: &Alarm) {
+        self.record_violation(format_args!("{node} alarms: {alarm:?}"));
     }
 
     fn merge(&mut self, node: NodeId, mut batch: MergeBatch) {
         if self.bug == Bug::OldStateKept {
             batch.replaced = None;
         }
-        let life = self.nodes[&node].life;
+        let run_id = self.nodes[&node].run_id;
         let id = batch.id;
-        let early = (self.bug == Bug::PublishBeforeDurable).then(|| batch.clone());
+        let premature = (self.bug == Bug::PublishBeforeDurable).then(|| batch.clone());
         self.batches.insert(id, batch);
         // All batches of a node take equally long, so they stay in order.
-        self.schedule(Duration::from_millis(7), Event::Durable { node, life, batch: id });
-        if let Some(batch) = early {
+        self.schedule(Duration::from_millis(7), Event::Durable { node, run_id, batch: id });
+        if let Some(batch) = premature {
             self.node(node).store.merge(&batch);
             self.publish(node);
         }
     }
 
-    fn durable(&mut self, node: NodeId, life: u32, batch: u64) {
+    fn durable(&mut self, node: NodeId, run_id: u32, batch: u64) {
         let Some(batch) = self.batches.remove(&batch) else { return };
-        if self.nodes[&node].life != life {
+        if self.nodes[&node].run_id != run_id {
             return;
         }
-        let now = self.local(node);
+        let now = self.local_time(node);
         let n = self.node(node);
         n.store.merge(&batch);
         n.replica.persisted(now, batch.id);
@@ -338,56 +348,56 @@ impl World {
         self.drain(node);
     }
 
-    /// The view becomes what the store holds. It must be the fold of each group's log up to the position.
+    /// Publishes the stored state, which must equal each group's log applied up to its position.
     fn publish(&mut self, node: NodeId) {
         let n = &self.nodes[&node];
         let (clock, before) = (n.store.clock.clone(), n.replica.published_clock().clone());
         let mut digests = Vec::new();
         for (origin, position) in clock.iter() {
             let Some(group) = origin.group() else {
-                self.check_writings(node, origin, before.get(origin), position);
+                self.check_local_writes(node, origin, before.get(origin), position);
                 continue;
             };
             let digest = self.nodes[&node].store.digest(group);
             if self.logs[&group].digests.get(&position) != Some(&digest) {
-                self.violated(format_args!(
+                self.record_violation(format_args!(
                     "{node} at {origin}:{position} is not the fold of the log"
                 ));
             }
             digests.push((group, digest.to_bytes()));
-            let behind = self.logs[&group].behind(before.get(origin)).iter();
+            let missing = self.logs[&group].after(before.get(origin)).iter();
             let new: Vec<u64> =
-                behind.map(|(_, f)| f.upto).take_while(|upto| *upto <= position).collect();
+                missing.map(|(_, f)| f.upto).take_while(|upto| *upto <= position).collect();
             for dot in new.into_iter().map(|sequence| Dot { origin, sequence }) {
                 self.published_at.entry((node, dot)).or_insert(self.now);
             }
         }
         if !clock.covers_clock(&before) {
-            self.violated(format_args!("{node} went back from {before:?} to {clock:?}"));
+            self.record_violation(format_args!("{node} went back from {before:?} to {clock:?}"));
         }
         self.node(node).replica.published(&clock, &digests);
     }
 
-    /// The upper bound is never below the truth.
-    fn arrived(&mut self, home: NodeId, event: PropagationEvent) {
+    /// Checks that the reported upper bound is at least the true propagation time.
+    fn on_propagated(&mut self, home: NodeId, event: PropagationEvent) {
         let committed = self.written_at(event.dot);
         match self.published_at.get(&(event.node, event.dot)) {
             Some(at) if event.upper >= at.saturating_sub(committed) => {}
             at => {
                 let truth = format!("published at {at:?}, committed at {committed:?}");
-                self.violated(format_args!("{home} says {event:?}; {truth}"));
+                self.record_violation(format_args!("{home} says {event:?}; {truth}"));
             }
         }
-        self.arrivals.push(event);
+        self.propagation_events.push(event);
     }
 
-    /// The staleness bound is never below the truth: the age of the first commit that the node does not decide on.
+    /// Checks that the staleness bound is at least the age of the oldest unpublished commit.
     fn check_staleness(&mut self, node: NodeId) {
         let replica = &self.nodes[&node].replica;
         for group in [GroupId(1), GroupId(2)] {
-            let Some(bound) = replica.staleness(self.local(node), &[group]) else { continue };
+            let Some(bound) = replica.staleness(self.local_time(node), &[group]) else { continue };
             let published = replica.published_clock().get(origin(group));
-            let missing = self.logs[&group].behind(published).first();
+            let missing = self.logs[&group].after(published).first();
             let truth = missing.map_or(Duration::ZERO, |(at, _)| self.now.saturating_sub(*at));
             if bound < truth {
                 self.violations.push(format!("{node}: bound {bound:?} below the truth {truth:?}"));
@@ -396,25 +406,26 @@ impl World {
         }
     }
 
-    fn fly(&mut self, from: NodeId, to: NodeId, mut message: Message) {
-        if self.island.contains(&from) != self.island.contains(&to)
-            || (self.faults && self.rng.random_bool(self.mix.loss))
+    fn transmit(&mut self, from: NodeId, to: NodeId, mut message: Message) {
+        if self.partition.contains(&from) != self.partition.contains(&to)
+            || (self.faults && self.rng.random_bool(self.fault_mix.loss))
         {
             return;
         }
-        self.sabotage(from, &mut message);
-        let copies = 1 + usize::from(self.faults && self.rng.random_bool(self.mix.doubling));
-        let far = self.nodes[&from].region != self.nodes[&to].region;
+        self.inject_bug(from, &mut message);
+        let copies =
+            1 + usize::from(self.faults && self.rng.random_bool(self.fault_mix.duplication));
+        let is_cross_region = self.nodes[&from].region != self.nodes[&to].region;
         for _ in 0..copies {
             let jitter =
-                if self.faults { self.rng.random_range(0..self.mix.jitter_max) } else { 0 };
-            let delay = Duration::from_millis(if far { 40 } else { 1 } + jitter);
+                if self.faults { self.rng.random_range(0..self.fault_mix.jitter_max) } else { 0 };
+            let delay = Duration::from_millis(if is_cross_region { 40 } else { 1 } + jitter);
             let bytes = message.encode().to_vec();
             self.schedule(delay, Event::Deliver { from, to, bytes });
         }
     }
 
-    fn sabotage(&self, from: NodeId, message: &mut Message) {
+    fn inject_bug(&self, from: NodeId, message: &mut Message) {
         match (self.bug, message) {
             (Bug::NoGapCheck, Message::Push { frame, .. }) => frame.after = 0,
             (Bug::HalfCatchUp, Message::PullReply { next, .. }) => *next = Continuation::Done,
@@ -428,24 +439,24 @@ impl World {
         }
     }
 
-    fn happen(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         match event {
             Event::Deliver { from, to, bytes } => {
                 let message = Message::decode(bytes.into()).unwrap();
-                let now = self.local(to);
+                let now = self.local_time(to);
                 let Node { replica, store, .. } = self.node(to);
                 replica.receive(now, from, message, store);
                 self.drain(to);
             }
-            Event::Durable { node, life, batch } => self.durable(node, life, batch),
+            Event::Durable { node, run_id, batch } => self.durable(node, run_id, batch),
             Event::Apply { node } => self.apply(node),
-            Event::Appended { node, life, sequence, key } => {
-                self.appended(node, life, sequence, key);
+            Event::Appended { node, run_id, sequence, key } => {
+                self.appended(node, run_id, sequence, key);
             }
         }
     }
 
-    /// Lets time pass; each group writes with this probability in each step.
+    /// Runs the simulation. In each step, each group writes with `write_probability`.
     pub(super) fn run(&mut self, time: Duration, write_probability: f64) {
         let end = self.now + time;
         while self.now < end && self.violations.is_empty() {
@@ -461,10 +472,10 @@ impl World {
             }
             while self.events.peek().is_some_and(|Reverse((due, ..))| *due <= self.now) {
                 let Some(Reverse((.., event))) = self.events.pop() else { break };
-                self.happen(event);
+                self.handle_event(event);
             }
             for node in LAYOUT.map(|(n, ..)| NodeId(n)) {
-                let now = self.local(node);
+                let now = self.local_time(node);
                 let Node { replica, store, .. } = self.node(node);
                 replica.tick(now, store);
                 self.drain(node);
@@ -473,9 +484,9 @@ impl World {
         }
     }
 
-    /// A node loses what was not durable, and its clock starts anew.
+    /// Restarts a node, which loses unsynced data and gets a new clock.
     pub(super) fn crash(&mut self, node: NodeId) {
-        // In the middle of a write of its own.
+        // Crash in the middle of a local write.
         self.append(node);
         let seed = self.rng.random();
         let clock_offset = Duration::from_secs(self.rng.random_range(0..1_000_000));
@@ -483,81 +494,82 @@ impl World {
         let clock = n.store.clock.clone();
         n.replica = start(node, n.region, n.votes, n.incarnation, clock, seed);
         n.clock_offset = clock_offset;
-        n.life += 1;
+        n.run_id += 1;
         n.appending = n.store.clock.get(Origin::Node { node, incarnation: n.incarnation });
         self.apply(node);
     }
 
-    /// Nodes outside the island collect tombstones that all of them have: those on the island will need a whole state.
-    pub(super) fn collect(&mut self) {
-        let mainland: Vec<NodeId> =
-            self.nodes.keys().copied().filter(|n| !self.island.contains(n)).collect();
+    /// Collects tombstones on the connected nodes, so that the partitioned ones need a full state.
+    pub(super) fn collect_tombstones(&mut self) {
+        let connected: Vec<NodeId> =
+            self.nodes.keys().copied().filter(|n| !self.partition.contains(n)).collect();
         for (group, _) in LEADERS {
             let position = |n: &NodeId| self.nodes[n].replica.published_clock().get(origin(group));
-            let Some(floor) = mainland.iter().map(position).min() else { continue };
-            for node in &mainland {
+            let Some(floor) = connected.iter().map(position).min() else { continue };
+            for node in &connected {
                 self.node(*node).store.collect(origin(group), floor);
             }
         }
     }
 
-    /// Liveness: with faults off everybody has everything.
+    /// Checks that every node has converged once faults are off.
     pub(super) fn check_states(&mut self) {
-        let mut wrong = Vec::new();
-        self.forget_lost();
+        let mut problems = Vec::new();
+        self.drop_lost_writes();
         let mut truth: Clock = self.logs.iter().map(|(g, log)| (origin(*g), log.end())).collect();
         let mut live = self.logs.values().flat_map(|l| l.truth.live()).collect::<BTreeMap<_, _>>();
-        for writing in self.writings.values() {
-            for (_, record) in writing.values() {
+        for writes in self.local_writes.values() {
+            for (_, record) in writes.values() {
                 truth.advance(record.dot.origin, record.dot.sequence);
                 live.insert(&record.key, record);
             }
         }
         for (id, node) in &self.nodes {
             if *node.replica.published_clock() != truth || node.store.clock != truth {
-                wrong.push(format!("{id} stands at {:?} of {truth:?}", node.store.clock));
+                problems.push(format!("{id} stands at {:?} of {truth:?}", node.store.clock));
             }
             if node.store.live() != live {
-                wrong.push(format!("{id} has other records"));
+                problems.push(format!("{id} has other records"));
             }
         }
-        self.violations.extend(wrong);
+        self.violations.extend(problems);
     }
 
-    /// And knows it: views are fresh, the living are held for alive, homes have heard of every arrival.
-    pub(super) fn check_knowledge(&mut self) {
-        let mut wrong = Vec::new();
+    /// Checks that views are fresh, all nodes are considered alive, and leaders know of full
+    /// propagation.
+    pub(super) fn check_peer_state(&mut self) {
+        let mut problems = Vec::new();
         for (id, node) in &self.nodes {
             let local = self.now + node.clock_offset;
             let bound = node.replica.staleness(local, &[GroupId(1), GroupId(2)]);
             if bound.is_none_or(|b| b > Duration::from_millis(300)) {
-                wrong.push(format!("{id} is {bound:?} stale in a healthy world"));
+                problems.push(format!("{id} is {bound:?} stale in a healthy world"));
             }
             let dead = self.nodes.keys().filter(|other| !node.replica.is_alive(**other));
-            wrong.extend(dead.map(|other| format!("{id} holds {other} for dead")));
+            problems.extend(dead.map(|other| format!("{id} holds {other} for dead")));
         }
         for (group, leader) in LEADERS {
             let end = Clock::from_iter([(origin(group), self.logs[&group].end())]);
-            if !self.nodes[&leader].replica.coverage(&end, &Scope::All).covered {
-                wrong.push(format!("{leader} has not heard that all of {group} has arrived"));
+            if !self.nodes[&leader].replica.coverage(&end, &CoverageScope::All).covered {
+                problems.push(format!("{leader} has not heard that all of {group} has arrived"));
             }
         }
-        self.violations.extend(wrong);
+        self.violations.extend(problems);
     }
 
-    /// Commit to publication, for each change and node.
+    /// Returns the time from commit to publication for each change and node.
     pub(super) fn delays(&self) -> Vec<Duration> {
         let committed = |dot: &Dot| self.written_at(*dot);
         self.published_at.iter().map(|((_, dot), at)| at.saturating_sub(committed(dot))).collect()
     }
 
-    /// Everything that can be seen of this world, to compare two runs.
+    /// Returns the observable history, for comparing two runs.
     pub(super) fn trace(&self) -> (u64, BTreeMap<(NodeId, Dot), Duration>, Vec<PropagationEvent>) {
-        (self.count, self.published_at.clone(), self.arrivals.clone())
+        (self.count, self.published_at.clone(), self.propagation_events.clone())
     }
 
-    /// A random node but the leaders.
-    pub(super) fn anyone(&mut self) -> NodeId {
+    /// Returns a random node that is not a leader.
+    pub(super) fn random_non_leader(&mut self) -> NodeId {
         NodeId([2, 3, 4, 5, 6, 8][self.rng.random_range(0..6)])
     }
 }

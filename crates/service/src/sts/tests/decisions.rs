@@ -1,21 +1,21 @@
 //! Decisions and explanations agree with enforcement, and reveal nothing more than it does.
 
 use tidegate_model::{
-    EntityKind, Need, ResourceKind, Subject,
+    EntityKind, RequiredPermission, ResourceKind, TargetResource,
     command::Attach,
-    needs::needs,
-    resource::{Body, Change, ChangeResource, InstanceProfile, Resource},
+    permissions::required_permissions,
+    resource::{ChangeResource, InstanceProfile, Resource, ResourceBody, ResourceChange},
 };
 use tidegate_policy::{Budget, Effect, Explanation, PolicyType};
 
 use super::*;
 use crate::{
-    Answered, Insight, Question, check_needs, decide, explain_question, find_principals,
-    other_account, predict,
+    AuthorizationRequest, AuthorizationResponse, DetailLevel, check_permissions, decide,
+    explain_request, find_principals, other_account, predict,
 };
 
 const READ_ONLY: &str = "arn:aws:iam::aws:policy/ReadOnlyAccess";
-const MAY_ASK: &str = r#"{"Effect":"Allow","Action":"tidegate:*","Resource":"*"}"#;
+const ALLOW_TIDEGATE: &str = r#"{"Effect":"Allow","Action":"tidegate:*","Resource":"*"}"#;
 
 fn policy(statements: &[&str]) -> String {
     format!(r#"{{"Version":"2012-10-17","Statement":[{}]}}"#, statements.join(","))
@@ -31,16 +31,16 @@ fn context(keys: &[(&str, &str)]) -> Context {
     keys.iter().fold(Context::default(), |context, (key, value)| context.with(key, *value))
 }
 
-impl Rig {
-    /// Creates a user who may ask about itself and has `statements`.
+impl Fixture {
+    /// Creates a user with `statements` and permission to request decisions.
     fn add_user(&mut self, name: &str, statements: &[&str]) {
         let id = format!("AIDA{}", name.to_uppercase());
         let user = CreateUser { name: name.into(), id, ..CreateUser::default() };
-        self.root(Command::CreateUser(user));
+        self.apply_as_root(Command::CreateUser(user));
         let key = CreateAccessKey { user: name.into(), id: name.into(), ..Default::default() };
-        self.root(Command::CreateAccessKey(key));
-        let document = policy(&[&[MAY_ASK], statements].concat());
-        self.root(Command::PutInline(PutInline::new(
+        self.apply_as_root(Command::CreateAccessKey(key));
+        let document = policy(&[&[ALLOW_TIDEGATE], statements].concat());
+        self.apply_as_root(Command::PutInline(PutInline::new(
             EntityKind::User,
             name.into(),
             "own".into(),
@@ -68,35 +68,36 @@ impl Rig {
     }
 
     /// Decides and explains a request of `caller` itself, and checks that both agree.
-    fn ask(
+    fn decide_and_explain(
         &self,
         caller: &Caller,
         action: &str,
         resource: &str,
         context: Context,
-    ) -> (Answered, Explanation) {
-        let question = Question { principal: "", shown: None, action, resource, context };
+    ) -> (AuthorizationResponse, Explanation) {
+        let request =
+            AuthorizationRequest { principal: "", token_caller: None, action, resource, context };
         let (view, budget) = (&self.view, Budget::UNLIMITED);
-        let decided = decide(view, caller, Insight::Reasons, &question, NOW, budget).unwrap();
+        let decided = decide(view, caller, DetailLevel::Reasons, &request, NOW, budget).unwrap();
         let (explained, explanation) =
-            explain_question(view, caller, &question, NOW, budget).unwrap();
+            explain_request(view, caller, &request, NOW, budget).unwrap();
         assert_eq!(decided.decision.effect, explained.decision.effect, "{explanation}");
-        assert_eq!(decided.sentence, explanation.sentence);
+        assert_eq!(decided.message, explanation.message);
         (decided, explanation)
     }
 
     fn allows(&self, caller: &Caller, action: &str, resource: &str, context: Context) -> bool {
-        self.ask(caller, action, resource, context).0.decision.is_allowed()
+        self.decide_and_explain(caller, action, resource, context).0.decision.is_allowed()
     }
 }
 
 /// Returns a cluster of two accounts with the users `hal`, `ivy` and `tia`, and the ARNs of roles
 /// with various trust policies, some of which do not exist.
-fn cluster_with_roles() -> (Rig, Vec<String>) {
-    let mut rig = Rig::with_two_accounts();
-    rig.add_user("hal", &[r#"{"Effect":"Allow","Action":"sts:AssumeRole","Resource":"*"}"#]);
-    rig.add_user("ivy", &[]);
-    rig.add_user(
+fn cluster_with_roles() -> (Fixture, Vec<String>) {
+    let mut fixture = Fixture::with_two_accounts();
+    fixture.add_user("hal", &[r#"{"Effect":"Allow","Action":"sts:AssumeRole","Resource":"*"}"#]);
+    fixture.add_user("ivy", &[]);
+    fixture.add_user(
         "tia",
         &[r#"{"Effect":"Allow","Action":"sts:*","Resource":"*",
             "Condition":{"StringEquals":{"aws:ResourceTag/team":"secret"}}}"#],
@@ -114,42 +115,47 @@ fn cluster_with_roles() -> (Rig, Vec<String>) {
             ("partner", trusts(own, all, external_id)),
             ("office", trusts(own, all, address)),
         ] {
-            roles.push(rig.add_role(account, name, trust));
+            roles.push(fixture.add_role(account, name, trust));
         }
     }
-    (rig, roles)
+    (fixture, roles)
 }
 
 #[test]
-fn the_trust_policy_decides_who_may_assume_a_role() {
-    let (rig, _) = cluster_with_roles();
+fn trust_policy_decides_assume_role() {
+    let (fixture, _) = cluster_with_roles();
     let prod = "arn:aws:iam::123456789012:role/prod";
-    let (hal, explanation) = rig.ask(&rig.user("hal"), "sts:AssumeRole", prod, context(&[]));
+    let (hal, explanation) =
+        fixture.decide_and_explain(&fixture.user("hal"), "sts:AssumeRole", prod, context(&[]));
     assert_eq!(hal.decision.policy_type, Some(PolicyType::Trust));
     assert!(explanation.to_string().contains("the trust policy of role prod"), "{explanation}");
     for (name, expected) in [("hal", false), ("ivy", true)] {
         let principal = &format!("arn:aws:iam::123456789012:user/{name}");
         let (action, context, budget) = ("STS:assumerole", context(&[]), Budget::UNLIMITED);
-        let question = Question { principal, shown: None, action, resource: prod, context };
-        let by_ada = decide(&rig.view, &rig.ada(), Insight::Reasons, &question, NOW, budget);
+        let request =
+            AuthorizationRequest { principal, token_caller: None, action, resource: prod, context };
+        let by_ada =
+            decide(&fixture.view, &fixture.ada(), DetailLevel::Reasons, &request, NOW, budget);
         assert_eq!(by_ada.unwrap().decision.is_allowed(), expected, "{name}");
-        let predicted = predict(&rig.view, &rig.user(name), action, prod, NOW, budget);
+        let predicted = predict(&fixture.view, &fixture.user(name), action, prod, NOW, budget);
         assert_eq!(predicted.unwrap().is_allowed(), expected, "{name}");
     }
 }
 
 #[test]
 fn decisions_agree_with_assume_role() {
-    let (rig, roles) = cluster_with_roles();
+    let (fixture, roles) = cluster_with_roles();
     let inheriting = AssumeRole {
         tags: tags(&[("project", "x")]),
         transitive_tag_keys: vec!["project".into()],
         source_identity: "ada".into(),
         ..worker()
     };
-    let mut callers = vec![rig.ada(), rig.as_root()];
-    callers.extend(["hal", "ivy", "tia"].map(|name| rig.user(name)));
-    callers.extend([worker(), inheriting].map(|request| rig.assume(&rig.ada(), &request).unwrap()));
+    let mut callers = vec![fixture.ada(), fixture.as_root()];
+    callers.extend(["hal", "ivy", "tia"].map(|name| fixture.user(name)));
+    callers.extend(
+        [worker(), inheriting].map(|request| fixture.assume(&fixture.ada(), &request).unwrap()),
+    );
     let requests = [
         (worker(), "sts:AssumeRole", ("aws:ResourceTag/team", "forged")),
         (
@@ -172,11 +178,11 @@ fn decisions_agree_with_assume_role() {
     for (caller, role) in callers.iter().flat_map(|c| roles.iter().map(move |role| (c, role))) {
         for (request, action, key) in &requests {
             let request = AssumeRole { role_arn: role.clone(), ..request.clone() };
-            let enforced = rig.assume(caller, &request).is_ok();
+            let enforced = fixture.assume(caller, &request).is_ok();
             for action in ["sts:AssumeRole", action] {
-                let decided = rig.allows(caller, action, role, context(&[*key]));
-                let who = &caller.resolved.principal.arn;
-                assert_eq!(decided, enforced, "{who} {action} {role} {key:?}");
+                let decided = fixture.allows(caller, action, role, context(&[*key]));
+                let caller_arn = &caller.resolved.principal.arn;
+                assert_eq!(decided, enforced, "{caller_arn} {action} {role} {key:?}");
             }
             outcomes[usize::from(enforced)] += 1;
         }
@@ -185,14 +191,15 @@ fn decisions_agree_with_assume_role() {
 }
 
 #[test]
-fn a_role_of_another_account_reveals_no_more_than_assume_role() {
-    let (rig, _) = cluster_with_roles();
+fn cross_account_decision_does_not_leak_trust_policy() {
+    let (fixture, _) = cluster_with_roles();
     let probe = || context(&[("aws:SourceIp", "10.9.8.7")]);
-    for caller in [rig.user("hal"), rig.user("tia"), rig.user("ivy")] {
+    for caller in [fixture.user("hal"), fixture.user("tia"), fixture.user("ivy")] {
         let observe = |name: &str| {
             let role = format!("arn:aws:iam::{OTHER}:role/{name}");
-            let (answered, explanation) = rig.ask(&caller, "sts:AssumeRole", &role, probe());
-            format!("{:?} {explanation:?}", answered.decision).replace(&role, "ROLE")
+            let (response, explanation) =
+                fixture.decide_and_explain(&caller, "sts:AssumeRole", &role, probe());
+            format!("{:?} {explanation:?}", response.decision).replace(&role, "ROLE")
         };
         for name in ["prod", "partner", "office"] {
             assert_eq!(observe(name), observe("missing"), "{name}");
@@ -200,28 +207,29 @@ fn a_role_of_another_account_reveals_no_more_than_assume_role() {
     }
     let open = format!("arn:aws:iam::{OTHER}:role/open");
     for name in ["hal", "tia"] {
-        let (answered, explanation) = rig.ask(&rig.user(name), "sts:AssumeRole", &open, probe());
-        let everything = format!("{:?} {explanation:?}", answered.decision);
-        assert!(answered.decision.is_allowed());
+        let (response, explanation) =
+            fixture.decide_and_explain(&fixture.user(name), "sts:AssumeRole", &open, probe());
+        let everything = format!("{:?} {explanation:?}", response.decision);
+        assert!(response.decision.is_allowed());
         assert!(!everything.contains("secret") && !everything.contains("Trust("), "{everything}");
     }
-    let read = |action| other_account(&rig.view, &rig.ada(), action, &open);
+    let read = |action| other_account(&fixture.view, &fixture.ada(), action, &open);
     assert_eq!(read("sts:AssumeRole").map(AccountId::as_u64), Some(OTHER));
     assert_eq!((read("iam:GetRole"), read("tidegate:Quarantine")), (None, None));
 }
 
 #[test]
-fn decisions_agree_with_the_permission_checks_of_iam() {
-    let mut rig = Rig::new();
+fn decisions_agree_with_iam_enforcement() {
+    let mut fixture = Fixture::new();
     let blue = r#"{"Effect":"Allow","Action":"iam:*","Resource":"*",
         "Condition":{"StringEquals":{"aws:ResourceTag/team":"blue"}}}"#;
     let bounded = format!(
         r#"{{"Effect":"Allow","Action":"iam:*","Resource":"*",
             "Condition":{{"StringEquals":{{"iam:PermissionsBoundary":"{READ_ONLY}"}}}}}}"#
     );
-    rig.add_user("blue", &[blue]);
-    rig.add_user("bounded", &[&bounded]);
-    rig.root(Command::CreateRole(CreateRole {
+    fixture.add_user("blue", &[blue]);
+    fixture.add_user("bounded", &[&bounded]);
+    fixture.apply_as_root(Command::CreateRole(CreateRole {
         name: "capped".into(),
         id: "AROACAPPED".into(),
         trust_policy: TRUSTED.into(),
@@ -233,36 +241,41 @@ fn decisions_agree_with_the_permission_checks_of_iam() {
         path: "/team/".into(),
         id: "AIPAWEB".into(),
         tags: tags(&[("team", "blue")]),
-        body: Some(Body::InstanceProfile(InstanceProfile::default())),
+        body: Some(ResourceBody::InstanceProfile(InstanceProfile::default())),
         ..Resource::default()
     };
     let kind = ResourceKind::InstanceProfile;
-    rig.root(Command::ChangeResource(ChangeResource::new(
+    fixture.apply_as_root(Command::ChangeResource(ChangeResource::new(
         kind,
         "web".into(),
-        Change::Create(profile),
+        ResourceChange::Create(profile),
     )));
-    let state = rig.ada().state;
+    let state = fixture.ada().state;
     let mut required = vec![
-        Need::new("iam:GetInstanceProfile", Subject::resource(&state, kind, "web")),
-        Need::new("iam:CreateAccessKey", Subject::root(&state)),
+        RequiredPermission::new(
+            "iam:GetInstanceProfile",
+            TargetResource::resource(&state, kind, "web"),
+        ),
+        RequiredPermission::new("iam:CreateAccessKey", TargetResource::root(&state)),
     ];
     for name in ["worker", "capped", "missing"] {
-        required.push(Need::new("iam:GetRole", Subject::role(&state, name)));
+        required.push(RequiredPermission::new("iam:GetRole", TargetResource::role(&state, name)));
         let attach = Attach::new(EntityKind::Role, name.into(), READ_ONLY.into(), true);
-        required.extend(needs(&Command::Attach(attach), &state));
+        required.extend(required_permissions(&Command::Attach(attach), &state));
     }
     let mut allowed = 0;
-    for caller in [rig.ada(), rig.as_root(), rig.user("blue"), rig.user("bounded")] {
-        for need in &required {
+    for caller in [fixture.ada(), fixture.as_root(), fixture.user("blue"), fixture.user("bounded")]
+    {
+        for permission in &required {
             let mut forged = context(&[("aws:ResourceTag/team", "blue")]);
-            if need.derives("iam:PermissionsBoundary") {
+            if permission.derives("iam:PermissionsBoundary") {
                 forged.insert("iam:PermissionsBoundary", READ_ONLY);
             }
-            let enforced = check_needs(&caller, core::slice::from_ref(need)).is_ok();
+            let enforced = check_permissions(&caller, core::slice::from_ref(permission)).is_ok();
             for context in [Context::default(), forged] {
-                let decided = rig.allows(&caller, need.action(), need.resource(), context);
-                assert_eq!(decided, enforced, "{} {need:?}", caller.resolved.principal.arn);
+                let decided =
+                    fixture.allows(&caller, permission.action(), permission.resource(), context);
+                assert_eq!(decided, enforced, "{} {permission:?}", caller.resolved.principal.arn);
             }
             allowed += usize::from(enforced);
         }
@@ -271,42 +284,52 @@ fn decisions_agree_with_the_permission_checks_of_iam() {
 }
 
 #[test]
-fn too_much_work_is_an_error_and_not_a_decision() {
-    let mut rig = Rig::new();
+fn exceeding_work_limit_is_an_error() {
+    let mut fixture = Fixture::new();
     let patterns = vec![format!(r#""*?{}b""#, "a".repeat(50)); 20].join(",");
     let slow = format!(
         r#"{{"Effect":"Deny","Action":"*","Resource":"*",
             "Condition":{{"StringLike":{{"aws:UserAgent":[{patterns}]}}}}}}"#
     );
-    rig.add_user("slow", &[&slow]);
+    fixture.add_user("slow", &[&slow]);
     let long = context(&[("aws:UserAgent", &"a".repeat(50_000))]);
-    let (caller, action) = (rig.user("slow"), "tidegate:ListSinks");
-    let question =
-        Question { principal: "", shown: None, action, resource: "*", context: long.clone() };
+    let (caller, action) = (fixture.user("slow"), "tidegate:ListSinks");
+    let request = AuthorizationRequest {
+        principal: "",
+        token_caller: None,
+        action,
+        resource: "*",
+        context: long.clone(),
+    };
     let limits = [WorkLimit::new(1_000_000), WorkLimit::cancellable(u64::MAX, &|| true)];
-    let decided = decide(&rig.view, &caller, Insight::Reasons, &question, NOW, limits[0].budget());
+    let decided =
+        decide(&fixture.view, &caller, DetailLevel::Reasons, &request, NOW, limits[0].budget());
     assert_eq!(decided.unwrap_err().reason, Reason::LimitExceeded);
-    let explained = explain_question(&rig.view, &caller, &question, NOW, limits[1].budget());
+    let explained = explain_request(&fixture.view, &caller, &request, NOW, limits[1].budget());
     assert_eq!(explained.unwrap_err().reason, Reason::LimitExceeded);
-    assert_eq!(rig.ask(&caller, action, "*", context(&[])).0.decision.effect, Effect::Allow);
+    assert_eq!(
+        fixture.decide_and_explain(&caller, action, "*", context(&[])).0.decision.effect,
+        Effect::Allow
+    );
     let enforced = check(&Caller { context: long, ..caller }, action, "*");
     assert_eq!(enforced.unwrap_err().reason, Reason::LimitExceeded);
 }
 
 #[test]
-fn a_role_of_another_account_costs_the_same_whatever_its_trust_policy() {
-    let (mut rig, _) = cluster_with_roles();
+fn cross_account_cost_is_independent_of_trust_policy() {
+    let (mut fixture, _) = cluster_with_roles();
     let condition = format!(
         r#","Condition":{{"StringNotLike":{{"sts:ExternalId":"*?{}b"}}}}"#,
         "a".repeat(600)
     );
-    let slow = rig.add_role(OTHER, "slow", trusts("123456789012", r#""sts:*""#, &condition));
-    let (hal, external_id) = (rig.user("hal"), "a".repeat(1_200));
+    let slow = fixture.add_role(OTHER, "slow", trusts("123456789012", r#""sts:*""#, &condition));
+    let (hal, external_id) = (fixture.user("hal"), "a".repeat(1_200));
     let decide_within = |name: &str, limit: &WorkLimit<'_>| {
         let resource = &format!("arn:aws:iam::{OTHER}:role/{name}");
         let (action, context) = ("sts:AssumeRole", context(&[("sts:ExternalId", &external_id)]));
-        let question = Question { principal: "", shown: None, action, resource, context };
-        decide(&rig.view, &hal, Insight::Reasons, &question, NOW, limit.budget())
+        let request =
+            AuthorizationRequest { principal: "", token_caller: None, action, resource, context };
+        decide(&fixture.view, &hal, DetailLevel::Reasons, &request, NOW, limit.budget())
     };
     let [prod, costly, missing] = ["prod", "slow", "none"].map(|name| {
         let limit = WorkLimit::new(u64::MAX);
@@ -319,15 +342,15 @@ fn a_role_of_another_account_costs_the_same_whatever_its_trust_policy() {
     assert!((0..3).any(|_| decide_within("open", &cancelled).is_err()));
     // `AssumeRole` has the same limit.
     let request = AssumeRole { role_arn: slow, external_id: external_id.clone(), ..worker() };
-    assert_eq!(why(rig.assume(&hal, &request)), Reason::AccessDenied);
-    assert!(rig.assume(&hal, &AssumeRole { external_id: "short".into(), ..request }).is_ok());
+    assert_eq!(error_reason(fixture.assume(&hal, &request)), Reason::AccessDenied);
+    assert!(fixture.assume(&hal, &AssumeRole { external_id: "short".into(), ..request }).is_ok());
 }
 
 #[test]
 fn tagging_a_federated_user_needs_no_trust_policy() {
-    let (rig, _) = cluster_with_roles();
+    let (fixture, _) = cluster_with_roles();
     let bob = "arn:aws:sts::123456789012:federated-user/bob";
-    assert!(rig.allows(&rig.ada(), "sts:TagSession", bob, context(&[])));
-    assert!(!rig.allows(&rig.user("hal"), "sts:TagSession", bob, context(&[])));
-    assert!(!rig.allows(&rig.ada(), "sts:AssumeRole", bob, context(&[])));
+    assert!(fixture.allows(&fixture.ada(), "sts:TagSession", bob, context(&[])));
+    assert!(!fixture.allows(&fixture.user("hal"), "sts:TagSession", bob, context(&[])));
+    assert!(!fixture.allows(&fixture.ada(), "sts:AssumeRole", bob, context(&[])));
 }

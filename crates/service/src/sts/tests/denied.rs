@@ -1,26 +1,26 @@
-//! Refusals: what they say, and to whom.
+//! Tests the contents of denials and who can decode them.
 
 use super::*;
 
 #[test]
-fn a_denial_is_read_by_its_own_account_alone() {
-    let mut rig = Rig::new();
+fn only_same_account_decodes_denial() {
+    let mut fixture = Fixture::new();
     let deny = r#"{"Version":"2012-10-17","Statement":{"Sid":"NoRoles","Effect":"Deny","Action":"iam:*","Resource":"*"}}"#;
-    rig.grant(EntityKind::User, "ada", deny);
-    let mut ada = rig.ada();
+    fixture.grant(EntityKind::User, "ada", deny);
+    let mut ada = fixture.ada();
     ada.context.insert("aws:TagKeys", Value::Many(vec!["a".into(), "b".into()]));
     let role = "arn:aws:iam::123456789012:role/*";
     let denied = check(&ada, "iam:ListRoles", role).unwrap_err();
     let encoded = denied.denial.unwrap().encode(&key(), [3; 12]).unwrap();
     let own = AccountId::from_u64(ACCOUNT).unwrap();
     let message = crate::decode_authorization_message(&key(), own, &encoded).unwrap();
-    let read: serde_json::Value = serde_json::from_str(&message).unwrap();
-    assert_eq!((&read["allowed"], &read["explicitDeny"]), (&false.into(), &true.into()));
-    assert_eq!(read["matchedStatements"]["items"][0]["statementId"], "NoRoles");
-    assert_eq!(read["context"]["principal"]["id"], "AIDAADA");
-    assert_eq!(read["context"]["action"], "iam:ListRoles");
-    assert_eq!(read["context"]["resource"], role);
-    let condition = &read["context"]["conditions"]["items"][0];
+    let decoded: serde_json::Value = serde_json::from_str(&message).unwrap();
+    assert_eq!((&decoded["allowed"], &decoded["explicitDeny"]), (&false.into(), &true.into()));
+    assert_eq!(decoded["matchedStatements"]["items"][0]["statementId"], "NoRoles");
+    assert_eq!(decoded["context"]["principal"]["id"], "AIDAADA");
+    assert_eq!(decoded["context"]["action"], "iam:ListRoles");
+    assert_eq!(decoded["context"]["resource"], role);
+    let condition = &decoded["context"]["conditions"]["items"][0];
     assert_eq!(
         (&condition["key"], &condition["values"]["items"][1]["value"]),
         (&"aws:tagkeys".into(), &"b".into())
@@ -31,19 +31,20 @@ fn a_denial_is_read_by_its_own_account_alone() {
     forged[40] ^= 1;
     let forged = String::from_utf8(forged).unwrap();
     assert!(crate::decode_authorization_message(&key(), own, &forged).is_err());
-    // The trust policy's refusal has one too.
-    rig.grant(EntityKind::User, "ada", &allow(r#""s3:*""#));
-    assert!(rig.assume(&rig.ada(), &worker()).unwrap_err().denial.is_some());
+    // A denial by the trust policy also has details.
+    fixture.grant(EntityKind::User, "ada", &allow(r#""s3:*""#));
+    assert!(fixture.assume(&fixture.ada(), &worker()).unwrap_err().denial.is_some());
 }
 
 #[test]
-fn a_root_user_takes_on_no_role_nor_does_its_session() {
-    let rig = Rig::new();
-    let (root, ada) = (rig.as_root(), rig.ada());
-    let refused = rig.assume(&root, &worker()).unwrap_err();
-    assert_eq!(refused.reason, Reason::AccessDenied);
-    assert_eq!(refused.message, "Roles may not be assumed by root accounts.");
-    let session = rig.holder(&rig.begin(&root, 900, None).unwrap().token, NOW);
-    assert_eq!(rig.assume(&session, &worker()).unwrap_err().message, refused.message);
-    assert!(rig.assume(&ada, &worker()).is_ok(), "what a user of the account may");
+fn root_user_and_its_session_cannot_assume_roles() {
+    let fixture = Fixture::new();
+    let (root, ada) = (fixture.as_root(), fixture.ada());
+    let error = fixture.assume(&root, &worker()).unwrap_err();
+    assert_eq!(error.reason, Reason::AccessDenied);
+    assert_eq!(error.message, "Roles may not be assumed by root accounts.");
+    let session =
+        fixture.caller_for_token(&fixture.session_token(&root, 900, None).unwrap().token, NOW);
+    assert_eq!(fixture.assume(&session, &worker()).unwrap_err().message, error.message);
+    assert!(fixture.assume(&ada, &worker()).is_ok(), "what a user of the account may");
 }

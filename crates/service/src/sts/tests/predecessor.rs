@@ -1,21 +1,23 @@
-//! A number that was given again: whoever held credentials of the account before is nobody in the new one.
+//! Tests that credentials of a deleted account are invalid in a new account with the same id.
 
 use super::*;
-use crate::check_standing;
+use crate::check_caller_status;
 
-/// A session of the root user names nobody but his account, whose number another account may have had before.
+/// A root session identifies only its account id, which a previous account may have used.
 #[test]
-fn a_session_is_no_older_than_its_account() {
-    let rig = Rig::new();
+fn rejects_session_older_than_account() {
+    let fixture = Fixture::new();
     let early = UnixMillis(NOW.0 - 60_000);
-    let caller = rig.caller(Rig::reference(ACCOUNT, caller_kind::ROOT, "ROOT"), NOW);
-    let begun = get_session_token(&rig.view, &caller, 900, None, early, &mut |b| b.fill(3), &key());
-    // The clock of this node is behind that of the one that made the account.
-    let session = begun.unwrap().session;
+    let caller = fixture.caller(Fixture::reference(ACCOUNT, caller_kind::ROOT, "ROOT"), NOW);
+    let result =
+        get_session_token(&fixture.view, &caller, 900, None, early, &mut |b| b.fill(3), &key());
+    // This node's clock lags that of the node that created the account.
+    let session = result.unwrap().session;
     assert_eq!(session.issued, NOW.0);
-    let issued = |issued| CallerRef { issued, ..reference_of(session.clone()) };
-    let standing =
-        |at| check_standing(&rig.view, &caller.state, &issued(at), &caller.resolved, NOW);
-    assert!(standing(NOW.0).is_ok());
-    assert_eq!(standing(NOW.0 - 1).unwrap_err().reason, Reason::InvalidClientTokenId);
+    let issued = |issued| CallerRef { issued, ..caller_ref_from_session(session.clone()) };
+    let check_status = |issued_at| {
+        check_caller_status(&fixture.view, &caller.state, &issued(issued_at), &caller.resolved, NOW)
+    };
+    assert!(check_status(NOW.0).is_ok());
+    assert_eq!(check_status(NOW.0 - 1).unwrap_err().reason, Reason::InvalidClientTokenId);
 }

@@ -1,4 +1,4 @@
-//! Who is deleted and made again by somebody else is trusted in no account, and roles show whom they trust by the names of now.
+//! Tests that a recreated principal is not trusted, and that trust policies display current names.
 
 use tidegate_model::{
     EntityKind,
@@ -7,29 +7,28 @@ use tidegate_model::{
 };
 
 use super::*;
-use crate::{find_principals, shown_role, shown_trust};
+use crate::{display_role, display_trust_policy, find_principals};
 
 const EVE: &str = "arn:aws:iam::210987654321:user/eve";
 
-impl Rig {
-    /// A cluster with both accounts.
+impl Fixture {
     pub(super) fn with_two_accounts() -> Self {
-        let mut rig = Self::new();
-        rig.account(OTHER);
-        rig
+        let mut fixture = Self::new();
+        fixture.create_account(OTHER);
+        fixture
     }
 
-    fn other(&mut self, command: Command) {
+    fn apply_in_other_account(&mut self, command: Command) {
         self.apply(OTHER, Self::reference(OTHER, caller_kind::ROOT, "ROOT2"), command);
     }
 
-    fn eve(&mut self, id: &str) {
+    fn create_eve(&mut self, id: &str) {
         let create = CreateUser { name: "eve".into(), id: id.into(), ..CreateUser::default() };
-        self.other(Command::CreateUser(create));
+        self.apply_in_other_account(Command::CreateUser(create));
     }
 
-    /// A role that trusts `principal`, written as a serving node writes it.
-    fn trusting(&mut self, principal: &str) {
+    /// Creates a role that trusts `principal`, resolving it as a serving node would.
+    fn create_trusting_role(&mut self, principal: &str) {
         let mut command = Command::CreateRole(CreateRole {
             name: "app".into(),
             id: "AROAAPP".into(),
@@ -37,7 +36,7 @@ impl Rig {
             ..CreateRole::default()
         });
         find_principals(&self.view, AccountId::from_u64(ACCOUNT).unwrap(), &mut command);
-        self.root(command);
+        self.apply_as_root(command);
     }
 
     fn app(&self) -> Role {
@@ -45,35 +44,35 @@ impl Rig {
         state.role("app").unwrap().value.clone()
     }
 
-    fn shown(&self) -> String {
-        let text = shown_role(&self.view, &self.app()).trust_policy;
+    fn displayed_principal(&self) -> String {
+        let text = display_role(&self.view, &self.app()).trust_policy;
         let (before, after) = TRUSTED.split_once("123456789012").unwrap();
         text.strip_prefix(before).unwrap().strip_suffix(after).unwrap().to_owned()
     }
 }
 
 #[test]
-fn a_principal_of_another_account_is_shown_by_his_name_of_now_and_then_by_his_id() {
-    let mut rig = Rig::with_two_accounts();
-    rig.eve("AIDAEVE");
-    rig.trusting(EVE);
-    assert_eq!(rig.app().trusted[0].id, "AIDAEVE");
-    assert_eq!(rig.shown(), EVE, "who wrote it reads it as it was");
+fn displays_current_name_or_id_after_deletion() {
+    let mut fixture = Fixture::with_two_accounts();
+    fixture.create_eve("AIDAEVE");
+    fixture.create_trusting_role(EVE);
+    assert_eq!(fixture.app().trusted[0].id, "AIDAEVE");
+    assert_eq!(fixture.displayed_principal(), EVE, "who wrote it reads it as it was");
     let rename = UpdateUser { name: "eve".into(), new_name: "eva".into(), ..Default::default() };
-    rig.other(Command::UpdateUser(rename));
-    assert_eq!(rig.shown(), EVE.replace("eve", "eva"));
+    fixture.apply_in_other_account(Command::UpdateUser(rename));
+    assert_eq!(fixture.displayed_principal(), EVE.replace("eve", "eva"));
     let kind = EntityKind::User;
-    rig.other(Command::Delete(Delete::new(kind, "eva".into())));
-    rig.eve("AIDAAGAIN");
-    assert_eq!(rig.shown(), "AIDAEVE");
+    fixture.apply_in_other_account(Command::Delete(Delete::new(kind, "eva".into())));
+    fixture.create_eve("AIDAAGAIN");
+    assert_eq!(fixture.displayed_principal(), "AIDAEVE");
 }
 
 #[test]
-fn a_principal_of_the_same_account_needs_no_other_account_to_be_shown() {
-    let mut rig = Rig::with_two_accounts();
+fn displays_same_account_principal_from_local_state() {
+    let mut fixture = Fixture::with_two_accounts();
     let ada = "arn:aws:iam::123456789012:user/ada";
-    rig.trusting(ada);
-    let state = rig.view.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap();
-    assert_eq!(shown_trust(state, &rig.app()), rig.app().trust_policy);
-    assert_eq!(rig.shown(), ada);
+    fixture.create_trusting_role(ada);
+    let state = fixture.view.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap();
+    assert_eq!(display_trust_policy(state, &fixture.app()), fixture.app().trust_policy);
+    assert_eq!(fixture.displayed_principal(), ada);
 }

@@ -1,15 +1,16 @@
-//! "What is acknowledged was published before", and "the arrival of an acknowledgement bounds the propagation time from above".
+//! A change is published before it is acknowledged, so the acknowledgment bounds the propagation
+//! time from above.
 
-use super::{Homes, Invariant, Seen, Verdict};
+use super::{GroupLogs, Invariant, Observation, Verdict};
 
-/// Compares what a home says of an arrival with when the change was published there.
+/// Compares each propagation event with the actual publication time.
 #[derive(Debug)]
 pub(super) struct AcknowledgedAfterPublished;
 
 impl Invariant for AcknowledgedAfterPublished {
-    fn look(&mut self, seen: &Seen<'_>, _homes: &Homes) -> Verdict {
-        let Seen::Arrived { home, event, took } = seen else { return Verdict::Pass };
-        let upper = super::super::clocks::at_most(event.upper);
+    fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
+        let Observation::Arrived { home, event, took } = observation else { return Verdict::Pass };
+        let upper = super::super::clocks::max_real_duration(event.upper);
         match took {
             Some(took) if upper >= *took => Verdict::Holds,
             Some(took) => Verdict::Broken(format!(

@@ -1,24 +1,27 @@
-//! "A token never goes backwards on any node, also across its restart": the positions that a node decides on only ever advance.
+//! A node's published positions never decrease, even across restarts.
 
 use std::collections::BTreeMap;
 
 use tidegate_replica::{Clock, NodeId};
 
-use super::{Homes, Invariant, Seen, Verdict};
+use super::{GroupLogs, Invariant, Observation, Verdict};
 
-/// What each node was seen to decide on.
+/// The last published positions of each node.
 #[derive(Debug, Default)]
 pub(super) struct ClocksNeverGoBack(BTreeMap<NodeId, Clock>);
 
 impl Invariant for ClocksNeverGoBack {
-    fn look(&mut self, seen: &Seen<'_>, _homes: &Homes) -> Verdict {
-        let Seen::Published { node, positions, .. } = seen else { return Verdict::Pass };
-        let before = self.0.insert(*node, (*positions).clone()).unwrap_or_default();
-        let back = before.iter().find(|(origin, at)| positions.get(*origin) < *at);
-        match back {
+    fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
+        let Observation::Published { node, positions, .. } = observation else {
+            return Verdict::Pass;
+        };
+        let previous = self.0.insert(*node, (*positions).clone()).unwrap_or_default();
+        let regression =
+            previous.iter().find(|(origin, position)| positions.get(*origin) < *position);
+        match regression {
             None => Verdict::Holds,
-            Some((origin, at)) => Verdict::Broken(format!(
-                "{node} went back from {origin}:{at} to {}",
+            Some((origin, position)) => Verdict::Broken(format!(
+                "{node} went back from {origin}:{position} to {}",
                 positions.get(origin)
             )),
         }

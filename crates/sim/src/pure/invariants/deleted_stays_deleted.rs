@@ -1,25 +1,27 @@
-//! "A deleted record never comes back": what a node has once seen deleted it does not see again, unless it was written anew later.
+//! A record that a node has seen deleted never reappears there, unless it is written again later.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidegate_replica::{GroupId, NodeId, Stamp};
 
-use super::{Homes, Invariant, Seen, Verdict};
+use super::{GroupLogs, Invariant, Observation, Verdict};
 
-/// The newest tombstone of each key that was ever shown at a node.
+/// The latest tombstone of each key that each node has published.
 #[derive(Debug, Default)]
 pub(super) struct DeletedStaysDeleted(BTreeMap<(NodeId, GroupId, Bytes), Stamp>);
 
 impl Invariant for DeletedStaysDeleted {
-    fn look(&mut self, seen: &Seen<'_>, _homes: &Homes) -> Verdict {
-        let Seen::Published { node, view, moved, .. } = seen else { return Verdict::Pass };
-        for (group, rows) in view.groups.iter().filter(|(g, _)| moved.contains(g)) {
+    fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
+        let Observation::Published { node, view, changed, .. } = observation else {
+            return Verdict::Pass;
+        };
+        for (group, rows) in view.groups.iter().filter(|(g, _)| changed.contains(g)) {
             for (key, record) in &rows.records {
-                let place = (*node, *group, key.clone());
-                let Some(deleted) = self.0.get_mut(&place) else {
+                let slot = (*node, *group, key.clone());
+                let Some(deleted) = self.0.get_mut(&slot) else {
                     if record.value.is_none() {
-                        self.0.insert(place, record.stamp);
+                        self.0.insert(slot, record.stamp);
                     }
                     continue;
                 };

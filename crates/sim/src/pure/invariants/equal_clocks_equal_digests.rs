@@ -1,21 +1,21 @@
-//! "Equal clocks mean equal state digests": whatever way a node came to a position, its digest there is the home's, and so everybody's.
+//! Equal clocks imply equal state digests, however a node reached that position.
 
-use super::{Homes, Invariant, Seen, Verdict};
+use super::{GroupLogs, Invariant, Observation, Verdict};
 
 /// Compares the digest of each published view with that of the log.
 #[derive(Debug)]
 pub(super) struct EqualClocksEqualDigests;
 
 impl Invariant for EqualClocksEqualDigests {
-    fn look(&mut self, seen: &Seen<'_>, homes: &Homes) -> Verdict {
-        let Seen::Published { node, view, positions, moved, .. } = seen else {
+    fn check(&mut self, observation: &Observation<'_>, logs: &GroupLogs) -> Verdict {
+        let Observation::Published { node, view, positions, changed, .. } = observation else {
             return Verdict::Pass;
         };
         for (origin, position) in positions.iter() {
-            let group = origin.group().filter(|g| moved.contains(g));
-            let Some(home) = group.and_then(|g| homes.get(&g)) else { continue };
-            let digest = home.at(position).map(|e| e.digest);
-            if digest.is_some_and(|d| d.to_bytes() != view.digest(home.group).to_bytes()) {
+            let group = origin.group().filter(|g| changed.contains(g));
+            let Some(log) = group.and_then(|g| logs.get(&g)) else { continue };
+            let digest = log.entry_at(position).map(|e| e.digest);
+            if digest.is_some_and(|d| d.to_bytes() != view.digest(log.group).to_bytes()) {
                 return Verdict::Broken(format!(
                     "{node} and the home have different digests at {origin}:{position}"
                 ));

@@ -1,41 +1,41 @@
-//! "A node whose clock says (o, n) has merged everything that o wrote up to n, without gaps": its records are the fold of the log.
+//! A node whose clock is at `(o, n)` has merged everything that `o` wrote up to `n`, without gaps.
 
-use super::{Homes, Invariant, Seen, Verdict};
+use super::{GroupLogs, Invariant, Observation, Verdict};
 
 /// Compares each published view with the log, record by record.
 #[derive(Debug)]
 pub(super) struct NoGapUnderTheClock;
 
 impl Invariant for NoGapUnderTheClock {
-    fn look(&mut self, seen: &Seen<'_>, homes: &Homes) -> Verdict {
-        let Seen::Published { node, view, positions, moved, .. } = seen else {
+    fn check(&mut self, observation: &Observation<'_>, logs: &GroupLogs) -> Verdict {
+        let Observation::Published { node, view, positions, changed, .. } = observation else {
             return Verdict::Pass;
         };
         for (origin, position) in positions.iter() {
-            let group = origin.group().filter(|g| moved.contains(g));
-            let Some(home) = group.and_then(|g| homes.get(&g)) else { continue };
-            let Some(entry) = home.at(position) else {
+            let group = origin.group().filter(|g| changed.contains(g));
+            let Some(log) = group.and_then(|g| logs.get(&g)) else { continue };
+            let Some(entry) = log.entry_at(position) else {
                 return Verdict::Broken(format!(
                     "{node} stands at {origin}:{position}, where the log has no entry that ends"
                 ));
             };
-            let stands = view.live(home.group).count();
-            let truth = entry.fold.values().filter(|r| r.value.is_some());
-            let mut wanted = 0;
-            for record in truth {
-                wanted += 1;
-                let held = view.record(home.group, &record.key);
-                if held != Some(record) {
-                    let held = held.map(|r| (r.dot.sequence, r.value.is_some()));
+            let live = view.live(log.group).count();
+            let expected = entry.snapshot.values().filter(|r| r.value.is_some());
+            let mut expected_live = 0;
+            for record in expected {
+                expected_live += 1;
+                let actual = view.record(log.group, &record.key);
+                if actual != Some(record) {
+                    let actual = actual.map(|r| (r.dot.sequence, r.value.is_some()));
                     return Verdict::Broken(format!(
-                        "{node} at {origin}:{position} lacks {}: it has {held:?}",
+                        "{node} at {origin}:{position} lacks {}: it has {actual:?}",
                         record.dot
                     ));
                 }
             }
-            if stands != wanted {
+            if live != expected_live {
                 return Verdict::Broken(format!(
-                    "{node} at {origin}:{position} has {stands} live records, the log {wanted}"
+                    "{node} at {origin}:{position} has {live} live records, the log {expected_live}"
                 ));
             }
         }

@@ -1,24 +1,23 @@
-//! "After faults end, all clocks become equal within a stated time": and equal to the log, with all of its live records.
+//! Within a fixed time after faults end, every node reaches the end of every log.
 
-use super::{Homes, Invariant, Seen, Verdict};
-use crate::pure::home::origin;
+use super::{GroupLogs, Invariant, Observation, Verdict};
+use crate::pure::group_log::origin;
 
-/// Looks at all nodes once the time is over.
 #[derive(Debug)]
 pub(super) struct NodesConverge;
 
 impl Invariant for NodesConverge {
-    fn look(&mut self, seen: &Seen<'_>, homes: &Homes) -> Verdict {
-        let Seen::Healed { nodes, .. } = seen else { return Verdict::Pass };
-        for last in *nodes {
-            for home in homes.values() {
-                let at = last.published.get(origin(home.group));
-                if at != home.end() {
+    fn check(&mut self, observation: &Observation<'_>, logs: &GroupLogs) -> Verdict {
+        let Observation::Healed { nodes, .. } = observation else { return Verdict::Pass };
+        for state in *nodes {
+            for log in logs.values() {
+                let position = state.published.get(origin(log.group));
+                if position != log.end() {
                     return Verdict::Broken(format!(
-                        "{} still stands at {}:{at} of {}",
-                        last.node,
-                        home.group,
-                        home.end()
+                        "{} still stands at {}:{position} of {}",
+                        state.node,
+                        log.group,
+                        log.end()
                     ));
                 }
             }

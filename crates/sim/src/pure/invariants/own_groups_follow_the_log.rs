@@ -1,15 +1,16 @@
-//! "A voter applies its own groups' records only from its Raft log (gossip of those origins is ignored)".
+//! A voter applies its own Raft groups' records only from the Raft log, never from gossip.
 
-use super::{Homes, Invariant, Seen, Verdict};
+use super::{GroupLogs, Invariant, Observation, Verdict};
 
-/// Looks at whose records a machine wants merged.
 #[derive(Debug)]
 pub(super) struct OwnGroupsFollowTheLog;
 
 impl Invariant for OwnGroupsFollowTheLog {
-    fn look(&mut self, seen: &Seen<'_>, _homes: &Homes) -> Verdict {
-        let Seen::Merging { node, origin, votes } = seen else { return Verdict::Pass };
-        Verdict::of(!votes, || {
+    fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
+        let Observation::Merging { node, origin, votes } = observation else {
+            return Verdict::Pass;
+        };
+        Verdict::check(!votes, || {
             format!("{node} votes in {origin} and merges its records from gossip")
         })
     }

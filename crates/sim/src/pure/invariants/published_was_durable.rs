@@ -1,19 +1,21 @@
-//! "What is published was durable before": a loss of power takes nothing away that anybody has decided on.
+//! Data is durable before it is published, so a power failure never undoes a decision's inputs.
 
-use super::{Homes, Invariant, Seen, Verdict};
+use super::{GroupLogs, Invariant, Observation, Verdict};
 
-/// Compares each published view with what the disk would still have without power.
+/// Compares each published view with the disk's durable clock.
 #[derive(Debug)]
 pub(super) struct PublishedWasDurable;
 
 impl Invariant for PublishedWasDurable {
-    fn look(&mut self, seen: &Seen<'_>, _homes: &Homes) -> Verdict {
-        let Seen::Published { node, positions, durable, .. } = seen else { return Verdict::Pass };
-        let ahead = positions.iter().find(|(origin, at)| durable.get(*origin) < *at);
+    fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
+        let Observation::Published { node, positions, durable, .. } = observation else {
+            return Verdict::Pass;
+        };
+        let ahead = positions.iter().find(|(origin, position)| durable.get(*origin) < *position);
         match ahead {
             None => Verdict::Holds,
-            Some((origin, at)) => Verdict::Broken(format!(
-                "{node} decides on {origin}:{at}, its disk has {} for sure",
+            Some((origin, position)) => Verdict::Broken(format!(
+                "{node} decides on {origin}:{position}, its disk has {} for sure",
                 durable.get(origin)
             )),
         }

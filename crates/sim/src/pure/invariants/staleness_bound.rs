@@ -1,17 +1,19 @@
-//! "Staleness without trusting clocks": the bound adds up only durations of one machine's clock, and is never below the truth.
+//! The staleness bound, which uses only one machine's clock, is never below the actual staleness.
 
-use super::{Homes, Invariant, Seen, Verdict};
+use super::{GroupLogs, Invariant, Observation, Verdict};
 
 /// Compares each bound with the age of the oldest change that the view lacks.
 #[derive(Debug)]
 pub(super) struct StalenessBound;
 
 impl Invariant for StalenessBound {
-    fn look(&mut self, seen: &Seen<'_>, _homes: &Homes) -> Verdict {
-        let Seen::Bound { node, group, bound, truth } = seen else { return Verdict::Pass };
-        Verdict::of(bound >= truth, || {
+    fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
+        let Observation::Bound { node, group, bound, actual } = observation else {
+            return Verdict::Pass;
+        };
+        Verdict::check(bound >= actual, || {
             format!(
-                "{node} says that its view of {group} is at most {bound:?} old, it is {truth:?}"
+                "{node} says that its view of {group} is at most {bound:?} old, it is {actual:?}"
             )
         })
     }

@@ -1,21 +1,21 @@
-//! "A decision at a token never uses older state than the token; a session that carries its token reads its own writes and never goes
-//! back": no answer comes from before the position that it was asked to cover.
+//! A response never uses state older than the request's consistency token. This provides
+//! read-your-writes and monotonic reads.
 
-use super::{Answer, Homes, Invariant, Seen, Verdict};
+use super::{ClientResponse, GroupLogs, Invariant, Observation, Verdict};
 
-/// Compares what was asked for with what the answer stands on.
 #[derive(Debug)]
 pub(super) struct TokenFloor;
 
 impl Invariant for TokenFloor {
-    fn look(&mut self, seen: &Seen<'_>, _homes: &Homes) -> Verdict {
-        let Seen::Answered(Answer { node, group, token, floor, .. }) = seen else {
+    fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
+        let Observation::Answered(ClientResponse { node, group, token, floor, .. }) = observation
+        else {
             return Verdict::Pass;
         };
         if *floor == 0 {
             return Verdict::Pass;
         }
-        Verdict::of(token >= floor, || {
+        Verdict::check(token >= floor, || {
             format!("{node} answered from {group}:{token}, {group}:{floor} had to be covered")
         })
     }

@@ -1,43 +1,43 @@
-//! Disks that lose or alter what was written.
+//! Torn writes and disk corruption.
 
 use rand::Rng;
 use tidegate_replica::NodeId;
 
-use super::{Change, World};
+use super::{MembershipChange, PureWorld};
 
-impl World {
-    /// The power goes in the middle of a write: some of the batches are there, the next one in part, the others not at all.
-    pub(super) fn tear(&mut self, id: NodeId) {
+impl PureWorld {
+    /// Cuts power during a sync. Some batches survive, the next is partial and the rest are lost.
+    pub(super) fn tear_write(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let writing = node.disk.syncing.max(1);
-        let kept = self.random.lives.random_range(0..writing);
+        let kept = self.random.restarts.random_range(0..writing);
         node.disk.torn = true;
         self.counts.torn += 1;
         self.stop(id, kept);
     }
 
-    /// A node has found that its disk is damaged: it must be built anew from its peers, under another number.
-    pub(super) fn give_up(&mut self, id: NodeId) {
+    /// Replaces a node that detected corruption with a new node that resyncs from its peers.
+    pub(super) fn replace_damaged_node(&mut self, id: NodeId) {
         let Some(region) = self.nodes.get(&id).map(|n| n.region) else { return };
         self.mark(id, "damaged", || "has found damage".to_owned());
         self.stop(id, 0);
-        if !self.leaves(id) {
-            self.counts.rot_found += 1;
-            self.ask_for(Change::Leave(id));
+        if !self.is_leaving(id) {
+            self.counts.corrupt_rows += 1;
+            self.queue_change(MembershipChange::Leave(id));
             self.join(region);
         }
     }
 
-    /// Whether a node waits to be taken out of the directory.
-    pub(super) fn leaves(&self, id: NodeId) -> bool {
-        self.changes.iter().any(|c| matches!(c, Change::Leave(l) if *l == id))
+    /// Returns `true` if the node's removal is queued.
+    pub(super) fn is_leaving(&self, id: NodeId) -> bool {
+        self.changes.iter().any(|c| matches!(c, MembershipChange::Leave(l) if *l == id))
     }
 
-    /// Everything is read once: what is damaged is found.
+    /// Scans all disks and replaces the nodes with corrupt rows.
     pub(super) fn scrub(&mut self) {
         let damaged = self.nodes.iter().filter(|(_, n)| n.disk.is_damaged());
         for id in damaged.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.give_up(id);
+            self.replace_damaged_node(id);
         }
     }
 }

@@ -1,69 +1,71 @@
-//! Homes and their clients: writes, elections, changes of the directory, reads with tokens, and waiting until a change is everywhere.
+//! Raft groups and their clients: writes, elections, membership changes, reads with tokens and
+//! propagation waits.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidegate_replica::{Clock, Dot, GroupId, NodeId, Scope};
+use tidegate_replica::{Clock, CoverageScope, Dot, GroupId, NodeId};
 
-use super::{Change, Event, GOVERN, World};
+use super::{GOVERN_INTERVAL, MembershipChange, PureWorld, WorldEvent};
 use crate::pure::{
     bug::Bug,
-    home::origin,
-    invariants::{Answer, Seen},
+    group_log::origin,
+    invariants::{ClientResponse, Observation},
     layout::{self, MEMBERS},
 };
 
-/// A group that can't be led for so long elects another leader.
-const ELECTION: Duration = Duration::from_millis(600);
+/// How long a Raft group can be stuck before it elects a new leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(600);
 
-impl World {
-    /// Whether a node has a majority of the voters of a group around it.
+impl PureWorld {
+    /// Returns `true` if the node can reach a writable majority of the Raft group's voters.
     fn has_majority(&self, id: NodeId, group: GroupId) -> bool {
-        let Some(home) = self.homes.get(&group) else { return false };
-        let writes = |v: &NodeId| self.nodes.get(v).is_some_and(|n| !n.disk.full);
-        let hears = |v: &&NodeId| self.acts(**v) && self.net.talk(id, **v) && writes(v);
-        self.acts(id) && 2 * home.voters.iter().filter(hears).count() > home.voters.len()
+        let Some(log) = self.logs.get(&group) else { return false };
+        let can_write = |v: &NodeId| self.nodes.get(v).is_some_and(|n| !n.disk.full);
+        let is_available =
+            |v: &&NodeId| self.is_running(**v) && self.net.can_communicate(id, **v) && can_write(v);
+        self.is_running(id) && 2 * log.voters.iter().filter(is_available).count() > log.voters.len()
     }
 
-    /// Whether a node leads a group and a quorum says so.
+    /// Returns `true` if the node is the leader and has a quorum.
     pub(super) fn leads(&self, id: NodeId, group: GroupId) -> bool {
-        self.homes.get(&group).is_some_and(|h| h.leader == id) && self.has_majority(id, group)
+        self.logs.get(&group).is_some_and(|h| h.leader == id) && self.has_majority(id, group)
     }
 
-    /// Commits, where a leader has its majority. Gives the position.
+    /// Commits `values` and returns the position, or `None` without a quorum.
     pub(super) fn commit(
         &mut self,
         group: GroupId,
         hole: u64,
         values: Vec<(Bytes, Option<Bytes>)>,
     ) -> Option<u64> {
-        let leader = self.homes.get(&group)?.leader;
+        let leader = self.logs.get(&group)?.leader;
         if !self.leads(leader, group) {
-            self.counts.refused_writes += 1;
+            self.counts.rejected_writes += 1;
             return None;
         }
         let now = self.now;
-        let at = self.homes.get_mut(&group)?.commit(now, hole, values);
+        let position = self.logs.get_mut(&group)?.commit(now, hole, values);
         self.counts.commits += 1;
-        self.apply_own(leader);
-        Some(at)
+        self.apply_log(leader);
+        Some(position)
     }
 
-    pub(super) fn key(&mut self, group: GroupId) -> Bytes {
+    pub(super) fn random_key(&mut self, group: GroupId) -> Bytes {
         let group = u8::try_from(group.0).unwrap_or(u8::MAX);
-        let key = self.below(u64::from(self.plan.keys));
-        [&[group][..], &u32::try_from(key).unwrap_or(0).to_be_bytes()].concat().into()
+        let random_key = self.random_below(u64::from(self.plan.keys));
+        [&[group][..], &u32::try_from(random_key).unwrap_or(0).to_be_bytes()].concat().into()
     }
 
-    /// A value or its deletion, or, now and then, nothing at all.
-    fn value(&mut self, group: GroupId) -> Vec<(Bytes, Option<Bytes>)> {
-        let key = self.key(group);
-        match self.below(20) {
+    /// Generates a put, a delete or occasionally an empty write.
+    fn random_write(&mut self, group: GroupId) -> Vec<(Bytes, Option<Bytes>)> {
+        let random_key = self.random_key(group);
+        match self.random_below(20) {
             0 => Vec::new(),
-            _ if self.below(100) < share(self.plan.deletes) => vec![(key, None)],
+            _ if self.random_below(100) < percent(self.plan.deletes) => vec![(random_key, None)],
             n => {
                 let size = if n == 1 { 600 } else { 24 };
-                vec![(key, Some(vec![u8::try_from(n).unwrap_or(0); size].into()))]
+                vec![(random_key, Some(vec![u8::try_from(n).unwrap_or(0); size].into()))]
             }
         }
     }
@@ -74,64 +76,65 @@ impl World {
         }
         // The directory changes rarely.
         let rate = if group == GroupId::DIRECTORY { 2 } else { self.plan.writes_per_second };
-        let values = self.value(group);
-        let hole = self.below(3) / 2;
+        let values = self.random_write(group);
+        let hole = self.random_below(3) / 2;
         self.commit(group, hole, values);
-        let pause = self.below(2_000_000 / u64::from(rate));
-        self.schedule(Duration::from_micros(pause), Event::Write(group));
+        let pause = self.random_below(2_000_000 / u64::from(rate));
+        self.schedule(Duration::from_micros(pause), WorldEvent::Write(group));
     }
 
-    /// Looks whether each group is led, and lets the directory change.
+    /// Runs elections for stuck Raft groups and applies one membership change.
     pub(super) fn govern(&mut self) {
-        for group in self.homes.keys().copied().collect::<Vec<_>>() {
-            let Some((leader, stuck)) = self.homes.get(&group).map(|h| (h.leader, h.stuck_since))
+        for group in self.logs.keys().copied().collect::<Vec<_>>() {
+            let Some((leader, stuck)) = self.logs.get(&group).map(|h| (h.leader, h.stuck_since))
             else {
                 continue;
             };
             let stuck = if self.leads(leader, group) { None } else { stuck.or(Some(self.now)) };
-            if let Some(home) = self.homes.get_mut(&group) {
-                home.stuck_since = stuck;
+            if let Some(log) = self.logs.get_mut(&group) {
+                log.stuck_since = stuck;
             }
-            if stuck.is_some_and(|since| self.now >= since + ELECTION) {
+            if stuck.is_some_and(|since| self.now >= since + ELECTION_TIMEOUT) {
                 self.elect(group);
             }
         }
         self.change_members();
         for node in self.nodes.keys().copied().collect::<Vec<_>>() {
-            self.hear_of_leaders(node);
+            self.learn_leaders(node);
         }
-        self.schedule(GOVERN, Event::Govern);
+        self.schedule(GOVERN_INTERVAL, WorldEvent::Govern);
     }
 
-    /// A node that hears the leader of a group knows that it is not it itself.
-    fn hear_of_leaders(&mut self, id: NodeId) {
+    /// Makes a former leader step down once it can reach the new one.
+    fn learn_leaders(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        let (homes, net) = (&self.homes, &self.net);
-        node.thinks_it_leads
-            .retain(|g| homes.get(g).is_some_and(|h| h.leader == id || !net.talk(h.leader, id)));
+        let (logs, net) = (&self.logs, &self.net);
+        node.assumed_leader_of.retain(|g| {
+            logs.get(g).is_some_and(|h| h.leader == id || !net.can_communicate(h.leader, id))
+        });
     }
 
-    /// Another voter that has a majority leads from now on, where there is one.
+    /// Elects another voter that can reach a majority, if there is one.
     pub(super) fn elect(&mut self, group: GroupId) -> Option<NodeId> {
-        let home = self.homes.get(&group)?;
-        let old = home.leader;
-        let voters = home.voters.clone();
-        let able = voters.into_iter().filter(|v| *v != old && self.has_majority(*v, group));
-        let able: Vec<NodeId> = able.collect();
-        let place = self.below(able.len() as u64);
-        let new = able.get(usize::try_from(place).ok()?).copied()?;
-        let home = self.homes.get_mut(&group)?;
-        home.leader = new;
-        home.stuck_since = None;
+        let log = self.logs.get(&group)?;
+        let old = log.leader;
+        let voters = log.voters.clone();
+        let eligible = voters.into_iter().filter(|v| *v != old && self.has_majority(*v, group));
+        let eligible: Vec<NodeId> = eligible.collect();
+        let index = self.random_below(eligible.len() as u64);
+        let new = eligible.get(usize::try_from(index).ok()?).copied()?;
+        let log = self.logs.get_mut(&group)?;
+        log.leader = new;
+        log.stuck_since = None;
         if let Some(node) = self.nodes.get_mut(&new) {
-            node.thinks_it_leads.insert(group);
+            node.assumed_leader_of.insert(group);
         }
         self.counts.elections += 1;
         self.mark(new, "leader", || format!("leads {group}"));
         Some(new)
     }
 
-    pub(super) fn ask_for(&mut self, change: Change) {
+    pub(super) fn queue_change(&mut self, change: MembershipChange) {
         self.changes.push_back(change);
     }
 
@@ -139,8 +142,10 @@ impl World {
         let Some(change) = self.changes.front().copied() else { return };
         let mut members = self.members();
         match change {
-            Change::Join(node, region) => members.push(self.plan.layout.member(node, region)),
-            Change::Leave(node) => members.retain(|m| m.node != node),
+            MembershipChange::Join(node, region) => {
+                members.push(self.plan.layout.member(node, region));
+            }
+            MembershipChange::Leave(node) => members.retain(|m| m.node != node),
         }
         let members = layout::encode(&members);
         if self.commit(GroupId::DIRECTORY, 0, vec![(MEMBERS.into(), Some(members))]).is_none() {
@@ -148,14 +153,14 @@ impl World {
         }
         self.changes.pop_front();
         match change {
-            Change::Join(node, region) => {
+            MembershipChange::Join(node, region) => {
                 let disk =
-                    crate::pure::disk::Disk::new(self.options.bug, self.options.page_records);
-                self.nodes.insert(node, crate::pure::node::Node::new(region, disk));
+                    crate::pure::disk::ModelDisk::new(self.options.bug, self.options.page_records);
+                self.nodes.insert(node, crate::pure::node::ModelNode::new(region, disk));
                 self.start(node);
                 self.counts.joined += 1;
             }
-            Change::Leave(node) => {
+            MembershipChange::Leave(node) => {
                 self.stop(node, 0);
                 self.nodes.remove(&node);
                 self.counts.left += 1;
@@ -163,99 +168,105 @@ impl World {
         }
     }
 
-    /// Nodes that a client can reach.
-    pub(super) fn reachable(&mut self) -> Option<NodeId> {
+    /// Picks a random running node.
+    pub(super) fn pick_running_node(&mut self) -> Option<NodeId> {
         let up: Vec<NodeId> =
-            self.nodes.iter().filter(|(_, n)| n.acts()).map(|(id, _)| *id).collect();
-        let place = self.below(up.len() as u64);
-        up.get(usize::try_from(place).ok()?).copied()
+            self.nodes.iter().filter(|(_, n)| n.is_running()).map(|(id, _)| *id).collect();
+        let index = self.random_below(up.len() as u64);
+        up.get(usize::try_from(index).ok()?).copied()
     }
 
-    /// A client does something.
-    pub(super) fn act(&mut self, session: usize) {
-        let groups = self.homes.len() as u64 - 1;
-        let group = GroupId(u32::try_from(1 + self.below(groups)).unwrap_or(1));
-        match self.below(10) {
+    /// Issues one client request.
+    pub(super) fn client_step(&mut self, session: usize) {
+        let groups = self.logs.len() as u64 - 1;
+        let group = GroupId(u32::try_from(1 + self.random_below(groups)).unwrap_or(1));
+        match self.random_below(10) {
             0..=2 if !self.healed => {
-                let values = self.value(group);
-                if let Some(at) = self.commit(group, 0, values)
+                let values = self.random_write(group);
+                if let Some(position) = self.commit(group, 0, values)
                     && let Some(tokens) = self.sessions.get_mut(session)
                 {
-                    tokens.advance(origin(group), at);
+                    tokens.advance(origin(group), position);
                 }
             }
-            3 => self.wait(session, group),
+            3 => self.wait_for_propagation(session, group),
             _ => self.read(session, group),
         }
-        let pause = 5 + self.below(60);
-        self.schedule(Duration::from_millis(pause), Event::Act(session));
+        let pause = 5 + self.random_below(60);
+        self.schedule(Duration::from_millis(pause), WorldEvent::Act(session));
     }
 
-    /// Asks some node for a key, with or without the tokens of the session.
+    /// Reads a key from a random node, with or without the session's tokens.
     fn read(&mut self, session: usize, group: GroupId) {
-        let key = self.key(group);
-        let fresh = self.below(2) == 0;
-        let Some(id) = self.reachable() else { return };
+        let random_key = self.random_key(group);
+        let use_token = self.random_below(2) == 0;
+        let Some(id) = self.pick_running_node() else { return };
         let bug = self.options.bug;
-        let of = origin(group);
+        let group_origin = origin(group);
         let Some(tokens) = self.sessions.get(session) else { return };
-        let floor = if fresh { tokens.get(of) } else { 0 };
+        let floor = if use_token { tokens.get(group_origin) } else { 0 };
         let Some(node) = self.nodes.get(&id) else { return };
         let view = node.disk.view();
-        let stands = view.clock.get(of);
-        if stands < floor && bug != Bug::FloorIgnored {
-            self.counts.not_yet += 1;
+        let published = view.clock.get(group_origin);
+        if published < floor && bug != Bug::FloorIgnored {
+            self.counts.token_timeouts += 1;
             return;
         }
-        let merged = node.replica.as_ref().map_or(stands, |r| r.merged_clock().get(of));
-        let token = if bug == Bug::TokenOfMerged { merged } else { stands };
-        let seen = view.decided(group, &key);
-        let answer = Answer { node: id, group, key: &key, seen, token, floor };
-        self.judge.look(self.now, &Seen::Answered(answer), &self.homes);
-        self.counts.answers += 1;
+        let merged =
+            node.replica.as_ref().map_or(published, |r| r.merged_clock().get(group_origin));
+        let token = if bug == Bug::TokenOfMerged { merged } else { published };
+        let record = view.visible_record(group, &random_key);
+        let response = ClientResponse { node: id, group, key: &random_key, record, token, floor };
+        self.checker.check(self.now, &Observation::Answered(response), &self.logs);
+        self.counts.responses += 1;
         if let Some(tokens) = self.sessions.get_mut(session) {
-            tokens.advance(of, token);
+            tokens.advance(group_origin, token);
         }
     }
 
-    /// Asks a voter whether what the session has seen is everywhere.
-    fn wait(&mut self, session: usize, group: GroupId) {
-        let Some(at) =
-            self.sessions.get(session).map(|t| t.get(origin(group))).filter(|at| *at > 0)
+    /// Checks with a voter whether the session's last position has fully propagated.
+    fn wait_for_propagation(&mut self, session: usize, group: GroupId) {
+        let Some(position) = self
+            .sessions
+            .get(session)
+            .map(|t| t.get(origin(group)))
+            .filter(|position| *position > 0)
         else {
             return;
         };
-        let voters = self.homes.get(&group).map(|h| h.voters.clone()).unwrap_or_default();
-        let place = usize::try_from(self.below(voters.len() as u64)).unwrap_or(0);
-        let Some(id) = voters.get(place).copied().filter(|v| self.acts(*v)) else { return };
+        let voters = self.logs.get(&group).map(|h| h.voters.clone()).unwrap_or_default();
+        let index = usize::try_from(self.random_below(voters.len() as u64)).unwrap_or(0);
+        let Some(id) = voters.get(index).copied().filter(|v| self.is_running(*v)) else { return };
         let Some(replica) = self.nodes.get(&id).and_then(|n| n.replica.as_ref()) else { return };
-        let positions = Clock::from_iter([(origin(group), at)]);
-        let coverage = replica.coverage(&positions, &Scope::All);
-        let most = 2 * coverage.reached.len() > coverage.reached.len() + coverage.missing.len();
-        let says = coverage.covered || self.options.bug == Bug::WaitAtMajority && most;
-        if !says {
-            self.counts.not_everywhere += 1;
+        let positions = Clock::from_iter([(origin(group), position)]);
+        let coverage = replica.coverage(&positions, &CoverageScope::All);
+        let has_majority =
+            2 * coverage.reached.len() > coverage.reached.len() + coverage.missing.len();
+        let reports_done =
+            coverage.covered || self.options.bug == Bug::WaitAtMajority && has_majority;
+        if !reports_done {
+            self.counts.propagation_timeouts += 1;
             return;
         }
-        let dot = Dot { origin: origin(group), sequence: at };
+        let dot = Dot { origin: origin(group), sequence: position };
         let lacks = |id: &NodeId| {
             self.nodes.contains_key(id)
-                && self.stands(*id, group) < at
+                && self.published_position(*id, group) < position
                 && self.published_at(*id, dot).is_none()
         };
         let lacking = replica.members().map(|m| m.node).filter(lacks).collect();
-        self.counts.everywhere += 1;
-        self.judge.look(self.now, &Seen::Everywhere { node: id, lacking }, &self.homes);
+        self.counts.fully_propagated += 1;
+        self.checker.check(self.now, &Observation::Everywhere { node: id, lacking }, &self.logs);
     }
 }
 
-/// A share as a number of hundred.
-fn share(of_one: f64) -> u64 {
+/// Converts a fraction to a percentage.
+fn percent(fraction: f64) -> u64 {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         reason = "between 0 and 100"
     )]
-    let hundred = (of_one * 100.0).clamp(0.0, 100.0) as u64;
-    hundred
+    let percent = (fraction * 100.0).clamp(0.0, 100.0) as u64;
+    percent
 }

@@ -1,8 +1,8 @@
-//! `tidegate audit verify`: holds the files of a sink against the hashes that the nodes keep.
+//! `tidegate audit verify`: checks a sink's files against the digests stored on the nodes.
 //!
-//! It trusts no signature in the sink: a thief of the key could have made it. And it asks every node of
-//! the profile, so that the node that wrote the digests can't take one back. Where the nodes are
-//! gone, [`signed`] goes by the signatures after all.
+//! Signatures in the sink are not trusted, because an attacker with the signing key could forge
+//! them. Every node in the profile is queried, so the node that wrote a digest cannot retract it.
+//! If the nodes are lost, [`signed`] falls back to the signatures.
 
 mod signed;
 
@@ -15,79 +15,86 @@ use std::{
 
 use clap::builder::ArgPredicate;
 use serde::Serialize;
-use tidegate_audit::files::{DigestFile, below_prefix, gunzip, minute};
+use tidegate_audit::files::{DigestFile, format_minute, gunzip, strip_sink_prefix};
 use tidegate_authn::payload_hash;
 use tidegate_client::Retries;
 use tidegate_proto::audit::v1::{Digest, ListDigestsRequest, ListDigestsResponse};
 
 use crate::{
-    Failure,
+    BoxError,
     commands::{
-        Globals,
-        backup::place::Place,
-        output::{for_programs, plain, print},
-        report::{Usage, code},
+        GlobalOptions,
+        backup::location::StorageLocation,
+        output::{escape_control, print, print_structured},
+        report::{UsageError, code},
     },
     profile::{self, Profile},
 };
 
-/// A node has this long for one page.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Pages of one node: decades of hourly digests.
+/// Maximum pages fetched per node, enough for decades of hourly digests.
 const PAGES_MAX: usize = 1_000;
-/// A digest reaches a second node within this time, and clocks differ by less.
-const LATELY: Duration = Duration::from_mins(15);
+/// Upper bound on clock skew and on the time that a digest takes to reach a second node.
+const GRACE_PERIOD: Duration = Duration::from_mins(15);
 
-/// The files to verify.
+/// Arguments of `tidegate audit verify`.
 #[derive(Debug, clap::Args)]
-#[expect(clippy::doc_markdown, reason = "these lines are the help")]
-pub(crate) struct Args {
-    /// The sink's folder, or s3://BUCKET/PREFIX with AWS's variables in the environment.
-    place: Place,
-    /// The sink's name, where several get files.
+#[expect(clippy::doc_markdown, reason = "doc comments are help text")]
+pub(crate) struct VerifyArgs {
+    /// Sink directory, or s3://BUCKET/PREFIX
+    ///
+    /// S3 access uses the standard AWS environment variables.
+    place: StorageLocation,
+    /// Sink name, if several sinks receive files
     #[arg(long)]
     sink: Option<String>,
-    /// Another account; for operators.
+    /// Account to verify (operators only)
     #[arg(long, default_value = "")]
     account: String,
-    /// The first time: 30d, or a date. By default a year, within the days that the nodes keep; with --public-keys all files.
+    /// Start time: a duration such as 30d, or a date
+    ///
+    /// Defaults to one year ago, limited by the nodes' retention period. With --public-keys,
+    /// defaults to all files.
     #[arg(
         default_value_if("public_keys", ArgPredicate::IsPresent, "1970-01-01"),
         hide_default_value = true
     )]
-    #[arg(long, value_name = "TIME", default_value = "365d", value_parser = super::moment)]
+    #[arg(long, value_name = "TIME", default_value = "365d", value_parser = super::parse_time)]
     since: SystemTime,
-    /// Goes by signatures and asks no node, for a cluster that is lost or restored. FILE has the output of `aws cloudtrail list-public-keys`. May be repeated; needs --account.
+    /// Verify signatures offline instead of querying nodes
+    ///
+    /// Use this for a lost or restored cluster. FILE contains the output of
+    /// `aws cloudtrail list-public-keys`. Repeatable; requires --account.
     #[arg(long, value_name = "FILE")]
     public_keys: Vec<PathBuf>,
 }
 
 #[derive(Debug, Default, Serialize)]
-struct Report {
+struct VerifyReport {
     digests: usize,
     log_files: usize,
-    /// The end of the last digest.
+    /// End time of the last digest.
     until: String,
-    /// Files that are newer than that.
+    /// Number of files outside the verified period.
     not_covered: usize,
     asked: Vec<String>,
-    /// With public keys: the start and the end of each unbroken chain of digests.
+    /// Start and end time of each unbroken digest chain. Only set with `--public-keys`.
     chains: Vec<[String; 2]>,
     witnesses: BTreeSet<String>,
     without_witness: usize,
     findings: Vec<String>,
 }
 
-/// The digests of one node, and the time since which it keeps them.
-async fn digests_of(
+/// Returns one node's digests and the start of its retention period.
+async fn fetch_digests(
     profile: &Profile,
     node: &str,
-    args: &Args,
-) -> Result<(Vec<Digest>, SystemTime), Failure> {
+    args: &VerifyArgs,
+) -> Result<(Vec<Digest>, SystemTime), BoxError> {
     let client = profile::connect(profile, node)
         .await?
-        .with_retries(Retries { all_max: PATIENCE, ..Retries::default() });
+        .with_retries(Retries { total_timeout: PAGE_TIMEOUT, ..Retries::default() });
     let mut request =
         ListDigestsRequest { account_id: args.account.clone(), after: Some(args.since.into()) };
     let mut all = Vec::new();
@@ -107,43 +114,45 @@ async fn digests_of(
     Err("its list has no end: use --since".into())
 }
 
-fn end_of(digest: &Digest) -> SystemTime {
+fn end_time(digest: &Digest) -> SystemTime {
     digest.end_time.and_then(|time| time.try_into().ok()).unwrap_or(UNIX_EPOCH)
 }
 
-/// The digests that two nodes know. It moves `since` into the days that they keep.
-async fn gather(
-    args: &mut Args,
-    globals: &Globals,
-    report: &mut Report,
-) -> Result<Vec<Digest>, Failure> {
+/// Returns the digests that at least two nodes have, and clamps `args.since` to the retention
+/// period.
+async fn collect_digests(
+    args: &mut VerifyArgs,
+    globals: &GlobalOptions,
+    report: &mut VerifyReport,
+) -> Result<Vec<Digest>, BoxError> {
     let profile = profile::read(&globals.profile)?;
     let nodes: Vec<String> =
         profile::endpoints(&profile, &globals.at)?.iter().map(|e| e.node.clone()).collect();
-    let answers =
-        futures::future::join_all(nodes.iter().map(|node| digests_of(&profile, node, args))).await;
-    let is_unanswered = answers.iter().all(Result::is_err);
-    let kept = answers.iter().flatten().map(|(_, since)| *since).min();
-    args.since = args.since.max(kept.unwrap_or(UNIX_EPOCH));
+    let results =
+        futures::future::join_all(nodes.iter().map(|node| fetch_digests(&profile, node, args)))
+            .await;
+    let all_failed = results.iter().all(Result::is_err);
+    let retained_since = results.iter().flatten().map(|(_, since)| *since).min();
+    args.since = args.since.max(retained_since.unwrap_or(UNIX_EPOCH));
     let mut all = BTreeMap::new();
-    for (node, answer) in nodes.into_iter().zip(answers) {
-        let digests = match answer {
+    for (node, result) in nodes.into_iter().zip(results) {
+        let digests = match result {
             Ok((digests, _)) => digests,
-            Err(error) if is_unanswered => return Err(error),
+            Err(error) if all_failed => return Err(error),
             Err(error) => {
                 eprintln!("{node} gave no digests: {error}");
                 continue;
             }
         };
-        for mut digest in digests.into_iter().filter(|digest| end_of(digest) > args.since) {
-            // A countersignature counts here only if its own node confirms it.
+        for mut digest in digests.into_iter().filter(|digest| end_time(digest) > args.since) {
+            // Count a countersignature only if the node that made it confirms it.
             let own = core::mem::take(&mut digest.witnesses)
                 .into_iter()
                 .filter(|witness| *witness == node);
             let name = (
                 digest.key.clone(),
                 digest.hash.clone(),
-                end_of(&digest),
+                end_time(&digest),
                 digest.sink_name.clone(),
             );
             let (known, nodes) = all.entry(name).or_insert((digest, BTreeSet::new()));
@@ -152,10 +161,11 @@ async fn gather(
         }
         report.asked.push(node);
     }
-    // One node alone may have made a digest up.
-    let (confirmed, alone): (Vec<_>, Vec<_>) =
+    // A digest that only one node has could be forged.
+    let (confirmed, unconfirmed): (Vec<_>, Vec<_>) =
         all.into_values().partition(|(_, nodes)| nodes.len() >= report.asked.len().min(2));
-    for (digest, nodes) in alone.into_iter().filter(|(d, _)| end_of(d) < SystemTime::now() - LATELY)
+    for (digest, nodes) in
+        unconfirmed.into_iter().filter(|(d, _)| end_time(d) < SystemTime::now() - GRACE_PERIOD)
     {
         report.findings.push(format!(
             "DISPUTED {}: only {} knows it",
@@ -166,36 +176,37 @@ async fn gather(
     Ok(confirmed.into_iter().map(|(digest, _)| digest).collect())
 }
 
-fn check_one_sink(digests: &[Digest]) -> Result<(), Usage> {
+fn check_one_sink(digests: &[Digest]) -> Result<(), UsageError> {
     let sinks: BTreeSet<&str> = digests.iter().map(|digest| &*digest.sink_name).collect();
     if sinks.len() > 1 {
         let names = Vec::from_iter(sinks).join(" or ");
-        return Err(Usage(format!("name the sink with --sink: {names}")));
+        return Err(UsageError(format!("name the sink with --sink: {names}")));
     }
     Ok(())
 }
 
-/// The files of the sink, and those that a digest has accounted for.
-struct Files<'p> {
-    place: &'p Place,
-    there: BTreeSet<String>,
+/// The files present in the sink, and those listed by a digest.
+struct SinkFiles<'p> {
+    location: &'p StorageLocation,
+    present: BTreeSet<String>,
     listed: BTreeSet<String>,
 }
 
-impl Files<'_> {
-    /// Gives the text of a file, or notes why it is not the one with this hash.
+impl SinkFiles<'_> {
+    /// Returns a file's contents, or records a finding if it is missing or does not match `hash`.
     async fn check(
         &mut self,
         key: &str,
         hash: &str,
-        report: &mut Report,
-    ) -> Result<Option<Vec<u8>>, Failure> {
+        report: &mut VerifyReport,
+    ) -> Result<Option<Vec<u8>>, BoxError> {
         self.listed.insert(key.to_owned());
-        if !self.there.contains(key) {
+        if !self.present.contains(key) {
             report.findings.push(format!("MISSING  {key}"));
             return Ok(None);
         }
-        let text = gunzip(&self.place.read(key).await?.0).filter(|text| payload_hash(text) == hash);
+        let text =
+            gunzip(&self.location.read(key).await?.0).filter(|text| payload_hash(text) == hash);
         if text.is_none() {
             report.findings.push(format!("CHANGED  {key}"));
         }
@@ -203,40 +214,45 @@ impl Files<'_> {
     }
 }
 
-/// The minute that a file is named after, if its folder is that day's.
-fn named_minute(key: &str) -> Option<String> {
+/// Returns the timestamp in a file's name, if it matches the date of its directory.
+fn minute_from_key(key: &str) -> Option<String> {
     let [_, _, kind, _, year, month, day, name] =
         key.split('/').collect::<Vec<_>>().try_into().ok()?;
     let time = name.split('_').nth(if kind == "CloudTrail" { 3 } else { 5 })?.get(..13)?;
     time.starts_with(&format!("{year}{month}{day}T")).then(|| time.to_owned())
 }
 
-fn minute_of(time: SystemTime) -> String {
-    minute(
+fn format_system_time(time: SystemTime) -> String {
+    format_minute(
         u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(0),
     )
 }
 
-pub(super) async fn run(mut args: Args, globals: &Globals) -> Result<ExitCode, Failure> {
-    let mut report = Report::default();
-    let signed::Gathered { digests, unsigned, period } = if args.public_keys.is_empty() {
-        let digests = gather(&mut args, globals, &mut report).await?;
-        signed::Gathered { digests, ..Default::default() }
+pub(super) async fn run(
+    mut args: VerifyArgs,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let mut report = VerifyReport::default();
+    let signed::DigestSet { digests, unsigned, period } = if args.public_keys.is_empty() {
+        let digests = collect_digests(&mut args, globals, &mut report).await?;
+        signed::DigestSet { digests, ..Default::default() }
     } else {
-        signed::gather(&args, &mut report).await?
+        signed::collect_digests(&args, &mut report).await?
     };
     check_one_sink(&digests)?;
     if digests.is_empty() && !unsigned.is_empty() {
-        return report.tell(globals);
+        return report.emit(globals);
     }
-    let last =
-        digests.iter().filter(|d| end_of(d) < SystemTime::now() + LATELY).max_by_key(|d| end_of(d));
+    let last = digests
+        .iter()
+        .filter(|d| end_time(d) < SystemTime::now() + GRACE_PERIOD)
+        .max_by_key(|d| end_time(d));
     let last = last
         .ok_or("the nodes know no digest of this account and sink yet: see `tidegate sink list`")?;
     let end = last.end_time.unwrap_or_default();
     let folder = last.key.split('/').take(2).collect::<Vec<_>>().join("/");
-    let there = args.place.below(&folder).await?.into_iter().collect();
-    let mut files = Files { place: &args.place, there, listed: unsigned };
+    let present = args.place.list_files(&folder).await?.into_iter().collect();
+    let mut files = SinkFiles { location: &args.place, present, listed: unsigned };
     for digest in &digests {
         report.witnesses.extend(digest.witnesses.iter().cloned());
         report.without_witness += usize::from(digest.witnesses.is_empty());
@@ -245,22 +261,26 @@ pub(super) async fn run(mut args: Args, globals: &Globals) -> Result<ExitCode, F
         };
         report.digests += 1;
         for log in serde_json::from_slice::<DigestFile>(&text)?.log_files {
-            let text =
-                files.check(below_prefix(&log.s3_object), &log.hash_value, &mut report).await?;
+            let text = files
+                .check(strip_sink_prefix(&log.s3_object), &log.hash_value, &mut report)
+                .await?;
             report.log_files += usize::from(text.is_some());
         }
     }
-    // Log files long after the last digest show that later digests are gone.
-    let closed = period.map_or_else(SystemTime::now, |period| end_of(last) + 2 * period);
-    let open = minute_of(end_of(last))..=minute_of(closed.min(SystemTime::now()) + LATELY);
-    // With no first time, no name can make a file too old to check.
-    let is_old = |time: &String| args.since > UNIX_EPOCH && *time <= minute_of(args.since);
+    // Log files much newer than the last digest indicate that later digests were deleted.
+    let closed = period.map_or_else(SystemTime::now, |period| end_time(last) + 2 * period);
+    let open = format_system_time(end_time(last))
+        ..=format_system_time(closed.min(SystemTime::now()) + GRACE_PERIOD);
+    // Without a start time, a file cannot evade the check by having an old name.
+    let is_old = |time: &String| args.since > UNIX_EPOCH && *time <= format_system_time(args.since);
     let is_signature = |key: &str| {
         key.contains("/CloudTrail-Digest/")
-            && key.strip_suffix(".signature").is_some_and(|of| files.listed.contains(of))
+            && key
+                .strip_suffix(".signature")
+                .is_some_and(|digest_key| files.listed.contains(digest_key))
     };
-    for key in files.there.difference(&files.listed).filter(|key| !is_signature(key)) {
-        match named_minute(key) {
+    for key in files.present.difference(&files.listed).filter(|key| !is_signature(key)) {
+        match minute_from_key(key) {
             Some(time) if open.contains(&time) || is_old(&time) => {
                 report.not_covered += 1;
             }
@@ -268,21 +288,25 @@ pub(super) async fn run(mut args: Args, globals: &Globals) -> Result<ExitCode, F
         }
     }
     report.until = end.to_string();
-    report.tell(globals)
+    report.emit(globals)
 }
 
-impl Report {
-    fn tell(&self, globals: &Globals) -> Result<ExitCode, Failure> {
-        if !for_programs(globals.output, &serde_json::to_value(self)?)? {
-            print(&plain(&self.for_people()))?;
+impl VerifyReport {
+    fn emit(&self, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+        if !print_structured(globals.output, &serde_json::to_value(self)?)? {
+            print(&escape_control(&self.to_text()))?;
         }
-        Ok(if self.findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(code::BROKEN) })
+        Ok(if self.findings.is_empty() {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::from(code::CHECK_FAILED)
+        })
     }
 
-    fn for_people(&self) -> String {
+    fn to_text(&self) -> String {
         let Self { digests, log_files, until, not_covered, without_witness, .. } = self;
         let verdict = if self.findings.is_empty() { "valid" } else { "NOT VALID" };
-        // A planted name must not add a line.
+        // Escape newlines so that a crafted file name cannot inject output lines.
         let mut lines: Vec<_> =
             self.findings.iter().map(|line| line.replace('\n', "\\n")).collect();
         if until.is_empty() {

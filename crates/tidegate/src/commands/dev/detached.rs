@@ -1,4 +1,4 @@
-//! `tidegate dev --detach`: the same command in a process of its own, for scripts.
+//! `tidegate dev --detach`: runs the cluster in a background process.
 
 use std::{
     fs,
@@ -7,25 +7,25 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::Failure;
+use crate::BoxError;
 
-/// Lines of the log that are shown when the cluster does not come up.
-const LINES_SHOWN: usize = 12;
+/// Log lines to show if the cluster fails to start.
+const LOG_TAIL_LINES: usize = 12;
 
-/// Starts this program again with the same words, and returns once its cluster serves.
-pub(super) fn start(data: &Path) -> Result<(), Failure> {
+/// Re-executes this program without `--detach`, and returns once the cluster is ready.
+pub(super) fn start(data: &Path) -> Result<(), BoxError> {
     fs::create_dir_all(data)?;
     let path = data.join("dev.log");
-    // The cluster that this folder belongs to may be running, and write there, too.
+    // Append, because a running cluster may be writing to the same log.
     let log = fs::File::options().create(true).append(true).open(&path)?;
-    let before = usize::try_from(log.metadata()?.len())?;
-    let words = std::env::args_os().skip(1).filter(|word| word != "--detach");
+    let log_offset = usize::try_from(log.metadata()?.len())?;
+    let args = std::env::args_os().skip(1).filter(|arg| arg != "--detach");
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
-    if !std::env::args_os().any(|word| word == "--print-ready") {
+    command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
+    if !std::env::args_os().any(|arg| arg == "--print-ready") {
         command.arg("--print-ready");
     }
-    // What is typed to end another command of the terminal must not end the cluster.
+    // Use a new process group so that Ctrl-C in this terminal does not stop the cluster.
     #[cfg(unix)]
     std::os::unix::process::CommandExt::process_group(&mut command, 0);
     let mut child = command.spawn()?;
@@ -33,21 +33,21 @@ pub(super) fn start(data: &Path) -> Result<(), Failure> {
     if let Some(out) = child.stdout.take() {
         BufReader::new(out).read_line(&mut line)?;
     }
-    let said = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
-    let said = said.get(before..).unwrap_or(&said);
+    let output = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
+    let output = output.get(log_offset..).unwrap_or(&output);
     if line == "ready\n" {
-        eprint!("{said}");
+        eprint!("{output}");
         eprintln!("\nIt runs until `tidegate dev stop`. Its log: {}", path.display());
         return Ok(());
     }
     child.wait()?;
-    let mut last: Vec<&str> = said.lines().rev().take(LINES_SHOWN).collect();
-    last.reverse();
-    let mut why = format!("the cluster did not start:\n{}", last.join("\n"));
-    if said.contains("Address already in use") {
-        why.push_str(
+    let mut tail: Vec<&str> = output.lines().rev().take(LOG_TAIL_LINES).collect();
+    tail.reverse();
+    let mut message = format!("the cluster did not start:\n{}", tail.join("\n"));
+    if output.contains("Address already in use") {
+        message.push_str(
             "\nAnother cluster may run already: `tidegate dev stop` ends it, and `--base-port 0` lets both run",
         );
     }
-    Err(why.into())
+    Err(message.into())
 }

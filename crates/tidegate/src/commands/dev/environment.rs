@@ -1,39 +1,43 @@
-//! `tidegate dev env`: the environment in which unmodified clients of AWS call this cluster.
+//! `tidegate dev env`: prints the environment variables that point standard AWS clients at the
+//! cluster.
 
 use std::{path::Path, process::ExitCode, time::Duration};
 
-use tidegate_cluster::propagation_delay::Model;
+use tidegate_cluster::propagation_delay::PropagationModel;
 use tidegate_proto::cluster::v1::DescribeNodeRequest;
 
 use crate::{
-    Failure,
-    commands::{Globals, output},
+    BoxError,
+    commands::{GlobalOptions, output},
     profile::{self, Endpoint, Profile},
 };
 
-/// How long a node may take to say which propagation model it has.
-const MODEL_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Timeout for querying a node's propagation model.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Which reads.
+/// Arguments of `tidegate dev env`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// What a whole run of a client may rely on: `eventual`, as with AWS, `read-your-writes` at this node, or `strong`.
+pub(crate) struct EnvArgs {
+    /// Read consistency for all of the client's requests
+    ///
+    /// `eventual` matches AWS. `read-your-writes` applies to the chosen node.
     #[arg(long, default_value = "eventual", value_parser = ["eventual", "read-your-writes", "strong"])]
     reads: String,
 }
 
-/// A value in quotes that a shell takes as it is.
-pub(crate) fn quoted(value: &str) -> String {
+/// Quotes `value` for a POSIX shell.
+pub(crate) fn shell_quote(value: &str) -> String {
     format!("'{}'", value.replace('\'', r"'\''"))
 }
 
-/// The lines for a shell to evaluate.
-fn lines(profile: &Profile, endpoint: &Endpoint, ca: &Path, reads: &str) -> String {
+/// Returns the `export` and `unset` lines for a shell to evaluate.
+fn shell_exports(profile: &Profile, endpoint: &Endpoint, ca: &Path, reads: &str) -> String {
     let path = if reads == "eventual" { String::new() } else { format!("/{reads}") };
     let url = format!("{}{path}", endpoint.aws);
     let admin = profile.admin.as_ref();
-    let set = [
-        // Those of the two services go before the first, which may then name a server for the rest.
+    let variables = [
+        // The per-service URLs take precedence, so users can point the generic one at another
+        // server.
         ("AWS_ENDPOINT_URL", url.clone()),
         ("AWS_ENDPOINT_URL_IAM", url.clone()),
         ("AWS_ENDPOINT_URL_STS", url),
@@ -47,49 +51,50 @@ fn lines(profile: &Profile, endpoint: &Endpoint, ca: &Path, reads: &str) -> Stri
         ("TIDEGATE_ADMIN", admin.map(|a| format!("http://{}", a.address)).unwrap_or_default()),
         ("TIDEGATE_ADMIN_TOKEN", admin.map(|a| a.token.clone()).unwrap_or_default()),
     ];
-    let mut lines = String::from("unset AWS_PROFILE\n");
-    for (name, value) in set {
+    let mut shell_exports = String::from("unset AWS_PROFILE\n");
+    for (name, value) in variables {
         if value.is_empty() {
-            lines.extend(["unset ", name, "\n"]);
+            shell_exports.extend(["unset ", name, "\n"]);
         } else {
-            lines.extend(["export ", name, "=", &quoted(&value), "\n"]);
+            shell_exports.extend(["export ", name, "=", &shell_quote(&value), "\n"]);
         }
     }
-    lines
+    shell_exports
 }
 
-/// The propagation model of a node, where it delays changes. `None` also where the node does not
-/// run.
-async fn delaying(profile: &Profile, endpoint: &Endpoint) -> Option<String> {
-    let asked = async {
+/// Returns the node's propagation model if it delays changes, or `None` if it does not or the node
+/// is down.
+async fn delay_model(profile: &Profile, endpoint: &Endpoint) -> Option<String> {
+    let describe = async {
         let client = profile::connect(profile, &endpoint.node).await.ok()?;
         client.send(&DescribeNodeRequest {}).await.ok()
     };
-    let model = tokio::time::timeout(MODEL_WAIT_MAX, asked).await.ok()??.propagation_model;
-    model.parse::<Model>().is_ok_and(Model::delays).then_some(model)
+    let model = tokio::time::timeout(DESCRIBE_TIMEOUT, describe).await.ok()??.propagation_model;
+    model.parse::<PropagationModel>().is_ok_and(PropagationModel::has_delay).then_some(model)
 }
 
-/// Prints the lines of a node at the chosen place. Without one it is the first node, at home, or
-/// the one where changes are late, if a propagation model is set: at home a test would never see a
-/// delay.
-pub(super) async fn print(args: &Args, globals: &Globals) -> Result<ExitCode, Failure> {
+/// Prints the environment for the node selected by `--at`.
+///
+/// The default is the first node, which is in the home region. If a propagation model is set, the
+/// default is the delayed node, because tests would never see a delay in the home region.
+pub(super) async fn print(args: &EnvArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let profile = profile::read(&globals.profile)?;
     let mut chosen = profile::endpoints(&profile, &globals.at)?
         .into_iter()
         .find(|e| !e.aws.is_empty())
         .ok_or("no endpoint of the profile has an `aws` address")?;
-    if let (true, Some(late)) = (globals.at.is_empty(), &profile.delayed)
-        && let Some(model) = delaying(&profile, late).await
+    if let (true, Some(delayed)) = (globals.at.is_empty(), &profile.delayed)
+        && let Some(model) = delay_model(&profile, delayed).await
     {
         eprintln!(
             "Clients call {} in {}, where changes are late: the propagation is `{model}`. \
              `--at {}` is at home.",
-            late.node, late.region, chosen.node
+            delayed.node, delayed.region, chosen.node
         );
-        chosen = late;
+        chosen = delayed;
     }
     let ca = profile.ca.canonicalize().unwrap_or_else(|_| profile.ca.clone());
-    output::print(&lines(&profile, chosen, &ca, &args.reads))?;
+    output::print(&shell_exports(&profile, chosen, &ca, &args.reads))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -98,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lines_set_what_clients_read_and_unset_the_rest() {
+    fn exports_set_variables_and_unsets_empty_ones() {
         let endpoint = Endpoint {
             region: "eu-central-1".into(),
             node: "n1".into(),
@@ -117,14 +122,18 @@ mod tests {
             delayed: None,
             login: None,
         };
-        let lines = lines(&profile, &endpoint, Path::new("/d/ca.pem"), "read-your-writes");
+        let shell_exports =
+            shell_exports(&profile, &endpoint, Path::new("/d/ca.pem"), "read-your-writes");
         for line in [
             "export AWS_ENDPOINT_URL='https://127.0.0.1:7701/read-your-writes'",
             r"export AWS_SECRET_ACCESS_KEY='it'\''s'",
             "export AWS_REGION='eu-central-1'",
             "unset AWS_SESSION_TOKEN",
         ] {
-            assert!(lines.lines().any(|l| l == line), "{line} is missing in:\n{lines}");
+            assert!(
+                shell_exports.lines().any(|l| l == line),
+                "{line} is missing in:\n{shell_exports}"
+            );
         }
     }
 }

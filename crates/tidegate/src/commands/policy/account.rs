@@ -1,4 +1,5 @@
-//! The words in which a command line names an account: AWS's own dump of it or a folder of policies, and what binds it besides.
+//! Arguments that describe an account: an AWS authorization details export or a policy directory,
+//! plus its organization's policies.
 
 use std::{
     fs,
@@ -10,81 +11,89 @@ use tidegate_policy::{
     AccountId, CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySource,
 };
 use tidegate_policy_analysis::reachability::{
-    Account, AccountDetails, BoundaryDetail, Document, GroupDetail, InlinePolicy, Levels,
-    ManagedPolicyDetail, RoleDetail, UserDetail, VersionDetail,
+    Account, AccountDetails, BoundaryDetail, Document, GroupDetail, InlinePolicy,
+    ManagedPolicyDetail, PolicyLevels, RoleDetail, UserDetail, VersionDetail,
 };
 
 use super::{
-    super::{Failure, report::Usage},
+    super::{BoxError, report::UsageError},
     files,
-    question::pair,
+    scenario::parse_pair,
 };
 
-/// An account and what binds it.
+/// An account and its organization context.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AccountArgs {
-    /// The account: what `aws iam get-account-authorization-details` writes, or a folder of policies; docs/guides/policy-analysis.md explains both.
+    /// Account export or policy directory
+    ///
+    /// An export is the output of `aws iam get-account-authorization-details`. See
+    /// docs/guides/policy-analysis.md for both formats.
     #[arg(long, value_name = "PATH")]
     account: PathBuf,
     #[command(flatten)]
-    around: AroundArgs,
+    around: AccountContextArgs,
 }
 
-/// What is known of an account besides its policies.
+/// An account's ID and organization context.
 #[derive(Debug, clap::Args)]
-pub(crate) struct AroundArgs {
-    /// The account's id; that of the first ARN in the dump by default.
+pub(crate) struct AccountContextArgs {
+    /// Account ID [default: from the first ARN in the export]
     #[arg(long, value_name = "ACCOUNT")]
     pub(crate) account_id: Option<AccountId>,
-    /// The organization of the account, and the account's path in it.
-    #[arg(long, value_name = "ID=PATH", value_parser = pair)]
+    /// Organization ID and the account's path in it
+    #[arg(long, value_name = "ID=PATH", value_parser = parse_pair)]
     pub(crate) org: Option<(String, String)>,
-    /// Service control policies of one level, from the root to the account; may come again for the next level.
+    /// Service control policies of one level
+    ///
+    /// Repeat for each level, from the root to the account.
     #[arg(long, value_name = "FILE,FILE")]
     pub(crate) scp: Vec<String>,
-    /// Resource control policies of one level, from the root to the account; may come again for the next level.
+    /// Resource control policies of one level
+    ///
+    /// Repeat for each level, from the root to the account.
     #[arg(long, value_name = "FILE,FILE")]
     pub(crate) rcp: Vec<String>,
 }
 
 impl AccountArgs {
-    /// Reads it.
-    pub(crate) fn read(&self) -> Result<Account, Failure> {
+    /// Loads the account.
+    pub(crate) fn read(&self) -> Result<Account, BoxError> {
         self.around.read(&self.account)
     }
 }
 
-impl AroundArgs {
-    /// Reads an account from a path.
-    pub(crate) fn read(&self, path: &Path) -> Result<Account, Failure> {
+impl AccountContextArgs {
+    /// Loads the account at `path`.
+    pub(crate) fn read(&self, path: &Path) -> Result<Account, BoxError> {
         let details = if path.is_dir() {
-            folder(path, self.account_id)?
+            read_account_dir(path, self.account_id)?
         } else {
             let text = files::read(path)?;
-            serde_json::from_str(&text)
-                .map_err(|e| format!("`{}` is no dump of an account: {e}", files::name(path)))?
+            serde_json::from_str(&text).map_err(|e| {
+                format!("`{}` is no dump of an account: {e}", files::display_name(path))
+            })?
         };
-        self.bind(Account::new(&details, self.account_id)?)
+        self.with_organization(Account::new(&details, self.account_id)?)
     }
 
-    /// An account in which nobody is.
-    pub(crate) fn empty(&self, id: AccountId) -> Result<Account, Failure> {
-        self.bind(Account::new(&AccountDetails::default(), Some(id))?)
+    /// Returns an account with no principals.
+    pub(crate) fn empty(&self, id: AccountId) -> Result<Account, BoxError> {
+        self.with_organization(Account::new(&AccountDetails::default(), Some(id))?)
     }
 
-    fn bind(&self, account: Account) -> Result<Account, Failure> {
+    fn with_organization(&self, account: Account) -> Result<Account, BoxError> {
         let organization =
             self.org.as_ref().map(|(id, path)| Arc::new(Organization::new(id, path)));
         let service_control =
-            levels(&self.scp, PolicyKind::ServiceControl, PolicySource::ServiceControl)?;
+            compile_levels(&self.scp, PolicyKind::ServiceControl, PolicySource::ServiceControl)?;
         let resource_control =
-            levels(&self.rcp, PolicyKind::ResourceControl, PolicySource::ResourceControl)?;
+            compile_levels(&self.rcp, PolicyKind::ResourceControl, PolicySource::ResourceControl)?;
         Ok(account.in_organization(organization, service_control, resource_control))
     }
 }
 
-/// Whether a file or folder holds an account rather than one policy.
-pub(crate) fn is_account(path: &Path) -> Result<bool, Failure> {
+/// Returns `true` if `path` contains an account rather than a single policy.
+pub(crate) fn is_account(path: &Path) -> Result<bool, BoxError> {
     if path.is_dir() {
         return Ok(true);
     }
@@ -94,37 +103,40 @@ pub(crate) fn is_account(path: &Path) -> Result<bool, Failure> {
         .any(|list| text.contains(list)))
 }
 
-/// The compiled policy of a file.
-pub(crate) fn policy(
+/// Reads and compiles a policy file.
+pub(crate) fn compile_policy(
     path: &Path,
     kind: PolicyKind,
     source: PolicySource,
-) -> Result<Arc<CompiledPolicy>, Failure> {
-    let document = PolicyDocument::parse(&files::policy(path)?, kind)
+) -> Result<Arc<CompiledPolicy>, BoxError> {
+    let document = PolicyDocument::parse(&files::read_policy(path)?, kind)
         .map_err(|e| format!("policy `{}` can't be read: {e}", path.display()))?;
     Ok(Arc::new(CompiledPolicy::compile(source, &document)))
 }
 
-fn levels(
-    levels: &[String],
+fn compile_levels(
+    compile_levels: &[String],
     kind: PolicyKind,
     source: fn(Arc<str>) -> PolicySource,
-) -> Result<Levels, Failure> {
+) -> Result<PolicyLevels, BoxError> {
     let level = |files: &String| {
-        files.split(',').map(|file| policy(Path::new(file), kind, source(file.into()))).collect()
+        files
+            .split(',')
+            .map(|file| compile_policy(Path::new(file), kind, source(file.into())))
+            .collect()
     };
-    levels.iter().map(level).collect()
+    compile_levels.iter().map(level).collect()
 }
 
-/// Entries of a folder, in order; none where there is no such folder.
-fn entries(folder: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
-    if !folder.is_dir() {
+/// Lists a directory's entries, sorted. A missing directory has none.
+fn sorted_entries(dir: &Path) -> Result<Vec<(String, PathBuf)>, BoxError> {
+    if !dir.is_dir() {
         return Ok(Vec::new());
     }
-    let unreadable = |e| format!("`{}` can't be read: {e}", folder.display());
+    let read_error = |e| format!("`{}` can't be read: {e}", dir.display());
     let mut all = Vec::new();
-    for entry in fs::read_dir(folder).map_err(unreadable)? {
-        let path = entry.map_err(unreadable)?.path();
+    for entry in fs::read_dir(dir).map_err(read_error)? {
+        let path = entry.map_err(read_error)?.path();
         if let Some(name) = path.file_stem().and_then(|name| name.to_str()) {
             all.push((name.to_owned(), path));
         }
@@ -133,41 +145,41 @@ fn entries(folder: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
     Ok(all)
 }
 
-/// What stands in the folder of one user, group or role.
+/// The contents of the directory of one user, group or role.
 #[derive(Default)]
-struct Folder {
+struct EntityDir {
     policies: Vec<InlinePolicy>,
     boundary: Option<Document>,
     trust: Option<Document>,
     members: Vec<String>,
 }
 
-impl Folder {
-    fn read(path: &Path) -> Result<Self, Failure> {
-        let mut folder = Self::default();
-        for (name, path) in entries(path)? {
+impl EntityDir {
+    fn read(path: &Path) -> Result<Self, BoxError> {
+        let mut entity = Self::default();
+        for (name, path) in sorted_entries(path)? {
             let extension = path.extension().and_then(|e| e.to_str()).unwrap_or_default();
             if name == "members" && matches!(extension, "" | "txt") {
-                folder.members =
+                entity.members =
                     files::read(&path)?.split_whitespace().map(str::to_owned).collect();
             } else if matches!(extension, "json" | "yaml" | "yml") {
-                let document = Document(files::policy(&path)?);
+                let document = Document(files::read_policy(&path)?);
                 match name.as_str() {
-                    "boundary" => folder.boundary = Some(document),
-                    "trust" => folder.trust = Some(document),
-                    _ => folder
+                    "boundary" => entity.boundary = Some(document),
+                    "trust" => entity.trust = Some(document),
+                    _ => entity
                         .policies
                         .push(InlinePolicy { policy_name: name, policy_document: document }),
                 }
             }
         }
-        Ok(folder)
+        Ok(entity)
     }
 }
 
-/// An account as a folder: `users/NAME`, `groups/NAME` and `roles/NAME`, each with its policies.
-fn folder(path: &Path, id: Option<AccountId>) -> Result<AccountDetails, Failure> {
-    let id = id.ok_or_else(|| Usage("a folder of policies needs --account-id".to_owned()))?;
+/// Reads an account from a directory with policies in `users/NAME`, `groups/NAME` and `roles/NAME`.
+fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails, BoxError> {
+    let id = id.ok_or_else(|| UsageError("a folder of policies needs --account-id".to_owned()))?;
     let mut details = AccountDetails::default();
     let mut boundary = |name: &str, document: Option<Document>| {
         let arn = format!("arn:aws:iam::{id}:policy/{name}-boundary");
@@ -181,36 +193,36 @@ fn folder(path: &Path, id: Option<AccountId>) -> Result<AccountDetails, Failure>
     };
     let mut groups: Vec<(String, Vec<String>)> = Vec::new();
     let mut group_list = Vec::new();
-    for (name, path) in entries(&path.join("groups"))? {
-        let found = Folder::read(&path)?;
-        groups.push((name.clone(), found.members));
+    for (name, path) in sorted_entries(&path.join("groups"))? {
+        let entity = EntityDir::read(&path)?;
+        groups.push((name.clone(), entity.members));
         group_list.push(GroupDetail {
             group_name: name,
-            group_policy_list: found.policies,
+            group_policy_list: entity.policies,
             ..GroupDetail::default()
         });
     }
     let (mut users, mut roles) = (Vec::new(), Vec::new());
-    for (name, path) in entries(&path.join("users"))? {
-        let found = Folder::read(&path)?;
-        let of = groups.iter().filter(|(_, members)| members.contains(&name));
+    for (name, path) in sorted_entries(&path.join("users"))? {
+        let entity = EntityDir::read(&path)?;
+        let user_groups = groups.iter().filter(|(_, members)| members.contains(&name));
         users.push(UserDetail {
             arn: format!("arn:aws:iam::{id}:user/{name}"),
             user_id: format!("AIDA{name}"),
-            user_policy_list: found.policies,
-            group_list: of.map(|(group, _)| group.clone()).collect(),
-            permissions_boundary: boundary(&format!("user-{name}"), found.boundary),
+            user_policy_list: entity.policies,
+            group_list: user_groups.map(|(group, _)| group.clone()).collect(),
+            permissions_boundary: boundary(&format!("user-{name}"), entity.boundary),
             ..UserDetail::default()
         });
     }
-    for (name, path) in entries(&path.join("roles"))? {
-        let found = Folder::read(&path)?;
+    for (name, path) in sorted_entries(&path.join("roles"))? {
+        let entity = EntityDir::read(&path)?;
         roles.push(RoleDetail {
             arn: format!("arn:aws:iam::{id}:role/{name}"),
             role_id: format!("AROA{name}"),
-            assume_role_policy_document: found.trust,
-            role_policy_list: found.policies,
-            permissions_boundary: boundary(&format!("role-{name}"), found.boundary),
+            assume_role_policy_document: entity.trust,
+            role_policy_list: entity.policies,
+            permissions_boundary: boundary(&format!("role-{name}"), entity.boundary),
             ..RoleDetail::default()
         });
     }

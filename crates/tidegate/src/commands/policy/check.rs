@@ -1,4 +1,4 @@
-//! `tidegate policy check`: whether policies can be read, and where not.
+//! `tidegate policy check`: validates policy syntax.
 
 use std::{fmt::Write as _, path::PathBuf, process::ExitCode};
 
@@ -8,70 +8,70 @@ use tidegate_policy_analysis::cases;
 
 use super::{
     super::{
-        Failure,
-        output::{Format, for_programs, print},
+        BoxError,
+        output::{OutputFormat, print, print_structured},
     },
-    Kind, files,
+    PolicyKindArg, files,
 };
 
-/// What to read.
+/// Arguments of `tidegate policy check`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// Files with a policy each, JSON or YAML; - for standard input.
+pub(crate) struct PolicyCheckArgs {
+    /// Policy files in JSON or YAML, or - for stdin
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// What kind of policy; what it looks like by default.
+    /// Policy type [default: inferred]
     #[arg(long, value_enum)]
-    kind: Option<Kind>,
+    kind: Option<PolicyKindArg>,
 }
 
-/// Reads every file.
-pub(crate) fn run(args: &Args, format: Format) -> Result<ExitCode, Failure> {
-    let (mut text, mut answers, mut all_read) = (String::new(), Vec::new(), true);
+/// Checks every file. Exits with 1 if any is malformed.
+pub(crate) fn run(args: &PolicyCheckArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
+    let (mut text, mut results, mut all_valid) = (String::new(), Vec::new(), true);
     for path in &args.files {
-        let name = files::name(path);
+        let name = files::display_name(path);
         let policy =
             cases::policy_text(&files::read(path)?).map_err(|e| format!("`{name}`: {e}"))?;
         match files::parse(&policy, args.kind.map(Into::into)) {
             Ok(document) => {
                 let (statements, characters) =
                     (document.statements().len(), document.counted_size());
-                let written = files::count(statements, "statement", "statements");
+                let statement_count = files::pluralize(statements, "statement", "statements");
                 writeln!(
                     text,
-                    "{name}: well formed, {written}, {characters} characters without white space"
+                    "{name}: well formed, {statement_count}, {characters} characters without white space"
                 )?;
-                answers.push(json!({
+                results.push(json!({
                     "file": name, "well_formed": true, "statements": statements, "characters": characters,
                 }));
             }
             Err(error) => {
-                all_read = false;
-                text += &pointed(&name, &policy, &error);
-                answers.push(json!({
+                all_valid = false;
+                text += &render_error(&name, &policy, &error);
+                results.push(json!({
                     "file": name, "well_formed": false, "line": error.line(), "column": error.column(),
                     "expected": error.expected(), "found": error.found(),
                 }));
             }
         }
     }
-    if !for_programs(format, &answers.into())? {
+    if !print_structured(format, &results.into())? {
         print(&text)?;
     }
-    Ok(if all_read { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if all_valid { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Most characters of a line that are shown, around the place.
-const SHOWN_MAX: usize = 100;
+/// Maximum number of characters shown around an error.
+const MAX_SNIPPET_CHARS: usize = 100;
 
-/// An error with its line and a caret below its column.
-fn pointed(name: &str, text: &str, error: &PolicyError) -> String {
+/// Renders an error with its source line and a caret under the column.
+fn render_error(name: &str, text: &str, error: &PolicyError) -> String {
     let (line, column) = (error.line(), error.column());
-    let written = text.lines().nth(line - 1).unwrap_or_default();
-    let skipped = column.saturating_sub(SHOWN_MAX / 2);
-    let shown: String = written.chars().skip(skipped).take(SHOWN_MAX).collect();
-    // What the line has before the caret keeps its tabs, so that the caret stands right.
-    let before: String = shown
+    let source_line = text.lines().nth(line - 1).unwrap_or_default();
+    let skipped = column.saturating_sub(MAX_SNIPPET_CHARS / 2);
+    let snippet: String = source_line.chars().skip(skipped).take(MAX_SNIPPET_CHARS).collect();
+    // Keep tabs so that the caret lines up.
+    let indent: String = snippet
         .chars()
         .take(column - 1 - skipped)
         .map(|c| if c == '\t' { '\t' } else { ' ' })
@@ -79,7 +79,7 @@ fn pointed(name: &str, text: &str, error: &PolicyError) -> String {
     let number = line.to_string();
     let margin = " ".repeat(number.len());
     format!(
-        "{name}:{line}:{column}: expected {}, found {}\n{margin} |\n{number} | {shown}\n{margin} | {before}^\n",
+        "{name}:{line}:{column}: expected {}, found {}\n{margin} |\n{number} | {snippet}\n{margin} | {indent}^\n",
         error.expected(),
         error.found()
     )
@@ -91,28 +91,32 @@ mod tests {
 
     use super::*;
 
-    fn pointed_at(text: &str) -> String {
-        pointed("p.json", text, &PolicyDocument::parse(text, PolicyKind::Identity).unwrap_err())
+    fn error_for(text: &str) -> String {
+        render_error(
+            "p.json",
+            text,
+            &PolicyDocument::parse(text, PolicyKind::Identity).unwrap_err(),
+        )
     }
 
     #[test]
-    fn the_caret_stands_below_the_mistake() {
+    fn caret_points_at_error() {
         assert_eq!(
-            pointed_at("{\n\t\"Statement\": {\"Effect\": \"allow\"}\n}"),
+            error_for("{\n\t\"Statement\": {\"Effect\": \"allow\"}\n}"),
             "p.json:2:26: expected `Allow` or `Deny`, found `allow`\n  |\n2 | \t\"Statement\": {\"Effect\": \"allow\"}\n  | \t                        ^\n"
         );
         assert_eq!(
-            pointed_at("{"),
+            error_for("{"),
             "p.json:1:2: expected a key in double quotes, found the end of the document\n  |\n1 | {\n  |  ^\n"
         );
-        assert!(pointed_at("").starts_with("p.json:1:1: expected"));
+        assert!(error_for("").starts_with("p.json:1:1: expected"));
     }
 
     #[test]
-    fn of_a_long_line_only_the_place_is_shown() {
+    fn truncates_long_line_around_error() {
         let text =
             format!("{{\"Statement\": {{\"Sid\": \"{}\", \"Effect\": 1}}}}", "a".repeat(500));
-        let lines: Vec<String> = pointed_at(&text).lines().map(str::to_owned).collect();
+        let lines: Vec<String> = error_for(&text).lines().map(str::to_owned).collect();
         assert!(lines[2].contains("\"Effect\": 1}}") && lines[2].len() < 120, "{lines:?}");
         let caret = lines[3].find('^').unwrap();
         assert_eq!(lines[2].get(caret..=caret), Some("1"));

@@ -1,4 +1,5 @@
-//! `tidegate policy compare`: what a new version allows and denies that the old one did not.
+//! `tidegate policy compare`: finds requests that two versions of a policy or account decide
+//! differently.
 
 use std::{
     fmt::Write as _,
@@ -11,79 +12,86 @@ use tidegate_policy::{AccountId, CompiledPolicy, PolicyKind, PolicySet, PolicySo
 use tidegate_policy_analysis::{
     cases::PrincipalSpec,
     reachability::{
-        Change, Comparison, Difference, Scope, Witness, alone, compare, compare_accounts,
+        AccessChange, CompareScope, Comparison, Difference, Witness, compare, compare_accounts,
+        isolate_policy,
     },
 };
 
 use super::{
     super::{
-        Failure,
-        output::{Format, for_programs, print},
-        report::Usage,
+        BoxError,
+        output::{OutputFormat, print, print_structured},
+        report::UsageError,
     },
-    Kind,
-    account::{self, AroundArgs},
+    PolicyKindArg,
+    account::{self, AccountContextArgs},
     files,
-    who_can::verdict,
+    who_can::verdict_json,
 };
 
-/// What is compared.
+/// Arguments of `tidegate policy compare`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// The old version: a file with a policy, the dump of an account, or a folder of its policies.
+pub(crate) struct CompareArgs {
+    /// Old version: a policy file, account export or policy directory
     old: PathBuf,
-    /// The new version.
+    /// New version
     new: PathBuf,
-    /// What kind of policy; what it looks like by default.
+    /// Policy type [default: inferred]
     #[arg(long, value_enum)]
-    kind: Option<Kind>,
-    /// Whose requests: an ARN, a service, or `anonymous`; of accounts a member. Everybody whom the policies speak of by default.
+    kind: Option<PolicyKindArg>,
+    /// Principal to compare for: an ARN, a service or `anonymous`
+    ///
+    /// When comparing accounts, it must belong to one of them. Defaults to every principal that the
+    /// policies mention.
     #[arg(long, value_name = "ARN")]
     principal: Option<String>,
-    /// The account that owns the resources of a resource's policy.
+    /// Account that owns the resources of a resource policy
     #[arg(long, value_name = "ACCOUNT")]
     resource_account: Option<AccountId>,
-    /// The difference that gives exit code 1.
+    /// Exit with 1 on this kind of difference
     #[arg(long, value_enum, default_value = "never", value_name = "DIFFERENCE")]
     fail_on: FailOn,
     #[command(flatten)]
-    around: AroundArgs,
+    around: AccountContextArgs,
 }
 
-/// What makes a comparison fail.
+/// The differences that make the command fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum FailOn {
-    /// Nothing.
+    /// Never fail
     Never,
-    /// Something is allowed that was not.
+    /// A request is newly allowed
     Widened,
-    /// Something is denied that was not.
+    /// A request is newly denied
     Narrowed,
-    /// Either.
+    /// Any difference
     Different,
 }
 
-/// Compares.
-pub(crate) fn run(args: &Args, format: Format) -> Result<ExitCode, Failure> {
-    let found = match (account::is_account(&args.old)?, account::is_account(&args.new)?) {
+/// Runs the comparison.
+pub(crate) fn run(args: &CompareArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
+    let comparison = match (account::is_account(&args.old)?, account::is_account(&args.new)?) {
         (true, true) => {
             let (old, new) = (args.around.read(&args.old)?, args.around.read(&args.new)?);
             let only = args.principal.as_deref();
             if let Some(arn) = only.filter(|a| old.member(a).is_none() && new.member(a).is_none()) {
-                return Err(Usage(format!("neither account has a member `{arn}`")).into());
+                return Err(UsageError(format!("neither account has a member `{arn}`")).into());
             }
             compare_accounts(&old, &new, only)
         }
-        (false, false) => policies(args)?,
+        (false, false) => compare_policies(args)?,
         _ => {
-            let what = "an account is compared with an account, a policy with a policy";
-            return Err(Usage(what.to_owned()).into());
+            let message = "an account is compared with an account, a policy with a policy";
+            return Err(UsageError(message.to_owned()).into());
         }
     };
-    if !for_programs(format, &value(&found))? {
-        print(&text(&found)?)?;
+    if !print_structured(format, &to_json(&comparison))? {
+        print(&to_text(&comparison)?)?;
     }
-    let (widened, narrowed) = (found.any(Change::Widened), found.any(Change::Narrowed));
+    let (widened, narrowed) = (
+        comparison.has_change(AccessChange::Widened),
+        comparison.has_change(AccessChange::Narrowed),
+    );
     let fails = match args.fail_on {
         FailOn::Never => false,
         FailOn::Widened => widened,
@@ -93,119 +101,123 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<ExitCode, Failure> {
     Ok(if fails { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-fn policies(args: &Args) -> Result<Comparison, Failure> {
-    let (old, kind) = version(&args.old, args.kind.map(Into::into))?;
-    let (new, _) = version(&args.new, Some(kind))?;
+fn compare_policies(args: &CompareArgs) -> Result<Comparison, BoxError> {
+    let (old, kind) = load_version(&args.old, args.kind.map(Into::into))?;
+    let (new, _) = load_version(&args.new, Some(kind))?;
     let scope = match &args.principal {
-        None => Scope::everybody(&old, &new, args.resource_account),
-        Some(text) => {
+        None => CompareScope::all_callers(&old, &new, args.resource_account),
+        Some(to_text) => {
             let principal =
-                PrincipalSpec::named(text).principal().map_err(|e| Usage(e.to_string()))?;
-            Scope { owner: args.resource_account, ..Scope::of(principal) }
+                PrincipalSpec::new(to_text).principal().map_err(|e| UsageError(e.to_string()))?;
+            CompareScope { owner: args.resource_account, ..CompareScope::for_principal(principal) }
         }
     };
     Ok(compare(&old, &new, &scope))
 }
 
-/// A policy that alone decides, and its kind.
-fn version(path: &Path, kind: Option<PolicyKind>) -> Result<(PolicySet, PolicyKind), Failure> {
-    let name = files::name(path);
-    let document = files::parse(&files::policy(path)?, kind)
+/// Loads a policy as the only one in a policy set, and returns its type too.
+fn load_version(
+    path: &Path,
+    kind: Option<PolicyKind>,
+) -> Result<(PolicySet, PolicyKind), BoxError> {
+    let name = files::display_name(path);
+    let document = files::parse(&files::read_policy(path)?, kind)
         .map_err(|e| format!("policy `{name}` can't be read: {e}"))?;
     let kind = document.kind();
-    // Both versions are the same policy to those who ask.
+    // Use the same source for both versions so that they are treated as one policy.
     let source = match kind {
         PolicyKind::Trust => PolicySource::Trust("role".into()),
         _ => PolicySource::Resource("policy".into()),
     };
     let policy = CompiledPolicy::compile(source, &document);
-    Ok((alone(&policy.into(), kind), kind))
+    Ok((isolate_policy(&policy.into(), kind), kind))
 }
 
-/// A request for programs.
-pub(crate) fn witness(witness: &Witness) -> Json {
-    let mut circumstances = serde_json::Map::new();
-    for (key, value) in witness.circumstances() {
-        let value = match value {
-            Value::One(value) => value.into(),
+/// Converts an example request to JSON.
+pub(crate) fn witness_json(witness_json: &Witness) -> Json {
+    let mut context = serde_json::Map::new();
+    for (key, to_json) in witness_json.context_entries() {
+        let to_json = match to_json {
+            Value::One(to_json) => to_json.into(),
             Value::Many(values) => values.into(),
         };
-        circumstances.insert(key, value);
+        context.insert(key, to_json);
     }
     json!({
-        "principal": &*witness.principal.arn,
-        "action": witness.action.as_str(),
-        "resource": witness.resource,
-        "resource_account": witness.resource_account.map(|account| account.to_string()),
-        "context": circumstances,
+        "principal": &*witness_json.principal.arn,
+        "action": witness_json.action.as_str(),
+        "resource": witness_json.resource,
+        "resource_account": witness_json.resource_account.map(|account| account.to_string()),
+        "context": context,
     })
 }
 
-fn change(change: Change) -> &'static str {
-    match change {
-        Change::Widened => "widened",
-        Change::Narrowed => "narrowed",
+fn change_name(change_name: AccessChange) -> &'static str {
+    match change_name {
+        AccessChange::Widened => "widened",
+        AccessChange::Narrowed => "narrowed",
     }
 }
 
-fn value(found: &Comparison) -> Json {
-    let one = |difference: &Difference| {
+fn to_json(comparison: &Comparison) -> Json {
+    let difference_json = |difference: &Difference| {
         json!({
-            "change": change(difference.change),
+            "change": change_name(difference.change),
             "principals": difference.callers.iter().map(|name| &**name).collect::<Vec<_>>(),
             "actions": difference.actions,
             "resources": difference.resources,
-            "before": verdict(&difference.before),
-            "after": verdict(&difference.after),
-            "witness": witness(&difference.witness),
+            "before": verdict_json(&difference.before),
+            "after": verdict_json(&difference.after),
+            "witness": witness_json(&difference.witness),
         })
     };
     json!({
-        "differences": found.differences.iter().map(one).collect::<Vec<_>>(),
-        "limits": found.limits.iter().map(|limit| limit.words()).collect::<Vec<_>>(),
+        "differences": comparison.differences.iter().map(difference_json).collect::<Vec<_>>(),
+        "limits": comparison.limits.iter().map(|limit| limit.description()).collect::<Vec<_>>(),
     })
 }
 
-/// Most actions and resources of one difference that are named for people.
-const NAMED_MAX: usize = 6;
+/// Maximum number of items shown in a list in text output.
+const MAX_LISTED: usize = 6;
 
-/// A list for people.
-pub(crate) fn some(list: &[String]) -> String {
-    let named = list.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join(", ");
-    match list.len().checked_sub(NAMED_MAX) {
-        None | Some(0) => named,
-        Some(more) => format!("{named} and {more} more"),
+/// Joins the first few items, followed by a count of the rest.
+pub(crate) fn truncated_list(list: &[String]) -> String {
+    let listed = list.iter().take(MAX_LISTED).cloned().collect::<Vec<_>>().join(", ");
+    match list.len().checked_sub(MAX_LISTED) {
+        None | Some(0) => listed,
+        Some(more) => format!("{listed} and {more} more"),
     }
 }
 
-fn text(found: &Comparison) -> Result<String, Failure> {
-    let mut text = String::new();
-    for difference in &found.differences {
-        let head = match difference.change {
-            Change::Widened => "allowed now",
-            Change::Narrowed => "denied now",
+fn to_text(comparison: &Comparison) -> Result<String, BoxError> {
+    let mut to_text = String::new();
+    for difference in &comparison.differences {
+        let heading = match difference.change {
+            AccessChange::Widened => "allowed now",
+            AccessChange::Narrowed => "denied now",
         };
-        writeln!(text, "{head}: {}", some(&difference.actions))?;
-        writeln!(text, "  on       {}", some(&difference.resources))?;
+        writeln!(to_text, "{heading}: {}", truncated_list(&difference.actions))?;
+        writeln!(to_text, "  on       {}", truncated_list(&difference.resources))?;
         let callers: Vec<String> = difference.callers.iter().map(ToString::to_string).collect();
-        writeln!(text, "  by       {}", some(&callers))?;
-        writeln!(text, "  before   {}", difference.before)?;
-        writeln!(text, "  after    {}", difference.after)?;
-        writeln!(text, "  witness  {}", difference.witness)?;
+        writeln!(to_text, "  by       {}", truncated_list(&callers))?;
+        writeln!(to_text, "  before   {}", difference.before)?;
+        writeln!(to_text, "  after    {}", difference.after)?;
+        writeln!(to_text, "  witness  {}", difference.witness)?;
     }
-    let count = |change| found.differences.iter().filter(|d| d.change == change).count();
-    let (widened, narrowed) = (count(Change::Widened), count(Change::Narrowed));
-    let limits: Vec<&str> = found.limits.iter().map(|limit| limit.words()).collect();
-    let short = if limits.is_empty() {
+    let count =
+        |change_name| comparison.differences.iter().filter(|d| d.change == change_name).count();
+    let (widened, narrowed) = (count(AccessChange::Widened), count(AccessChange::Narrowed));
+    let limits: Vec<&str> = comparison.limits.iter().map(|limit| limit.description()).collect();
+    let caveat = if limits.is_empty() {
         String::new()
     } else {
         format!("; not everything was looked at: {}", limits.join(", "))
     };
-    let sum = match (widened + narrowed, limits.is_empty()) {
+    let summary = match (widened + narrowed, limits.is_empty()) {
         (0, true) => "equal: no request is decided differently".to_owned(),
         (0, false) => "equal on every representative".to_owned(),
         _ => format!("{widened} widened, {narrowed} narrowed"),
     };
-    writeln!(text, "{sum}{short}")?;
-    Ok(text)
+    writeln!(to_text, "{summary}{caveat}")?;
+    Ok(to_text)
 }

@@ -1,4 +1,5 @@
-//! `tidegate policy explain`: one decision on policies in files, why it came, and what would change it.
+//! `tidegate policy explain`: evaluates one request against policy files, explains the decision and
+//! suggests what would change it.
 
 use std::{
     io::{IsTerminal, stdout},
@@ -10,61 +11,61 @@ use serde_json::{Value, json};
 use tidegate_policy::{
     Explanation, Request, StatementEffect, StatementRef, explain,
     explain::{
-        Bringer, Change, Check, Compared, Edit, Hint, Line, Outcome, Part, Place, PolicyChange,
-        RequestChange, Spared, Tone,
+        Change, Check, CheckOutcome, Edit, ElementComparison, Exemption, Hint, KeySource, Line,
+        LineStyle, PolicyChange, PolicyGroupResult, RequestChange, SourceRange,
     },
 };
 
 use super::{
     super::{
-        Failure,
-        output::{Format, for_programs, print},
+        BoxError,
+        output::{OutputFormat, print, print_structured},
     },
-    decide::{decision, effect, exit, statement},
+    decision::{decision_json, effect_name, exit_code, statement_json},
     files,
-    question::QuestionArgs,
+    scenario::ScenarioArgs,
 };
 
-/// One question.
+/// Arguments of `tidegate policy explain`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExplainArgs {
-    /// The action, `s3:GetObject`.
+    /// Action, such as `s3:GetObject`
     action: String,
-    /// The resource's ARN.
+    /// Resource ARN
     #[arg(default_value = "*")]
     resource: String,
     #[command(flatten)]
-    question: QuestionArgs,
+    question: ScenarioArgs,
 }
 
-/// Decides and says why.
-pub(crate) fn run(args: &ExplainArgs, format: Format) -> Result<ExitCode, Failure> {
+/// Evaluates the request and prints the explanation.
+pub(crate) fn run(args: &ExplainArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
     let (actions, resources) = ([args.action.clone()], [args.resource.clone()]);
-    let question = args.question.question(&actions, &resources)?;
-    let situation = question.situation(&files::loader(PathBuf::new()))?;
+    let scenario = args.question.to_scenario(&actions, &resources)?;
+    let situation = scenario.resolve(&files::loader(PathBuf::new()))?;
     let request = situation.requests().next().ok_or("there is nothing to decide")?;
-    let why = explain(&situation.set, &request);
-    if !for_programs(format, &explanation(&why, &request))? {
-        let colours = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-        print(&text(&why.lines(), colours))?;
+    let explanation = explain(&situation.policies, &request);
+    if !print_structured(format, &explanation_json(&explanation, &request))? {
+        let use_color = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+        print(&render(&explanation.lines(), use_color))?;
     }
-    Ok(exit(why.decision.is_allowed()))
+    Ok(exit_code(explanation.decision.is_allowed()))
 }
 
-/// The lines, in colours where they are for eyes.
-fn text(lines: &[Line], colours: bool) -> String {
+/// Renders the lines, optionally with ANSI colors.
+fn render(lines: &[Line], use_color: bool) -> String {
     let paint = |(n, line): (usize, &Line)| {
-        // The verdict is what is read first.
-        let code = match (line.tone, n) {
-            (Tone::Good, 0) => "1;32",
-            (Tone::Bad, 0) => "1;31",
-            (Tone::Good, _) => "32",
-            (Tone::Bad, _) => "31",
-            (Tone::Advice, _) => "36",
-            (Tone::Faint, _) => "2",
-            (Tone::Plain, _) => "",
+        // The first line is the decision, so make it bold.
+        let code = match (line.style, n) {
+            (LineStyle::Good, 0) => "1;32",
+            (LineStyle::Bad, 0) => "1;31",
+            (LineStyle::Good, _) => "32",
+            (LineStyle::Bad, _) => "31",
+            (LineStyle::Advice, _) => "36",
+            (LineStyle::Faint, _) => "2",
+            (LineStyle::Plain, _) => "",
         };
-        if colours && !code.is_empty() {
+        if use_color && !code.is_empty() {
             format!("\u{1b}[{code}m{}\u{1b}[0m\n", line.text)
         } else {
             format!("{}\n", line.text)
@@ -73,80 +74,81 @@ fn text(lines: &[Line], colours: bool) -> String {
     lines.iter().enumerate().map(paint).collect()
 }
 
-/// A value with more members.
-fn with(mut value: Value, more: Value) -> Value {
-    if let (Value::Object(members), Value::Object(more)) = (&mut value, more) {
-        members.extend(more);
+/// Merges the members of two JSON objects.
+fn merge(mut value: Value, extra: Value) -> Value {
+    if let (Value::Object(members), Value::Object(extra)) = (&mut value, extra) {
+        members.extend(extra);
     }
     value
 }
 
-fn explanation(why: &Explanation, request: &Request<'_>) -> Value {
-    let changes = |all: &[Change]| all.iter().map(change).collect::<Vec<_>>();
+fn explanation_json(explanation: &Explanation, request: &Request<'_>) -> Value {
+    let changes = |all: &[Change]| all.iter().map(change_json).collect::<Vec<_>>();
     let suggestion =
-        why.suggestion.as_ref().map(|found| json!({ "changes": changes(&found.changes) }));
-    with(
-        decision(&why.decision, request),
+        explanation.suggestion.as_ref().map(|found| json!({ "changes": changes(&found.changes) }));
+    merge(
+        decision_json(&explanation.decision, request),
         json!({
-            "sentence": why.sentence,
-            "checks": why.checks.iter().map(check).collect::<Vec<_>>(),
-            "missing_keys": why.missing_keys,
+            "sentence": explanation.message,
+            "checks": explanation.checks.iter().map(check_json).collect::<Vec<_>>(),
+            "missing_keys": explanation.missing_keys,
             "suggestion": suggestion,
         }),
     )
 }
 
-fn check(check: &Check) -> Value {
-    let (outcome, because) = match check.outcome {
-        Outcome::Allows => ("allows", None),
-        Outcome::Denies => ("denies", None),
-        Outcome::Lacks => ("does_not_allow", None),
-        Outcome::Spared(spared) => ("not_needed", Some(spared)),
+fn check_json(check_json: &Check) -> Value {
+    let (outcome, reason) = match check_json.outcome {
+        CheckOutcome::Allows => ("allows", None),
+        CheckOutcome::Denies => ("denies", None),
+        CheckOutcome::Lacks => ("does_not_allow", None),
+        CheckOutcome::Spared(spared) => ("not_needed", Some(spared)),
     };
-    let because = because.map(|spared| match spared {
-        Spared::Absent => "absent",
-        Spared::Unbound => "unbound",
-        Spared::Root => "root_user",
-        Spared::Homeless => "caller_without_account",
-        Spared::Named => "named_by_resource",
-        Spared::SameAccount => "same_account",
-        Spared::Undisclosed => "undisclosed",
+    let reason = reason.map(|spared| match spared {
+        Exemption::Absent => "absent",
+        Exemption::Unbound => "unbound",
+        Exemption::Root => "root_user",
+        Exemption::Homeless => "caller_without_account",
+        Exemption::Named => "named_by_resource",
+        Exemption::SameAccount => "same_account",
+        Exemption::Undisclosed => "undisclosed",
     });
     json!({
-        "type": check.policy_type.aws_name(),
-        "policy_type": check.policy_type.to_string(),
+        "type": check_json.policy_type.aws_name(),
+        "policy_type": check_json.policy_type.to_string(),
         "outcome": outcome,
-        "because": because,
-        "parts": check.parts.iter().map(part).collect::<Vec<_>>(),
+        "because": reason,
+        "parts": check_json.groups.iter().map(part_json).collect::<Vec<_>>(),
     })
 }
 
-fn part(part: &Part) -> Value {
-    let compare = |all: &[Compared]| all.iter().map(compared).collect::<Vec<_>>();
-    let found = |found: &StatementRef, does: StatementEffect| {
-        let does = if does == StatementEffect::Allow { "allow" } else { "deny" };
-        with(statement(found), json!({ "effect": does }))
+fn part_json(part_json: &PolicyGroupResult) -> Value {
+    let compare = |all: &[ElementComparison]| all.iter().map(comparison_json).collect::<Vec<_>>();
+    let statement_entry = |statement_entry: &StatementRef, statement_effect: StatementEffect| {
+        let statement_effect =
+            if statement_effect == StatementEffect::Allow { "allow" } else { "deny" };
+        merge(statement_json(statement_entry), json!({ "effect": statement_effect }))
     };
-    let matched = part.matched.iter().map(|matched| {
+    let matched = part_json.matched.iter().map(|matched| {
         let conditions = json!({ "conditions": compare(&matched.conditions) });
-        with(found(&matched.statement, matched.effect), conditions)
+        merge(statement_entry(&matched.statement, matched.effect), conditions)
     });
-    let near = part.near_misses.iter().map(|miss| {
+    let near = part_json.near_misses.iter().map(|miss| {
         let failures = json!({ "failures": compare(&miss.failures) });
-        with(found(&miss.statement, miss.effect), failures)
+        merge(statement_entry(&miss.statement, miss.effect), failures)
     });
     json!({
-        "level": part.level.map(|level| level + 1),
-        "decision": effect(part.effect),
-        "policies": part.policies.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "statements": part.statements,
+        "level": part_json.level.map(|level| level + 1),
+        "decision": effect_name(part_json.effect),
+        "policies": part_json.policies.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "statements": part_json.statements,
         "matched": matched.collect::<Vec<_>>(),
         "near_misses": near.collect::<Vec<_>>(),
     })
 }
 
-fn compared(compared: &Compared) -> Value {
-    let hint = compared.hint.as_ref().map(|hint| {
+fn comparison_json(comparison_json: &ElementComparison) -> Value {
+    let hint = comparison_json.hint.as_ref().map(|hint| {
         let kind = match hint {
             Hint::Case { .. } => "case",
             Hint::Inside { .. } => "inside",
@@ -158,33 +160,33 @@ fn compared(compared: &Compared) -> Value {
         json!({ "kind": kind, "text": hint.to_string() })
     });
     json!({
-        "element": compared.element.name(),
-        "negated": compared.negated,
-        "condition": compared.condition,
-        "policy_has": compared.wanted,
-        "policy_has_here": compared.resolved,
-        "request_has": compared.actual,
-        "missing_keys": compared.missing_keys,
+        "element": comparison_json.element.name(),
+        "negated": comparison_json.negated,
+        "condition": comparison_json.condition,
+        "policy_has": comparison_json.expected,
+        "policy_has_here": comparison_json.resolved,
+        "request_has": comparison_json.actual,
+        "missing_keys": comparison_json.missing_keys,
         "hint": hint,
-        "place": place(compared.place),
+        "place": span_json(comparison_json.location),
     })
 }
 
-fn place(place: Place) -> Value {
-    let at = |(line, column): (usize, usize)| json!({ "line": line, "column": column });
-    json!({ "start": at(place.start), "end": at(place.end) })
+fn span_json(span: SourceRange) -> Value {
+    let position = |(line, column): (usize, usize)| json!({ "line": line, "column": column });
+    json!({ "start": position(span.start), "end": position(span.end) })
 }
 
-fn change(change: &Change) -> Value {
-    let more = match change {
-        Change::Policy(change) => policy_change(change),
-        Change::Request(change) => request_change(change),
+fn change_json(change_json: &Change) -> Value {
+    let extra = match change_json {
+        Change::Policy(change_json) => policy_change_json(change_json),
+        Change::Request(change_json) => request_change_json(change_json),
     };
-    with(json!({ "text": change.to_string() }), more)
+    merge(json!({ "text": change_json.to_string() }), extra)
 }
 
-fn policy_change(change: &PolicyChange) -> Value {
-    let edit = match change.edit {
+fn policy_change_json(change_json: &PolicyChange) -> Value {
+    let edit = match change_json.edit {
         Edit::AddStatement(_) => "add_statement",
         Edit::RemoveStatement => "remove_statement",
         Edit::RemovePolicy => "remove_policy",
@@ -198,29 +200,29 @@ fn policy_change(change: &PolicyChange) -> Value {
     json!({
         "changes": "policy",
         "edit": edit,
-        "policy_type": change.policy_type.to_string(),
-        "level": change.level.map(|level| level + 1),
-        "policy": change.source.as_ref().map(ToString::to_string),
-        "index": change.statement,
-        "sid": change.sid,
-        "place": change.place.map(place),
-        "policy_then": change.document,
+        "policy_type": change_json.policy_type.to_string(),
+        "level": change_json.level.map(|level| level + 1),
+        "policy": change_json.source.as_ref().map(ToString::to_string),
+        "index": change_json.statement,
+        "sid": change_json.sid,
+        "place": change_json.location.map(span_json),
+        "policy_then": change_json.document,
     })
 }
 
-fn request_change(change: &RequestChange) -> Value {
-    let bringer = match change.bringer {
-        Bringer::Request => "request",
-        Bringer::Session => "session",
-        Bringer::PrincipalTag => "principal_tag",
-        Bringer::ResourceTag => "resource_tag",
+fn request_change_json(change_json: &RequestChange) -> Value {
+    let source = match change_json.key_source {
+        KeySource::Request => "request",
+        KeySource::Session => "session",
+        KeySource::PrincipalTag => "principal_tag",
+        KeySource::ResourceTag => "resource_tag",
     };
     json!({
         "changes": "request",
-        "brought_by": bringer,
-        "key": change.key,
-        "value": change.value,
-        "pattern": change.pattern,
+        "brought_by": source,
+        "key": change_json.key,
+        "value": change_json.value,
+        "pattern": change_json.pattern,
     })
 }
 
@@ -229,10 +231,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn colours_are_for_eyes_only() {
-        let line = |tone, text: &str| Line { tone, text: text.to_owned() };
-        let lines = [line(Tone::Bad, "no"), line(Tone::Plain, ""), line(Tone::Bad, "  NO  x")];
-        assert_eq!(text(&lines, false), "no\n\n  NO  x\n");
-        assert_eq!(text(&lines, true), "\u{1b}[1;31mno\u{1b}[0m\n\n\u{1b}[31m  NO  x\u{1b}[0m\n");
+    fn colors_are_optional() {
+        let line = |tone, render: &str| Line { style: tone, text: render.to_owned() };
+        let lines = [
+            line(LineStyle::Bad, "no"),
+            line(LineStyle::Plain, ""),
+            line(LineStyle::Bad, "  NO  x"),
+        ];
+        assert_eq!(render(&lines, false), "no\n\n  NO  x\n");
+        assert_eq!(render(&lines, true), "\u{1b}[1;31mno\u{1b}[0m\n\n\u{1b}[31m  NO  x\u{1b}[0m\n");
     }
 }

@@ -1,4 +1,5 @@
-//! `tidegate policy external`: who from outside gets at resources.
+//! `tidegate policy external`: finds principals outside the zone of trust that can access
+//! resources.
 
 use std::{
     path::{Path, PathBuf},
@@ -8,85 +9,88 @@ use std::{
 use serde_json::{Value, json};
 use tidegate_policy::{AccountId, PolicyKind, PolicySource};
 use tidegate_policy_analysis::reachability::{
-    Account, CallerKind, External, ExternalAccess, Zone, external_access,
+    Account, CallerKind, ExternalAccess, ExternalAccessReport, TrustZone, external_access,
 };
 
 use super::{
     super::{
-        Failure,
-        output::{Format, for_programs, print},
-        people,
-        report::Usage,
+        BoxError, human,
+        output::{OutputFormat, print, print_structured},
+        report::UsageError,
     },
-    account::{AroundArgs, policy},
-    compare::{some, witness},
-    decide::statement,
-    question::pair,
-    who_can::{policy_must_allow, verdict},
+    account::{AccountContextArgs, compile_policy},
+    compare::{truncated_list, witness_json},
+    decision::statement_json,
+    scenario::parse_pair,
+    who_can::{policy_must_allow, verdict_json},
 };
 
-/// What is asked about.
+/// Arguments of `tidegate policy external`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// The account whose roles are looked at: what `aws iam get-account-authorization-details` writes, or a folder of policies.
+pub(crate) struct ExternalArgs {
+    /// Account whose roles to analyze
+    ///
+    /// The output of `aws iam get-account-authorization-details`, or a policy directory.
     #[arg(long, value_name = "PATH")]
     account: Option<PathBuf>,
     #[command(flatten)]
-    around: AroundArgs,
-    /// A resource and the file with its policy; may come again.
-    #[arg(long, value_name = "ARN=FILE", value_parser = pair)]
+    around: AccountContextArgs,
+    /// Resource and its policy file (repeatable)
+    #[arg(long, value_name = "ARN=FILE", value_parser = parse_pair)]
     resource_policy: Vec<(String, String)>,
-    /// Another account that is trusted; may come again. Of an organization that is named by --org all accounts are trusted.
+    /// Additional trusted account (repeatable)
+    ///
+    /// All accounts in the --org organization are trusted.
     #[arg(long, value_name = "ACCOUNT")]
     trust: Vec<AccountId>,
-    /// A network or endpoint of one's own, vpc-… or vpce-…; may come again.
+    /// Trusted VPC or VPC endpoint, vpc-… or vpce-… (repeatable)
     #[arg(long, value_name = "ID")]
     network: Vec<String>,
-    /// The access that gives exit code 1.
+    /// Exit with 1 on this kind of access
     #[arg(long, value_enum, default_value = "never", value_name = "ACCESS")]
     fail_on: FailOn,
 }
 
-/// What makes it fail.
+/// The kinds of access that make the command fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum FailOn {
-    /// Nothing.
+    /// Never fail
     Never,
-    /// Access by everybody.
+    /// Public access
     Public,
-    /// Access by anybody from outside but services.
+    /// External access by anything other than a service
     Account,
-    /// Any access from outside.
+    /// Any external access
     Any,
 }
 
-/// Looks at every resource that was named.
-pub(crate) fn run(args: &Args, format: Format) -> Result<ExitCode, Failure> {
-    let account = account(args)?;
-    let zone = Zone {
-        accounts: args.trust.iter().copied().chain([account.id]).collect(),
+/// Analyzes the account's roles and the given resource policies.
+pub(crate) fn run(args: &ExternalArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
+    let load_account = load_account(args)?;
+    let zone = TrustZone {
+        accounts: args.trust.iter().copied().chain([load_account.id]).collect(),
         organization: args.around.org.as_ref().map(|(id, _)| id.clone()),
         networks: args.network.iter().cloned().collect(),
     };
-    let mut whole = External::default();
-    let mut look = |resource: &str, policy: &_| {
+    let mut result = ExternalAccessReport::default();
+    let mut analyze = |resource: &str, policy: &_| {
         let must_allow = policy_must_allow(resource);
-        let External { found, limits } =
-            external_access(&account, &zone, resource, policy, must_allow);
-        whole.found.extend(found);
-        whole.limits.extend(limits);
+        let ExternalAccessReport { findings: found, is_restricting: limits } =
+            external_access(&load_account, &zone, resource, policy, must_allow);
+        result.findings.extend(found);
+        result.is_restricting.extend(limits);
     };
-    for (role, policy) in &account.trust {
-        look(role, policy);
+    for (role, policy) in &load_account.trust {
+        analyze(role, policy);
     }
     for (resource, file) in &args.resource_policy {
         let source = PolicySource::Resource(resource.as_str().into());
-        look(resource, &policy(Path::new(file), PolicyKind::Resource, source)?);
+        analyze(resource, &compile_policy(Path::new(file), PolicyKind::Resource, source)?);
     }
-    if !for_programs(format, &value(&whole))? {
-        print(&text(&whole))?;
+    if !print_structured(format, &to_json(&result))? {
+        print(&to_text(&result))?;
     }
-    let fails = whole.found.iter().any(|access| match args.fail_on {
+    let fails = result.findings.iter().any(|access| match args.fail_on {
         FailOn::Never => false,
         FailOn::Public => access.public,
         FailOn::Account => access.caller.kind != CallerKind::Service,
@@ -95,64 +99,69 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<ExitCode, Failure> {
     Ok(if fails { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-fn account(args: &Args) -> Result<Account, Failure> {
+fn load_account(args: &ExternalArgs) -> Result<Account, BoxError> {
     if let Some(path) = &args.account {
         return args.around.read(path);
     }
     if args.resource_policy.is_empty() {
-        return Err(Usage("neither --account nor --resource-policy was given".to_owned()).into());
+        return Err(
+            UsageError("neither --account nor --resource-policy was given".to_owned()).into()
+        );
     }
     match args.around.account_id {
         Some(id) => args.around.empty(id),
         None => {
-            Err(Usage("without --account the account is named by --account-id".to_owned()).into())
+            Err(UsageError("without --account the account is named by --account-id".to_owned())
+                .into())
         }
     }
 }
 
-fn value(whole: &External) -> Value {
-    let one = |access: &ExternalAccess| {
-        let mut said = json!({
+fn to_json(result: &ExternalAccessReport) -> Value {
+    let access_json = |access: &ExternalAccess| {
+        let mut entry = json!({
             "resource": access.resource,
             "kind": access.caller.kind.name(),
             "principal": &*access.caller.name,
             "public": access.public,
             "actions": access.actions,
-            "statements": access.grants.iter().map(|part| statement(&part.statement)).collect::<Vec<_>>(),
-            "witness": witness(&access.witness),
+            "statements": access.grants.iter().map(|part| statement_json(&part.statement)).collect::<Vec<_>>(),
+            "witness": witness_json(&access.witness),
         });
-        if let (Value::Object(members), Value::Object(more)) = (&mut said, verdict(&access.when)) {
-            members.extend(more);
+        if let (Value::Object(members), Value::Object(extra)) =
+            (&mut entry, verdict_json(&access.when))
+        {
+            members.extend(extra);
         }
-        said
+        entry
     };
     json!({
-        "access": whole.found.iter().map(one).collect::<Vec<_>>(),
-        "limits": whole.limits.iter().map(|limit| limit.words()).collect::<Vec<_>>(),
+        "access": result.findings.iter().map(access_json).collect::<Vec<_>>(),
+        "limits": result.is_restricting.iter().map(|limit| limit.description()).collect::<Vec<_>>(),
     })
 }
 
-fn text(whole: &External) -> String {
-    let limits: Vec<&str> = whole.limits.iter().map(|limit| limit.words()).collect();
+fn to_text(result: &ExternalAccessReport) -> String {
+    let limits: Vec<&str> = result.is_restricting.iter().map(|limit| limit.description()).collect();
     let note = if limits.is_empty() {
         String::new()
     } else {
         format!("not everything was looked at: {}\n", limits.join(", "))
     };
-    if whole.found.is_empty() {
+    if result.findings.is_empty() {
         return format!("nobody from outside\n{note}");
     }
-    let mut table = people::table(&["resource", "who", "kind", "actions", "when", "witness"]);
-    for access in &whole.found {
+    let mut table = human::new_table(&["resource", "who", "kind", "actions", "when", "witness"]);
+    for access in &result.findings {
         let public = if access.public { "public: " } else { "" };
         table.add_row([
             access.resource.clone(),
             access.caller.name.to_string(),
             format!("{public}{}", access.caller.kind.name()),
-            some(&access.actions),
+            truncated_list(&access.actions),
             access.when.to_string(),
             access.witness.to_string(),
         ]);
     }
-    people::lines(&table) + &note
+    human::render_table(&table) + &note
 }

@@ -1,4 +1,5 @@
-//! `tidegate policy lint`: advice on policies in files and folders and on all policies of an account, and the changes that it suggests.
+//! `tidegate policy lint`: reports and fixes problems in policy files, directories and account
+//! exports.
 
 mod account;
 mod diff;
@@ -11,160 +12,168 @@ use std::{
 };
 
 use tidegate_policy::{LintLevel, PolicyKind};
-use tidegate_policy_analysis::{Amendment, Finding, cases, lint_text, mend};
+use tidegate_policy_analysis::{AppliedFix, Finding, apply_fixes, cases, lint_text};
 
 use super::{
     super::{
-        Failure, Globals,
-        output::{for_programs, print},
-        report::Usage,
+        BoxError, GlobalOptions,
+        output::{print, print_structured},
+        report::UsageError,
     },
-    Kind, files,
+    PolicyKindArg, files,
 };
 
-/// What to advise on.
+/// Arguments of `tidegate policy lint`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// Files with a policy each, folders with such files, and answers of AWS's `GetAccountAuthorizationDetails`; - for standard input.
+pub(crate) struct LintArgs {
+    /// Policy files, directories or account exports, or - for stdin
+    ///
+    /// An account export is the output of `GetAccountAuthorizationDetails`.
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// What kind of policy; what it looks like by default.
+    /// Policy type [default: inferred]
     #[arg(long, value_enum)]
-    kind: Option<Kind>,
-    /// The least that gives exit code 1.
+    kind: Option<PolicyKindArg>,
+    /// Minimum severity that causes exit code 1
     #[arg(long, value_enum, default_value = "error", value_name = "LEVEL")]
-    fail_on: Level,
-    /// Makes the changes that the advice suggests, in the files. Says which of them change what a policy decides. With --dry-run it
-    /// shows them instead, and gives exit code 1 where there are any.
+    fail_on: LintLevelArg,
+    /// Apply the suggested fixes to the files
+    ///
+    /// Reports which fixes change a policy's meaning. With --dry-run, prints a diff instead and
+    /// exits with 1 if there are any fixes.
     #[arg(long)]
     pub(super) fix: bool,
-    /// Writes the results as `JUnit` XML too: a policy fails that has a finding of the level.
+    /// Also write the results as `JUnit` XML
+    ///
+    /// A policy fails if it has a finding at or above --fail-on.
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
 }
 
-/// How bad a finding is. The order is that of `LintLevel`.
+/// Severity of a finding, in the same order as `LintLevel`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Level {
-    /// It does not do what it says.
+enum LintLevelArg {
+    /// The policy does not work as written
     Error,
-    /// It lets in more than is usually meant.
+    /// The policy grants more access than is usually intended
     SecurityWarning,
-    /// It is probably not meant.
+    /// Probably a mistake
     Warning,
-    /// It could be shorter or clearer.
+    /// The policy could be shorter or clearer
     Suggestion,
 }
 
-impl From<Level> for LintLevel {
-    fn from(level: Level) -> Self {
+impl From<LintLevelArg> for LintLevel {
+    fn from(level: LintLevelArg) -> Self {
         match level {
-            Level::Error => Self::Error,
-            Level::SecurityWarning => Self::SecurityWarning,
-            Level::Warning => Self::Warning,
-            Level::Suggestion => Self::Suggestion,
+            LintLevelArg::Error => Self::Error,
+            LintLevelArg::SecurityWarning => Self::SecurityWarning,
+            LintLevelArg::Warning => Self::Warning,
+            LintLevelArg::Suggestion => Self::Suggestion,
         }
     }
 }
 
-/// What came of a policy, or of a file that holds none.
+/// The result of linting one policy, or a file that could not be linted.
 #[derive(Debug, Default)]
-struct Looked {
+struct LintResult {
     file: String,
-    /// Which policy of the file; empty where it holds one.
+    /// Name of the policy within an account export. Empty for a single-policy file.
     policy: String,
     findings: Vec<Finding>,
-    amendments: Vec<Amendment>,
-    /// The changes as a diff, where they were not made.
+    amendments: Vec<AppliedFix>,
+    /// The fixes as a diff, in a dry run.
     diff: String,
-    /// Why nothing could be said.
-    unreadable: Option<String>,
+    /// The error that prevented linting or fixing.
+    error: Option<String>,
 }
 
-impl Looked {
-    fn fails(&self, on: LintLevel) -> bool {
-        self.unreadable.is_some() || self.findings.iter().any(|f| f.code.level() <= on)
+impl LintResult {
+    fn fails(&self, threshold: LintLevel) -> bool {
+        self.error.is_some() || self.findings.iter().any(|f| f.code.level() <= threshold)
     }
 }
 
-/// Advises on every policy. One that can't be read is an error among the findings.
-pub(crate) fn run(args: &Args, globals: &Globals) -> Result<ExitCode, Failure> {
+/// Lints every policy. An unreadable file is reported as an error finding.
+pub(crate) fn run(args: &LintArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     if args.fix && args.paths.iter().any(|path| path == Path::new("-")) {
-        return Err(Usage("standard input can't be mended in its place".to_owned()).into());
+        return Err(UsageError("standard input can't be mended in its place".to_owned()).into());
     }
     let kind = args.kind.map(PolicyKind::from);
-    let holds_policies = |_: &Path, text: &str| text.contains("Statement") || account::is_one(text);
-    let mut all = Vec::new();
-    for (path, text) in files::find_each(&args.paths, "a policy", holds_policies)? {
-        let file = files::name(&path);
+    let contains_policies =
+        |_: &Path, text: &str| text.contains("Statement") || account::looks_like_export(text);
+    let mut results = Vec::new();
+    for (path, text) in files::find_each(&args.paths, "a policy", contains_policies)? {
+        let file = files::display_name(&path);
         let text = match text {
             Ok(text) => text,
             Err(error) => {
-                let why = std::error::Error::source(&error).map(|why| format!(": {why}"));
-                let unreadable = Some(format!("{error}{}", why.unwrap_or_default()));
-                all.push(Looked { file, unreadable, ..Looked::default() });
+                let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));
+                let message = Some(format!("{error}{}", cause.unwrap_or_default()));
+                results.push(LintResult { file, error: message, ..LintResult::default() });
                 continue;
             }
         };
         match account::policies(&text) {
-            Some(Ok(held)) => all.extend(held.into_iter().map(|held| Looked {
+            Some(Ok(entry)) => results.extend(entry.into_iter().map(|entry| LintResult {
                 file: file.clone(),
-                findings: lint_text(&held.text, held.kind),
-                policy: held.name,
-                ..Looked::default()
+                findings: lint_text(&entry.text, entry.kind),
+                policy: entry.name,
+                ..LintResult::default()
             })),
-            Some(Err(why)) => {
-                let unreadable = Some(format!("`{file}` is no account: {why}"));
-                all.push(Looked { file, unreadable, ..Looked::default() });
+            Some(Err(cause)) => {
+                let message = Some(format!("`{file}` is no account: {cause}"));
+                results.push(LintResult { file, error: message, ..LintResult::default() });
             }
-            None => all.push(look(&path, file, &text, kind, args.fix, globals.dry_run)),
+            None => results.push(lint_file(&path, file, &text, kind, args.fix, globals.dry_run)),
         }
     }
     if let Some(path) = &args.junit {
-        fs::write(path, report::junit(&all, args.fail_on.into()))
+        fs::write(path, report::junit(&results, args.fail_on.into()))
             .map_err(|e| format!("`{}` can't be written: {e}", path.display()))?;
     }
-    if !for_programs(globals.output, &report::for_programs(&all))? {
-        print(&report::for_people(&all))?;
+    if !print_structured(globals.output, &report::to_json(&results))? {
+        print(&report::to_text(&results))?;
     }
-    let fails = |looked: &Looked| {
-        looked.fails(args.fail_on.into()) || globals.dry_run && !looked.amendments.is_empty()
+    let fails = |result: &LintResult| {
+        result.fails(args.fail_on.into()) || globals.dry_run && !result.amendments.is_empty()
     };
-    Ok(if all.iter().any(fails) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    Ok(if results.iter().any(fails) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-/// Looks at the policy of a file, and mends it where that is asked for.
-fn look(
+/// Lints one policy file, and fixes it if `fix` is set.
+fn lint_file(
     path: &Path,
     file: String,
     text: &str,
     kind: Option<PolicyKind>,
     fix: bool,
     dry_run: bool,
-) -> Looked {
+) -> LintResult {
     let policy = match cases::policy_text(text) {
         Ok(policy) => policy,
-        Err(why) => {
-            let unreadable = Some(format!("`{file}` holds no policy: {why}"));
-            return Looked { file, unreadable, ..Looked::default() };
+        Err(cause) => {
+            let message = Some(format!("`{file}` holds no policy: {cause}"));
+            return LintResult { file, error: message, ..LintResult::default() };
         }
     };
-    let kind = kind.unwrap_or_else(|| files::likely_kind(&policy));
-    // YAML stays as it is: the places of findings are those of the JSON that it stands for.
+    let kind = kind.unwrap_or_else(|| files::infer_kind(&policy));
+    // Never rewrite YAML, because finding positions refer to the converted JSON.
     if !fix || policy != text {
-        return Looked { file, findings: lint_text(&policy, kind), ..Looked::default() };
+        return LintResult { file, findings: lint_text(&policy, kind), ..LintResult::default() };
     }
-    let mended = mend(text, kind);
-    let findings = lint_text(&mended.text, kind);
-    let mut looked = Looked { file, findings, amendments: mended.amendments, ..Looked::default() };
-    if looked.amendments.is_empty() {
-        return looked;
+    let fixed = apply_fixes(text, kind);
+    let findings = lint_text(&fixed.text, kind);
+    let mut result =
+        LintResult { file, findings, amendments: fixed.applied, ..LintResult::default() };
+    if result.amendments.is_empty() {
+        return result;
     }
     if dry_run {
-        looked.diff = diff::unified(&looked.file, text, &mended.text);
-    } else if let Err(why) = fs::write(path, &mended.text) {
-        let unreadable = Some(format!("`{}` can't be written: {why}", looked.file));
-        return Looked { file: looked.file, unreadable, ..Looked::default() };
+        result.diff = diff::unified(&result.file, text, &fixed.text);
+    } else if let Err(cause) = fs::write(path, &fixed.text) {
+        let message = Some(format!("`{}` can't be written: {cause}", result.file));
+        return LintResult { file: result.file, error: message, ..LintResult::default() };
     }
-    looked
+    result
 }

@@ -1,4 +1,4 @@
-//! `tidegate policy simulate` and `context-keys`: AWS's policy simulator on policies in files.
+//! `tidegate policy simulate` and `context-keys`: the AWS policy simulator, run on local files.
 
 use std::{
     path::{Path, PathBuf},
@@ -7,27 +7,26 @@ use std::{
 
 use serde_json::json;
 use tidegate_policy::{
-    Action, Value, catalogue,
+    Action, Value, catalog,
     simulate::{
         self, BoundaryDetail, ContextEntry, EvalDecision, EvaluationResult, MatchedStatement,
-        SimulationAnswer, SimulationRequest, SimulationSource,
+        SimulationRequest, SimulationResponse, SimulationSource,
     },
 };
 use tidegate_policy_analysis::cases;
 
 use super::{
     super::{
-        Failure,
-        output::{Format, for_programs, print},
-        people,
+        BoxError, human,
+        output::{OutputFormat, print, print_structured},
     },
-    decide::exit,
+    decision::exit_code,
     files,
-    question::QuestionArgs,
+    scenario::ScenarioArgs,
 };
 
-/// The words that a whole request takes the place of.
-const OTHERS: [&str; 18] = [
+/// Arguments that `--input` replaces.
+const CONFLICTS_WITH_INPUT: [&str; 18] = [
     "action",
     "resource",
     "principal",
@@ -48,110 +47,119 @@ const OTHERS: [&str; 18] = [
     "context",
 ];
 
-/// Many questions.
+/// Arguments of `tidegate policy simulate`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// An action, `s3:GetObject`; may come again.
+pub(crate) struct SimulateArgs {
+    /// Action, such as `s3:GetObject` (repeatable)
     #[arg(long, required_unless_present = "input")]
     action: Vec<String>,
-    /// A resource's ARN; may come again.
+    /// Resource ARN (repeatable)
     #[arg(long, default_value = "*")]
     resource: Vec<String>,
-    /// In place of all other words: a request of AWS's `SimulateCustomPolicy` as JSON, which holds its policies; - for standard input.
-    #[arg(long, value_name = "FILE", conflicts_with_all = OTHERS)]
+    /// Read a `SimulateCustomPolicy` JSON request, or - for stdin
+    ///
+    /// The request includes its policies and replaces all other arguments.
+    #[arg(long, value_name = "FILE", conflicts_with_all = CONFLICTS_WITH_INPUT)]
     input: Option<PathBuf>,
     #[command(flatten)]
-    question: QuestionArgs,
+    question: ScenarioArgs,
 }
 
-/// Policies that ask for keys.
+/// Arguments of `tidegate policy context-keys`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct KeysArgs {
-    /// Files with a policy each, JSON or YAML; - for standard input.
+pub(crate) struct ContextKeysArgs {
+    /// Policy files in JSON or YAML, or - for stdin
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
 }
 
-/// Simulates. The answer for programs is that of AWS.
-pub(crate) fn run(args: &Args, format: Format) -> Result<ExitCode, Failure> {
-    let answer = match &args.input {
-        Some(path) => simulate::custom(&request(path)?)?,
-        None => simulated(args)?,
+/// Runs the simulation. JSON output has the same format as the AWS response.
+pub(crate) fn run(args: &SimulateArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
+    let response = match &args.input {
+        Some(path) => simulate::custom(&read_request(path)?)?,
+        None => simulate_args(args)?,
     };
-    for result in &answer.evaluation_results {
-        if let Some(note) = unlisted(&result.eval_action_name) {
+    for result in &response.evaluation_results {
+        if let Some(note) = unknown_action_warning(&result.eval_action_name) {
             eprintln!("{note}");
         }
     }
-    if !for_programs(format, &serde_json::to_value(&answer)?)? {
-        print(&table(&answer))?;
+    if !print_structured(format, &serde_json::to_value(&response)?)? {
+        print(&to_table(&response))?;
     }
     let allowed = |result: &EvaluationResult| result.eval_decision == EvalDecision::Allowed;
-    Ok(exit(answer.evaluation_results.iter().all(allowed)))
+    Ok(exit_code(response.evaluation_results.iter().all(allowed)))
 }
 
-fn request(path: &Path) -> Result<SimulationRequest, Failure> {
+fn read_request(path: &Path) -> Result<SimulationRequest, BoxError> {
     let text = files::read(path)?;
-    let request = serde_json::from_str(&text);
-    Ok(request
-        .map_err(|e| format!("`{}` is no request of a simulation: {e}", files::name(path)))?)
+    let read_request = serde_json::from_str(&text);
+    Ok(read_request.map_err(|e| {
+        format!("`{}` is no request of a simulation: {e}", files::display_name(path))
+    })?)
 }
 
-/// The answer to the words of the command line, all of its pages.
-fn simulated(args: &Args) -> Result<SimulationAnswer, Failure> {
-    let question = args.question.question(&args.action, &args.resource)?;
-    let situation = question.situation(&files::loader(PathBuf::new()))?;
+/// Simulates the request given by the arguments and merges all result pages.
+fn simulate_args(args: &SimulateArgs) -> Result<SimulationResponse, BoxError> {
+    let scenario = args.question.to_scenario(&args.action, &args.resource)?;
+    let situation = scenario.resolve(&files::loader(PathBuf::new()))?;
     let tags = situation.resource_facts.iter().flat_map(|facts| &facts.tags);
     let tags = tags.map(|(key, value)| (format!("aws:ResourceTag/{key}"), Value::from(&**value)));
-    let keys = situation.context.iter().map(|(key, value)| (key.to_owned(), value.clone()));
-    let mut request = SimulationRequest {
+    let context_keys = situation.context.iter().map(|(key, value)| (key.to_owned(), value.clone()));
+    let mut read_request = SimulationRequest {
         action_names: args.action.clone(),
         resource_arns: args.resource.clone(),
         resource_owner: situation.resource_account.map(|account| account.to_string()),
-        context_entries: keys.chain(tags).map(entry).collect(),
+        context_entries: context_keys.chain(tags).map(context_entry).collect(),
         ..SimulationRequest::default()
     };
-    let source = SimulationSource { principal: Some(situation.principal), policies: situation.set };
-    let mut answer = simulate::principal(&request, &source)?;
-    while let Some(marker) = answer.marker.take() {
-        request.marker = Some(marker);
-        let mut next = simulate::principal(&request, &source)?;
-        answer.evaluation_results.append(&mut next.evaluation_results);
-        answer.is_truncated = next.is_truncated;
-        answer.marker = next.marker;
+    let source =
+        SimulationSource { principal: Some(situation.principal), policies: situation.policies };
+    let mut response = simulate::principal(&read_request, &source)?;
+    while let Some(marker) = response.marker.take() {
+        read_request.marker = Some(marker);
+        let mut next = simulate::principal(&read_request, &source)?;
+        response.evaluation_results.append(&mut next.evaluation_results);
+        response.is_truncated = next.is_truncated;
+        response.marker = next.marker;
     }
-    Ok(answer)
+    Ok(response)
 }
 
-fn entry((context_key_name, value): (String, Value)) -> ContextEntry {
-    let (of, context_key_values) = match value {
+fn context_entry((context_key_name, value): (String, Value)) -> ContextEntry {
+    let (key_type, context_key_values) = match value {
         Value::One(value) => ("string", vec![value]),
         Value::Many(values) => ("stringList", values),
     };
-    ContextEntry { context_key_name, context_key_values, context_key_type: Some(of.to_owned()) }
+    ContextEntry {
+        context_key_name,
+        context_key_values,
+        context_key_type: Some(key_type.to_owned()),
+    }
 }
 
-/// What is to be said of an action that the service's list does not have: a slip of the pen, or newer than the list.
-fn unlisted(action: &str) -> Option<String> {
+/// Returns a warning if the catalog has the service but not the action, which is either a typo or
+/// newer than the catalog.
+fn unknown_action_warning(action: &str) -> Option<String> {
     let service = Action::parse(action).ok()?.service().to_owned();
-    catalogue::service(&service)?;
-    catalogue::action(action)
+    catalog::service(&service)?;
+    catalog::action(action)
         .is_none()
         .then(|| format!("AWS's reference lists no action `{action}` of the service `{service}`"))
 }
 
-/// A line for each action with each resource.
-fn table(answer: &SimulationAnswer) -> String {
-    let mut table = people::table(&["action", "resource", "decision", "by", "missing"]);
-    for result in &answer.evaluation_results {
+/// Renders one row per action and resource.
+fn to_table(response: &SimulationResponse) -> String {
+    let mut to_table = human::new_table(&["action", "resource", "decision", "by", "missing"]);
+    for result in &response.evaluation_results {
         let organizations = result.organizations_decision_detail;
-        let refused = organizations.is_some_and(|detail| !detail.allowed_by_organizations);
+        let is_denied_by_org = organizations.is_some_and(|detail| !detail.allowed_by_organizations);
         let mut row = |resource: &str, decision: EvalDecision, matched, boundary, missing: &[_]| {
-            table.add_row([
+            to_table.add_row([
                 result.eval_action_name.clone(),
                 resource.to_owned(),
                 decision.as_str().to_owned(),
-                by(decision, matched, boundary, refused),
+                decided_by(decision, matched, boundary, is_denied_by_org),
                 missing.join(", "),
             ]);
         };
@@ -164,29 +172,30 @@ fn table(answer: &SimulationAnswer) -> String {
                 &result.missing_context_values,
             );
         }
-        for one in &result.resource_specific_results {
+        for resource_result in &result.resource_specific_results {
             row(
-                &one.eval_resource_name,
-                one.eval_resource_decision,
-                &one.matched_statements,
-                one.permissions_boundary_decision_detail,
-                &one.missing_context_values,
+                &resource_result.eval_resource_name,
+                resource_result.eval_resource_decision,
+                &resource_result.matched_statements,
+                resource_result.permissions_boundary_decision_detail,
+                &resource_result.missing_context_values,
             );
         }
     }
-    people::lines(&table)
+    human::render_table(&to_table)
 }
 
-/// What decided: the statements, or who is silent.
-fn by(
+/// Describes the matching statements, or the reason for an implicit deny.
+fn decided_by(
     decision: EvalDecision,
     matched: &[MatchedStatement],
     boundary: Option<BoundaryDetail>,
-    refused: bool,
+    is_denied_by_org: bool,
 ) -> String {
     if decision == EvalDecision::ImplicitDeny {
-        let bounded = boundary.is_some_and(|detail| !detail.allowed_by_permissions_boundary);
-        return match (matched.is_empty(), refused, bounded) {
+        let is_denied_by_boundary =
+            boundary.is_some_and(|detail| !detail.allowed_by_permissions_boundary);
+        return match (matched.is_empty(), is_denied_by_org, is_denied_by_boundary) {
             (true, ..) => "nothing allows it",
             (false, true, _) => "the organization does not allow it",
             (false, false, true) => "the permissions boundary does not allow it",
@@ -194,24 +203,27 @@ fn by(
         }
         .to_owned();
     }
-    let place = |found: &MatchedStatement| {
-        let at = found.start_position;
-        format!("{} (line {}, column {})", found.source_policy_id, at.line, at.column)
+    let location = |found: &MatchedStatement| {
+        let position = found.start_position;
+        format!("{} (line {}, column {})", found.source_policy_id, position.line, position.column)
     };
-    matched.iter().map(place).collect::<Vec<_>>().join(", ")
+    matched.iter().map(location).collect::<Vec<_>>().join(", ")
 }
 
-/// Names the keys.
-pub(crate) fn keys(args: &KeysArgs, format: Format) -> Result<ExitCode, Failure> {
+/// Prints the condition keys that the policies use.
+pub(crate) fn context_keys(
+    args: &ContextKeysArgs,
+    format: OutputFormat,
+) -> Result<ExitCode, BoxError> {
     let mut policies = Vec::new();
     for path in &args.files {
-        let name = files::name(path);
+        let name = files::display_name(path);
         let text = cases::policy_text(&files::read(path)?).map_err(|e| format!("`{name}`: {e}"))?;
         policies.push((name, text));
     }
     let mut all: Vec<String> = Vec::new();
     for (name, text) in policies {
-        // One by one, so that an error names the file.
+        // Process files one at a time so that errors can name the file.
         let found = simulate::context_keys(&[text]);
         let found = found.map_err(|e| format!("`{name}`: {e}"))?;
         for key in found {
@@ -220,7 +232,7 @@ pub(crate) fn keys(args: &KeysArgs, format: Format) -> Result<ExitCode, Failure>
             }
         }
     }
-    if !for_programs(format, &json!({ "ContextKeyNames": all }))? {
+    if !print_structured(format, &json!({ "ContextKeyNames": all }))? {
         print(&all.iter().fold(String::new(), |text, key| text + key + "\n"))?;
     }
     Ok(ExitCode::SUCCESS)

@@ -1,4 +1,4 @@
-//! `tidegate policy test`: files of cases against the engine.
+//! `tidegate policy test`: runs test case files against the policy engine.
 
 use std::{
     fs,
@@ -10,59 +10,59 @@ use tidegate_policy_analysis::cases::{self, Report};
 
 use super::{
     super::{
-        Failure,
-        output::{Format, for_programs, print},
+        BoxError,
+        output::{OutputFormat, print, print_structured},
     },
     files,
 };
 
-/// What to run.
+/// Arguments of `tidegate policy test`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// Files of cases, and folders with such files.
+pub(crate) struct PolicyTestArgs {
+    /// Test case files or directories
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// Writes the results as `JUnit` XML too.
+    /// Also write the results as `JUnit` XML
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
-    /// Names the cases that passed too.
+    /// Also list cases that passed
     #[arg(long)]
     all: bool,
 }
 
-/// Whether a file of a folder is one of cases: YAML with `cases` at the start of a line.
-fn is_one(path: &Path, text: &str) -> bool {
+/// Returns `true` for a YAML file with a top-level `cases` key.
+fn is_case_file(path: &Path, text: &str) -> bool {
     let yaml = path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml");
     yaml && text.lines().any(|line| line.starts_with("cases:"))
 }
 
-/// Runs every case of every file.
-pub(crate) fn run(args: &Args, format: Format) -> Result<ExitCode, Failure> {
+/// Runs all cases. Exits with 1 if any fails.
+pub(crate) fn run(args: &PolicyTestArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
     let mut reports = Vec::new();
-    for (path, text) in files::find(&args.paths, "cases", is_one)? {
-        let folder = path.parent().map(Path::to_owned).unwrap_or_default();
-        reports.push(cases::run(&path.display().to_string(), &text, &files::loader(folder))?);
+    for (path, text) in files::find(&args.paths, "cases", is_case_file)? {
+        let dir = path.parent().map(Path::to_owned).unwrap_or_default();
+        reports.push(cases::run(&path.display().to_string(), &text, &files::loader(dir))?);
     }
     if let Some(path) = &args.junit {
         fs::write(path, cases::junit(&reports))
             .map_err(|e| format!("`{}` can't be written: {e}", path.display()))?;
     }
-    if !for_programs(format, &serde_json::to_value(&reports)?)? {
-        print(&people(&reports, args.all))?;
+    if !print_structured(format, &serde_json::to_value(&reports)?)? {
+        print(&to_text(&reports, args.all))?;
     }
     let passed = reports.iter().all(Report::passed);
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// What failed, and how many of each there were.
-fn people(reports: &[Report], all: bool) -> String {
+/// Renders the failures and a summary line.
+fn to_text(reports: &[Report], all: bool) -> String {
     let mut text = String::new();
     let (mut ran, mut failed, mut known) = (0, 0, 0);
     for report in reports {
         let before = text.len();
         for result in &report.results {
-            let tells = all || !matches!(result.verdict, cases::Verdict::Passed);
-            if tells {
+            let is_shown = all || !matches!(result.verdict, cases::Verdict::Passed);
+            if is_shown {
                 text.push_str(&result.to_string());
             }
         }
@@ -74,7 +74,7 @@ fn people(reports: &[Report], all: bool) -> String {
         known += report.known().count();
     }
     let (cases, files) =
-        (files::count(ran, "case", "cases"), files::count(reports.len(), "file", "files"));
+        (files::pluralize(ran, "case", "cases"), files::pluralize(reports.len(), "file", "files"));
     text + &format!(
         "{cases} in {files}: {failed} failed, {known} known to fail
 "

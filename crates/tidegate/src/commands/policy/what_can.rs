@@ -1,4 +1,4 @@
-//! `tidegate policy what-can`: what a member of an account may do.
+//! `tidegate policy what-can`: lists what a principal is allowed to do.
 
 use std::{fmt::Write as _, process::ExitCode};
 
@@ -9,62 +9,61 @@ use tidegate_policy_analysis::reachability::{
 
 use super::{
     super::{
-        Failure,
-        output::{Format, for_programs, print},
-        people,
-        report::{Usage, code},
+        BoxError, human,
+        output::{OutputFormat, print, print_structured},
+        report::{UsageError, code},
     },
     account::AccountArgs,
-    decide::statement,
-    who_can::verdict,
+    decision::statement_json,
+    who_can::verdict_json,
 };
 
-/// Whom it is about.
+/// Arguments of `tidegate policy what-can`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// The ARN of the root user, a user, a role, or a session of a role.
+pub(crate) struct WhatCanArgs {
+    /// ARN of the root user, a user, a role or a role session
     principal: String,
     #[command(flatten)]
     account: AccountArgs,
-    /// Names the actions of AWS's services that each grant is about.
+    /// Expand wildcards into individual AWS actions
     #[arg(long)]
     expand: bool,
 }
 
-/// Asks about one member.
-pub(crate) fn run(args: &Args, format: Format) -> Result<ExitCode, Failure> {
+/// Lists the principal's permissions. Exits with 2 if it has none.
+pub(crate) fn run(args: &WhatCanArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
     let account = args.account.read()?;
     let member = account.member(&args.principal).ok_or_else(|| {
-        Usage(format!("`{}` is no user or role of account {}", args.principal, account.id))
+        UsageError(format!("`{}` is no user or role of account {}", args.principal, account.id))
     })?;
     let found = what_can(&account, &member);
-    if !for_programs(format, &value(&found, args.expand))? {
-        print(&text(&found, args.expand)?)?;
+    if !print_structured(format, &to_json(&found, args.expand))? {
+        print(&to_text(&found, args.expand)?)?;
     }
-    let nothing = found.grants.is_empty();
-    Ok(if nothing { ExitCode::from(code::DENIED) } else { ExitCode::SUCCESS })
+    let is_empty = found.grants.is_empty();
+    Ok(if is_empty { ExitCode::from(code::DENIED) } else { ExitCode::SUCCESS })
 }
 
-fn actions(grant: &Grant) -> Vec<String> {
+fn action_names(grant: &Grant) -> Vec<String> {
     grant.actions().iter().map(ToString::to_string).collect()
 }
 
-fn value(found: &WhatCan, expand: bool) -> Value {
+fn to_json(found: &WhatCan, expand: bool) -> Value {
     let grant = |grant: &Grant| {
-        let mut said = json!({
+        let mut entry = json!({
             "action": grant.action,
             "resource": grant.resource,
-            "statement": grant.statement.as_ref().map(statement),
+            "statement": grant.statement.as_ref().map(statement_json),
         });
-        if let (Value::Object(members), Value::Object(more)) =
-            (&mut said, verdict(&Verdict::from(grant.when.clone())))
+        if let (Value::Object(members), Value::Object(extra)) =
+            (&mut entry, verdict_json(&Verdict::from(grant.when.clone())))
         {
-            members.extend(more);
+            members.extend(extra);
             if expand {
-                members.insert("actions".to_owned(), actions(grant).into());
+                members.insert("actions".to_owned(), action_names(grant).into());
             }
         }
-        said
+        entry
     };
     let service = |service: &ServiceAccess| {
         let level = |level: &LevelAccess| json!({ "total": level.total, "full": level.full, "limited": level.limited });
@@ -81,25 +80,26 @@ fn value(found: &WhatCan, expand: bool) -> Value {
     })
 }
 
-/// Most services that are named for people.
+/// Maximum number of services in text output.
 const SERVICES_MAX: usize = 40;
 
-fn text(found: &WhatCan, expand: bool) -> Result<String, Failure> {
+fn to_text(found: &WhatCan, expand: bool) -> Result<String, BoxError> {
     if found.grants.is_empty() {
         return Ok("nothing\n".to_owned());
     }
-    let mut grants = people::table(&["actions", "resources", "when", "by"]);
+    let mut grants = human::new_table(&["actions", "resources", "when", "by"]);
     for grant in &found.grants {
-        let by = grant.statement.as_ref().map(ToString::to_string);
-        let named = if expand { actions(grant).join("\n") } else { grant.action.clone() };
+        let granted_by = grant.statement.as_ref().map(ToString::to_string);
+        let action_list =
+            if expand { action_names(grant).join("\n") } else { grant.action.clone() };
         let when = match &grant.when {
             Formula::True => "always".to_owned(),
             when => when.to_string(),
         };
-        let by = by.unwrap_or_else(|| "being the root user".to_owned());
-        grants.add_row([named, grant.resource.clone(), when, by]);
+        let granted_by = granted_by.unwrap_or_else(|| "being the root user".to_owned());
+        grants.add_row([action_list, grant.resource.clone(), when, granted_by]);
     }
-    let mut services = people::table(&["service", "access level", "in full", "limited", "of"]);
+    let mut services = human::new_table(&["service", "access level", "in full", "limited", "of"]);
     for service in found.services.iter().take(SERVICES_MAX) {
         for (name, level) in service.levels.iter().filter(|(_, l)| l.full + l.limited > 0) {
             services.add_row([
@@ -111,9 +111,10 @@ fn text(found: &WhatCan, expand: bool) -> Result<String, Failure> {
             ]);
         }
     }
-    let mut text = format!("{}\n{}", people::lines(&grants), people::lines(&services));
+    let mut to_text =
+        format!("{}\n{}", human::render_table(&grants), human::render_table(&services));
     if let Some(more @ 1..) = found.services.len().checked_sub(SERVICES_MAX) {
-        writeln!(text, "and {more} services more")?;
+        writeln!(to_text, "and {more} services more")?;
     }
-    Ok(text)
+    Ok(to_text)
 }

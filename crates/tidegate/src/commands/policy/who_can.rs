@@ -1,4 +1,5 @@
-//! `tidegate policy who-can`: who of an account, and who besides, may take an action on a resource.
+//! `tidegate policy who-can`: lists the principals, inside or outside an account, that can perform
+//! an action on a resource.
 
 use std::{
     path::{Path, PathBuf},
@@ -7,51 +8,53 @@ use std::{
 
 use serde_json::{Value, json};
 use tidegate_policy::{AccountId, PolicyKind, PolicySource};
-use tidegate_policy_analysis::reachability::{Can, Target, Verdict, who_can};
+use tidegate_policy_analysis::reachability::{PrincipalAccess, Target, Verdict, who_can};
 
 use super::{
     super::{
-        Failure,
-        output::{Format, for_programs, print},
-        people,
+        BoxError, human,
+        output::{OutputFormat, print, print_structured},
         report::code,
     },
-    account::{AccountArgs, policy},
-    decide::statement,
+    account::{AccountArgs, compile_policy},
+    decision::statement_json,
 };
 
-/// What is asked about.
+/// Arguments of `tidegate policy who-can`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// The action, `s3:GetObject`, or a pattern.
+pub(crate) struct WhoCanArgs {
+    /// Action or pattern, such as `s3:GetObject`
     action: String,
-    /// The resource's ARN, or a pattern.
+    /// Resource ARN or pattern
     #[arg(default_value = "*")]
     resource: String,
     #[command(flatten)]
     account: AccountArgs,
-    /// The resource's policy; a role's trust policy is known from the account.
+    /// Resource policy (role trust policies are read from the account)
     #[arg(long, value_name = "FILE")]
     resource_policy: Option<PathBuf>,
-    /// The account that the resource belongs to; that of its ARN, or else the account that is asked about, by default.
+    /// Account that owns the resource
+    ///
+    /// Defaults to the account in its ARN, or else the analyzed account.
     #[arg(long, value_name = "ACCOUNT")]
     resource_account: Option<AccountId>,
-    /// Names those too who never may.
+    /// Also list principals that are never allowed
     #[arg(long)]
     all: bool,
 }
 
-/// Whether a resource is one whose policy must allow whatever others do: a KMS key.
+/// Returns `true` for a KMS key, whose resource policy must allow a request regardless of identity
+/// policies.
 pub(crate) fn policy_must_allow(resource: &str) -> bool {
     resource.starts_with("arn:") && resource.contains(":kms:") && resource.contains(":key/")
 }
 
-/// Asks about everybody.
-pub(crate) fn run(args: &Args, format: Format) -> Result<ExitCode, Failure> {
+/// Runs the analysis. Exits with 2 if no principal has access.
+pub(crate) fn run(args: &WhoCanArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
     let account = args.account.read()?;
     let read = |path: &PathBuf| {
         let source = PolicySource::Resource(args.resource.as_str().into());
-        policy(Path::new(path), PolicyKind::Resource, source)
+        compile_policy(Path::new(path), PolicyKind::Resource, source)
     };
     let resource_policy = args.resource_policy.as_ref().map(read).transpose()?;
     let target = Target {
@@ -61,52 +64,56 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<ExitCode, Failure> {
         ..Target::new(&args.action, &args.resource)
     };
     let found = who_can(&account, &target);
-    let anybody = found.iter().any(|can| can.verdict != Verdict::Never);
-    let shown: Vec<&Can> =
-        found.iter().filter(|can| args.all || can.verdict != Verdict::Never).collect();
-    if !for_programs(format, &shown.iter().map(|can| value(can)).collect())? {
-        print(&text(&shown, found.len()))?;
+    let has_access = found.iter().any(|access| access.verdict != Verdict::Never);
+    let shown: Vec<&PrincipalAccess> =
+        found.iter().filter(|access| args.all || access.verdict != Verdict::Never).collect();
+    if !print_structured(format, &shown.iter().map(|access| access_json(access)).collect())? {
+        print(&to_text(&shown, found.len()))?;
     }
-    Ok(if anybody { ExitCode::SUCCESS } else { ExitCode::from(code::DENIED) })
+    Ok(if has_access { ExitCode::SUCCESS } else { ExitCode::from(code::DENIED) })
 }
 
-/// A verdict for programs.
-pub(crate) fn verdict(verdict: &Verdict) -> Value {
-    let (word, when) = match verdict {
+/// Converts a verdict to JSON.
+pub(crate) fn verdict_json(verdict_json: &Verdict) -> Value {
+    let (label, when) = match verdict_json {
         Verdict::Always => ("always", Value::Null),
         Verdict::Never => ("never", Value::Null),
         Verdict::When(formula) => ("when", formula.to_string().into()),
     };
-    json!({ "verdict": word, "when": when })
+    json!({ "verdict": label, "when": when })
 }
 
-fn value(can: &Can) -> Value {
-    let mut said = json!({
-        "kind": can.caller.kind.name(),
-        "principal": &*can.caller.name,
-        "own_account_decides": can.own_account_decides,
-        "statements": can.grants.iter().map(|part| statement(&part.statement)).collect::<Vec<_>>(),
+fn access_json(access: &PrincipalAccess) -> Value {
+    let mut entry = json!({
+        "kind": access.caller.kind.name(),
+        "principal": &*access.caller.name,
+        "own_account_decides": access.requires_caller_account_allow,
+        "statements": access.grants.iter().map(|part| statement_json(&part.statement)).collect::<Vec<_>>(),
     });
-    if let (Value::Object(members), Value::Object(more)) = (&mut said, verdict(&can.verdict)) {
-        members.extend(more);
+    if let (Value::Object(members), Value::Object(extra)) =
+        (&mut entry, verdict_json(&access.verdict))
+    {
+        members.extend(extra);
     }
-    said
+    entry
 }
 
-fn text(shown: &[&Can], asked: usize) -> String {
+fn to_text(shown: &[&PrincipalAccess], total: usize) -> String {
     if shown.is_empty() {
-        return format!("nobody of {asked} may\n");
+        return format!("nobody of {total} may\n");
     }
-    let mut table = people::table(&["who", "kind", "may", "by"]);
-    for can in shown {
-        let by: Vec<String> = can.grants.iter().map(|part| part.statement.to_string()).collect();
-        let own = if can.own_account_decides { ", if its account lets it" } else { "" };
+    let mut table = human::new_table(&["who", "kind", "may", "by"]);
+    for access in shown {
+        let granted_by: Vec<String> =
+            access.grants.iter().map(|part| part.statement.to_string()).collect();
+        let caveat =
+            if access.requires_caller_account_allow { ", if its account lets it" } else { "" };
         table.add_row([
-            can.caller.name.to_string(),
-            can.caller.kind.name().to_owned(),
-            format!("{}{own}", can.verdict),
-            by.join(", "),
+            access.caller.name.to_string(),
+            access.caller.kind.name().to_owned(),
+            format!("{}{caveat}", access.verdict),
+            granted_by.join(", "),
         ]);
     }
-    people::lines(&table)
+    human::render_table(&table)
 }

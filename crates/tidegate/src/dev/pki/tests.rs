@@ -18,9 +18,9 @@ use tokio_rustls::{
 
 use super::*;
 
-fn acceptor(folder: &Path) -> TlsAcceptor {
-    let certificate = CertificateDer::from_pem_file(folder.join("node.pem")).unwrap();
-    let key = PrivateKeyDer::from_pem_file(folder.join("node.key")).unwrap();
+fn acceptor(dir: &Path) -> TlsAcceptor {
+    let certificate = CertificateDer::from_pem_file(dir.join("node.pem")).unwrap();
+    let key = PrivateKeyDer::from_pem_file(dir.join("node.key")).unwrap();
     let provider = Arc::new(aws_lc_rs::default_provider());
     let builder =
         ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
@@ -28,18 +28,18 @@ fn acceptor(folder: &Path) -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config.unwrap()))
 }
 
-/// Answers every request with an empty page, until the test ends.
+/// Responds to every request with an empty page.
 async fn serve(listener: TcpListener, acceptor: TlsAcceptor) {
     loop {
         let (stream, _) = listener.accept().await.unwrap();
         let acceptor = acceptor.clone();
         tokio::spawn(async move {
-            // A client that refuses the certificate says so itself.
+            // A client that rejects the certificate reports the failure itself.
             let Ok(mut stream) = acceptor.accept(stream).await else { return };
             let mut head = [0; 4096];
             let _read = stream.read(&mut head).await;
-            let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
-            let _written = stream.write_all(answer).await;
+            let response = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
+            let _written = stream.write_all(response).await;
             let _closed = stream.shutdown().await;
         });
     }
@@ -48,21 +48,21 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor) {
 /// Asserts that a client accepts a node's certificate. It is run with `arguments`, the server's URL
 /// and the CA file.
 async fn check(program: &str, arguments: &[&str]) {
-    let folder = tempfile::tempdir().unwrap();
-    Authority::create(folder.path(), "dev").unwrap();
-    // A node that is added later gets its certificate from the authority's files.
-    let authority = Authority::open(folder.path(), "dev").unwrap();
-    authority.issue(folder.path(), 1, "eu-central-1", None).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    DevCa::create(dir.path(), "dev").unwrap();
+    // Reopen the CA from its files, as `--add-node` does.
+    let ca = DevCa::open(dir.path(), "dev").unwrap();
+    ca.issue(dir.path(), 1, "eu-central-1", None).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://127.0.0.1:{}/", listener.local_addr().unwrap().port());
-    tokio::spawn(serve(listener, acceptor(folder.path())));
+    tokio::spawn(serve(listener, acceptor(dir.path())));
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/dev/pki/clients");
     let mut command = Command::new(program);
     command.current_dir(scripts).args(arguments).arg(url);
     if program == "curl" {
         command.arg("--cacert");
     }
-    command.arg(folder.path().join("ca.pem"));
+    command.arg(dir.path().join("ca.pem"));
     let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap();
     let output = output.unwrap_or_else(|error| panic!("failed to run `{program}`: {error}"));
     let stderr = String::from_utf8_lossy(&output.stderr);

@@ -1,4 +1,4 @@
-//! The entities of a seed file, and the commands that make each.
+//! The entities of a seed file, and the commands that create them.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use tidegate_model::{
     command::{Attach, CreateGroup, CreatePolicy, CreateRole, CreateUser, Membership, PutInline},
     ids::{self, IdKind},
     record::Tag,
-    resource::{self, Body, Change, ChangeResource, Resource},
+    resource::{self, ChangeResource, Resource, ResourceBody, ResourceChange},
 };
 use toml::Spanned;
 
-use super::{Draw, Key, Step};
+use super::{IdSource, KeySpec, Step};
 
-/// A policy, as JSON or as a table.
+/// A policy document, as a JSON string or a TOML table.
 #[derive(Clone, Deserialize)]
 #[serde(untagged)]
 pub(super) enum Document {
@@ -26,7 +26,7 @@ impl Document {
     fn json(&self) -> String {
         match self {
             Self::Text(text) => text.clone(),
-            // A table of TOML is always JSON, but for dates, which no policy has.
+            // Every TOML value except a date converts to JSON, and policies contain no TOML dates.
             Self::Table(table) => serde_json::to_string(table).unwrap_or_default(),
         }
     }
@@ -34,21 +34,21 @@ impl Document {
 
 type Inline = BTreeMap<String, Document>;
 
-/// Where an entity is.
-pub(super) struct Place<'a> {
+/// The account that an entity belongs to.
+pub(super) struct AccountContext<'a> {
     pub(super) account: &'a str,
     pub(super) partition: &'a str,
-    pub(super) policies: &'a [Policy],
+    pub(super) policy_steps: &'a [Policy],
 }
 
-impl Place<'_> {
-    /// The ARN of a managed policy, which the file gives by ARN or by the name of one of this account.
+impl AccountContext<'_> {
+    /// Resolves a managed policy, given by ARN or by name, to its ARN.
     fn arn(&self, policy: &str) -> String {
         if policy.starts_with("arn:") || policy.is_empty() {
             return policy.to_owned();
         }
-        let own = self.policies.iter().find(|p| p.name.get_ref() == policy);
-        let path = own.map_or("", |p| p.path.as_str());
+        let local = self.policy_steps.iter().find(|p| p.name.get_ref() == policy);
+        let path = local.map_or("", |p| p.path.as_str());
         let path = if path.is_empty() { "/" } else { path };
         format!("arn:{}:iam::{}:policy{path}{policy}", self.partition, self.account)
     }
@@ -58,25 +58,25 @@ fn tags(tags: &BTreeMap<String, String>) -> Vec<Tag> {
     tags.iter().map(|(key, value)| Tag { key: key.clone(), value: value.clone() }).collect()
 }
 
-/// What is attached to an entity and written into it.
-fn policies(
+/// Appends the commands for an entity's attached and inline policies.
+fn policy_steps(
     (kind, name): (EntityKind, &Spanned<String>),
     attached: &[Spanned<String>],
     inline: &Inline,
-    place: &Place<'_>,
+    context: &AccountContext<'_>,
     steps: &mut Vec<Step>,
 ) {
     steps.extend(attached.iter().map(|policy| Step {
-        at: policy.span().start,
+        offset: policy.span().start,
         command: Command::Attach(Attach::new(
             kind,
             name.get_ref().clone(),
-            place.arn(policy.get_ref()),
+            context.arn(policy.get_ref()),
             true,
         )),
     }));
     steps.extend(inline.iter().map(|(policy, document)| Step {
-        at: name.span().start,
+        offset: name.span().start,
         command: Command::PutInline(PutInline::new(
             kind,
             name.get_ref().clone(),
@@ -86,7 +86,6 @@ fn policies(
     }));
 }
 
-/// A managed policy.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Policy {
@@ -101,20 +100,19 @@ pub(super) struct Policy {
 }
 
 impl Policy {
-    pub(super) fn steps(&self, draw: Draw<'_>, steps: &mut Vec<Step>) {
+    pub(super) fn steps(&self, next_id: IdSource<'_>, steps: &mut Vec<Step>) {
         let command = Command::CreatePolicy(CreatePolicy {
             name: self.name.get_ref().clone(),
             path: self.path.clone(),
-            id: ids::unique_id(IdKind::ManagedPolicy, &draw()),
+            id: ids::unique_id(IdKind::ManagedPolicy, &next_id()),
             document: self.document.json(),
             description: self.description.clone(),
             tags: tags(&self.tags),
         });
-        steps.push(Step { at: self.name.span().start, command });
+        steps.push(Step { offset: self.name.span().start, command });
     }
 }
 
-/// A group.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Group {
@@ -128,18 +126,22 @@ pub(super) struct Group {
 }
 
 impl Group {
-    pub(super) fn steps(&self, place: &Place<'_>, draw: Draw<'_>, steps: &mut Vec<Step>) {
+    pub(super) fn steps(
+        &self,
+        context: &AccountContext<'_>,
+        next_id: IdSource<'_>,
+        steps: &mut Vec<Step>,
+    ) {
         let command = Command::CreateGroup(CreateGroup {
             name: self.name.get_ref().clone(),
             path: self.path.clone(),
-            id: ids::unique_id(IdKind::Group, &draw()),
+            id: ids::unique_id(IdKind::Group, &next_id()),
         });
-        steps.push(Step { at: self.name.span().start, command });
-        policies((EntityKind::Group, &self.name), &self.policies, &self.inline, place, steps);
+        steps.push(Step { offset: self.name.span().start, command });
+        policy_steps((EntityKind::Group, &self.name), &self.policies, &self.inline, context, steps);
     }
 }
 
-/// A user.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct User {
@@ -157,7 +159,7 @@ pub(super) struct User {
     #[serde(default)]
     tags: BTreeMap<String, String>,
     #[serde(default)]
-    pub(super) key: Vec<Key>,
+    pub(super) key: Vec<KeySpec>,
 }
 
 impl User {
@@ -165,28 +167,32 @@ impl User {
         self.name.get_ref()
     }
 
-    pub(super) fn steps(&self, place: &Place<'_>, draw: Draw<'_>, steps: &mut Vec<Step>) {
+    pub(super) fn steps(
+        &self,
+        context: &AccountContext<'_>,
+        next_id: IdSource<'_>,
+        steps: &mut Vec<Step>,
+    ) {
         let command = Command::CreateUser(CreateUser {
             name: self.name.get_ref().clone(),
             path: self.path.clone(),
-            id: ids::unique_id(IdKind::User, &draw()),
-            boundary: place.arn(&self.boundary),
+            id: ids::unique_id(IdKind::User, &next_id()),
+            boundary: context.arn(&self.boundary),
             tags: tags(&self.tags),
         });
-        steps.push(Step { at: self.name.span().start, command });
+        steps.push(Step { offset: self.name.span().start, command });
         steps.extend(self.groups.iter().map(|group| Step {
-            at: group.span().start,
+            offset: group.span().start,
             command: Command::Membership(Membership {
                 group: group.get_ref().clone(),
                 user: self.name.get_ref().clone(),
                 member: true,
             }),
         }));
-        policies((EntityKind::User, &self.name), &self.policies, &self.inline, place, steps);
+        policy_steps((EntityKind::User, &self.name), &self.policies, &self.inline, context, steps);
     }
 }
 
-/// A role.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Role {
@@ -209,50 +215,54 @@ pub(super) struct Role {
 }
 
 impl Role {
-    pub(super) fn steps(&self, place: &Place<'_>, draw: Draw<'_>, steps: &mut Vec<Step>) {
+    pub(super) fn steps(
+        &self,
+        context: &AccountContext<'_>,
+        next_id: IdSource<'_>,
+        steps: &mut Vec<Step>,
+    ) {
         let command = Command::CreateRole(CreateRole {
             name: self.name.get_ref().clone(),
             path: self.path.clone(),
-            id: ids::unique_id(IdKind::Role, &draw()),
+            id: ids::unique_id(IdKind::Role, &next_id()),
             trust_policy: self.trust.json(),
             description: self.description.clone(),
             session_seconds_max: self.session_seconds_max,
-            boundary: place.arn(&self.boundary),
+            boundary: context.arn(&self.boundary),
             tags: tags(&self.tags),
             ..CreateRole::default()
         });
-        steps.push(Step { at: self.name.span().start, command });
-        policies((EntityKind::Role, &self.name), &self.policies, &self.inline, place, steps);
+        steps.push(Step { offset: self.name.span().start, command });
+        policy_steps((EntityKind::Role, &self.name), &self.policies, &self.inline, context, steps);
     }
 }
 
-/// An instance profile.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct InstanceProfile {
     name: Spanned<String>,
     #[serde(default)]
     path: String,
-    /// The name of its role; empty: none.
+    /// Role name, or empty for none.
     #[serde(default)]
     role: String,
 }
 
 impl InstanceProfile {
-    pub(super) fn steps(&self, draw: Draw<'_>, steps: &mut Vec<Step>) {
-        let made = Resource {
+    pub(super) fn steps(&self, next_id: IdSource<'_>, steps: &mut Vec<Step>) {
+        let profile = Resource {
             name: self.name.get_ref().clone(),
             path: self.path.clone(),
-            id: ids::unique_id(IdKind::InstanceProfile, &draw()),
-            body: Some(Body::InstanceProfile(resource::InstanceProfile::default())),
+            id: ids::unique_id(IdKind::InstanceProfile, &next_id()),
+            body: Some(ResourceBody::InstanceProfile(resource::InstanceProfile::default())),
             ..Resource::default()
         };
-        let role = (!self.role.is_empty()).then(|| Change::Add(self.role.clone()));
+        let role = (!self.role.is_empty()).then(|| ResourceChange::Add(self.role.clone()));
         let change = |change| {
             ChangeResource::new(ResourceKind::InstanceProfile, self.name.get_ref().clone(), change)
         };
-        steps.extend(core::iter::once(Change::Create(made)).chain(role).map(|c| Step {
-            at: self.name.span().start,
+        steps.extend(core::iter::once(ResourceChange::Create(profile)).chain(role).map(|c| Step {
+            offset: self.name.span().start,
             command: Command::ChangeResource(change(c)),
         }));
     }

@@ -1,8 +1,8 @@
-//! Files that can be begun from, and what is said of those that can't.
+//! Tests of seed file parsing and error messages.
 
 use super::*;
 
-const GOOD: &str = r#"
+const VALID_SEED: &str = r#"
 [[account]]
 id = "111122223333"
 name = "shop"
@@ -45,25 +45,25 @@ policies = ["arn:aws-cn:iam::aws:policy/ReadOnlyAccess"]
 "#;
 
 #[test]
-fn a_file_becomes_accounts_with_what_is_in_them() {
-    let seed = Seed::parse("seed.toml", GOOD).unwrap();
+fn parses_accounts_and_entities() {
+    let seed = Seed::parse("seed.toml", VALID_SEED).unwrap();
     let mut n = 0_u8;
-    let mut draw = || {
+    let mut next_id = || {
         n += 1;
         [n; 16]
     };
-    let accounts = seed.accounts(&mut draw);
+    let accounts = seed.accounts(&mut next_id);
     let names: Vec<_> = accounts.iter().map(|a| a.account.name.as_str()).collect();
     assert_eq!(names, ["shop", "account-444455556666"]);
     let keys: Vec<_> = accounts[0].keys.iter().map(|k| (k.user.as_str(), k.id.as_str())).collect();
     assert_eq!(keys, [("", "AKIAROOTROOTROOTROOT"), ("ada", "AKIAIOSFODNN7EXAMPLE")]);
     assert_eq!(accounts[0].commands.len(), 10);
     assert_eq!(accounts[1].account.partition, "aws-cn");
-    assert_eq!(Seed::parse("empty.toml", "").unwrap().accounts(&mut draw).len(), 0);
+    assert_eq!(Seed::parse("empty.toml", "").unwrap().accounts(&mut next_id).len(), 0);
 }
 
 #[test]
-fn what_is_wrong_is_said_with_its_line() {
+fn reports_errors_with_line_numbers() {
     let check = |text: &str, expected: &str| {
         let error = Seed::parse("seed.toml", text).unwrap_err().to_string();
         assert!(error.starts_with(expected), "{error} is not {expected}");
@@ -95,11 +95,14 @@ fn what_is_wrong_is_said_with_its_line() {
     check(&key("short"), "seed.toml:3: an access key id has 16 to 128");
     check(&key("ASIAIOSFODNN7EXAMPLE"), "seed.toml:3: an access key id has");
     let second = "[[account]]\nid = \"444455556666\"\n";
-    let again = "root_key = [{ id = \"AKIAIOSFODNN7EXAMPLE\", secret = \"s\" }]\n";
+    let duplicate = "root_key = [{ id = \"AKIAIOSFODNN7EXAMPLE\", secret = \"s\" }]\n";
     check(
-        &format!("{}{second}{again}", key("AKIAIOSFODNN7EXAMPLE")),
+        &format!("{}{second}{duplicate}", key("AKIAIOSFODNN7EXAMPLE")),
         "seed.toml:6: the access key id AKIAIOSFODNN7EXAMPLE is there twice",
     );
-    let says = tidegate_model::ids::access_key_id(444_455_556_666, &[1; 16]);
-    check(&format!("{}{second}", key(&says)), &format!("seed.toml:3: the id {says} says another"));
+    let foreign_key = tidegate_model::ids::access_key_id(444_455_556_666, &[1; 16]);
+    check(
+        &format!("{}{second}", key(&foreign_key)),
+        &format!("seed.toml:3: the id {foreign_key} says another"),
+    );
 }

@@ -13,8 +13,8 @@ fn name_of<T: Message + Default>(
     name: fn(T) -> String,
     key: &str,
 ) -> String {
-    let read = value.and_then(|bytes| T::decode(bytes.clone()).ok()).map(name);
-    read.filter(|n| !n.is_empty()).unwrap_or_else(|| key.to_owned())
+    let decoded = value.and_then(|bytes| T::decode(bytes.clone()).ok()).map(name);
+    decoded.filter(|n| !n.is_empty()).unwrap_or_else(|| key.to_owned())
 }
 
 fn contains(account: &AccountState, key: &Key) -> bool {
@@ -63,10 +63,10 @@ pub(super) fn summarize(view: &View, exists: Option<bool>, record: &Record) -> S
             format!("policy/{name} version v{version} {document_verb}")
         }
         Key::Inline(_, kind, entity, name) => {
-            format!("{}/{entity} inline policy {name} {document_verb}", kind.word())
+            format!("{}/{entity} inline policy {name} {document_verb}", kind.as_str())
         }
         Key::Attachment(_, kind, entity, arn) => {
-            format!("{}/{entity} {} {arn}", kind.word(), verb("given", "given", "without"))
+            format!("{}/{entity} {} {arn}", kind.as_str(), verb("given", "given", "without"))
         }
         Key::Member(_, group, user) => {
             format!("group/{group} {} user/{user}", verb("with", "with", "without"))

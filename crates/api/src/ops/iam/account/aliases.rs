@@ -7,7 +7,7 @@ use tidegate_aws_protocol::{Fields, Value};
 use tidegate_model::{
     Command, Envelope, Reply, ResourceKind,
     command::{ReleaseAlias, ReserveAlias},
-    resource::{AccountAlias, Body, Change, Resource},
+    resource::{AccountAlias, Resource, ResourceBody, ResourceChange},
 };
 use tidegate_replica::GroupId;
 
@@ -35,10 +35,10 @@ async fn submit_to_directory(cx: &Context, step: &str, command: Command) -> Resu
     Ok(reply.revision)
 }
 
-/// Releases the account's reservations up to the index in the reply, except `kept`. A failure is
-/// harmless: they stay reserved until the account's alias changes again.
-async fn release(cx: &Context, committed: &CommitResult, kept: String) {
-    let Some(Reply::Resource(Resource { body: Some(Body::AccountAlias(alias)), .. })) =
+/// Releases the account's reservations up to the index in the reply, except `retained`. A failure
+/// is harmless: they stay reserved until the account's alias changes again.
+async fn release(cx: &Context, committed: &CommitResult, retained: String) {
+    let Some(Reply::Resource(Resource { body: Some(ResourceBody::AccountAlias(alias)), .. })) =
         &committed.reply.reply
     else {
         return;
@@ -49,7 +49,8 @@ async fn release(cx: &Context, committed: &CommitResult, kept: String) {
         return;
     }
     let account = committed.account.id().as_u64();
-    let command = ReleaseAlias { account, upto: alias.reserved, kept, ..ReleaseAlias::default() };
+    let command =
+        ReleaseAlias { account, up_to: alias.reserved, keep: retained, ..ReleaseAlias::default() };
     if let Err(error) = submit_to_directory(cx, "release", Command::ReleaseAlias(command)).await {
         tracing::warn!(%error, "an alias stays reserved");
     }
@@ -58,8 +59,8 @@ async fn release(cx: &Context, committed: &CommitResult, kept: String) {
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let alias = input.text_or_empty("AccountAlias");
     let command = |reserved| {
-        let new = new_resource(&alias, Body::AccountAlias(AccountAlias { reserved }));
-        change_resource(ALIAS, alias.clone(), Change::Create(new))
+        let new = new_resource(&alias, ResourceBody::AccountAlias(AccountAlias { reserved }));
+        change_resource(ALIAS, alias.clone(), ResourceChange::Create(new))
     };
     if cx.options().dry_run {
         return commit(cx, command(0)).await;
@@ -75,7 +76,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let alias = input.text_or_empty("AccountAlias");
-    let committed = cx.commit(change_resource(ALIAS, alias, Change::Delete(true))).await?;
+    let committed = cx.commit(change_resource(ALIAS, alias, ResourceChange::Delete(true))).await?;
     release(cx, &committed, String::new()).await;
     Ok(Fields::new())
 }

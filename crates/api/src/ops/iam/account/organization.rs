@@ -10,7 +10,7 @@ use crate::{
     error::ApiError,
 };
 
-/// Returns the organization's id, which is derived from the cluster's.
+/// Returns the organization's ID, which is derived from the cluster's.
 pub(crate) fn id(view: &View) -> String {
     view.organization().map(|o| o.id().to_owned()).unwrap_or_default()
 }

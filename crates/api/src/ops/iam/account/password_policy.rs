@@ -3,7 +3,7 @@
 use tidegate_aws_protocol::{Code, Fields};
 use tidegate_model::{
     ResourceKind,
-    resource::{Body, Change, PasswordPolicy},
+    resource::{PasswordPolicy, ResourceBody, ResourceChange},
 };
 
 use crate::{
@@ -26,14 +26,14 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         numbers: flag("RequireNumbers"),
         uppercase: flag("RequireUppercaseCharacters"),
         lowercase: flag("RequireLowercaseCharacters"),
-        users_may_change: flag("AllowUsersToChangePassword"),
+        users_can_change: flag("AllowUsersToChangePassword"),
         age_days_max: number("MaxPasswordAge").unwrap_or(0),
         reuse_prevention: number("PasswordReusePrevention").unwrap_or(0),
         hard_expiry: input.boolean("HardExpiry"),
     };
     let name = cx.caller()?.account.to_string();
-    let update = new_resource(&name, Body::PasswordPolicy(policy));
-    commit(cx, change_resource(POLICY, name, Change::Update(update))).await
+    let update = new_resource(&name, ResourceBody::PasswordPolicy(policy));
+    commit(cx, change_resource(POLICY, name, ResourceChange::Update(update))).await
 }
 
 pub(crate) async fn get(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
@@ -43,22 +43,25 @@ pub(crate) async fn get(cx: &Context, _input: &Fields) -> Result<Fields, ApiErro
             format!("The Password Policy with domain name {} cannot be found.", account.id());
         ApiError::new(Code::NoSuchEntity, message)
     })?;
-    let set = |number: u32| (number > 0).then_some(number);
+    let nonzero = |number: u32| (number > 0).then_some(number);
     let fields = Fields::new()
         .with("MinimumPasswordLength", policy.length_min)
         .with("RequireSymbols", policy.symbols)
         .with("RequireNumbers", policy.numbers)
         .with("RequireUppercaseCharacters", policy.uppercase)
         .with("RequireLowercaseCharacters", policy.lowercase)
-        .with("AllowUsersToChangePassword", policy.users_may_change)
+        .with("AllowUsersToChangePassword", policy.users_can_change)
         .with("ExpirePasswords", policy.age_days_max > 0)
-        .with_some("MaxPasswordAge", set(policy.age_days_max))
-        .with_some("PasswordReusePrevention", set(policy.reuse_prevention))
+        .with_some("MaxPasswordAge", nonzero(policy.age_days_max))
+        .with_some("PasswordReusePrevention", nonzero(policy.reuse_prevention))
         .with_some("HardExpiry", policy.hard_expiry);
     Ok(Fields::new().with("PasswordPolicy", fields))
 }
 
 pub(crate) async fn delete(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
-    commit(cx, change_resource(POLICY, cx.caller()?.account.to_string(), Change::Delete(true)))
-        .await
+    commit(
+        cx,
+        change_resource(POLICY, cx.caller()?.account.to_string(), ResourceChange::Delete(true)),
+    )
+    .await
 }

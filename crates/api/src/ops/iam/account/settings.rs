@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tidegate_aws_protocol::{Fields, Value};
 use tidegate_model::{
     AccountState, ResourceKind,
-    resource::{AccountProperties, Body, Change, TokenPreferences},
+    resource::{AccountProperties, ResourceBody, ResourceChange, TokenPreferences},
 };
 
 use crate::{
@@ -21,7 +21,7 @@ pub(crate) async fn get_properties(cx: &Context, _input: &Fields) -> Result<Fiel
     let (_, account) = cx.read(ResourceRef::Account).await?;
     let found = account.resource(PROPERTIES, &account.id().to_string());
     let properties = match found.and_then(|r| r.value.body.as_ref()) {
-        Some(Body::AccountProperties(body)) => body.properties.clone(),
+        Some(ResourceBody::AccountProperties(body)) => body.properties.clone(),
         _ => BTreeMap::new(),
     };
     let map = properties.into_iter().map(|(key, value)| (key, Value::Text(value))).collect();
@@ -29,7 +29,7 @@ pub(crate) async fn get_properties(cx: &Context, _input: &Fields) -> Result<Fiel
 }
 
 pub(crate) async fn put_properties(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let given = match input.get("Properties") {
+    let requested = match input.get("Properties") {
         Some(Value::Map(map)) => map.clone(),
         _ => BTreeMap::new(),
     };
@@ -37,18 +37,18 @@ pub(crate) async fn put_properties(cx: &Context, input: &Fields) -> Result<Field
         Value::Text(text) => Some((key, text)),
         _ => None,
     };
-    let properties = given.into_iter().filter_map(text).collect();
+    let properties = requested.into_iter().filter_map(text).collect();
     let name = cx.caller()?.account.to_string();
-    let body = Body::AccountProperties(AccountProperties { properties });
+    let body = ResourceBody::AccountProperties(AccountProperties { properties });
     let update = new_resource(&name, body);
-    commit(cx, change_resource(PROPERTIES, name, Change::Update(update))).await
+    commit(cx, change_resource(PROPERTIES, name, ResourceChange::Update(update))).await
 }
 
 /// Returns the account's preferred session token version, 1 by default.
 pub(crate) fn token_version(account: &AccountState) -> usize {
     let found = account.resource(TOKENS, &account.id().to_string());
     match found.and_then(|r| r.value.body.as_ref()) {
-        Some(Body::TokenPreferences(body)) => body.version as usize,
+        Some(ResourceBody::TokenPreferences(body)) => body.version as usize,
         _ => 1,
     }
 }
@@ -58,7 +58,7 @@ pub(crate) async fn set_token_version(cx: &Context, input: &Fields) -> Result<Fi
     let version =
         if input.text_or_empty("GlobalEndpointTokenVersion") == "v2Token" { 2 } else { 1 };
     let name = cx.caller()?.account.to_string();
-    let body = Body::TokenPreferences(TokenPreferences { version });
+    let body = ResourceBody::TokenPreferences(TokenPreferences { version });
     let update = new_resource(&name, body);
-    commit(cx, change_resource(TOKENS, name, Change::Update(update))).await
+    commit(cx, change_resource(TOKENS, name, ResourceChange::Update(update))).await
 }

@@ -38,9 +38,10 @@ const FIXED: [(&str, usize); 9] = [
 
 pub(crate) async fn get(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
     let (_, account) = cx.read(ResourceRef::Account).await?;
-    let of = |kind| account.resources(kind).count();
-    let providers = of(model::ResourceKind::OidcProvider) + of(model::ResourceKind::SamlProvider);
-    let counted = [
+    let count = |kind| account.resources(kind).count();
+    let providers =
+        count(model::ResourceKind::OidcProvider) + count(model::ResourceKind::SamlProvider);
+    let usage = [
         ("AccountPasswordPresent", usize::from(account.password("").is_some())),
         ("Users", account.users().count()),
         ("Groups", account.groups().count()),
@@ -48,21 +49,23 @@ pub(crate) async fn get(cx: &Context, _input: &Fields) -> Result<Fields, ApiErro
         ("Policies", account.policies().count()),
         ("PolicyVersionsInUse", account.policies().map(|p| p.versions.len()).sum()),
         ("AccountAccessKeysPresent", usize::from(account.access_keys("").next().is_some())),
-        ("ServerCertificates", of(model::ResourceKind::ServerCertificate)),
+        ("ServerCertificates", count(model::ResourceKind::ServerCertificate)),
         (
             "AccountSigningCertificatesPresent",
-            usize::from(account.held(model::ResourceKind::SigningCertificate, "").next().is_some()),
+            usize::from(
+                account.owned_by(model::ResourceKind::SigningCertificate, "").next().is_some(),
+            ),
         ),
         ("GlobalEndpointTokenVersion", settings::token_version(&account)),
-        ("MFADevices", of(model::ResourceKind::MfaDevice)),
+        ("MFADevices", count(model::ResourceKind::MfaDevice)),
         ("MFADevicesInUse", account.mfa_devices().filter(|(_, d)| d.user.is_some()).count()),
-        ("AccountMFAEnabled", usize::from(account.factors("") > 0)),
-        ("InstanceProfiles", of(model::ResourceKind::InstanceProfile)),
+        ("AccountMFAEnabled", usize::from(account.factor_count("") > 0)),
+        ("InstanceProfiles", count(model::ResourceKind::InstanceProfile)),
         ("Providers", providers),
     ];
     let number = |n: usize| Value::Integer(i64::try_from(n).unwrap_or(i64::MAX));
     let adjustable = ADJUSTABLE.map(|(name, quota)| (name, account.quota(quota)));
-    let all = counted.into_iter().chain(adjustable).chain(FIXED);
+    let all = usage.into_iter().chain(adjustable).chain(FIXED);
     let map = all.map(|(name, n)| (name.to_owned(), number(n))).collect();
     Ok(Fields::new().with("SummaryMap", Value::Map(map)))
 }

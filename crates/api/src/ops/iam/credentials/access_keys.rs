@@ -28,7 +28,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         let stored = cx.open_secret(cx.caller()?.account, &key.id, &key.sealed_secret)?;
         String::from_utf8_lossy(&stored).into_owned()
     } else {
-        // A request id that the client chose may be guessable, so it does not unlock the secret.
+        // A request ID that the client chose may be guessable, so it does not unlock the secret.
         String::new()
     };
     let key = shapes::access_key(&committed.account, &key).with("SecretAccessKey", secret);
@@ -87,10 +87,10 @@ pub(crate) async fn last_used(cx: &Context, input: &Fields) -> Result<Fields, Ap
     })?;
     let name = account.user(&user).map_or(user, |u| u.value.name.clone());
     let used = view.last_uses(cx.now().0).last_used(account.id().as_u64(), &id);
-    let word = |text: Option<&str>| text.unwrap_or("N/A").to_owned();
+    let or_not_applicable = |text: Option<&str>| text.unwrap_or("N/A").to_owned();
     let fields = Fields::new()
         .with_some("LastUsedDate", used.map(|u| UnixMillis(u.minute.saturating_mul(60_000))))
-        .with("ServiceName", word(used.map(|u| u.service.as_str())))
-        .with("Region", word(used.map(|u| u.region.as_str())));
+        .with("ServiceName", or_not_applicable(used.map(|u| u.service.as_str())))
+        .with("Region", or_not_applicable(used.map(|u| u.region.as_str())));
     Ok(Fields::new().with_text("UserName", &name).with("AccessKeyLastUsed", fields))
 }

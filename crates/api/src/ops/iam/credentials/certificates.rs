@@ -5,7 +5,10 @@ use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_model::{
     AccountState, ResourceKind,
     ids::{self, IdKind},
-    resource::{Body, Change, Resource, ServerCertificate, SigningCertificate, held_name, holder},
+    resource::{
+        Resource, ResourceBody, ResourceChange, ServerCertificate, SigningCertificate, owned_name,
+        split_owned_name,
+    },
 };
 use tidegate_policy::UnixMillis;
 
@@ -42,25 +45,25 @@ fn validity_error(certificate: &Certificate, now: u64) -> Option<String> {
         .then(|| format!("The certificate expired on {}.", UnixMillis(certificate.not_after)))
 }
 
-fn server_body(r: &Resource) -> ServerCertificate {
-    match &r.body {
-        Some(Body::ServerCertificate(body)) => body.clone(),
+fn server_body(resource: &Resource) -> ServerCertificate {
+    match &resource.body {
+        Some(ResourceBody::ServerCertificate(body)) => body.clone(),
         _ => ServerCertificate::default(),
     }
 }
 
-fn metadata(account: &AccountState, r: &Resource) -> Fields {
+fn metadata(account: &AccountState, resource: &Resource) -> Fields {
     Fields::new()
-        .with("Path", &*r.path)
-        .with("ServerCertificateName", &*r.name)
-        .with("ServerCertificateId", &*r.id)
-        .with("Arn", SERVER.arn(account, &r.path, &r.name))
-        .with("UploadDate", UnixMillis(r.created))
-        .with("Expiration", UnixMillis(server_body(r).expires))
+        .with("Path", &*resource.path)
+        .with("ServerCertificateName", &*resource.name)
+        .with("ServerCertificateId", &*resource.id)
+        .with("Arn", SERVER.arn(account, &resource.path, &resource.name))
+        .with("UploadDate", UnixMillis(resource.created))
+        .with("Expiration", UnixMillis(server_body(resource).expires))
 }
 
-fn with_tags(fields: Fields, r: &Resource) -> Fields {
-    fields.with_some("Tags", (!r.tags.is_empty()).then(|| shapes::tags(&r.tags)))
+fn with_tags(fields: Fields, resource: &Resource) -> Fields {
+    fields.with_some("Tags", (!resource.tags.is_empty()).then(|| shapes::tags(&resource.tags)))
 }
 
 /// The private key only proves ownership of the certificate. Nothing here serves TLS with it, so it
@@ -75,8 +78,8 @@ pub(crate) async fn upload_server(cx: &Context, input: &Fields) -> Result<Fields
         ..Resource::default()
     };
     let command = |body| {
-        let new = Resource { body: Some(Body::ServerCertificate(body)), ..new.clone() };
-        change_resource(SERVER, name.clone(), Change::Create(new))
+        let new = Resource { body: Some(ResourceBody::ServerCertificate(body)), ..new.clone() };
+        change_resource(SERVER, name.clone(), ResourceChange::Create(new))
     };
     cx.authorize_command(&command(ServerCertificate::default()))?;
     let text = input.text_or_empty("CertificateBody");
@@ -113,10 +116,10 @@ pub(crate) async fn get_server(cx: &Context, input: &Fields) -> Result<Fields, A
 pub(crate) async fn list_servers(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (_, account) = cx.read(ResourceRef::Account).await?;
     let prefix = input.text_or_empty("PathPrefix");
-    let all = account.resources(SERVER).filter(|r| r.value.path.starts_with(&prefix));
-    let items = all.map(|r| {
-        let fields = metadata(&account, &r.value);
-        (r.value.name.to_ascii_lowercase(), Value::Structure(fields))
+    let all = account.resources(SERVER).filter(|resource| resource.value.path.starts_with(&prefix));
+    let items = all.map(|resource| {
+        let fields = metadata(&account, &resource.value);
+        (resource.value.name.to_ascii_lowercase(), Value::Structure(fields))
     });
     page(cx, input, "ServerCertificateMetadataList", items)
 }
@@ -125,37 +128,37 @@ pub(crate) async fn update_server(cx: &Context, input: &Fields) -> Result<Fields
     let new = Resource {
         name: input.text_or_empty("NewServerCertificateName"),
         path: input.text_or_empty("NewPath"),
-        body: Some(Body::ServerCertificate(ServerCertificate::default())),
+        body: Some(ResourceBody::ServerCertificate(ServerCertificate::default())),
         ..Resource::default()
     };
     let name = input.text_or_empty("ServerCertificateName");
-    commit(cx, change_resource(SERVER, name, Change::Update(new))).await
+    commit(cx, change_resource(SERVER, name, ResourceChange::Update(new))).await
 }
 
 pub(crate) async fn delete_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let name = input.text_or_empty("ServerCertificateName");
-    commit(cx, change_resource(SERVER, name, Change::Delete(true))).await
+    commit(cx, change_resource(SERVER, name, ResourceChange::Delete(true))).await
 }
 
-fn signing(user: &str, r: &Resource) -> Fields {
-    let (certificate, active) = match &r.body {
-        Some(Body::SigningCertificate(body)) => (body.certificate.as_str(), body.active),
+fn signing_certificate_fields(user: &str, resource: &Resource) -> Fields {
+    let (certificate, active) = match &resource.body {
+        Some(ResourceBody::SigningCertificate(body)) => (body.certificate.as_str(), body.active),
         _ => ("", false),
     };
     Fields::new()
         .with("UserName", user)
-        .with("CertificateId", holder(&r.name).1)
+        .with("CertificateId", split_owned_name(&resource.name).1)
         .with("CertificateBody", certificate)
         .with("Status", status(active))
-        .with("UploadDate", UnixMillis(r.created))
+        .with("UploadDate", UnixMillis(resource.created))
 }
 
 pub(crate) async fn upload_signing(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let user = user_or_caller(cx, input)?;
-    let name = held_name(&user, &hex::encode_upper(cx.random_id()));
+    let name = owned_name(&user, &hex::encode_upper(cx.random_id()));
     let command = |body| {
-        let new = new_resource(&name, Body::SigningCertificate(body));
-        change_resource(SIGNING, name.clone(), Change::Create(new))
+        let new = new_resource(&name, ResourceBody::SigningCertificate(body));
+        change_resource(SIGNING, name.clone(), ResourceChange::Create(new))
     };
     cx.authorize_command(&command(SigningCertificate::default()))?;
     let text = input.text_or_empty("CertificateBody");
@@ -168,17 +171,19 @@ pub(crate) async fn upload_signing(cx: &Context, input: &Fields) -> Result<Field
     let committed = cx.commit(command(body)).await?;
     let created = reply!(committed, Resource)?;
     let user = owned::canonical_user_name(&committed.account, &user);
-    Ok(Fields::new().with("Certificate", signing(&user, &created)))
+    Ok(Fields::new().with("Certificate", signing_certificate_fields(&user, &created)))
 }
 
 pub(crate) async fn list_signing(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    owned::list(cx, input, SIGNING, "Certificates", signing).await
+    owned::list(cx, input, SIGNING, "Certificates", signing_certificate_fields).await
 }
 
 pub(crate) async fn update_signing(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let active = owned::read_status(input)?;
-    let body =
-        Body::SigningCertificate(SigningCertificate { active, ..SigningCertificate::default() });
+    let body = ResourceBody::SigningCertificate(SigningCertificate {
+        active,
+        ..SigningCertificate::default()
+    });
     owned::update(cx, input, SIGNING, "CertificateId", body).await
 }
 

@@ -4,7 +4,7 @@ use tidegate_aws_protocol::{Code, Fields};
 use tidegate_model::{
     AccountState, Command, ResourceKind,
     mfa::ChangePassword,
-    resource::{Body, Change, LoginProfile, Resource},
+    resource::{LoginProfile, Resource, ResourceBody, ResourceChange},
 };
 use tidegate_policy::UnixMillis;
 
@@ -42,30 +42,32 @@ fn profile(hash: String, reset_required: Option<bool>) -> LoginProfile {
     LoginProfile { hash, reset_required, ..LoginProfile::default() }
 }
 
-fn login(r: &Resource) -> Fields {
-    let reset = match &r.body {
-        Some(Body::LoginProfile(login)) => login.reset_required.unwrap_or(false),
+fn login_profile_fields(resource: &Resource) -> Fields {
+    let reset = match &resource.body {
+        Some(ResourceBody::LoginProfile(login_profile_fields)) => {
+            login_profile_fields.reset_required.unwrap_or(false)
+        }
         _ => false,
     };
     Fields::new()
-        .with("UserName", &*r.name)
-        .with("CreateDate", UnixMillis(r.created))
+        .with("UserName", &*resource.name)
+        .with("CreateDate", UnixMillis(resource.created))
         .with("PasswordResetRequired", reset)
 }
 
 /// Returns the name of the request's user, in its original case if the user exists.
-fn user(cx: &Context, input: &Fields) -> Result<String, ApiError> {
+fn target_user(cx: &Context, input: &Fields) -> Result<String, ApiError> {
     let name = user_or_caller(cx, input)?;
-    let user = cx.caller()?.state.user(&name).map(|u| u.value.name.clone());
-    Ok(user.unwrap_or(name))
+    let target_user = cx.caller()?.state.user(&name).map(|u| u.value.name.clone());
+    Ok(target_user.unwrap_or(name))
 }
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = user(cx, input)?;
+    let name = target_user(cx, input)?;
     let reset_required = Some(input.boolean("PasswordResetRequired").unwrap_or(false));
     let command = |hash| {
-        let new = new_resource(&name, Body::LoginProfile(profile(hash, reset_required)));
-        change_resource(LOGIN, name.clone(), Change::Create(new))
+        let new = new_resource(&name, ResourceBody::LoginProfile(profile(hash, reset_required)));
+        change_resource(LOGIN, name.clone(), ResourceChange::Create(new))
     };
     let authorized = cx.authorize_command(&command(String::new()))?;
     let hash = hash(cx, input, authorized, &name).await?;
@@ -74,30 +76,30 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     }
     let committed = cx.commit(command(hash)).await?;
     let created = reply!(committed, Resource)?;
-    Ok(Fields::new().with("LoginProfile", login(&created)))
+    Ok(Fields::new().with("LoginProfile", login_profile_fields(&created)))
 }
 
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let name = user_or_caller(cx, input)?;
     let (_, account) = cx.read(ResourceRef::User(&name)).await?;
     if name.is_empty() {
-        let own = account.account().map_or("", |account| &account.name);
-        let password = account.password("").ok_or_else(|| not_found(LOGIN, own))?;
-        let body = Body::LoginProfile(password.clone());
-        let root = Resource { created: password.changed, ..new_resource(own, body) };
-        return Ok(Fields::new().with("LoginProfile", login(&root)));
+        let account_name = account.account().map_or("", |account| &account.name);
+        let password = account.password("").ok_or_else(|| not_found(LOGIN, account_name))?;
+        let body = ResourceBody::LoginProfile(password.clone());
+        let root = Resource { created: password.changed, ..new_resource(account_name, body) };
+        return Ok(Fields::new().with("LoginProfile", login_profile_fields(&root)));
     }
     account.user(&name).ok_or_else(|| no_such("user", &name))?;
     let found = account.resource(LOGIN, &name).ok_or_else(|| not_found(LOGIN, &name))?;
-    Ok(Fields::new().with("LoginProfile", login(&found.value)))
+    Ok(Fields::new().with("LoginProfile", login_profile_fields(&found.value)))
 }
 
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = user(cx, input)?;
+    let name = target_user(cx, input)?;
     let reset_required = input.boolean("PasswordResetRequired");
     let command = |hash| {
-        let update = new_resource(&name, Body::LoginProfile(profile(hash, reset_required)));
-        change_resource(LOGIN, name.clone(), Change::Update(update))
+        let update = new_resource(&name, ResourceBody::LoginProfile(profile(hash, reset_required)));
+        change_resource(LOGIN, name.clone(), ResourceChange::Update(update))
     };
     let authorized = cx.authorize_command(&command(String::new()))?;
     let hash = hash(cx, input, authorized, &name).await?;
@@ -105,7 +107,8 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(cx, change_resource(LOGIN, user_or_caller(cx, input)?, Change::Delete(true))).await
+    commit(cx, change_resource(LOGIN, user_or_caller(cx, input)?, ResourceChange::Delete(true)))
+        .await
 }
 
 /// Changes the caller's own password.
@@ -132,7 +135,7 @@ pub(crate) async fn change_password(cx: &Context, input: &Fields) -> Result<Fiel
         }
         Some(true) => {}
     }
-    let remembered = account.passwords_remembered(name);
+    let remembered = account.password_history_len(name);
     change.hash =
         passwords::hash(cx, account, name, &input.text_or_empty("NewPassword"), remembered).await?;
     commit(cx, Command::ChangePassword(change)).await
@@ -143,10 +146,12 @@ async fn is_already_changed(
     cx: &Context,
     input: &Fields,
     account: &AccountState,
-    user: &str,
+    target_user: &str,
 ) -> Result<bool, ApiError> {
     let (old, new) = (input.text_or_empty("OldPassword"), input.text_or_empty("NewPassword"));
-    Ok(account.password(user).is_some_and(|login| !login.previous.is_empty())
-        && passwords::is_recent(cx, account, user, &old, 2).await?
-        && passwords::is_recent(cx, account, user, &new, 1).await?)
+    Ok(account
+        .password(target_user)
+        .is_some_and(|login_profile_fields| !login_profile_fields.previous.is_empty())
+        && passwords::is_recent(cx, account, target_user, &old, 2).await?
+        && passwords::is_recent(cx, account, target_user, &new, 1).await?)
 }

@@ -10,7 +10,7 @@ use tidegate_model::{
         DeactivateMfaDevice, EnableMfaDevice, MfaDevice, ResyncMfaDevice, hardware_name,
         hardware_serial,
     },
-    resource::{Body, Change, Resource},
+    resource::{Resource, ResourceBody, ResourceChange},
     sign_in::{ChangeSignIn, SignInChange},
 };
 use tidegate_policy::UnixMillis;
@@ -71,8 +71,8 @@ fn device_user(cx: &Context, input: &Fields, account: &AccountState) -> Result<S
 
 /// Returns the contents of a new device's QR code: `otpauth://totp/NAME@USER?secret=SEED`.
 fn otpauth_uri(caller: &Caller, device: &str, seed: &Seed) -> String {
-    let number = caller.account.to_string();
-    let user = caller.resolved.principal.username.as_deref().unwrap_or(&number);
+    let account_id = caller.account.to_string();
+    let user = caller.resolved.principal.username.as_deref().unwrap_or(&account_id);
     // Of the characters that names can have, only these two need escaping.
     let escape = |name: &str| name.replace('@', "%40").replace('+', "%2B");
     let secret = seed.base32();
@@ -89,16 +89,16 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let sealed_seed = cx.seal_secret(&serial, seed.expose())?;
     let name = format!("{}{device}", path.strip_prefix('/').unwrap_or(&path));
     let id = hex::encode(cx.random_id());
-    let body = Body::MfaDevice(MfaDevice { sealed_seed, ..MfaDevice::default() });
+    let body = ResourceBody::MfaDevice(MfaDevice { sealed_seed, ..MfaDevice::default() });
     let new =
         Resource { id: id.clone(), tags: shapes::read_tags(input), ..new_resource(&name, body) };
-    let command = change_resource(MFA, name, Change::Create(new));
+    let command = change_resource(MFA, name, ResourceChange::Create(new));
     let authorized = cx.authorize_command(&command)?;
     let committed = cx.commit(command).await?;
     let created = reply!(committed, Resource)?;
     let seed = match &created.body {
         // A replay returns the device of the first attempt, which has another seed.
-        Some(Body::MfaDevice(stored)) if created.id != id => {
+        Some(ResourceBody::MfaDevice(stored)) if created.id != id => {
             // Its seed must not be shown again once a user relies on it.
             let view = cx.view().await?;
             let current = view.account(caller.account)?.mfa_device(&serial);
@@ -123,7 +123,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 fn step_of_codes(input: &Fields, seed: &Seed, steps: RangeInclusive<u64>) -> Option<u64> {
     let [first, second] =
         ["AuthenticationCode1", "AuthenticationCode2"].map(|member| input.text_or_empty(member));
-    seed.step_of_pair((&first, &second), steps)
+    seed.find_step_of_pair((&first, &second), steps)
 }
 
 pub(crate) async fn enable(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -135,7 +135,7 @@ pub(crate) async fn enable(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     };
     let (authorized, resource, device) =
         authorize_device(cx, input, |resource| command(resource, 0))?;
-    // Checked before the codes, or anybody could use up the attempts of another user's device.
+    // Checked before the codes, or any caller could use up the attempts of another user's device.
     if let Some(owner) = &device.user {
         let error = ApiError::new(Code::EntityAlreadyExists, "MFA Device is already in use.");
         if !owner.eq_ignore_ascii_case(&user) {
@@ -149,9 +149,9 @@ pub(crate) async fn enable(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let counter = format!("{} {user}", input.text_or_empty("SerialNumber"));
     mfa_codes::count_attempt(cx, authorized, &counter)?;
     let seed = mfa_codes::open_seed(cx, authorized, &caller.state.mfa_arn(resource), device)?;
-    let steps = MfaDevice { drift: 0, ..device.clone() }.good_steps(cx.now().0);
+    let steps = MfaDevice { drift: 0, ..device.clone() }.valid_steps(cx.now().0);
     let step = step_of_codes(input, &seed, steps).ok_or_else(bad_code)?;
-    cx.limits().attempts.right(caller.account, &counter);
+    cx.limits().attempts.record_success(caller.account, &counter);
     commit(cx, command(resource, step)).await
 }
 
@@ -177,7 +177,7 @@ pub(crate) async fn resync(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         replay_or(cx, command(resource, step), bad_code()).await?;
         return Ok(Fields::new());
     };
-    cx.limits().attempts.right(caller.account, &serial);
+    cx.limits().attempts.record_success(caller.account, &serial);
     commit(cx, command(resource, step)).await
 }
 
@@ -213,7 +213,7 @@ pub(crate) async fn deactivate(cx: &Context, input: &Fields) -> Result<Fields, A
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let command = change_resource(MFA, device_name(cx, input)?, Change::Delete(true));
+    let command = change_resource(MFA, device_name(cx, input)?, ResourceChange::Delete(true));
     commit(cx, command).await.map_err(|error| match error.aws().code {
         Code::NoSuchEntity => device_not_found(&input.text_or_empty("SerialNumber")),
         _ => error,
@@ -223,10 +223,10 @@ pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 /// Returns the name of a device's user; for the root user, the account's name.
 fn owner_name(account: &AccountState, device: &MfaDevice) -> Option<String> {
     let name = device.user.as_deref()?;
-    let of_account = || account.account().map(|a| a.name.clone()).unwrap_or_default();
+    let account_name = || account.account().map(|a| a.name.clone()).unwrap_or_default();
     Some(match account.user(name) {
         Some(user) => user.value.name.clone(),
-        None if name.is_empty() => of_account(),
+        None if name.is_empty() => account_name(),
         None => name.to_owned(),
     })
 }
@@ -254,7 +254,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let (_, account) = cx.read(target).await?;
     let (resource, device) =
         account.mfa_device(&serial).ok_or_else(|| device_not_found(&serial))?;
-    // The device belongs to another user than the one that was authorized.
+    // The device belongs to a different user than the one that was authorized.
     if device.user.as_ref().is_some_and(|user| !user.eq_ignore_ascii_case(&user_name)) {
         return Err(device_not_found(&serial));
     }
@@ -285,7 +285,8 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
 
 pub(crate) async fn list_virtual(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (_, account) = cx.read(ResourceRef::Account).await?;
-    let wanted = |device: &MfaDevice| match input.text_or_empty("AssignmentStatus").as_str() {
+    let matches_status = |device: &MfaDevice| match input.text_or_empty("AssignmentStatus").as_str()
+    {
         "Assigned" => device.user.is_some(),
         "Unassigned" => device.user.is_none(),
         _ => true,
@@ -296,7 +297,7 @@ pub(crate) async fn list_virtual(cx: &Context, input: &Fields) -> Result<Fields,
         None => None,
     };
     let devices = account.mfa_devices().filter(|(r, _)| hardware_serial(&r.name).is_none());
-    let devices = devices.filter(|(_, d)| wanted(d)).map(|(r, d)| {
+    let devices = devices.filter(|(_, d)| matches_status(d)).map(|(r, d)| {
         let fields = Fields::new()
             .with("SerialNumber", account.mfa_serial(r))
             .with_some("User", owner_name(d))

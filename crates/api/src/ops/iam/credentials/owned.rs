@@ -4,7 +4,7 @@
 use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_model::{
     AccountState, ResourceKind,
-    resource::{Body, Change, Resource, held_name, holder},
+    resource::{Resource, ResourceBody, ResourceChange, owned_name, split_owned_name},
 };
 
 use crate::{
@@ -49,32 +49,35 @@ pub(crate) async fn list(
         account.user(&name).ok_or_else(|| no_such("user", &name))?;
     }
     let user = canonical_user_name(&account, &name);
-    let items = account.held(kind, &name).map(|r| {
-        (holder(&r.value.name).1.to_ascii_lowercase(), Value::Structure(to_fields(&user, &r.value)))
+    let items = account.owned_by(kind, &name).map(|r| {
+        (
+            split_owned_name(&r.value.name).1.to_ascii_lowercase(),
+            Value::Structure(to_fields(&user, &r.value)),
+        )
     });
     page(cx, input, list, items)
 }
 
-/// Updates the credential whose id is in `member`.
+/// Updates the credential whose ID is in `member`.
 pub(crate) async fn update(
     cx: &Context,
     input: &Fields,
     kind: ResourceKind,
     member: &str,
-    body: Body,
+    body: ResourceBody,
 ) -> Result<Fields, ApiError> {
-    let name = held_name(&user_or_caller(cx, input)?, &input.text_or_empty(member));
+    let name = owned_name(&user_or_caller(cx, input)?, &input.text_or_empty(member));
     let update = new_resource(&name, body);
-    commit(cx, change_resource(kind, name, Change::Update(update))).await
+    commit(cx, change_resource(kind, name, ResourceChange::Update(update))).await
 }
 
-/// Deletes the credential whose id is in `member`.
+/// Deletes the credential whose ID is in `member`.
 pub(crate) async fn delete(
     cx: &Context,
     input: &Fields,
     kind: ResourceKind,
     member: &str,
 ) -> Result<Fields, ApiError> {
-    let name = held_name(&user_or_caller(cx, input)?, &input.text_or_empty(member));
-    commit(cx, change_resource(kind, name, Change::Delete(true))).await
+    let name = owned_name(&user_or_caller(cx, input)?, &input.text_or_empty(member));
+    commit(cx, change_resource(kind, name, ResourceChange::Delete(true))).await
 }

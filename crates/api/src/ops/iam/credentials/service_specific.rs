@@ -6,7 +6,9 @@ use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_model::{
     AccountState, Collection, ResourceKind,
     ids::{self, IdKind},
-    resource::{Body, Change, Resource, ServiceCredential, held_name, holder},
+    resource::{
+        Resource, ResourceBody, ResourceChange, ServiceCredential, owned_name, split_owned_name,
+    },
 };
 use tidegate_net::blocking;
 use tidegate_policy::UnixMillis;
@@ -23,14 +25,14 @@ use crate::{
 
 const KIND: ResourceKind = ResourceKind::ServiceCredential;
 /// Services that take a user name and a password.
-const BY_PASSWORD: [&str; 2] = ["cassandra.amazonaws.com", "codecommit.amazonaws.com"];
+const PASSWORD_SERVICES: [&str; 2] = ["cassandra.amazonaws.com", "codecommit.amazonaws.com"];
 /// Services that take an API key, which can expire.
-const BY_KEY: [&str; 2] = ["bedrock.amazonaws.com", "logs.amazonaws.com"];
+const API_KEY_SERVICES: [&str; 2] = ["bedrock.amazonaws.com", "logs.amazonaws.com"];
 /// One day in milliseconds.
-const DAY: u64 = 86_400_000;
+const DAY_MS: u64 = 86_400_000;
 
 fn check_service(service: &str) -> Result<(), ApiError> {
-    if BY_PASSWORD.contains(&service) || BY_KEY.contains(&service) {
+    if PASSWORD_SERVICES.contains(&service) || API_KEY_SERVICES.contains(&service) {
         return Ok(());
     }
     let message =
@@ -38,35 +40,36 @@ fn check_service(service: &str) -> Result<(), ApiError> {
     Err(ApiError::new(Code::NoSuchEntity, message))
 }
 
-fn body(r: &Resource) -> ServiceCredential {
-    match &r.body {
-        Some(Body::ServiceCredential(body)) => body.clone(),
+fn body(resource: &Resource) -> ServiceCredential {
+    match &resource.body {
+        Some(ResourceBody::ServiceCredential(body)) => body.clone(),
         _ => ServiceCredential::default(),
     }
 }
 
 /// Returns a credential without its secret.
-fn metadata(now: u64, user: &str, r: &Resource) -> Fields {
-    let credential = body(r);
+fn metadata(now: u64, user: &str, resource: &Resource) -> Fields {
+    let credential = body(resource);
     let expires = credential.expires;
     let status = if expires != 0 && now >= expires { "Expired" } else { status(credential.active) };
-    let by_key = BY_KEY.contains(&credential.service.as_str());
-    let name = if by_key { "ServiceCredentialAlias" } else { "ServiceUserName" };
+    let is_api_key = API_KEY_SERVICES.contains(&credential.service.as_str());
+    let name = if is_api_key { "ServiceCredentialAlias" } else { "ServiceUserName" };
     Fields::new()
         .with("UserName", user)
         .with("Status", status)
         .with(name, credential.user_name)
-        .with("CreateDate", UnixMillis(r.created))
+        .with("CreateDate", UnixMillis(resource.created))
         .with_some("ExpirationDate", (expires != 0).then_some(UnixMillis(expires)))
-        .with("ServiceSpecificCredentialId", holder(&r.name).1)
+        .with("ServiceSpecificCredentialId", split_owned_name(&resource.name).1)
         .with("ServiceName", credential.service)
 }
 
 /// Returns the output of the operations that reveal the secret.
-fn with_secret(now: u64, user: &str, r: &Resource, secret: &str) -> Fields {
-    let by_key = BY_KEY.contains(&body(r).service.as_str());
-    let name = if by_key { "ServiceCredentialSecret" } else { "ServicePassword" };
-    Fields::new().with("ServiceSpecificCredential", metadata(now, user, r).with(name, secret))
+fn with_secret(now: u64, user: &str, resource: &Resource, secret: &str) -> Fields {
+    let is_api_key = API_KEY_SERVICES.contains(&body(resource).service.as_str());
+    let name = if is_api_key { "ServiceCredentialSecret" } else { "ServicePassword" };
+    Fields::new()
+        .with("ServiceSpecificCredential", metadata(now, user, resource).with(name, secret))
 }
 
 /// A generated password and its hash.
@@ -93,7 +96,7 @@ impl Password {
         let input = [&salt, idempotency_key.as_bytes()].concat();
         let secret = hex::encode(cx.cluster_key().derive_secret("service credential", &input));
         let password = Secret::new(secret.clone());
-        let permit = cx.limits().password_hashes.of(cx.caller()?.account.as_u64()).await;
+        let permit = cx.limits().password_hashes.acquire(cx.caller()?.account.as_u64()).await;
         let hashed = blocking::run(cx.cluster()?.platform.as_ref(), move || {
             let _permit = permit;
             hash_password(&password, &salt)
@@ -126,11 +129,12 @@ fn salt_of(hash: &str) -> Option<[u8; 16]> {
 
 /// Returns the user name that the service sees. As in AWS, further credentials are numbered.
 fn service_user(account: &AccountState, user: &str, service: &str, id: &str) -> String {
-    if BY_KEY.contains(&service) {
+    if API_KEY_SERVICES.contains(&service) {
         let tail = id.get(16..).unwrap_or_default();
         return format!("{user}-{tail}-at-{}", account.id());
     }
-    let names: Vec<String> = account.held(KIND, user).map(|r| body(&r.value).user_name).collect();
+    let names: Vec<String> =
+        account.owned_by(KIND, user).map(|resource| body(&resource.value).user_name).collect();
     let name = |n: usize| match n {
         0 => format!("{user}-at-{}", account.id()),
         n => format!("{user}+{n}-at-{}", account.id()),
@@ -142,10 +146,13 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let (user, service) = (input.text_or_empty("UserName"), input.text_or_empty("ServiceName"));
     let days = input.integer("CredentialAgeDays").and_then(|d| u64::try_from(d).ok());
     let id = ids::unique_id(IdKind::ServiceCredential, &cx.random_id());
-    let name = held_name(&user, &id);
+    let name = owned_name(&user, &id);
     let command = |body| {
-        let new = Resource { id: id.clone(), ..new_resource(&name, Body::ServiceCredential(body)) };
-        change_resource(KIND, name.clone(), Change::Create(new))
+        let new = Resource {
+            id: id.clone(),
+            ..new_resource(&name, ResourceBody::ServiceCredential(body))
+        };
+        change_resource(KIND, name.clone(), ResourceChange::Create(new))
     };
     let mut caller = cx.caller()?.clone();
     if let Some(days) = days {
@@ -156,7 +163,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let base = ServiceCredential { service: service.clone(), ..ServiceCredential::default() };
     let authorized = cx.authorize_command_as(&caller, &command(base))?;
     check_service(&service)?;
-    if days.is_some() && !BY_KEY.contains(&service.as_str()) {
+    if days.is_some() && !API_KEY_SERVICES.contains(&service.as_str()) {
         let message = format!("Credentials for {service} can't be given an age.");
         return Err(ApiError::new(Code::ValidationError, message));
     }
@@ -166,7 +173,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let user_name =
         service_user(account, &owned::canonical_user_name(account, &user), &service, &id);
     let password = Password::generate(cx, authorized).await?;
-    let expires = days.map_or(0, |d| now.saturating_add(d.saturating_mul(DAY)));
+    let expires = days.map_or(0, |d| now.saturating_add(d.saturating_mul(DAY_MS)));
     let credential = ServiceCredential {
         service,
         user_name,
@@ -183,11 +190,11 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 
 pub(crate) async fn reset(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let user = user_or_caller(cx, input)?;
-    let name = held_name(&user, &input.text_or_empty("ServiceSpecificCredentialId"));
+    let name = owned_name(&user, &input.text_or_empty("ServiceSpecificCredentialId"));
     let command = |hash| {
         let body = ServiceCredential { hash, active: true, ..ServiceCredential::default() };
-        let update = new_resource(&name, Body::ServiceCredential(body));
-        change_resource(KIND, name.clone(), Change::Update(update))
+        let update = new_resource(&name, ResourceBody::ServiceCredential(body));
+        change_resource(KIND, name.clone(), ResourceChange::Update(update))
     };
     // A non-empty hash distinguishes a reset from an update.
     let authorized = cx.authorize_command(&command("-".to_owned()))?;
@@ -212,16 +219,25 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
         account.user(&name).ok_or_else(|| no_such("user", &name))?;
     }
     let now = cx.now().0;
-    let of = |r: &Resource| service.is_empty() || body(r).service == service;
-    let is_owned = |r: &Resource| all || holder(&r.name).0.eq_ignore_ascii_case(&name);
-    let items = account.resources(KIND).filter(|r| of(&r.value) && is_owned(&r.value)).map(|r| {
-        let user = owned::canonical_user_name(&account, holder(&r.value.name).0);
-        (r.value.name.to_ascii_lowercase(), Value::Structure(metadata(now, &user, &r.value)))
-    });
-    let (page, more) = paginate(cx, input, items)?;
+    let matches_service =
+        |resource: &Resource| service.is_empty() || body(resource).service == service;
+    let is_owned =
+        |resource: &Resource| all || split_owned_name(&resource.name).0.eq_ignore_ascii_case(&name);
+    let items = account
+        .resources(KIND)
+        .filter(|resource| matches_service(&resource.value) && is_owned(&resource.value))
+        .map(|resource| {
+            let user =
+                owned::canonical_user_name(&account, split_owned_name(&resource.value.name).0);
+            (
+                resource.value.name.to_ascii_lowercase(),
+                Value::Structure(metadata(now, &user, &resource.value)),
+            )
+        });
+    let (page, pagination) = paginate(cx, input, items)?;
     // AWS omits `IsTruncated` on the last page.
-    let more = if more.get("Marker").is_some() { more } else { Fields::new() };
-    Ok(more.with("ServiceSpecificCredentials", Value::List(page)))
+    let pagination = if pagination.get("Marker").is_some() { pagination } else { Fields::new() };
+    Ok(pagination.with("ServiceSpecificCredentials", Value::List(page)))
 }
 
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -230,8 +246,10 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         // No InvalidInput is documented here.
         Err(error) => return Err(ApiError::new(Code::ValidationError, error.to_string())),
     };
-    let body =
-        Body::ServiceCredential(ServiceCredential { active, ..ServiceCredential::default() });
+    let body = ResourceBody::ServiceCredential(ServiceCredential {
+        active,
+        ..ServiceCredential::default()
+    });
     owned::update(cx, input, KIND, "ServiceSpecificCredentialId", body).await
 }
 

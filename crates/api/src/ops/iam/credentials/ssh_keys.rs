@@ -5,7 +5,9 @@ use tidegate_aws_protocol::{Code, Fields};
 use tidegate_model::{
     ResourceKind,
     ids::{self, IdKind},
-    resource::{Body, Change, Resource, SshPublicKey, held_name, holder},
+    resource::{
+        Resource, ResourceBody, ResourceChange, SshPublicKey, owned_name, split_owned_name,
+    },
 };
 use tidegate_policy::UnixMillis;
 
@@ -28,25 +30,25 @@ fn to_api_error(error: SshKeyError) -> ApiError {
     ApiError::new(code, error.to_string())
 }
 
-fn body(r: &Resource) -> SshPublicKey {
-    match &r.body {
-        Some(Body::SshPublicKey(body)) => body.clone(),
+fn body(resource: &Resource) -> SshPublicKey {
+    match &resource.body {
+        Some(ResourceBody::SshPublicKey(body)) => body.clone(),
         _ => SshPublicKey::default(),
     }
 }
 
 /// Returns the `SSHPublicKeyMetadata` of a key.
-fn key_metadata(user: &str, r: &Resource) -> Fields {
+fn key_metadata(user: &str, resource: &Resource) -> Fields {
     Fields::new()
         .with("UserName", user)
-        .with("SSHPublicKeyId", holder(&r.name).1)
-        .with("Status", status(body(r).active))
-        .with("UploadDate", UnixMillis(r.created))
+        .with("SSHPublicKeyId", split_owned_name(&resource.name).1)
+        .with("Status", status(body(resource).active))
+        .with("UploadDate", UnixMillis(resource.created))
 }
 
-fn key_output(user: &str, r: &Resource, encoded: &str) -> Fields {
-    let fields = key_metadata(user, r)
-        .with("Fingerprint", body(r).fingerprint)
+fn key_output(user: &str, resource: &Resource, encoded: &str) -> Fields {
+    let fields = key_metadata(user, resource)
+        .with("Fingerprint", body(resource).fingerprint)
         .with("SSHPublicKeyBody", encoded);
     Fields::new().with("SSHPublicKey", fields)
 }
@@ -54,10 +56,11 @@ fn key_output(user: &str, r: &Resource, encoded: &str) -> Fields {
 pub(crate) async fn upload(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let user = input.text_or_empty("UserName");
     let id = ids::unique_id(IdKind::PublicKey, &cx.random_id());
-    let name = held_name(&user, &id);
+    let name = owned_name(&user, &id);
     let command = |body| {
-        let new = Resource { id: id.clone(), ..new_resource(&name, Body::SshPublicKey(body)) };
-        change_resource(KIND, name.clone(), Change::Create(new))
+        let new =
+            Resource { id: id.clone(), ..new_resource(&name, ResourceBody::SshPublicKey(body)) };
+        change_resource(KIND, name.clone(), ResourceChange::Create(new))
     };
     cx.authorize_command(&command(SshPublicKey::default()))?;
     let key = SshKey::parse(&input.text_or_empty("SSHPublicKeyBody")).map_err(to_api_error)?;
@@ -73,7 +76,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let user = input.text_or_empty("UserName");
     let (_, account) = cx.read(ResourceRef::User(&user)).await?;
     account.user(&user).ok_or_else(|| no_such("user", &user))?;
-    let name = held_name(&user, &input.text_or_empty("SSHPublicKeyId"));
+    let name = owned_name(&user, &input.text_or_empty("SSHPublicKeyId"));
     let found = account.resource(KIND, &name).ok_or_else(|| not_found(KIND, &name))?;
     let stored = body(&found.value).key;
     let encoded = if input.text_or_empty("Encoding") == "PEM" {
@@ -91,7 +94,7 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
 
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let active = owned::read_status(input)?;
-    let body = Body::SshPublicKey(SshPublicKey { active, ..SshPublicKey::default() });
+    let body = ResourceBody::SshPublicKey(SshPublicKey { active, ..SshPublicKey::default() });
     owned::update(cx, input, KIND, "SSHPublicKeyId", body).await
 }
 

@@ -4,7 +4,7 @@ use tidegate_aws_protocol::{Fields, Value};
 use tidegate_model::{
     AccountState, Collection, ResourceKind,
     ids::{self, IdKind},
-    resource::{Body, Change, InstanceProfile, Resource},
+    resource::{InstanceProfile, Resource, ResourceBody, ResourceChange},
 };
 use tidegate_policy::UnixMillis;
 
@@ -20,37 +20,38 @@ use crate::{
 const KIND: ResourceKind = ResourceKind::InstanceProfile;
 
 /// Returns the lowercase name of an instance profile's role; empty if it has none.
-fn role_of(r: &Resource) -> &str {
-    match &r.body {
-        Some(Body::InstanceProfile(profile)) => &profile.role,
+fn role_of(resource: &Resource) -> &str {
+    match &resource.body {
+        Some(ResourceBody::InstanceProfile(profile)) => &profile.role,
         _ => "",
     }
 }
 
 /// Returns an `InstanceProfile` with its role.
-pub(crate) fn profile(account: &AccountState, r: &Resource) -> Fields {
-    let roles = account.role(role_of(r)).into_iter();
+pub(crate) fn profile(account: &AccountState, resource: &Resource) -> Fields {
+    let roles = account.role(role_of(resource)).into_iter();
     let roles: Value = roles.map(|role| shapes::base_role(account, &role.value)).collect();
     Fields::new()
-        .with("Path", &*r.path)
-        .with("InstanceProfileName", &*r.name)
-        .with("InstanceProfileId", &*r.id)
-        .with("Arn", KIND.arn(account, &r.path, &r.name))
-        .with("CreateDate", UnixMillis(r.created))
+        .with("Path", &*resource.path)
+        .with("InstanceProfileName", &*resource.name)
+        .with("InstanceProfileId", &*resource.id)
+        .with("Arn", KIND.arn(account, &resource.path, &resource.name))
+        .with("CreateDate", UnixMillis(resource.created))
         .with("Roles", roles)
-        .with_some("Tags", (!r.tags.is_empty()).then(|| shapes::tags(&r.tags)))
+        .with_some("Tags", (!resource.tags.is_empty()).then(|| shapes::tags(&resource.tags)))
 }
 
 /// Returns the instance profiles that contain a role.
-pub(crate) fn of_role<'a>(
+pub(crate) fn profiles_for_role<'a>(
     account: &'a AccountState,
     role: &str,
 ) -> impl Iterator<Item = (String, Value)> + 'a {
     let role = role.to_ascii_lowercase();
-    account
-        .resources(KIND)
-        .filter(move |r| role_of(&r.value) == role)
-        .map(|r| (r.value.name.to_ascii_lowercase(), profile(account, &r.value).into()))
+    account.resources(KIND).filter(move |resource| role_of(&resource.value) == role).map(
+        |resource| {
+            (resource.value.name.to_ascii_lowercase(), profile(account, &resource.value).into())
+        },
+    )
 }
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -60,10 +61,10 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         path: input.text_or_empty("Path"),
         id: ids::unique_id(IdKind::InstanceProfile, &cx.random_id()),
         tags: shapes::read_tags(input),
-        body: Some(Body::InstanceProfile(InstanceProfile::default())),
+        body: Some(ResourceBody::InstanceProfile(InstanceProfile::default())),
         ..Resource::default()
     };
-    let committed = cx.commit(change_resource(KIND, name, Change::Create(new))).await?;
+    let committed = cx.commit(change_resource(KIND, name, ResourceChange::Create(new))).await?;
     let created = reply!(committed, Resource)?;
     Ok(Fields::new().with("InstanceProfile", profile(&committed.account, &created)))
 }
@@ -78,7 +79,11 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     commit(
         cx,
-        change_resource(KIND, input.text_or_empty("InstanceProfileName"), Change::Delete(true)),
+        change_resource(
+            KIND,
+            input.text_or_empty("InstanceProfileName"),
+            ResourceChange::Delete(true),
+        ),
     )
     .await
 }
@@ -89,7 +94,7 @@ pub(crate) async fn add_role(cx: &Context, input: &Fields) -> Result<Fields, Api
         change_resource(
             KIND,
             input.text_or_empty("InstanceProfileName"),
-            Change::Add(input.text_or_empty("RoleName")),
+            ResourceChange::Add(input.text_or_empty("RoleName")),
         ),
     )
     .await
@@ -101,7 +106,7 @@ pub(crate) async fn remove_role(cx: &Context, input: &Fields) -> Result<Fields, 
         change_resource(
             KIND,
             input.text_or_empty("InstanceProfileName"),
-            Change::Remove(input.text_or_empty("RoleName")),
+            ResourceChange::Remove(input.text_or_empty("RoleName")),
         ),
     )
     .await
@@ -112,8 +117,10 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
     let prefix = input.text_or_empty("PathPrefix");
     let profiles = account
         .resources(KIND)
-        .filter(|r| r.value.path.starts_with(&prefix))
-        .map(|r| (r.value.name.to_ascii_lowercase(), profile(&account, &r.value).into()));
+        .filter(|resource| resource.value.path.starts_with(&prefix))
+        .map(|resource| {
+            (resource.value.name.to_ascii_lowercase(), profile(&account, &resource.value).into())
+        });
     page(cx, input, "InstanceProfiles", profiles)
 }
 
@@ -121,5 +128,5 @@ pub(crate) async fn list_for_role(cx: &Context, input: &Fields) -> Result<Fields
     let name = input.text_or_empty("RoleName");
     let (_, account) = cx.read(ResourceRef::Role(&name)).await?;
     account.role(&name).ok_or_else(|| no_such("role", &name))?;
-    page(cx, input, "InstanceProfiles", of_role(&account, &name))
+    page(cx, input, "InstanceProfiles", profiles_for_role(&account, &name))
 }

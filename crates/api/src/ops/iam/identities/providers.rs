@@ -4,7 +4,7 @@ use tidegate_authn::SamlMetadata;
 use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_model::{
     AccountState, ResourceKind,
-    resource::{Body, Change, OidcProvider, Resource, SamlProvider},
+    resource::{OidcProvider, Resource, ResourceBody, ResourceChange, SamlProvider},
 };
 use tidegate_policy::UnixMillis;
 
@@ -23,7 +23,7 @@ use crate::{
 const OIDC: ResourceKind = ResourceKind::OidcProvider;
 const SAML: ResourceKind = ResourceKind::SamlProvider;
 /// The lifetime of metadata without `validUntil`, in milliseconds: 100 years, as in AWS.
-const METADATA_MILLIS: u64 = 100 * 365 * 86_400_000;
+const METADATA_LIFETIME_MS: u64 = 100 * 365 * 86_400_000;
 
 /// Returns the provider name in the request's ARN.
 pub(crate) fn name_from_arn(
@@ -31,28 +31,33 @@ pub(crate) fn name_from_arn(
     input: &Fields,
     kind: ResourceKind,
 ) -> Result<String, ApiError> {
-    let (member, word) = match kind {
+    let (member, resource_type) = match kind {
         OIDC => ("OpenIDConnectProviderArn", "oidc-provider"),
         _ => ("SAMLProviderArn", "saml-provider"),
     };
     let arn = input.text_or_empty(member);
     let partition = cx.caller()?.state.partition();
-    let prefix = format!("arn:{partition}:iam::{}:{word}/", cx.caller()?.account);
+    let prefix = format!("arn:{partition}:iam::{}:{resource_type}/", cx.caller()?.account);
     let name = arn.strip_prefix(&prefix).filter(|n| !n.is_empty());
     name.map(ToOwned::to_owned)
         .ok_or_else(|| ApiError::new(Code::InvalidInput, format!("Invalid ARN: {arn}")))
 }
 
-fn with_tags(fields: Fields, r: &Resource) -> Fields {
-    fields.with_some("Tags", (!r.tags.is_empty()).then(|| shapes::tags(&r.tags)))
+fn with_tags(fields: Fields, resource: &Resource) -> Fields {
+    fields.with_some("Tags", (!resource.tags.is_empty()).then(|| shapes::tags(&resource.tags)))
 }
 
-fn all(account: &AccountState, kind: ResourceKind) -> impl Iterator<Item = (String, &Resource)> {
-    account.resources(kind).map(move |r| (kind.arn(account, "", &r.value.name), &r.value))
+fn providers(
+    account: &AccountState,
+    kind: ResourceKind,
+) -> impl Iterator<Item = (String, &Resource)> {
+    account
+        .resources(kind)
+        .map(move |resource| (kind.arn(account, "", &resource.value.name), &resource.value))
 }
 
-fn oidc_body(input: &Fields) -> Body {
-    Body::OidcProvider(OidcProvider {
+fn oidc_body(input: &Fields) -> ResourceBody {
+    ResourceBody::OidcProvider(OidcProvider {
         client_ids: input.texts("ClientIDList"),
         thumbprints: input.texts("ThumbprintList"),
     })
@@ -77,7 +82,8 @@ pub(crate) async fn create_oidc(cx: &Context, input: &Fields) -> Result<Fields, 
         ..Resource::default()
     };
     let output = with_tags(Fields::new(), &new);
-    let committed = cx.commit(change_resource(OIDC, name.clone(), Change::Create(new))).await?;
+    let committed =
+        cx.commit(change_resource(OIDC, name.clone(), ResourceChange::Create(new))).await?;
     let arn = OIDC.arn(&committed.account, "", &name);
     Ok(output.with("OpenIDConnectProviderArn", arn))
 }
@@ -90,7 +96,7 @@ pub(crate) async fn get_oidc(cx: &Context, input: &Fields) -> Result<Fields, Api
         not_found(OIDC, &format!("arn {arn}"))
     })?;
     let provider = match &found.value.body {
-        Some(Body::OidcProvider(provider)) => provider.clone(),
+        Some(ResourceBody::OidcProvider(provider)) => provider.clone(),
         _ => OidcProvider::default(),
     };
     let output = Fields::new()
@@ -103,12 +109,13 @@ pub(crate) async fn get_oidc(cx: &Context, input: &Fields) -> Result<Fields, Api
 
 pub(crate) async fn list_oidc(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
     let (_, account) = cx.read(ResourceRef::Account).await?;
-    let list = all(&account, OIDC).map(|(arn, _)| Fields::new().with("Arn", arn));
+    let list = providers(&account, OIDC).map(|(arn, _)| Fields::new().with("Arn", arn));
     Ok(Fields::new().with("OpenIDConnectProviderList", list.collect::<Value>()))
 }
 
 pub(crate) async fn delete_oidc(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(cx, change_resource(OIDC, name_from_arn(cx, input, OIDC)?, Change::Delete(true))).await
+    commit(cx, change_resource(OIDC, name_from_arn(cx, input, OIDC)?, ResourceChange::Delete(true)))
+        .await
 }
 
 pub(crate) async fn add_client_id(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -117,7 +124,7 @@ pub(crate) async fn add_client_id(cx: &Context, input: &Fields) -> Result<Fields
         change_resource(
             OIDC,
             name_from_arn(cx, input, OIDC)?,
-            Change::Add(input.text_or_empty("ClientID")),
+            ResourceChange::Add(input.text_or_empty("ClientID")),
         ),
     )
     .await
@@ -129,7 +136,7 @@ pub(crate) async fn remove_client_id(cx: &Context, input: &Fields) -> Result<Fie
         change_resource(
             OIDC,
             name_from_arn(cx, input, OIDC)?,
-            Change::Remove(input.text_or_empty("ClientID")),
+            ResourceChange::Remove(input.text_or_empty("ClientID")),
         ),
     )
     .await
@@ -139,11 +146,15 @@ pub(crate) async fn update_thumbprints(cx: &Context, input: &Fields) -> Result<F
     let name = name_from_arn(cx, input, OIDC)?;
     let update =
         Resource { name: name.clone(), body: Some(oidc_body(input)), ..Resource::default() };
-    commit(cx, change_resource(OIDC, name, Change::Update(update))).await
+    commit(cx, change_resource(OIDC, name, ResourceChange::Update(update))).await
 }
 
 /// Parses the request's metadata document.
-fn saml_body(cx: &Context, input: &Fields, _authorized: Authorized) -> Result<Body, ApiError> {
+fn saml_body(
+    cx: &Context,
+    input: &Fields,
+    _authorized: Authorized,
+) -> Result<ResourceBody, ApiError> {
     let unsupported = ["AssertionEncryptionMode", "AddPrivateKey", "RemovePrivateKey"];
     if let Some(name) = unsupported.into_iter().find(|n| input.get(n).is_some()) {
         let message =
@@ -153,20 +164,24 @@ fn saml_body(cx: &Context, input: &Fields, _authorized: Authorized) -> Result<Bo
     let metadata = input.text_or_empty("SAMLMetadataDocument");
     let parsed_metadata = SamlMetadata::parse(&metadata)
         .map_err(|_| ApiError::new(Code::InvalidInput, "Could not parse metadata"))?;
-    let default_expiry = cx.now().0 + METADATA_MILLIS;
+    let default_expiry = cx.now().0 + METADATA_LIFETIME_MS;
     let valid_until = parsed_metadata.valid_until.map_or(default_expiry, |until| until.0);
-    Ok(Body::SamlProvider(SamlProvider { metadata, valid_until }))
+    Ok(ResourceBody::SamlProvider(SamlProvider { metadata, valid_until }))
 }
 
 pub(crate) async fn create_saml(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let name = input.text_or_empty("Name");
     let mut new =
         Resource { name: name.clone(), tags: shapes::read_tags(input), ..Resource::default() };
-    let authorized =
-        cx.authorize_command(&change_resource(SAML, name.clone(), Change::Create(new.clone())))?;
+    let authorized = cx.authorize_command(&change_resource(
+        SAML,
+        name.clone(),
+        ResourceChange::Create(new.clone()),
+    ))?;
     new.body = Some(saml_body(cx, input, authorized)?);
     let output = with_tags(Fields::new(), &new);
-    let committed = cx.commit(change_resource(SAML, name.clone(), Change::Create(new))).await?;
+    let committed =
+        cx.commit(change_resource(SAML, name.clone(), ResourceChange::Create(new))).await?;
     let arn = SAML.arn(&committed.account, "", &name);
     Ok(output.with("SAMLProviderArn", arn))
 }
@@ -176,7 +191,7 @@ pub(crate) async fn get_saml(cx: &Context, input: &Fields) -> Result<Fields, Api
     let (_, account) = cx.read(ResourceRef::Resource(SAML, &name)).await?;
     let found = account.resource(SAML, &name).ok_or_else(|| not_found(SAML, &name))?;
     let provider = match &found.value.body {
-        Some(Body::SamlProvider(provider)) => provider.clone(),
+        Some(ResourceBody::SamlProvider(provider)) => provider.clone(),
         _ => SamlProvider::default(),
     };
     let output = Fields::new()
@@ -188,31 +203,36 @@ pub(crate) async fn get_saml(cx: &Context, input: &Fields) -> Result<Fields, Api
 
 pub(crate) async fn list_saml(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
     let (_, account) = cx.read(ResourceRef::Account).await?;
-    let entry = |(arn, r): (String, &Resource)| {
-        let until = match &r.body {
-            Some(Body::SamlProvider(provider)) => provider.valid_until,
+    let entry = |(arn, resource): (String, &Resource)| {
+        let until = match &resource.body {
+            Some(ResourceBody::SamlProvider(provider)) => provider.valid_until,
             _ => 0,
         };
         Fields::new()
             .with("Arn", arn)
             .with("ValidUntil", UnixMillis(until))
-            .with("CreateDate", UnixMillis(r.created))
+            .with("CreateDate", UnixMillis(resource.created))
     };
-    let list: Value = all(&account, SAML).map(entry).collect();
+    let list: Value = providers(&account, SAML).map(entry).collect();
     Ok(Fields::new().with("SAMLProviderList", list))
 }
 
 pub(crate) async fn update_saml(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let name = name_from_arn(cx, input, SAML)?;
     let mut update = Resource { name: name.clone(), ..Resource::default() };
-    let authorized =
-        cx.authorize_command(&change_resource(SAML, name.clone(), Change::Update(update.clone())))?;
+    let authorized = cx.authorize_command(&change_resource(
+        SAML,
+        name.clone(),
+        ResourceChange::Update(update.clone()),
+    ))?;
     update.body = Some(saml_body(cx, input, authorized)?);
-    let committed = cx.commit(change_resource(SAML, name.clone(), Change::Update(update))).await?;
+    let committed =
+        cx.commit(change_resource(SAML, name.clone(), ResourceChange::Update(update))).await?;
     let arn = SAML.arn(&committed.account, "", &name);
     Ok(Fields::new().with("SAMLProviderArn", arn))
 }
 
 pub(crate) async fn delete_saml(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(cx, change_resource(SAML, name_from_arn(cx, input, SAML)?, Change::Delete(true))).await
+    commit(cx, change_resource(SAML, name_from_arn(cx, input, SAML)?, ResourceChange::Delete(true)))
+        .await
 }

@@ -5,7 +5,7 @@ use tidegate_model::{
     Collection, Command, EntityKind, command,
     ids::{self, IdKind},
 };
-use tidegate_service::shown_role;
+use tidegate_service::display_role;
 
 use crate::{
     context::{Context, ResourceRef},
@@ -46,7 +46,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let role = account.role(&name).ok_or_else(|| no_such("role", &name))?;
     let uses = view.last_uses(cx.now().0);
     let used = shapes::role_last_used(uses, &account, &role.value.id);
-    let fields = shapes::role(&account, &shown_role(&view, &role.value));
+    let fields = shapes::role(&account, &display_role(&view, &role.value));
     let fields = extensions::role(fields, &role.value, role.revision);
     let fields = extensions::last_used(fields, uses, &account, &role.value.id);
     Ok(Fields::new().with("Role", fields.with("RoleLastUsed", used)))
@@ -71,7 +71,7 @@ pub(crate) async fn update_description(cx: &Context, input: &Fields) -> Result<F
         .commit(Command::UpdateRole(command::UpdateRole {
             name: input.text_or_empty("RoleName"),
             description: Some(input.text_or_empty("Description")),
-            description_alone: true,
+            description_only: true,
             etag: cx.options().etag,
             ..command::UpdateRole::default()
         }))
@@ -105,7 +105,7 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
     let roles = account.roles().filter(|r| r.value.path.starts_with(&prefix));
     let roles = roles.map(|r| (r.value.name.to_ascii_lowercase(), r));
     page_with(cx, input, "Roles", roles, |r| {
-        let fields = shapes::role_summary(&account, &shown_role(&view, &r.value));
+        let fields = shapes::role_summary(&account, &display_role(&view, &r.value));
         extensions::role(fields, &r.value, r.revision)
     })
 }

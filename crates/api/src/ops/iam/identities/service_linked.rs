@@ -37,7 +37,7 @@ pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     Ok(Fields::new().with("DeletionTaskId", task.name))
 }
 
-/// Returns the role's path and name from a task id such as
+/// Returns the role's path and name from a task ID such as
 /// `task/aws-service-role/ecs.amazonaws.com/AWSServiceRoleForECS/…`.
 fn role_path(task: &str) -> Option<&str> {
     let (role, id) = task.strip_prefix("task/")?.rsplit_once('/')?;

@@ -37,7 +37,7 @@ async fn get(cx: &Context, input: &Fields, kind: EntityKind) -> Result<Fields, A
     let found = account
         .inline(kind, &name)
         .find(|i| i.name.eq_ignore_ascii_case(&policy))
-        .ok_or_else(|| no_such(&format!("{} policy", kind.word()), &policy))?;
+        .ok_or_else(|| no_such(&format!("{} policy", kind.as_str()), &policy))?;
     let output = Fields::new()
         .with(name_member(kind), name.as_str())
         .with("PolicyName", &*found.name)

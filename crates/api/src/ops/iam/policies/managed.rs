@@ -20,12 +20,12 @@ use crate::{
 };
 
 /// A customer managed or AWS managed policy.
-enum Found<'a> {
+enum PolicyLookup<'a> {
     Own(&'a Arc<PolicyState>),
     Aws(&'static aws_managed::ManagedPolicy),
 }
 
-fn find<'a>(account: &'a AccountState, arn: &str) -> Result<Found<'a>, ApiError> {
+fn find<'a>(account: &'a AccountState, arn: &str) -> Result<PolicyLookup<'a>, ApiError> {
     let is_policy = |a: &Arn| a.service() == "iam" && a.resource().starts_with("policy/");
     let Ok(parsed) = Arn::parse(arn) else {
         let message = format!("Invalid ARN:  Could not be parsed! It is `{arn}`.");
@@ -34,17 +34,18 @@ fn find<'a>(account: &'a AccountState, arn: &str) -> Result<Found<'a>, ApiError>
     if !is_policy(&parsed) {
         return Err(ApiError::new(Code::InvalidInput, format!("ARN {arn} is not valid.")));
     }
-    let own = account.policy(arn).map(Found::Own);
-    let aws = || aws_managed::find(&account.aws_managed(arn)?).map(Found::Aws);
-    own.or_else(aws)
+    let customer = account.policy(arn).map(PolicyLookup::Own);
+    let aws = || aws_managed::find(&account.aws_managed(arn)?).map(PolicyLookup::Aws);
+    customer
+        .or_else(aws)
         .ok_or_else(|| ApiError::new(Code::NoSuchEntity, format!("Policy {arn} was not found.")))
 }
 
 /// Returns the tags of a policy. AWS managed policies have none.
 pub(crate) fn tags(account: &AccountState, arn: &str) -> Result<Vec<record::Tag>, ApiError> {
     Ok(match find(account, arn)? {
-        Found::Own(policy) => policy.meta.tags.clone(),
-        Found::Aws(_) => Vec::new(),
+        PolicyLookup::Own(policy) => policy.meta.tags.clone(),
+        PolicyLookup::Aws(_) => Vec::new(),
     })
 }
 
@@ -76,11 +77,11 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let arn = input.text_or_empty("PolicyArn");
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let (policy, tags) = match find(&account, &arn)? {
-        Found::Own(p) => (
+        PolicyLookup::Own(p) => (
             extensions::etag(shapes::policy(&account, &p.meta), p.revision),
             shapes::tags(&p.meta.tags),
         ),
-        Found::Aws(p) => (shapes::aws_policy(&account, p), shapes::tags(&[])),
+        PolicyLookup::Aws(p) => (shapes::aws_policy(&account, p), shapes::tags(&[])),
     };
     // AWS returns an empty list here instead of omitting it.
     Ok(Fields::new().with("Policy", policy.with("Tags", tags)))
@@ -98,10 +99,10 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
     let (prefix, used) =
         (input.text_or_empty("PathPrefix"), input.text_or_empty("PolicyUsageFilter"));
     let only_attached = input.boolean("OnlyAttached").unwrap_or(false);
-    let number = |f: &Fields, name: &str| f.integer(name).unwrap_or_default();
-    let wanted = |f: &Fields| {
+    let count = |f: &Fields, name: &str| f.integer(name).unwrap_or_default();
+    let matches_filter = |f: &Fields| {
         let (attached, boundary) =
-            (number(f, "AttachmentCount") > 0, number(f, "PermissionsBoundaryUsageCount") > 0);
+            (count(f, "AttachmentCount") > 0, count(f, "PermissionsBoundaryUsageCount") > 0);
         let used = match used.as_str() {
             "PermissionsPolicy" => attached,
             "PermissionsBoundary" => boundary,
@@ -110,7 +111,7 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
         used && (!only_attached || attached)
     };
     // Customer managed policies come first: a tilde sorts after every name.
-    let own = account
+    let customer = account
         .policies()
         .filter(|_| scope != "AWS")
         .filter(|p| p.meta.path.starts_with(&prefix))
@@ -125,7 +126,10 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
         .collect();
     aws.sort_by(|a, b| a.0.cmp(&b.0));
     let aws = aws.into_iter().map(|(key, p)| (key, shapes::aws_policy(&account, p)));
-    let all = own.chain(aws).filter(|(_, f)| wanted(f)).map(|(k, f)| (k, Value::Structure(f)));
+    let all = customer
+        .chain(aws)
+        .filter(|(_, f)| matches_filter(f))
+        .map(|(k, f)| (k, Value::Structure(f)));
     page(cx, input, "Policies", all)
 }
 
@@ -150,12 +154,12 @@ pub(crate) async fn get_version(cx: &Context, input: &Fields) -> Result<Fields, 
     let (arn, id) = (input.text_or_empty("PolicyArn"), input.text_or_empty("VersionId"));
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let version = match find(&account, &arn)? {
-        Found::Own(p) => {
-            let version = number(&id).and_then(|n| p.versions.get(&n));
+        PolicyLookup::Own(p) => {
+            let version = parse_version_id(&id).and_then(|n| p.versions.get(&n));
             shapes::version(p, version.ok_or_else(|| no_version(&arn, &id))?, true)
         }
-        Found::Aws(p) if *p.default_version == *id => shapes::aws_version(p, true),
-        Found::Aws(_) => return Err(no_version(&arn, &id)),
+        PolicyLookup::Aws(p) if *p.default_version == *id => shapes::aws_version(p, true),
+        PolicyLookup::Aws(_) => return Err(no_version(&arn, &id)),
     };
     Ok(Fields::new().with("PolicyVersion", version))
 }
@@ -165,7 +169,7 @@ pub(crate) async fn list_versions(cx: &Context, input: &Fields) -> Result<Fields
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let versions: Vec<(String, Fields)> = match find(&account, &arn)? {
         // The newest comes first.
-        Found::Own(p) => p
+        PolicyLookup::Own(p) => p
             .versions
             .values()
             .rev()
@@ -174,7 +178,7 @@ pub(crate) async fn list_versions(cx: &Context, input: &Fields) -> Result<Fields
                 (format!("{:010}", u32::MAX - v.number), fields)
             })
             .collect(),
-        Found::Aws(p) => vec![(
+        PolicyLookup::Aws(p) => vec![(
             String::from("0"),
             extensions::document(shapes::aws_version(p, false), &p.document),
         )],
@@ -183,14 +187,14 @@ pub(crate) async fn list_versions(cx: &Context, input: &Fields) -> Result<Fields
     page(cx, input, "Versions", versions)
 }
 
-/// Parses a version id such as `v3`.
-fn number(id: &str) -> Option<u32> {
+/// Parses a version ID such as `v3`.
+fn parse_version_id(id: &str) -> Option<u32> {
     id.strip_prefix('v')?.parse().ok()
 }
 
 async fn change_version(cx: &Context, input: &Fields, delete: bool) -> Result<Fields, ApiError> {
     let (arn, id) = (input.text_or_empty("PolicyArn"), input.text_or_empty("VersionId"));
-    let version = number(&id).ok_or_else(|| no_version(&arn, &id))?;
+    let version = parse_version_id(&id).ok_or_else(|| no_version(&arn, &id))?;
     commit(cx, Command::PolicyVersion(command::PolicyVersion { arn, version, delete })).await
 }
 
@@ -219,7 +223,7 @@ fn entities(account: &AccountState, arn: &str, usage: &str) -> BTreeSet<(EntityK
 
 /// Returns an entity's path and list entry, or `None` if it does not exist.
 fn entity(account: &AccountState, kind: EntityKind, name: &str) -> Option<(String, Fields)> {
-    let (word, path, name, id) = match kind {
+    let (type_name, path, name, id) = match kind {
         EntityKind::User => account
             .user(name)
             .map(|u| ("User", u.value.path.clone(), u.value.name.clone(), u.value.id.clone())),
@@ -230,7 +234,8 @@ fn entity(account: &AccountState, kind: EntityKind, name: &str) -> Option<(Strin
             .role(name)
             .map(|r| ("Role", r.value.path.clone(), r.value.name.clone(), r.value.id.clone())),
     }?;
-    let fields = Fields::new().with(&format!("{word}Name"), name).with(&format!("{word}Id"), id);
+    let fields =
+        Fields::new().with(&format!("{type_name}Name"), name).with(&format!("{type_name}Id"), id);
     Some((path, fields))
 }
 
@@ -254,16 +259,16 @@ pub(crate) async fn list_entities(cx: &Context, input: &Fields) -> Result<Fields
                 .then(|| (format!("{}/{name}", list_order(kind)), (kind, name, fields)))
         });
     let (page, output) = paginate(cx, input, all)?;
-    let of = |wanted: EntityKind| -> Value {
-        page.iter().filter(|(kind, ..)| *kind == wanted).map(|(.., f)| f.clone()).collect()
+    let entities_of_kind = |expected: EntityKind| -> Value {
+        page.iter().filter(|(kind, ..)| *kind == expected).map(|(.., f)| f.clone()).collect()
     };
     let names: Value =
-        page.iter().map(|(kind, name, _)| format!("{}/{name}", kind.word())).collect();
+        page.iter().map(|(kind, name, _)| format!("{}/{name}", kind.as_str())).collect();
     let output = output
         .with_extension("Entities", names)
-        .with("PolicyGroups", of(EntityKind::Group))
-        .with("PolicyUsers", of(EntityKind::User))
-        .with("PolicyRoles", of(EntityKind::Role));
+        .with("PolicyGroups", entities_of_kind(EntityKind::Group))
+        .with("PolicyUsers", entities_of_kind(EntityKind::User))
+        .with("PolicyRoles", entities_of_kind(EntityKind::Role));
     Ok(output)
 }
 

@@ -5,11 +5,11 @@ use tidegate_model::{AccountState, EntityKind};
 use tidegate_policy::{
     Arn, Budget, PolicySet, UnixMillis, WorkLimit,
     simulate::{
-        self, ContextEntry, SimulationAnswer, SimulationError, SimulationRequest, SimulationSource,
-        context_keys, principal_context_keys,
+        self, ContextEntry, SimulationError, SimulationRequest, SimulationResponse,
+        SimulationSource, context_keys, principal_context_keys,
     },
 };
-use tidegate_service::{Caller, View, denial_of_contained, general_keys};
+use tidegate_service::{Caller, View, default_context_keys, quarantine_deny_policy};
 
 use crate::{
     context::{Context, ResourceRef},
@@ -42,15 +42,15 @@ fn request(input: &Fields) -> Result<SimulationRequest, ApiError> {
 /// Adds the global condition keys that the request does not set, because services treat the results
 /// as decisions.
 fn add_global_keys(caller: &Caller, now: UnixMillis, request: &mut SimulationRequest) {
-    let mut known = general_keys(now);
+    let mut global_keys = default_context_keys(now);
     if let Some(organization) = caller.organization.as_deref() {
-        known.insert("aws:PrincipalOrgID", organization.id());
-        known.insert("aws:PrincipalOrgPaths", organization.paths().to_vec());
+        global_keys.insert("aws:PrincipalOrgID", organization.id());
+        global_keys.insert("aws:PrincipalOrgPaths", organization.paths().to_vec());
     }
     let is_set = |entries: &[ContextEntry], key: &str| {
         entries.iter().any(|entry| entry.context_key_name.eq_ignore_ascii_case(key))
     };
-    for (key, value) in known.iter() {
+    for (key, value) in global_keys.iter() {
         if !is_set(&request.context_entries, key) {
             request.context_entries.push(ContextEntry {
                 context_key_name: key.to_owned(),
@@ -64,7 +64,7 @@ fn add_global_keys(caller: &Caller, now: UnixMillis, request: &mut SimulationReq
 /// Runs a simulation under a work limit that also ends it if the client disconnects.
 fn run(
     cx: &Context,
-    simulation: impl FnOnce(Budget<'_>) -> Result<SimulationAnswer, SimulationError>,
+    simulation: impl FnOnce(Budget<'_>) -> Result<SimulationResponse, SimulationError>,
 ) -> Result<Fields, ApiError> {
     let is_cancelled = || cx.is_cancelled();
     let limit = WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled);
@@ -85,16 +85,16 @@ fn source(
     if parsed.account_id() != Some(account.id()) || parsed.service() != "iam" {
         return Err(invalid());
     }
-    let (word, path) = parsed.resource().split_once('/').ok_or_else(invalid)?;
-    if !["user", "group", "role"].contains(&word) {
+    let (resource_type, path) = parsed.resource().split_once('/').ok_or_else(invalid)?;
+    if !["user", "group", "role"].contains(&resource_type) {
         return Err(invalid());
     }
-    let not_found = || no_such(word, path.rsplit('/').next().unwrap_or_default());
-    let (kind, name) = account.named(arn).ok_or_else(not_found)?;
+    let not_found = || no_such(resource_type, path.rsplit('/').next().unwrap_or_default());
+    let (kind, name) = account.find_entity_by_arn(arn).ok_or_else(not_found)?;
     let resolved = match kind {
-        EntityKind::User => account.user_resolved(name),
+        EntityKind::User => account.resolve_user(name),
         EntityKind::Role => {
-            account.role(name).and_then(|r| account.role_resolved(&r.value.id, SESSION))
+            account.role(name).and_then(|r| account.resolve_role_session(&r.value.id, SESSION))
         }
         EntityKind::Group => {
             let identity = account.group_policies(name).ok_or_else(not_found)?;
@@ -105,7 +105,7 @@ fn source(
     let resolved = resolved.ok_or_else(not_found)?;
     let mut policies = resolved.policies.clone();
     let now = cx.now();
-    policies.identity.extend(denial_of_contained(view, account, &resolved, now));
+    policies.identity.extend(quarantine_deny_policy(view, account, &resolved, now));
     Ok(SimulationSource { principal: Some(resolved.principal.clone()), policies })
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidegate_aws_protocol::{Fields, Value};
-use tidegate_model::{AccountState, EntityKind, PolicyState, region::LastUses};
+use tidegate_model::{AccountState, EntityKind, PolicyState, node_local::LastUses};
 use tidegate_policy::aws_managed;
 
 use crate::{
@@ -14,18 +14,18 @@ use crate::{
 
 /// The lists of the response, in the order in which pages go through them.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum List {
+enum DetailList {
     Users,
     Groups,
     Roles,
     Policies,
 }
 
-const LISTS: [(List, &str); 4] = [
-    (List::Users, "UserDetailList"),
-    (List::Groups, "GroupDetailList"),
-    (List::Roles, "RoleDetailList"),
-    (List::Policies, "Policies"),
+const LISTS: [(DetailList, &str); 4] = [
+    (DetailList::Users, "UserDetailList"),
+    (DetailList::Groups, "GroupDetailList"),
+    (DetailList::Roles, "RoleDetailList"),
+    (DetailList::Policies, "Policies"),
 ];
 
 fn inline(account: &AccountState, kind: EntityKind, name: &str) -> Value {
@@ -54,8 +54,9 @@ fn group(account: &AccountState, g: &tidegate_model::record::Group) -> Fields {
 }
 
 fn role(uses: LastUses<'_>, account: &AccountState, r: &tidegate_model::record::Role) -> Fields {
-    let profiles: Value =
-        instance_profiles::of_role(account, &r.name).map(|(_, profile)| profile).collect();
+    let profiles: Value = instance_profiles::profiles_for_role(account, &r.name)
+        .map(|(_, profile)| profile)
+        .collect();
     shapes::role_extras(shapes::base_role(account, r), r)
         .with("RoleLastUsed", shapes::role_last_used(uses, account, &r.id))
         .with("InstanceProfileList", profiles)
@@ -74,36 +75,42 @@ fn policy(account: &AccountState, p: &PolicyState) -> Fields {
 fn all_entries(
     uses: LastUses<'_>,
     account: &AccountState,
-    wanted: &[String],
-) -> Vec<(String, (List, Fields))> {
-    let wants = |kind: &str| wanted.is_empty() || wanted.iter().any(|w| w == kind);
+    filter: &[String],
+) -> Vec<(String, (DetailList, Fields))> {
+    let includes = |kind: &str| filter.is_empty() || filter.iter().any(|w| w == kind);
     let mut all = Vec::new();
-    let mut add = |list: List, name: &str, fields: Fields| {
+    let mut add = |list: DetailList, name: &str, fields: Fields| {
         all.push((format!("{}/{}", list as u8, name.to_ascii_lowercase()), (list, fields)));
     };
-    if wants("User") {
-        account.users().for_each(|u| add(List::Users, &u.value.name, user(account, &u.value)));
+    if includes("User") {
+        account
+            .users()
+            .for_each(|u| add(DetailList::Users, &u.value.name, user(account, &u.value)));
     }
-    if wants("Group") {
-        account.groups().for_each(|g| add(List::Groups, &g.value.name, group(account, &g.value)));
+    if includes("Group") {
+        account
+            .groups()
+            .for_each(|g| add(DetailList::Groups, &g.value.name, group(account, &g.value)));
     }
-    if wants("Role") {
+    if includes("Role") {
         account
             .roles()
-            .for_each(|r| add(List::Roles, &r.value.name, role(uses, account, &r.value)));
+            .for_each(|r| add(DetailList::Roles, &r.value.name, role(uses, account, &r.value)));
     }
-    if wants("LocalManagedPolicy") {
-        account.policies().for_each(|p| add(List::Policies, &p.meta.name, policy(account, p)));
+    if includes("LocalManagedPolicy") {
+        account
+            .policies()
+            .for_each(|p| add(DetailList::Policies, &p.meta.name, policy(account, p)));
     }
-    if wants("AWSManagedPolicy") {
-        // AWS, too, gives only those that are in use.
+    if includes("AWSManagedPolicy") {
+        // As in AWS, only policies that are in use are included.
         let used = aws_managed::all().iter().filter(|p| {
             account.entities_for(&account.aws_managed_arn(p.arn.as_str())).next().is_some()
         });
         for p in used {
             let versions: Value = [shapes::aws_version(p, true)].into_iter().collect();
             let fields = shapes::aws_policy(account, p).with("PolicyVersionList", versions);
-            add(List::Policies, &format!("~{}", p.arn), fields);
+            add(DetailList::Policies, &format!("~{}", p.arn), fields);
         }
     }
     all.sort_by(|a, b| a.0.cmp(&b.0));
@@ -114,9 +121,10 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let (view, account) = cx.read(ResourceRef::Account).await?;
     let all = all_entries(view.last_uses(cx.now().0), &account, &input.texts("Filter"));
     let (page, mut output) = paginate(cx, input, all.into_iter())?;
-    for (wanted, member) in LISTS {
-        let of = page.iter().filter(|(list, _)| *list == wanted).map(|(_, fields)| fields.clone());
-        output.set(member, of.collect::<Value>());
+    for (expected, member) in LISTS {
+        let entries =
+            page.iter().filter(|(list, _)| *list == expected).map(|(_, fields)| fields.clone());
+        output.set(member, entries.collect::<Value>());
     }
     Ok(output)
 }

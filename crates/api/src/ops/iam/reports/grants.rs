@@ -42,12 +42,12 @@ pub(crate) fn target(account: &AccountState, arn: &str) -> Result<Target, ApiErr
     if parsed.service() != "iam" {
         return Err(invalid());
     }
-    let (word, path) = parsed.resource().split_once('/').ok_or_else(invalid)?;
-    match word {
+    let (resource_type, path) = parsed.resource().split_once('/').ok_or_else(invalid)?;
+    match resource_type {
         "user" | "group" | "role" => account
-            .named(arn)
+            .find_entity_by_arn(arn)
             .map(|(kind, name)| Target::Entity(kind, name.to_owned()))
-            .ok_or_else(|| no_such(word, path.rsplit('/').next().unwrap_or_default())),
+            .ok_or_else(|| no_such(resource_type, path.rsplit('/').next().unwrap_or_default())),
         "policy" => {
             let exists = account.policy(arn).is_some() || aws_managed::find(arn).is_some();
             exists.then(|| Target::Policy(arn.to_owned())).ok_or_else(|| {
@@ -59,8 +59,8 @@ pub(crate) fn target(account: &AccountState, arn: &str) -> Result<Target, ApiErr
 }
 
 fn managed_document(account: &AccountState, arn: &str) -> Option<PolicyDocument> {
-    let own = account.policy(arn).and_then(|p| p.versions.get(&p.meta.default_version));
-    let text = match own {
+    let customer = account.policy(arn).and_then(|p| p.versions.get(&p.meta.default_version));
+    let text = match customer {
         Some(version) => version.document.clone(),
         None => aws_managed::find(arn)?.document.to_string(),
     };

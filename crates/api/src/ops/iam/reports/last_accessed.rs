@@ -8,10 +8,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_model::{
     AccountState, ResourceKind,
-    region::{LastUsed, LastUses, access_cell},
-    resource::{AccessReport, Body, Change, ReportKind, Resource},
+    node_local::{LastUsed, LastUses, last_access_key},
+    resource::{AccessReport, ReportKind, Resource, ResourceBody, ResourceChange},
 };
-use tidegate_policy::{UnixMillis, catalogue, grants_service};
+use tidegate_policy::{UnixMillis, catalog, grants_service};
 
 use crate::{
     consistency::ReadView,
@@ -26,13 +26,13 @@ use crate::{
 
 const REPORT: ResourceKind = ResourceKind::AccessReport;
 
-/// Stores a report job under a random id.
+/// Stores a report job under a random ID.
 async fn create_job(cx: &Context, kind: ReportKind, target: String) -> Result<Fields, ApiError> {
     let job = random_uuid(cx);
-    let body = Body::AccessReport(AccessReport::new(kind, target));
+    let body = ResourceBody::AccessReport(AccessReport::new(kind, target));
     let new = new_resource(&job, body);
-    let committed = cx.commit(change_resource(REPORT, job, Change::Create(new))).await?;
-    // On a replay this is the id of the first attempt.
+    let committed = cx.commit(change_resource(REPORT, job, ResourceChange::Create(new))).await?;
+    // On a replay this is the ID of the first attempt.
     Ok(Fields::new().with("JobId", reply!(committed, Resource)?.name))
 }
 
@@ -59,16 +59,16 @@ fn find_job<'a>(
         return Err(ApiError::new(Code::InvalidInput, format!("Invalid job id: {job}")));
     }
     let found = account.resource(REPORT, job).and_then(|r| match &r.value.body {
-        Some(Body::AccessReport(report)) => Some((&r.value, report)),
+        Some(ResourceBody::AccessReport(report)) => Some((&r.value, report)),
         _ => None,
     });
-    let of_organization = |r: &AccessReport| r.kind() == Some(ReportKind::Organization);
+    let is_organization_report = |r: &AccessReport| r.kind() == Some(ReportKind::Organization);
     found
-        .filter(|(_, r)| of_organization(r) == organization)
+        .filter(|(_, r)| is_organization_report(r) == organization)
         .ok_or_else(|| ApiError::new(Code::NoSuchEntity, format!("Job {job} does not exist.")))
 }
 
-fn minute(used: &LastUsed) -> UnixMillis {
+fn last_used_time(used: &LastUsed) -> UnixMillis {
     UnixMillis(used.minute.saturating_mul(60_000))
 }
 
@@ -94,24 +94,31 @@ fn latest_use<'a>(
     identities: &'a [Identity],
     cell: impl Fn(&Identity) -> String,
 ) -> (Option<(&'a Identity, &'a Arc<LastUsed>)>, usize) {
-    let uses = identities.iter().filter_map(|w| Some((w, uses.last_used(account, &cell(w))?)));
+    let uses = identities
+        .iter()
+        .filter_map(|identity| Some((identity, uses.last_used(account, &cell(identity))?)));
     let uses: Vec<_> = uses.collect();
     let count = uses.len();
     (uses.into_iter().max_by_key(|(_, used)| used.minute), count)
 }
 
 /// Returns the actions of a service that were used, each with the identity that used it last.
-fn actions(uses: LastUses<'_>, account: u64, identities: &[Identity], service: &str) -> Vec<Value> {
+fn action_usage(
+    uses: LastUses<'_>,
+    account: u64,
+    identities: &[Identity],
+    find_service: &str,
+) -> Vec<Value> {
     let mut last: BTreeMap<&str, (&Identity, &Arc<LastUsed>)> = BTreeMap::new();
-    for one in identities {
-        let prefix = format!("{}:", access_cell(&one.id, service, None));
+    for identity in identities {
+        let prefix = format!("{}:", last_access_key(&identity.id, find_service, None));
         let cells = uses
-            .last_uses(account)
+            .all_last_used(account)
             .filter_map(|(cell, used)| cell.strip_prefix(&prefix).map(|action| (action, used)));
         for (action, used) in cells {
             match last.get(action) {
-                Some((_, known)) if known.minute >= used.minute => {}
-                _ => drop(last.insert(action, (one, used))),
+                Some((_, latest)) if latest.minute >= used.minute => {}
+                _ => drop(last.insert(action, (identity, used))),
             }
         }
     }
@@ -119,7 +126,7 @@ fn actions(uses: LastUses<'_>, account: u64, identities: &[Identity], service: &
         Fields::new()
             .with("ActionName", action)
             .with("LastAccessedEntity", &*identity.arn)
-            .with("LastAccessedTime", minute(used))
+            .with("LastAccessedTime", last_used_time(used))
             .with("LastAccessedRegion", &*used.region)
             .into()
     };
@@ -134,23 +141,24 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let documents = grants::documents(&account, &target);
     let identities = grants::entities(&account, &target);
     let by_action = report.kind() == Some(ReportKind::Actions);
-    let number = account.id().as_u64();
-    let granted = catalogue::services()
+    let account_id = account.id().as_u64();
+    let granted = catalog::services()
         .iter()
         .filter(|s| documents.iter().any(|d| grants_service(d, s.prefix)));
-    let items = granted.map(|service| {
-        let (last, count) = latest_use(view.last_uses(cx.now().0), number, &identities, |w| {
-            access_cell(&w.id, service.prefix, None)
-        });
+    let items = granted.map(|find_service| {
+        let (last, count) =
+            latest_use(view.last_uses(cx.now().0), account_id, &identities, |identity| {
+                last_access_key(&identity.id, find_service.prefix, None)
+            });
         let tracked = if by_action {
-            actions(view.last_uses(cx.now().0), number, &identities, service.prefix)
+            action_usage(view.last_uses(cx.now().0), account_id, &identities, find_service.prefix)
         } else {
             Vec::new()
         };
         let fields = Fields::new()
-            .with("ServiceName", service.name)
-            .with("ServiceNamespace", service.prefix)
-            .with_some("LastAuthenticated", last.map(|(_, used)| minute(used)))
+            .with("ServiceName", find_service.name)
+            .with("ServiceNamespace", find_service.prefix)
+            .with_some("LastAuthenticated", last.map(|(_, used)| last_used_time(used)))
             .with_some("LastAuthenticatedEntity", last.map(|(identity, _)| &*identity.arn))
             .with_some("LastAuthenticatedRegion", last.map(|(_, used)| &*used.region))
             .with("TotalAuthenticatedEntities", u32::try_from(count).unwrap_or(u32::MAX))
@@ -158,7 +166,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
                 "TrackedActionsLastAccessed",
                 (!tracked.is_empty()).then_some(Value::List(tracked)),
             );
-        (service.prefix.to_owned(), Value::Structure(fields))
+        (find_service.prefix.to_owned(), Value::Structure(fields))
     });
     let granularity = if by_action { "ACTION_LEVEL" } else { "SERVICE_LEVEL" };
     let output = job_status(resource).with("JobType", granularity);
@@ -167,8 +175,8 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
 }
 
 /// Looks up a service by its namespace.
-fn service(cx: &Context, namespace: &str) -> Result<&'static catalogue::Service, ApiError> {
-    catalogue::service(namespace).ok_or_else(|| {
+fn find_service(cx: &Context, namespace: &str) -> Result<&'static catalog::Service, ApiError> {
+    catalog::service(namespace).ok_or_else(|| {
         let operation = cx.operation().name;
         let message = format!("{operation}: the service namespace {namespace} is not known.");
         ApiError::new(Code::InvalidInput, message)
@@ -177,25 +185,25 @@ fn service(cx: &Context, namespace: &str) -> Result<&'static catalogue::Service,
 
 pub(crate) async fn get_with_entities(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let job = input.text_or_empty("JobId");
-    let service = service(cx, &input.text_or_empty("ServiceNamespace"))?;
+    let find_service = find_service(cx, &input.text_or_empty("ServiceNamespace"))?;
     let (view, account) = cx.read(ResourceRef::Account).await?;
     let (resource, report) = find_job(&account, &job, false)?;
     let target = grants::target(&account, &report.subject)?;
     let mut identities = grants::entities(&account, &target);
     identities.sort_by(|a, b| a.arn.cmp(&b.arn));
-    let items = identities.iter().map(|w| {
-        let cell = access_cell(&w.id, service.prefix, None);
+    let items = identities.iter().map(|identity| {
+        let cell = last_access_key(&identity.id, find_service.prefix, None);
         let used = view.last_uses(cx.now().0).last_used(account.id().as_u64(), &cell);
         let info = Fields::new()
-            .with("Arn", &*w.arn)
-            .with("Name", &*w.name)
-            .with("Type", w.kind)
-            .with("Id", &*w.id)
-            .with("Path", &*w.path);
+            .with("Arn", &*identity.arn)
+            .with("Name", &*identity.name)
+            .with("Type", identity.kind)
+            .with("Id", &*identity.id)
+            .with("Path", &*identity.path);
         let fields = Fields::new()
             .with("EntityInfo", info)
-            .with_some("LastAuthenticated", used.map(|u| minute(u)));
-        (w.arn.clone(), Value::Structure(fields))
+            .with_some("LastAuthenticated", used.map(|u| last_used_time(u)));
+        (identity.arn.clone(), Value::Structure(fields))
     });
     let page = page(cx, input, "EntityDetailsList", items)?;
     Ok(merged(job_status(resource), &page))
@@ -212,7 +220,7 @@ pub(crate) async fn list_granting(cx: &Context, input: &Fields) -> Result<Fields
     }
     let mut namespaces = input.texts("ServiceNamespaces");
     for namespace in &namespaces {
-        service(cx, namespace)?;
+        find_service(cx, namespace)?;
     }
     namespaces.sort();
     namespaces.dedup();
@@ -258,36 +266,37 @@ fn accounts_under(view: &ReadView, path: &str) -> Option<Vec<u64>> {
     match rest.trim_matches('/') {
         "" => Some(all.collect()),
         account => {
-            let number: u64 = account.parse().ok().filter(|_| account.len() == 12)?;
-            Some(all.filter(|a| *a == number).collect::<Vec<_>>()).filter(|a| !a.is_empty())
+            let account_id: u64 = account.parse().ok().filter(|_| account.len() == 12)?;
+            Some(all.filter(|a| *a == account_id).collect::<Vec<_>>()).filter(|a| !a.is_empty())
         }
     }
 }
 
 /// The last use of a service with its account, and the number of entities that used it.
 #[derive(Default)]
-struct Service<'a> {
+struct ServiceUsage<'a> {
     last: Option<(u64, &'a Arc<LastUsed>)>,
     entities: usize,
 }
 
-fn services<'a>(uses: LastUses<'a>, accounts: &[u64]) -> BTreeMap<&'a str, Service<'a>> {
-    let mut services: BTreeMap<&str, Service<'_>> = BTreeMap::new();
+fn service_usage<'a>(uses: LastUses<'a>, accounts: &[u64]) -> BTreeMap<&'a str, ServiceUsage<'a>> {
+    let mut service_usage: BTreeMap<&str, ServiceUsage<'_>> = BTreeMap::new();
     for account in accounts {
-        for (cell, used) in uses.last_uses(*account) {
-            // Keys and roles have cells of their own; so have actions.
-            let Some((_, what)) = cell.split_once('/').filter(|(_, what)| !what.contains(':'))
+        for (cell, used) in uses.all_last_used(*account) {
+            // Skip the cells of access keys, roles and individual actions.
+            let Some((_, namespace)) =
+                cell.split_once('/').filter(|(_, namespace)| !namespace.contains(':'))
             else {
                 continue;
             };
-            let service = services.entry(what).or_default();
-            service.entities += 1;
-            if service.last.is_none_or(|(_, known)| known.minute < used.minute) {
-                service.last = Some((*account, used));
+            let find_service = service_usage.entry(namespace).or_default();
+            find_service.entities += 1;
+            if find_service.last.is_none_or(|(_, latest)| latest.minute < used.minute) {
+                find_service.last = Some((*account, used));
             }
         }
     }
-    services
+    service_usage
 }
 
 /// Reports on all services, because the organization has no policies that restrict them.
@@ -303,14 +312,14 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
         let output = job_status(resource).with("JobStatus", "FAILED").with("ErrorDetails", error);
         return Ok(output);
     };
-    let used = services(view.last_uses(cx.now().0), &accounts);
+    let used = service_usage(view.last_uses(cx.now().0), &accounts);
     let root = organization::root_path(&view);
-    let known: Vec<_> = catalogue::services().iter().collect();
-    let number = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-    let unused = known.iter().filter(|s| !used.contains_key(s.prefix)).count();
-    let mut rows: Vec<(&catalogue::Service, Option<&Service<'_>>)> =
-        known.iter().map(|s| (*s, used.get(s.prefix))).collect();
-    let time = |row: &(&catalogue::Service, Option<&Service<'_>>)| {
+    let all_services: Vec<_> = catalog::services().iter().collect();
+    let saturate = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
+    let unused = all_services.iter().filter(|s| !used.contains_key(s.prefix)).count();
+    let mut rows: Vec<(&catalog::Service, Option<&ServiceUsage<'_>>)> =
+        all_services.iter().map(|s| (*s, used.get(s.prefix))).collect();
+    let time = |row: &(&catalog::Service, Option<&ServiceUsage<'_>>)| {
         row.1.and_then(|s| s.last).map_or(0, |(_, used)| used.minute)
     };
     let key = input.text_or_empty("SortKey");
@@ -321,21 +330,21 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
         rows.reverse();
     }
     // The caller chooses the order, so the page key is the row's index.
-    let items = rows.into_iter().enumerate().map(|(index, (service, used))| {
+    let items = rows.into_iter().enumerate().map(|(index, (find_service, used))| {
         let last = used.and_then(|s| s.last);
         let path = last.map(|(account, _)| format!("{root}/{account:012}"));
         let fields = Fields::new()
-            .with("ServiceName", service.name)
-            .with("ServiceNamespace", service.prefix)
+            .with("ServiceName", find_service.name)
+            .with("ServiceNamespace", find_service.prefix)
             .with_some("Region", last.map(|(_, used)| &*used.region))
             .with_some("EntityPath", path)
-            .with_some("LastAuthenticatedTime", last.map(|(_, used)| minute(used)))
-            .with("TotalAuthenticatedEntities", number(used.map_or(0, |s| s.entities)));
+            .with_some("LastAuthenticatedTime", last.map(|(_, used)| last_used_time(used)))
+            .with("TotalAuthenticatedEntities", saturate(used.map_or(0, |s| s.entities)));
         (format!("{index:08}"), Value::Structure(fields))
     });
     let output = job_status(resource)
-        .with("NumberOfServicesAccessible", number(known.len()))
-        .with("NumberOfServicesNotAccessed", number(unused));
+        .with("NumberOfServicesAccessible", saturate(all_services.len()))
+        .with("NumberOfServicesNotAccessed", saturate(unused));
     let page = page(cx, input, "AccessDetails", items)?;
     Ok(merged(output, &page))
 }

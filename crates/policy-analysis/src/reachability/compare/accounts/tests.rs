@@ -1,7 +1,7 @@
-//! Two dumps of one account.
+//! Tests for comparing two versions of an account.
 
 use super::*;
-use crate::reachability::Change;
+use crate::reachability::AccessChange;
 
 fn account(policy: &str, trusted: &str) -> Account {
     let text = format!(
@@ -14,21 +14,21 @@ fn account(policy: &str, trusted: &str) -> Account {
 }
 
 #[test]
-fn members_and_trust_are_compared() {
+fn compares_members_and_trust_policies() {
     let old = account("s3:GetObject", "arn:aws:iam::123456789012:user/ada");
     let new = account("s3:GetObjectAcl", "arn:aws:iam::111122223333:root");
     assert!(compare_accounts(&old, &old, None).differences.is_empty());
     let found = compare_accounts(&old, &new, None);
-    let told: Vec<String> = found
+    let summaries: Vec<String> = found
         .differences
         .iter()
         .map(|d| {
-            let (who, what) = (d.callers.join(" "), d.actions.join(" "));
-            format!("{:?} {who} {what} on {}", d.change, d.witness.resource)
+            let (callers, actions) = (d.callers.join(" "), d.actions.join(" "));
+            format!("{:?} {callers} {actions} on {}", d.change, d.witness.resource)
         })
         .collect();
     assert_eq!(
-        told,
+        summaries,
         [
             "Widened arn:aws:iam::123456789012:user/ada s3:GetObjectAcl on arn:aws:s3:::x/x",
             "Widened arn:aws:iam::111122223333:root sts:AssumeRole on arn:aws:iam::123456789012:role/deploy",
@@ -37,18 +37,18 @@ fn members_and_trust_are_compared() {
         ]
     );
     let only = compare_accounts(&old, &new, Some("arn:aws:iam::123456789012:role/deploy"));
-    assert!(only.any(Change::Widened) && only.differences.len() == 2);
+    assert!(only.has_change(AccessChange::Widened) && only.differences.len() == 2);
 }
 
 #[test]
-fn a_role_that_goes_takes_only_its_sessions_along() {
+fn removing_a_role_narrows_only_sts_actions() {
     let with = account("s3:GetObject", "arn:aws:iam::123456789012:root");
     let mut without = account("s3:GetObject", "arn:aws:iam::123456789012:root");
     without.trust.clear();
     let found = compare_accounts(&with, &without, None);
-    assert!(!found.any(Change::Widened), "{:?}", found.differences);
+    assert!(!found.has_change(AccessChange::Widened), "{:?}", found.differences);
     let actions: BTreeSet<&str> =
         found.differences.iter().flat_map(|d| d.actions.iter().map(String::as_str)).collect();
     assert!(actions.iter().all(|action| action.starts_with("sts:")), "{actions:?}");
-    assert!(!compare_accounts(&without, &with, None).any(Change::Narrowed));
+    assert!(!compare_accounts(&without, &with, None).has_change(AccessChange::Narrowed));
 }

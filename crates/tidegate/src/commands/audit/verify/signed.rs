@@ -1,6 +1,7 @@
-//! Finds the good digests of a sink by their signatures, without a node.
+//! Offline verification of a sink's digests by signature.
 //!
-//! A digest is good if a given key has signed it, or if a good one names its hash.
+//! A digest is trusted if one of the given keys signed it, or if a trusted digest references its
+//! hash.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,123 +12,129 @@ use std::{
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
-use tidegate_audit::files::{DigestFile, below_prefix, gunzip};
+use tidegate_audit::files::{DigestFile, gunzip, strip_sink_prefix};
 use tidegate_authn::payload_hash;
 use tidegate_proto::audit::v1::Digest;
 
-use super::{Args, Report, end_of, minute_of, named_minute};
-use crate::{Failure, commands::report::Usage};
+use super::{VerifyArgs, VerifyReport, end_time, format_system_time, minute_from_key};
+use crate::{BoxError, commands::report::UsageError};
 
-/// Nodes write digests this often unless their settings say otherwise.
-const USUAL_PERIOD: Duration = Duration::from_hours(1);
+const DEFAULT_DIGEST_PERIOD: Duration = Duration::from_hours(1);
 
-/// The digests of a sink.
+/// The digests found for a sink.
 #[derive(Debug, Default)]
-pub(super) struct Gathered {
-    /// Those that should be there.
+pub(super) struct DigestSet {
+    /// Digests that the sink must contain.
     pub(super) digests: Vec<Digest>,
-    /// The paths of those that nothing vouches for.
+    /// Paths of digests that are neither signed nor referenced.
     pub(super) unsigned: BTreeSet<String>,
-    /// The next digest was due this long after the last one; `None`: the nodes know the last one.
+    /// Expected interval until the next digest. `None` if the nodes reported the last digest.
     pub(super) period: Option<Duration>,
 }
 
-/// The keys in the output of `aws cloudtrail list-public-keys`, in PKCS #1.
-fn public_keys(file: &Path) -> Result<Vec<Vec<u8>>, Usage> {
+/// Reads PKCS #1 keys from the output of `aws cloudtrail list-public-keys`.
+fn read_public_keys(file: &Path) -> Result<Vec<Vec<u8>>, UsageError> {
     let name = file.display();
-    let text = fs::read(file).map_err(|error| Usage(format!("`{name}` can't be read: {error}")))?;
+    let text =
+        fs::read(file).map_err(|error| UsageError(format!("`{name}` can't be read: {error}")))?;
     let listed: Value = serde_json::from_slice(&text).unwrap_or_default();
     let decoded = |key: &Value| BASE64_STANDARD.decode(key.get("Value")?.as_str()?).ok();
     let keys = listed.get("PublicKeyList").and_then(Value::as_array).filter(|all| !all.is_empty());
     keys.and_then(|keys| keys.iter().map(decoded).collect()).ok_or_else(|| {
-        Usage(format!(
+        UsageError(format!(
             "`{name}` has no keys: expected the output of `aws cloudtrail list-public-keys --output json`"
         ))
     })
 }
 
-/// The sink that a digest file is named after. `None`: the path is no digest's.
-fn sink(path: &str) -> Option<&str> {
+/// Returns the sink name in a digest's path, or `None` if the path is not a digest's.
+fn sink_name(path: &str) -> Option<&str> {
     let [_, _, kind, _, _, _, _, name] = path.split('/').collect::<Vec<_>>().try_into().ok()?;
     name.split('_').nth(3).filter(|_| kind == "CloudTrail-Digest" && name.ends_with(".json.gz"))
 }
 
-fn time(text: &str) -> Option<SystemTime> {
+fn parse_time(text: &str) -> Option<SystemTime> {
     let millis = u64::try_from(tidegate_policy::parse_date(text)?).ok()?;
     Some(UNIX_EPOCH + Duration::from_millis(millis))
 }
 
 fn digest(path: &str, hash: String, end: &str) -> Option<Digest> {
     Some(Digest {
-        sink_name: sink(path)?.to_owned(),
+        sink_name: sink_name(path)?.to_owned(),
         key: path.to_owned(),
         hash,
-        end_time: Some(time(end)?.into()),
+        end_time: Some(parse_time(end)?.into()),
         ..Digest::default()
     })
 }
 
-/// The digest before this one, as this one describes it.
+/// Returns the previous digest that `file` references.
 fn previous(file: &DigestFile) -> Option<Digest> {
-    let path = below_prefix(file.previous_digest_s3_object.as_ref()?);
+    let path = strip_sink_prefix(file.previous_digest_s3_object.as_ref()?);
     digest(path, file.previous_digest_hash_value.clone()?, &file.digest_start_time)
 }
 
-/// The paths of the account's digests, the newest first.
-async fn paths(args: &Args) -> Result<Vec<String>, Failure> {
-    // One key signs for all accounts, so the files must not choose whose history is checked.
+/// Lists the account's digest paths, newest first.
+async fn digest_paths(args: &VerifyArgs) -> Result<Vec<String>, BoxError> {
+    // One key signs for all accounts, so the account must come from the user and not from the
+    // files.
     let account: u64 = args.account.parse().map_err(|_| {
-        Usage("--public-keys needs --account with the number of an account".to_owned())
+        UsageError("--public-keys needs --account with the number of an account".to_owned())
     })?;
-    let (folder, since) = (format!("AWSLogs/{account:012}"), Some(minute_of(args.since)));
-    let mut paths = args.place.below(&folder).await?;
-    paths.retain(|path| {
-        sink(path).is_some_and(|sink| args.sink.as_ref().is_none_or(|name| name == sink))
-            && named_minute(path) >= since
+    let (folder, since) = (format!("AWSLogs/{account:012}"), Some(format_system_time(args.since)));
+    let mut digest_paths = args.place.list_files(&folder).await?;
+    digest_paths.retain(|path| {
+        sink_name(path)
+            .is_some_and(|sink_name| args.sink.as_ref().is_none_or(|name| name == sink_name))
+            && minute_from_key(path) >= since
     });
-    if paths.is_empty() {
+    if digest_paths.is_empty() {
         return Err(
             format!("{folder} has no digest there: check the place, --sink and --since").into()
         );
     }
-    paths.sort_by(|a, b| b.rsplit('_').next().cmp(&a.rsplit('_').next()));
-    Ok(paths)
+    digest_paths.sort_by(|a, b| b.rsplit('_').next().cmp(&a.rsplit('_').next()));
+    Ok(digest_paths)
 }
 
-/// Reads all digests. It reports the chains, and the digests that nothing vouches for.
-pub(super) async fn gather(args: &Args, report: &mut Report) -> Result<Gathered, Failure> {
-    let keys = args.public_keys.iter().map(|file| public_keys(file));
+/// Reads all digests, adding the chains and any unsigned digests to `report`.
+pub(super) async fn collect_digests(
+    args: &VerifyArgs,
+    report: &mut VerifyReport,
+) -> Result<DigestSet, BoxError> {
+    let keys = args.public_keys.iter().map(|file| read_public_keys(file));
     let keys = keys.collect::<Result<Vec<_>, _>>()?.concat();
-    // Each digest has the number of its chain beside it.
-    let (mut good, mut found) = (BTreeMap::<String, (Digest, usize)>::new(), Gathered::default());
-    for path in paths(args).await? {
-        let (packed, signature) = args.place.read(&path).await?;
-        let text = gunzip(&packed).unwrap_or_default();
-        let (hash, named) = (payload_hash(&text), good.get(&path));
-        let is_good = |file: &DigestFile| match named {
-            Some((named, _)) => named.hash == hash,
+    // Each trusted digest is stored with the index of its chain.
+    let (mut trusted, mut found) =
+        (BTreeMap::<String, (Digest, usize)>::new(), DigestSet::default());
+    for path in digest_paths(args).await? {
+        let (compressed, signature) = args.place.read(&path).await?;
+        let text = gunzip(&compressed).unwrap_or_default();
+        let (hash, referenced) = (payload_hash(&text), trusted.get(&path));
+        let is_trusted = |file: &DigestFile| match referenced {
+            Some((referenced, _)) => referenced.hash == hash,
             None => keys.iter().any(|key| file.is_signed_by(key, &path, &text, &signature)),
         };
-        let Some(file) = serde_json::from_slice(&text).ok().filter(is_good) else {
-            // If a good digest names this file, `Files::check` reports it as changed.
-            if named.is_none() {
+        let Some(file) = serde_json::from_slice(&text).ok().filter(is_trusted) else {
+            // If a trusted digest references this file, `SinkFiles::check` reports it as changed.
+            if referenced.is_none() {
                 report.findings.push(format!("UNSIGNED {path}"));
                 found.unsigned.insert(path);
             }
             continue;
         };
         let (start, end) = (&file.digest_start_time, &file.digest_end_time);
-        let chain = named.map_or(report.chains.len(), |(_, chain)| *chain);
+        let chain = referenced.map_or(report.chains.len(), |(_, chain)| *chain);
         match report.chains.get_mut(chain) {
             Some([from, _]) => from.clone_from(start),
             None => report.chains.push([start.clone(), end.clone()]),
         }
-        let period = || time(end)?.duration_since(time(start)?).ok();
-        found.period.get_or_insert_with(|| period().unwrap_or_default().max(USUAL_PERIOD));
-        let before = previous(&file).filter(|before| end_of(before) > args.since);
+        let period = || parse_time(end)?.duration_since(parse_time(start)?).ok();
+        found.period.get_or_insert_with(|| period().unwrap_or_default().max(DEFAULT_DIGEST_PERIOD));
+        let before = previous(&file).filter(|before| end_time(before) > args.since);
         let both = digest(&path, hash, end).into_iter().chain(before);
-        good.extend(both.map(|digest| (digest.key.clone(), (digest, chain))));
+        trusted.extend(both.map(|digest| (digest.key.clone(), (digest, chain))));
     }
     report.chains.reverse();
-    Ok(Gathered { digests: good.into_values().map(|(digest, _)| digest).collect(), ..found })
+    Ok(DigestSet { digests: trusted.into_values().map(|(digest, _)| digest).collect(), ..found })
 }

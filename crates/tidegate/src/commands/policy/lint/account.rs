@@ -1,12 +1,13 @@
-//! The policies of a whole account: the answer of AWS's `GetAccountAuthorizationDetails`, as the AWS CLI prints it.
+//! Extracts policies from an account export: the AWS CLI's output for
+//! `GetAccountAuthorizationDetails`.
 
 use serde::Deserialize;
 use serde_json::Value;
-use tidegate_policy::{PolicyKind, percent_decoded};
+use tidegate_policy::{PolicyKind, percent_decode};
 
-/// A policy of an account.
+/// One policy from an account export.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct AccountPolicy {
     /// `user/ada/photos`, `role/deploy/trust`, or an ARN.
     pub(super) name: String,
     pub(super) kind: PolicyKind,
@@ -16,14 +17,14 @@ pub(super) struct Held {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 #[derive(Default)]
-struct Account {
+struct AccountExport {
     user_detail_list: Vec<Entity>,
     group_detail_list: Vec<Entity>,
     role_detail_list: Vec<Entity>,
-    policies: Vec<Managed>,
+    policies: Vec<ManagedEntry>,
 }
 
-/// The members that an answer has, and a policy has not.
+/// Top-level members that distinguish an export from a policy.
 const LISTS: [&str; 4] = ["UserDetailList", "GroupDetailList", "RoleDetailList", "Policies"];
 
 /// A user, a group or a role with its inline policies.
@@ -38,20 +39,20 @@ struct Entity {
         alias = "RolePolicyList",
         default
     )]
-    inline: Vec<Inline>,
+    inline: Vec<InlineEntry>,
     assume_role_policy_document: Option<Value>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Inline {
+struct InlineEntry {
     policy_name: String,
     policy_document: Value,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Managed {
+struct ManagedEntry {
     arn: String,
     #[serde(default)]
     policy_version_list: Vec<ManagedVersion>,
@@ -65,14 +66,15 @@ struct ManagedVersion {
     is_default_version: bool,
 }
 
-/// Whether a text may be such an answer.
-pub(super) fn is_one(text: &str) -> bool {
+/// Returns `true` if `text` could be an account export.
+pub(super) fn looks_like_export(text: &str) -> bool {
     LISTS.iter().any(|list| text.contains(&format!("\"{list}\"")))
 }
 
-/// Every inline policy, every managed policy in its default version, and every trust policy; `None` where the text is no such answer.
-pub(super) fn policies(text: &str) -> Option<Result<Vec<Held>, String>> {
-    if !is_one(text) {
+/// Returns all inline policies, trust policies and default versions of managed policies, or `None`
+/// if `text` is not an export.
+pub(super) fn policies(text: &str) -> Option<Result<Vec<AccountPolicy>, String>> {
+    if !looks_like_export(text) {
         return None;
     }
     let value: Value = serde_json::from_str(text).ok()?;
@@ -80,11 +82,11 @@ pub(super) fn policies(text: &str) -> Option<Result<Vec<Held>, String>> {
     if members.contains_key("Statement") || !LISTS.iter().any(|list| members.contains_key(*list)) {
         return None;
     }
-    Some(serde_json::from_value(value).map(Account::held).map_err(|e| e.to_string()))
+    Some(serde_json::from_value(value).map(AccountExport::into_policies).map_err(|e| e.to_string()))
 }
 
-impl Account {
-    fn held(self) -> Vec<Held> {
+impl AccountExport {
+    fn into_policies(self) -> Vec<AccountPolicy> {
         let mut all = Vec::new();
         let owners = [
             ("user", self.user_detail_list),
@@ -94,36 +96,37 @@ impl Account {
         for (kind, entities) in owners {
             for entity in entities {
                 for inline in entity.inline {
-                    all.push(Held {
+                    all.push(AccountPolicy {
                         name: format!("{kind}/{}/{}", entity.name, inline.policy_name),
                         kind: PolicyKind::Identity,
-                        text: document(inline.policy_document),
+                        text: document_text(inline.policy_document),
                     });
                 }
-                all.extend(entity.assume_role_policy_document.map(|trust| Held {
+                all.extend(entity.assume_role_policy_document.map(|trust| AccountPolicy {
                     name: format!("{kind}/{}/trust", entity.name),
                     kind: PolicyKind::Trust,
-                    text: document(trust),
+                    text: document_text(trust),
                 }));
             }
         }
         for managed in self.policies {
             let default = managed.policy_version_list.into_iter().find(|v| v.is_default_version);
-            all.extend(default.and_then(|version| version.document).map(|text| Held {
+            all.extend(default.and_then(|version| version.document).map(|text| AccountPolicy {
                 name: managed.arn,
                 kind: PolicyKind::Identity,
-                text: document(text),
+                text: document_text(text),
             }));
         }
         all
     }
 }
 
-/// A document as it was written: a text, perhaps encoded for URLs as AWS's API answers it, or JSON in JSON as its CLI prints it.
-fn document(value: Value) -> String {
+/// Returns a document's text. The API returns it as a URL-encoded string, and the AWS CLI as nested
+/// JSON.
+fn document_text(value: Value) -> String {
     match value {
         Value::String(text) if text.trim_start().starts_with('{') => text,
-        Value::String(text) => percent_decoded(&text).unwrap_or(text),
+        Value::String(text) => percent_decode(&text).unwrap_or(text),
         other => format!("{other:#}"),
     }
 }
@@ -145,9 +148,9 @@ mod tests {
       "IsTruncated": false}"#;
 
     #[test]
-    fn every_policy_of_an_account_is_found() {
-        let held = policies(DETAILS).unwrap().unwrap();
-        let found: Vec<_> = held.iter().map(|h| (&*h.name, h.kind, &*h.text)).collect();
+    fn finds_all_account_policies() {
+        let extracted = policies(DETAILS).unwrap().unwrap();
+        let found: Vec<_> = extracted.iter().map(|h| (&*h.name, h.kind, &*h.text)).collect();
         let identity = PolicyKind::Identity;
         assert_eq!(
             found,
@@ -164,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_is_no_account() {
+    fn does_not_mistake_policy_for_account() {
         for text in [
             "{}",
             r#"{"Statement": []}"#,
@@ -175,7 +178,7 @@ mod tests {
             assert!(policies(text).is_none(), "{text}");
         }
         assert!(policies(r#"{"Policies": []}"#).unwrap().unwrap().is_empty());
-        let wrong = policies(r#"{"UserDetailList": [{"Path": "/"}]}"#).unwrap().unwrap_err();
-        assert!(wrong.contains("missing field"), "{wrong}");
+        let error = policies(r#"{"UserDetailList": [{"Path": "/"}]}"#).unwrap().unwrap_err();
+        assert!(error.contains("missing field"), "{error}");
     }
 }

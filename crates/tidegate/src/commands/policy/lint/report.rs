@@ -1,107 +1,108 @@
-//! What the linter found, for people, for programs and for runners of continuous integration.
+//! Lint results as text, JSON and `JUnit` XML.
 
 use serde_json::{Value, json};
 use tidegate_policy::LintLevel;
 use tidegate_policy_analysis::{
-    Amendment, Finding,
+    AppliedFix, Finding,
     cases::{self, CaseResult, Mismatch, Report, Verdict},
 };
 
 use super::{
-    super::{super::people, files},
-    Looked,
+    super::{super::human, files},
+    LintResult,
 };
 
-impl Looked {
-    /// Where a place of it is.
-    fn place(&self, line: usize, column: usize) -> String {
+impl LintResult {
+    /// Formats a position as `file[ policy]:line:column`.
+    fn location(&self, line: usize, column: usize) -> String {
         let policy =
             if self.policy.is_empty() { String::new() } else { format!(" {}", self.policy) };
         format!("{}{policy}:{line}:{column}", self.file)
     }
 }
 
-/// Changes first, then what is left to say.
-pub(super) fn for_people(all: &[Looked]) -> String {
+/// Renders the applied fixes, followed by the remaining findings.
+pub(super) fn to_text(results: &[LintResult]) -> String {
     let mut text = String::new();
-    let changed: usize = all.iter().map(|looked| looked.amendments.len()).sum();
+    let changed: usize = results.iter().map(|result| result.amendments.len()).sum();
     if changed > 0 {
-        let mut table = people::table(&["changed", "code", "to", "decides"]);
-        for looked in all {
-            for amendment in &looked.amendments {
-                let finding = &amendment.finding;
-                let to = match amendment.fix.replacement.trim() {
+        let mut table = human::new_table(&["changed", "code", "to", "decides"]);
+        for result in results {
+            for amendment in &result.amendments {
+                let finding_json = &amendment.finding;
+                let new_text = match amendment.fix.replacement.trim() {
                     "" => "nothing".to_owned(),
                     replacement => replacement.to_owned(),
                 };
                 table.add_row([
-                    looked.place(finding.line, finding.column),
-                    finding.code.to_string(),
-                    to,
-                    if amendment.keeps_meaning { "as before" } else { "otherwise" }.to_owned(),
+                    result.location(finding_json.line, finding_json.column),
+                    finding_json.code.to_string(),
+                    new_text,
+                    if amendment.preserves_meaning { "as before" } else { "otherwise" }.to_owned(),
                 ]);
             }
         }
-        text += &people::lines(&table);
+        text += &human::render_table(&table);
     }
-    for looked in all {
-        text += &looked.diff;
+    for result in results {
+        text += &result.diff;
     }
-    let policies = files::count(all.len(), "policy", "policies");
-    if all.iter().all(|looked| looked.findings.is_empty() && looked.unreadable.is_none()) {
-        let more = if changed > 0 { "nothing more" } else { "nothing" };
-        return text + &format!("{more} to say about {policies}\n");
+    let policies = files::pluralize(results.len(), "policy", "policies");
+    if results.iter().all(|result| result.findings.is_empty() && result.error.is_none()) {
+        let count = if changed > 0 { "nothing more" } else { "nothing" };
+        return text + &format!("{count} to say about {policies}\n");
     }
-    let mut table = people::table(&["place", "level", "code", "about"]);
-    for looked in all {
-        if let Some(why) = &looked.unreadable {
-            table.add_row([looked.file.as_str(), "error", "", why]);
+    let mut table = human::new_table(&["place", "level", "code", "about"]);
+    for result in results {
+        if let Some(error) = &result.error {
+            table.add_row([result.file.as_str(), "error", "", error]);
         }
-        for finding in &looked.findings {
+        for finding_json in &result.findings {
             table.add_row([
-                looked.place(finding.line, finding.column),
-                finding.code.level().to_string(),
-                finding.code.to_string(),
-                finding.subject.to_string(),
+                result.location(finding_json.line, finding_json.column),
+                finding_json.code.level().to_string(),
+                finding_json.code.to_string(),
+                finding_json.subject.to_string(),
             ]);
         }
     }
-    text + &people::lines(&table)
+    text + &human::render_table(&table)
 }
 
-/// One value for each policy.
-pub(super) fn for_programs(all: &[Looked]) -> Value {
-    let one = |looked: &Looked| {
-        let change = |amendment: &Amendment| json!({ "finding": finding(&amendment.finding), "keeps_meaning": amendment.keeps_meaning });
+/// Renders a JSON array with one entry per policy.
+pub(super) fn to_json(results: &[LintResult]) -> Value {
+    let result_json = |result: &LintResult| {
+        let change = |amendment: &AppliedFix| json!({ "finding": finding_json(&amendment.finding), "keeps_meaning": amendment.preserves_meaning });
         json!({
-            "file": looked.file,
-            "policy": Some(&looked.policy).filter(|policy| !policy.is_empty()),
-            "error": looked.unreadable,
-            "findings": looked.findings.iter().map(finding).collect::<Vec<_>>(),
-            "changes": looked.amendments.iter().map(change).collect::<Vec<_>>(),
-            "diff": Some(&looked.diff).filter(|diff| !diff.is_empty()),
+            "file": result.file,
+            "policy": Some(&result.policy).filter(|policy| !policy.is_empty()),
+            "error": result.error,
+            "findings": result.findings.iter().map(finding_json).collect::<Vec<_>>(),
+            "changes": result.amendments.iter().map(change).collect::<Vec<_>>(),
+            "diff": Some(&result.diff).filter(|diff| !diff.is_empty()),
         })
     };
-    all.iter().map(one).collect()
+    results.iter().map(result_json).collect()
 }
 
-fn finding(finding: &Finding) -> Value {
+fn finding_json(finding_json: &Finding) -> Value {
     json!({
-        "line": finding.line,
-        "column": finding.column,
-        "statement": finding.statement,
-        "level": finding.code.level().to_string(),
-        "code": finding.code.as_str(),
-        "about": finding.subject,
-        "means": finding.code.description(),
-        "fix": finding.fix.as_ref().map(|fix| &fix.replacement),
+        "line": finding_json.line,
+        "column": finding_json.column,
+        "statement": finding_json.statement,
+        "level": finding_json.code.level().to_string(),
+        "code": finding_json.code.as_str(),
+        "about": finding_json.subject,
+        "means": finding_json.code.description(),
+        "fix": finding_json.fix.as_ref().map(|fix| &fix.replacement),
     })
 }
 
-/// The results as `JUnit` XML: a suite for each file, a test for each policy, which fails if it has findings of the level.
-pub(super) fn junit(all: &[Looked], fail_on: LintLevel) -> String {
+/// Renders `JUnit` XML with a suite per file and a test per policy. A test fails on findings at or
+/// above `fail_on`.
+pub(super) fn junit(results: &[LintResult], fail_on: LintLevel) -> String {
     let mut reports: Vec<Report> = Vec::new();
-    for looked in all {
+    for looked in results {
         let result = CaseResult {
             name: if looked.policy.is_empty() { "lint".to_owned() } else { looked.policy.clone() },
             line: 0,
@@ -117,26 +118,27 @@ pub(super) fn junit(all: &[Looked], fail_on: LintLevel) -> String {
     cases::junit(&reports)
 }
 
-fn verdict(looked: &Looked, fail_on: LintLevel) -> Verdict {
-    let mismatch = |about: String, actual: String, explanation: &str| Mismatch {
-        about,
+fn verdict(result: &LintResult, fail_on: LintLevel) -> Verdict {
+    let mismatch = |subject: String, actual: String, explanation: &str| Mismatch {
+        about: subject,
         expected: "nothing to say".to_owned(),
         actual,
         explanation: explanation.to_owned(),
     };
-    if let Some(why) = &looked.unreadable {
+    if let Some(error) = &result.error {
         return Verdict::Failed {
-            mismatches: vec![mismatch(looked.file.clone(), why.clone(), "")],
+            mismatches: vec![mismatch(result.file.clone(), error.clone(), "")],
         };
     }
-    if !looked.fails(fail_on) {
+    if !result.fails(fail_on) {
         return Verdict::Passed;
     }
-    let about = |finding: &Finding| {
-        let place = looked.place(finding.line, finding.column);
-        let code = finding.code;
-        mismatch(place, format!("{code} {}", finding.subject), code.description())
+    let subject = |finding_json: &Finding| {
+        let location = result.location(finding_json.line, finding_json.column);
+        let code = finding_json.code;
+        mismatch(location, format!("{code} {}", finding_json.subject), code.description())
     };
-    let bad = looked.findings.iter().filter(|finding| finding.code.level() <= fail_on);
-    Verdict::Failed { mismatches: bad.map(about).collect() }
+    let failing =
+        result.findings.iter().filter(|finding_json| finding_json.code.level() <= fail_on);
+    Verdict::Failed { mismatches: failing.map(subject).collect() }
 }

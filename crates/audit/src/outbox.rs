@@ -1,0 +1,193 @@
+//! Events that are durable in a log entry or the outbox, but not yet in the audit log.
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use crate::{Event, InvalidBlock, block, codec, id_term};
+
+/// Uncompressed size of a row with several events.
+const ROW_BYTES: usize = 48 << 10;
+/// Upper bound on the bytes that protobuf and LZ4 framing add to an event in a log entry.
+const FRAMING_BYTES: usize = 48;
+
+crate::messages! {
+    /// An event that must not be lost.
+    OutboxEvent {
+        /// The encoded event.
+        event: Bytes = (bytes = "bytes", tag = "1");
+        /// The node that received the request. It writes the event itself unless it crashes.
+        node: u64 = (uint64, tag = "2");
+        /// The Raft group and log index of a change; empty if the event is already complete.
+        log_position: String = (string, tag = "3");
+        /// The error code, if the command was rejected when it was applied.
+        error_code: String = (string, tag = "4");
+        /// The corresponding error message.
+        error_message: String = (string, tag = "5");
+        /// True if the command only repeated an earlier one, and changed nothing.
+        is_replay: bool = (bool, tag = "6");
+    }
+    /// An outbox row in the store.
+    OutboxRow {
+        /// The row's events.
+        events: Vec<OutboxEvent> = (message, repeated, tag = "1");
+    }
+}
+
+/// Splits events into outbox rows of bounded size.
+#[derive(Debug, Default)]
+pub struct OutboxRowBuilder {
+    full: Vec<Bytes>,
+    open: OutboxRow,
+    open_bytes: usize,
+}
+
+impl OutboxRowBuilder {
+    /// Adds an event.
+    pub fn push(&mut self, outbox_event: OutboxEvent) {
+        let bytes = outbox_event.encoded_len();
+        if self.open_bytes + bytes >= ROW_BYTES {
+            self.close();
+        }
+        self.open.events.push(outbox_event);
+        self.open_bytes += bytes;
+    }
+
+    fn close(&mut self) {
+        if !self.open.events.is_empty() {
+            self.full.push(codec::compress(&core::mem::take(&mut self.open)));
+            self.open_bytes = 0;
+        }
+    }
+
+    /// Returns the compressed rows.
+    pub fn finish(mut self) -> Vec<Bytes> {
+        self.close();
+        self.full
+    }
+}
+
+impl OutboxRow {
+    /// Returns the uncompressed size of a row, or 0 if it is too short to have one.
+    pub fn bytes(row: &[u8]) -> usize {
+        lz4_flex::block::uncompressed_size(row).map_or(0, |(size, _)| size)
+    }
+
+    /// Decodes the events of a row.
+    pub fn unpack(row: &[u8]) -> Result<Vec<OutboxEvent>, InvalidBlock> {
+        codec::decompress::<Self>(row, block::BYTES_MAX).map(|row| row.events)
+    }
+}
+
+impl OutboxEvent {
+    /// Encodes an event and the node that received its request for a log entry, in at most
+    /// `bytes_max` bytes. Returns `None` if even the [shortened](Event::encode_within) event is too
+    /// long.
+    pub fn to_entry(event: &Event, node: u64, bytes_max: usize) -> Option<Bytes> {
+        // LZ4 expands incompressible input by one byte in 255.
+        let event = event.encode_within(bytes_max.checked_sub(FRAMING_BYTES + bytes_max / 255)?)?;
+        Some(codec::compress(&Self { event, node, ..Self::default() }))
+    }
+
+    /// Reverses [`Self::to_entry`]. Returns `None` if the input is empty, malformed, or expands
+    /// beyond `bytes_max`. The proposer cannot set the outcome: only `event` and `node` are read.
+    pub fn from_entry(audit: &[u8], bytes_max: usize) -> Option<Self> {
+        let Self { event, node, .. } = codec::decompress(audit, bytes_max).ok()?;
+        (!event.is_empty()).then(|| Self { event, node, ..Self::default() })
+    }
+
+    /// Returns the [`id_term`] of the event, or `None` if the event is invalid.
+    pub fn event_term(&self) -> Option<i64> {
+        Event::decode_checked(&self.event).ok().map(|event| id_term(event.account, &event.id))
+    }
+
+    /// Adds the outcome from the Raft log to the decoded event. A rejection gets a separate id,
+    /// because the same request may have succeeded with another command.
+    pub fn complete(&self, event: &mut Event) {
+        if self.log_position.is_empty() {
+            return;
+        }
+        event.set_fact("position", &self.log_position);
+        event.set_fact("calledNode", format!("n{}", self.node));
+        if self.is_replay {
+            event.set_fact("replayed", "true");
+        }
+        if !self.error_code.is_empty() {
+            event.id = event.derived_id(b"refused");
+            event.fail(&self.error_code, &self.error_message);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns an event with `hashes` times 16 bytes that do not compress.
+    fn incompressible(hashes: u32) -> Event {
+        let noise = (0..hashes).flat_map(|n| Event::default().derived_id(&n.to_be_bytes()));
+        Event { id: vec![1; 16].into(), shared_id: noise.collect(), ..Event::default() }
+    }
+
+    #[test]
+    fn entry_round_trips_within_its_limit() {
+        for hashes in [0, 16, 4_000] {
+            let event = incompressible(hashes);
+            let entry = |limit| Some((limit, OutboxEvent::to_entry(&event, u64::MAX, limit)?));
+            let (limit, entry) = (event.encoded_len()..).find_map(entry).unwrap();
+            assert!(entry.len() <= limit, "{} exceeds {limit}", entry.len());
+            let outbox_event = OutboxEvent::from_entry(&entry, limit).unwrap();
+            assert_eq!(outbox_event.node, u64::MAX);
+            assert_eq!(outbox_event.event_term(), Some(id_term(0, &event.id)));
+            assert_eq!(Event::decode_checked(&outbox_event.event), Ok(event));
+        }
+    }
+
+    #[test]
+    fn long_event_loses_its_request_before_it_is_rejected() {
+        let event = Event { request: "x".repeat(2_000), ..incompressible(4) };
+        let entry = OutboxEvent::to_entry(&event, 2, 1_000).unwrap();
+        let outbox_event = OutboxEvent::from_entry(&entry, 1_000).unwrap();
+        assert_eq!(Event::decode_checked(&outbox_event.event), Ok(incompressible(4)));
+        assert_eq!(OutboxEvent::to_entry(&event, 2, 100), None);
+    }
+
+    #[test]
+    fn malformed_and_oversized_entries_are_rejected() {
+        let event = Event { request: "x".repeat(2_000), ..incompressible(0) };
+        let entry = OutboxEvent::to_entry(&event, 2, 3_000).unwrap();
+        assert!(entry.len() < 100 && OutboxEvent::from_entry(&entry, 3_000).is_some());
+        assert_eq!(OutboxEvent::from_entry(&entry, 2_000), None, "it expands beyond the limit");
+        let size = u32::try_from(OutboxRow::bytes(&entry)).unwrap();
+        let claiming = |size: u32| [&size.to_le_bytes(), &entry[4..]].concat();
+        for bad in [
+            Vec::new(),
+            entry[..8].to_vec(),
+            claiming(size - 1),
+            claiming(size + 1),
+            claiming(u32::MAX),
+            codec::compress(&OutboxEvent::default()).to_vec(),
+        ] {
+            assert_eq!(OutboxEvent::from_entry(&bad, 3_000), None, "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn entry_cannot_set_its_own_outcome() {
+        let honest = OutboxEvent { event: "event".into(), node: 2, ..OutboxEvent::default() };
+        let forged =
+            OutboxEvent { log_position: "g1:7".into(), error_code: "No".into(), ..honest.clone() };
+        assert_eq!(OutboxEvent::from_entry(&codec::compress(&forged), 100), Some(honest));
+    }
+
+    #[test]
+    fn events_are_split_into_bounded_rows() {
+        let event =
+            |node| OutboxEvent { event: vec![7; 256].into(), node, ..OutboxEvent::default() };
+        let mut rows = OutboxRowBuilder::default();
+        (0..600).for_each(|node| rows.push(event(node)));
+        let rows = rows.finish();
+        assert!(rows.iter().all(|row| (1..50 << 10).contains(&OutboxRow::bytes(row))));
+        let events: Vec<_> = rows.iter().flat_map(|row| OutboxRow::unpack(row).unwrap()).collect();
+        assert_eq!((rows.len(), events), (4, (0..600).map(event).collect()));
+    }
+}

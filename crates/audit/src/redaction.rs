@@ -1,0 +1,173 @@
+//! Redacts request and response members before they are recorded.
+//!
+//! AWS's models do not mark every secret, so an allowlist names the string members that are safe to
+//! record; a new member is omitted until it is added. Numbers, times and booleans are always
+//! recorded.
+
+use std::{collections::BTreeSet, sync::LazyLock};
+
+use serde_json::{Map, Value, json};
+use tidegate_policy::UnixMillis;
+
+/// Maximum size of a request's members, and of a response's. The longest policy fits along with the
+/// other members.
+const BYTES_MAX: usize = 24 << 10;
+/// Whitespace is collapsed in longer strings, so that padding cannot push a policy out of its
+/// record.
+const COMPACT_ABOVE_BYTES: usize = 8 << 10;
+/// An error message leaks a redacted string if it contains a prefix of this length.
+const REDACTED_PREFIX_CHARS: usize = 12;
+/// Maximum number of redacted strings tracked. Once it is reached, every message is hidden.
+const REDACTED_MAX: usize = 64;
+/// AWS's placeholder for a redacted value.
+const HIDDEN: &str = "HIDDEN_DUE_TO_SECURITY_REASONS";
+
+static ALLOWLIST: LazyLock<BTreeSet<&str>> =
+    LazyLock::new(|| include_str!("harmless.txt").split_whitespace().collect());
+
+/// Converts an API member name to its name in a record, with a lowercase first letter.
+pub fn member_name(member: &str) -> String {
+    let mut field_name = member.to_owned();
+    if let Some(first) = field_name.get_mut(..1) {
+        first.make_ascii_lowercase();
+    }
+    field_name
+}
+
+/// Formats a time as IAM records do. STS records have an extra comma.
+pub fn format_date(time: UnixMillis, service: &str) -> Value {
+    let text = time.to_string();
+    let mut parts = text.split(['-', 'T', ':', 'Z']).map(|part| part.parse().unwrap_or(0));
+    let [year, month, day, hour, minute, second]: [usize; 6] =
+        [(); 6].map(|()| parts.next().unwrap_or(0));
+    let month = "- Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec"
+        .split(' ')
+        .nth(month)
+        .unwrap_or_default();
+    let comma = if service == "sts" { "," } else { "" };
+    let (hour, half) = ((hour + 11) % 12 + 1, if hour < 12 { "AM" } else { "PM" });
+    json!(format!("{month} {day}, {year}{comma} {hour}:{minute:02}:{second:02} {half}"))
+}
+
+/// Passes allowlisted strings through, and tracks the others so that error messages cannot leak
+/// them.
+#[derive(Default)]
+pub struct Redactor {
+    redacted: Vec<String>,
+}
+
+impl core::fmt::Debug for Redactor {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Sieve").finish_non_exhaustive()
+    }
+}
+
+impl Redactor {
+    /// Returns a string member's value if it can be recorded. `field_name` is its name in the
+    /// record.
+    pub fn filter_text(&mut self, field_name: &str, text: &str) -> Option<Value> {
+        // A principal can also be a caller token.
+        if !ALLOWLIST.contains(field_name) || field_name == "principal" && !text.starts_with("arn:")
+        {
+            if !text.is_empty() && self.redacted.len() < REDACTED_MAX {
+                self.redacted.push(text.chars().take(REDACTED_PREFIX_CHARS).collect());
+            }
+            return None;
+        }
+        if text.len() > COMPACT_ABOVE_BYTES {
+            let tokens: Vec<_> = text.split_whitespace().collect();
+            let spaced = Some(tokens.join(" ")).filter(|text| text.len() <= BYTES_MAX / 2);
+            return Some(json!(spaced.unwrap_or_else(|| tokens.concat())));
+        }
+        Some(json!(text))
+    }
+
+    /// Returns the redacted copy of a JSON request.
+    pub fn filter_json(&mut self, member: &str, value: &Value) -> Option<Value> {
+        match value {
+            Value::String(text) => self.filter_text(member, text),
+            Value::Array(items) => {
+                Some(items.iter().filter_map(|item| self.filter_json(member, item)).collect())
+            }
+            Value::Object(members) => Some(
+                members
+                    .iter()
+                    .filter_map(|(k, v)| {
+                        Some((member_name(k), self.filter_json(&member_name(k), v)?))
+                    })
+                    .collect(),
+            ),
+            other => Some(other.clone()),
+        }
+    }
+
+    /// Returns true if any string was redacted.
+    pub fn has_redacted(&self) -> bool {
+        !self.redacted.is_empty()
+    }
+
+    /// Returns `message`, or a placeholder if it might leak a redacted string.
+    pub fn filter_message<'m>(&self, message: &'m str) -> &'m str {
+        let leaks = self.redacted.iter().any(|start| message.contains(start));
+        if leaks || self.redacted.len() == REDACTED_MAX { HIDDEN } else { message }
+    }
+}
+
+/// Serializes members as JSON. If they do not fit, the longest are dropped and `omitted` is set.
+pub fn serialize_members(members: &Map<String, Value>) -> String {
+    if members.is_empty() {
+        return String::new();
+    }
+    let json = serde_json::to_string(members).unwrap_or_default();
+    if json.len() <= BYTES_MAX {
+        return json;
+    }
+    let mut sized: Vec<_> =
+        members.iter().map(|(k, v)| (json!([k, v]).to_string().len(), k, v)).collect();
+    sized.sort_by_key(|(bytes, ..)| *bytes);
+    let (mut retained, mut remaining) = (Map::new(), BYTES_MAX);
+    for (bytes, field_name, value) in sized {
+        let Some(left) = remaining.checked_sub(bytes) else { break };
+        remaining = left;
+        retained.insert(field_name.clone(), value.clone());
+    }
+    retained.insert("omitted".to_owned(), json!(true));
+    Value::Object(retained).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn redacts_unknown_member_from_record_and_message() {
+        let mut redactor = Redactor::default();
+        let input = json!({"UserName": "ada", "Later": {"Pin": "4711", "Tries": 3}});
+        assert_eq!(
+            redactor.filter_json("", &input),
+            Some(json!({"userName": "ada", "later": {"tries": 3}}))
+        );
+        assert_eq!(redactor.filter_message("Value '4711' is wrong"), HIDDEN);
+        assert_eq!(redactor.filter_message("ada is unknown"), "ada is unknown");
+    }
+
+    #[test]
+    fn whitespace_padding_does_not_hide_policy() {
+        assert_eq!(
+            Redactor::default().filter_text("policy", &"é ".repeat(9_000)),
+            Some(json!("é".repeat(9_000)))
+        );
+        let policy = format!("{{{}\"Action\": \"*\"}}", " ".repeat(120_000));
+        let input = json!({"PolicyDocument": policy, "Description": "x".repeat(30_000)});
+        let text = serialize_members(
+            Redactor::default().filter_json("", &input).unwrap().as_object().unwrap(),
+        );
+        assert_eq!(text, r#"{"omitted":true,"policyDocument":"{ \"Action\": \"*\"}"}"#);
+    }
+
+    #[test]
+    fn formats_dates_per_service() {
+        assert_eq!(format_date(UnixMillis(1_722_519_208_000), "iam"), "Aug 1, 2024 1:33:28 PM");
+        assert_eq!(format_date(UnixMillis(0), "sts"), "Jan 1, 1970, 12:00:00 AM");
+    }
+}

@@ -1,0 +1,158 @@
+//! Maintains node-local records: publication, new incarnations and expiry.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use tidegate_model::{BadRecord, node_local::NodeLocalKey};
+use tidegate_replica::{GroupId, NodeId, Record};
+use tidegate_service::View;
+use tidegate_store::StoreError;
+
+use super::GossipDriver;
+use crate::{
+    local_log::{SWEEP_INTERVAL, WriterState, are_records_obsolete},
+    state_machine::{AnyGroupState, generations, joining},
+};
+
+/// Applies a record to a view.
+pub(super) fn apply_record(view: &mut View, record: &Record) -> Result<(), BadRecord> {
+    let Some(group) = record.dot.origin.group() else { return view.region.apply_record(record) };
+    if group == GroupId::DIRECTORY {
+        return view.directory.apply_record(record);
+    }
+    let mut state = match view.groups.remove(&group.0) {
+        Some(state) => AnyGroupState::Accounts(state),
+        None => AnyGroupState::new(group),
+    };
+    let result = state.absorb(record);
+    if let AnyGroupState::Accounts(state) = state {
+        view.groups.insert(group.0, state);
+    }
+    result
+}
+
+/// Removes a Raft group's state from a view.
+pub(super) fn remove_group(view: &mut View, group: GroupId) {
+    match AnyGroupState::new(group) {
+        AnyGroupState::Directory(empty) => view.directory = empty,
+        AnyGroupState::Accounts(_) => drop(view.groups.remove(&group.0)),
+    }
+}
+
+impl GossipDriver {
+    /// Records a digest mismatch if `peer` is a voter. If this node votes too, the consistency
+    /// check treats the leader as the reference.
+    pub(super) fn suspect(&self, peer: NodeId, group: GroupId) {
+        let votes = |node: NodeId| {
+            let mut members = self.replica.members();
+            members.any(|m| m.node == node && m.voter_of.contains(&group))
+        };
+        if votes(peer) {
+            self.gossip.suspicions.add(group, peer);
+        }
+    }
+
+    /// Starts pending resyncs once no merge is pending. An earlier merge that is stored after the
+    /// reset would be mistaken for the whole group.
+    pub(super) fn start_pending_resyncs(&mut self) {
+        while self.pending.merges.is_empty()
+            && let Some(group) = self.pending.needs_resync.pop_first()
+        {
+            self.resync_group(group);
+        }
+    }
+
+    /// Discards the stored state of a group in which this node does not vote, so that gossip
+    /// fetches it again. The view keeps the old state until the new one is complete.
+    fn resync_group(&mut self, group: GroupId) {
+        if self.replica.votes_in(group) {
+            return;
+        }
+        let (_, origin) = generations(group, &[]);
+        let discard = || -> Result<(), StoreError> {
+            let position = self.store.position(origin)?;
+            let mut batch = self.store.remove_origin(origin)?;
+            // Until the resync completes, freshness from before a restart does not apply.
+            joining::write(&mut batch, group, position);
+            match self.store.engine().apply(&batch) {
+                // The batch is in the store. Only the flush to disk is delayed.
+                Err(StoreError::Full { .. }) => Ok(()),
+                applied => applied,
+            }
+        };
+        if let Err(error) = discard() {
+            tracing::error!(%error, %group, "a group could not be fetched anew");
+            return;
+        }
+        self.digests.reset(group);
+        self.gossip.suspicions.set_self_check(group, None);
+        self.replica.rewind(origin, 0);
+        self.pending.incomplete.insert(group);
+    }
+
+    /// Pauses local writes to start a new incarnation or to sweep obsolete records.
+    pub(super) async fn maintain_local_log(&mut self, now: Duration) {
+        if !self.has_lost_writes && now < self.last_maintenance + MAINTENANCE_INTERVAL {
+            return;
+        }
+        let local_log = Arc::clone(&self.local_log);
+        let Some(mut writer) = local_log.try_pause() else { return };
+        self.last_maintenance = now;
+        let result = if self.has_lost_writes {
+            self.reincarnate(&mut writer).await
+        } else {
+            self.sweep(&writer, now)
+        };
+        if let Err(error) = result {
+            tracing::error!(%error, "the records of nodes could not be tended");
+        }
+    }
+
+    fn sweep(&mut self, writer: &WriterState, now: Duration) -> Result<(), StoreError> {
+        let (view, wall, me) = (self.views.load(), self.platform.wall().0, self.me);
+        self.replica.retire(|node| node != me && are_records_obsolete(&view.directory, node, wall));
+        let own = self.local_log.origin(writer);
+        let obsolete =
+            self.local_log.obsolete_origins(|origin| origin == own || self.replica.tracks(origin));
+        if obsolete.is_empty() && now < self.last_sweep + SWEEP_INTERVAL {
+            return Ok(());
+        }
+        self.last_sweep = now;
+        // A new incarnation takes over all records of the one it supersedes.
+        for origin in obsolete.iter().filter(|origin| origin.node() == Some(me)) {
+            self.rewrite(self.local_log.inherited_writes(writer, *origin)?);
+        }
+        self.local_log.sweep(writer, &obsolete)
+    }
+
+    /// Starts a new incarnation and rewrites its denials, because peers may have different records
+    /// under the old dots.
+    async fn reincarnate(&mut self, writer: &mut WriterState) -> Result<(), StoreError> {
+        let old = self.local_log.origin(writer);
+        let incarnation =
+            self.local_log.reincarnate(writer, self.replica.latest_incarnation()).await?;
+        tracing::error!(incarnation, "this node goes on under a fresh incarnation");
+        self.replica.set_incarnation(incarnation);
+        self.has_lost_writes = false;
+        let mut writes = self.local_log.inherited_writes(writer, old)?;
+        writes.retain(|(key, _)| !matches!(key, NodeLocalKey::LastUsed(..)));
+        self.rewrite(writes);
+        Ok(())
+    }
+
+    fn rewrite(&self, writes: Vec<(NodeLocalKey, Bytes)>) {
+        let local_log = Arc::clone(&self.local_log);
+        tokio::spawn(async move {
+            for part in writes.chunks(REWRITE_BATCH_SIZE) {
+                if let Err(error) = local_log.append(part.to_vec()).await {
+                    tracing::error!(%error, "what was written under the old incarnation was not written again");
+                }
+            }
+        });
+    }
+}
+
+/// Records rewritten per frame.
+const REWRITE_BATCH_SIZE: usize = 256;
+/// How often to look for superseded incarnations.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,0 +1,127 @@
+//! Batches proposals while a Raft group is busy.
+//!
+//! Each append costs the voters a message and an fsync, and each apply step costs a view update and
+//! a signature, regardless of size. When many proposals are in flight, a new one therefore waits
+//! briefly and is submitted together with those that arrive in the meantime.
+
+use core::{
+    sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
+};
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use openraft::{Raft, errors::RaftError};
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, oneshot},
+    time::timeout,
+};
+
+use super::{ProposeError, Proposed};
+use crate::{
+    machine::StateMachineDriver,
+    types::{Payload, Types},
+};
+
+/// Number of entries in flight at which batching starts.
+const BUSY_THRESHOLD: usize = 16;
+/// Maximum time to fill a batch. Keeping it short lets several batches be in flight to distant
+/// voters.
+const BATCH_DELAY_MAX: Duration = Duration::from_millis(10);
+
+type Outcome = Result<Proposed, ProposeError>;
+
+struct QueuedProposal {
+    entry: Payload,
+    deadline: Duration,
+    outcome: oneshot::Sender<Outcome>,
+}
+
+/// The proposal queue of one Raft group.
+#[derive(Default)]
+pub(super) struct ProposalBatcher {
+    /// Entries submitted to Raft that have no result yet.
+    in_flight: AtomicUsize,
+    /// Notified when the Raft group is no longer busy.
+    not_busy: Notify,
+    /// The next batch. A task is running for it whenever it is not empty.
+    next: Mutex<Vec<QueuedProposal>>,
+}
+
+/// Counts entries as in flight until dropped.
+struct InFlightGuard<'r>(&'r ProposalBatcher, usize);
+
+impl Drop for InFlightGuard<'_> {
+    fn drop(&mut self) {
+        let Self(batcher, track) = *self;
+        if batcher.in_flight.fetch_sub(track, Ordering::AcqRel) - track < BUSY_THRESHOLD {
+            batcher.not_busy.notify_waiters();
+        }
+    }
+}
+
+impl ProposalBatcher {
+    fn is_busy(&self) -> bool {
+        self.in_flight.load(Ordering::Acquire) >= BUSY_THRESHOLD
+    }
+
+    fn track(&self, entries: usize) -> InFlightGuard<'_> {
+        self.in_flight.fetch_add(entries, Ordering::AcqRel);
+        InFlightGuard(self, entries)
+    }
+
+    /// Proposes an entry and waits until it is applied on this node. The caller enforces
+    /// `deadline`.
+    pub(super) async fn propose(
+        self: &Arc<Self>,
+        raft: &Raft<Types, StateMachineDriver>,
+        entry: Payload,
+        deadline: Duration,
+    ) -> Outcome {
+        if !self.is_busy() {
+            let _in_flight = self.track(1);
+            let written = raft.client_write(entry).await?;
+            return Ok(Proposed { index: written.log_id.index, response: written.data.0 });
+        }
+        let (outcome, receiver) = oneshot::channel();
+        let is_first = {
+            let mut next = self.next.lock();
+            next.push(QueuedProposal { entry, deadline, outcome });
+            next.len() == 1
+        };
+        if is_first {
+            tokio::spawn(Arc::clone(self).run_batch(raft.clone()));
+        }
+        receiver.await.unwrap_or(Err(ProposeError::Unknown))
+    }
+
+    async fn run_batch(self: Arc<Self>, raft: Raft<Types, StateMachineDriver>) {
+        let not_busy = self.not_busy.notified();
+        if self.is_busy() {
+            let _in_time = timeout(BATCH_DELAY_MAX, not_busy).await;
+        }
+        let mut batch = core::mem::take(&mut *self.next.lock());
+        batch.retain(|queued| !queued.outcome.is_closed());
+        let Some(deadline) = batch.iter().map(|queued| queued.deadline).max() else { return };
+        let _in_flight = self.track(batch.len());
+        // A caller whose sender is dropped gets `Unknown`.
+        let _in_time = timeout(deadline, write(&raft, batch)).await;
+    }
+}
+
+async fn write(raft: &Raft<Types, StateMachineDriver>, batch: Vec<QueuedProposal>) -> Option<()> {
+    let (entries, callers): (Vec<_>, Vec<_>) =
+        batch.into_iter().map(|queued| (queued.entry, queued.outcome)).unzip();
+    let mut results = raft.client_write_many(entries).await.ok()?;
+    for caller in callers {
+        let outcome = match results.next().await?.ok()? {
+            Ok(written) => {
+                Ok(Proposed { index: written.log_id.index, response: written.response.0 })
+            }
+            Err(error) => Err(RaftError::APIError(error).into()),
+        };
+        let _delivered = caller.send(outcome).is_ok();
+    }
+    Some(())
+}

@@ -1,0 +1,266 @@
+//! Searches the audit log and summarizes its events.
+
+use askama::Template;
+use serde_json::Value;
+use tidegate_policy::UnixMillis;
+use tidegate_proto::audit::v1::{LookupAttribute, LookupEventsRequest, LookupEventsResponse};
+
+use crate::{
+    html::Html,
+    kind::Kind,
+    node::ConsoleError,
+    request::link,
+    visit::PageContext,
+    words::{self, short},
+};
+
+/// Maximum number of changes in a timeline.
+const TIMELINE_MAX: usize = 8;
+
+/// Summary templates by event name. `*` is an entity kind, `{it}` is the affected entity, and any
+/// other name in braces is a request parameter.
+const SUMMARY_TEMPLATES: &[(&str, &str)] = &[
+    ("Create*", "made the {kind} {it}"),
+    ("Delete*", "deleted the {kind} {it}"),
+    ("Update*", "changed the {kind} {it}"),
+    ("Tag*", "tagged {it}"),
+    ("Untag*", "took a tag off {it}"),
+    ("Attach*Policy", "attached {policyArn} to {it}"),
+    ("Detach*Policy", "detached {policyArn} from {it}"),
+    ("Put*Policy", "wrote the policy {policyName} of {it}"),
+    ("Delete*Policy", "deleted the policy {policyName} of {it}"),
+    ("Put*PermissionsBoundary", "limited {it} to {permissionsBoundary}"),
+    ("Delete*PermissionsBoundary", "removed the boundary of {it}"),
+    ("AddUserToGroup", "added {userName} to {groupName}"),
+    ("RemoveUserFromGroup", "took {userName} out of {groupName}"),
+    ("CreateAccessKey", "gave {it} an access key"),
+    ("UpdateAccessKey", "changed an access key of {it}"),
+    ("DeleteAccessKey", "deleted an access key of {it}"),
+    ("CreateLoginProfile", "gave {it} a password"),
+    ("UpdateLoginProfile", "reset the password of {it}"),
+    ("DeleteLoginProfile", "removed the password of {it}"),
+    ("CreatePolicyVersion", "saved a new version of {policyArn}"),
+    ("SetDefaultPolicyVersion", "put {versionId} of {policyArn} in force"),
+    ("DeletePolicyVersion", "deleted {versionId} of {policyArn}"),
+    ("UpdateAssumeRolePolicy", "changed who may use {roleName}"),
+    ("Quarantine", "quarantined {it}"),
+    ("LiftQuarantine", "lifted the quarantine of {it}"),
+    ("RevokeSessions", "ended sessions of {it}"),
+    ("EnableMFADevice", "added a second factor for {it}"),
+    ("DeactivateMFADevice", "removed a second factor of {it}"),
+    ("ChangePassword", "chose a new password"),
+    ("UnlockUser", "unlocked {it}"),
+    ("VoidSessions", "ended the sessions of {it}"),
+];
+
+/// An audit record in `CloudTrail` format.
+#[derive(Clone, Debug)]
+pub(crate) struct Event {
+    pub(crate) record: Value,
+    /// True if an operator has revoked the node that signed the record.
+    pub(crate) is_distrusted: bool,
+}
+
+/// A page of events, newest first.
+#[derive(Default)]
+pub(crate) struct EventPage {
+    pub(crate) events: Vec<Event>,
+    pub(crate) next: String,
+    /// The nodes whose latest events may be missing.
+    pub(crate) gaps: Vec<String>,
+}
+
+/// Returns the string at a JSON pointer, or an empty string if there is none.
+pub(crate) fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {
+    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+impl Event {
+    pub(crate) fn get(&self, pointer: &str) -> &str {
+        text(&self.record, pointer)
+    }
+
+    pub(crate) fn list(&self, pointer: &str) -> &[Value] {
+        self.record.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        self.get("/eventName")
+    }
+
+    pub(crate) fn error(&self) -> &str {
+        // As in AWS, a failed sign-in has an error message but no error code.
+        match self.get("/errorCode") {
+            "" => self.get("/errorMessage"),
+            code => code,
+        }
+    }
+
+    pub(crate) fn time(&self) -> UnixMillis {
+        words::parse_time(self.get("/eventTime")).unwrap_or(UnixMillis(0))
+    }
+
+    pub(crate) fn date(&self) -> String {
+        words::date(self.time())
+    }
+
+    /// Returns the event's age by the system clock, which the audit log uses even if the
+    /// development clock is set.
+    pub(crate) fn ago(&self, ctx: &PageContext<'_>) -> String {
+        words::ago(self.time(), ctx.node.system_time())
+    }
+
+    pub(crate) fn page(&self) -> String {
+        link("/event", &[("id", self.get("/eventID"))])
+    }
+
+    /// Returns the consistency token of the event's write, or an empty string if it wrote nothing.
+    pub(crate) fn token(&self) -> &str {
+        let is_change =
+            self.error().is_empty() && !self.get("/additionalEventData/position").is_empty();
+        if is_change { self.get("/additionalEventData/token") } else { "" }
+    }
+
+    pub(crate) fn map(&self) -> String {
+        link("/map", &[("change", self.token()), ("event", self.get("/eventID"))])
+    }
+
+    /// Returns the ARN of the caller or, for a role session, of its role.
+    pub(crate) fn principal(&self) -> &str {
+        match self.get("/userIdentity/sessionContext/sessionIssuer/arn") {
+            "" => self.get("/userIdentity/arn"),
+            issuer => issuer,
+        }
+    }
+
+    /// Returns the principal that the decisions apply to. Services call `Authorize` on behalf of
+    /// others.
+    pub(crate) fn subject(&self) -> &str {
+        let requested = self.get("/requestParameters/principal");
+        if self.name() == "Authorize" && !requested.is_empty() {
+            requested
+        } else {
+            self.principal()
+        }
+    }
+
+    pub(crate) fn who(&self) -> &str {
+        let arn = self.get("/userIdentity/arn");
+        let name = match arn.split_once(":assumed-role/") {
+            Some((_, session)) => session,
+            // An IAM user can be named `root` and must not be mistaken for the root user.
+            None if arn.ends_with("/root") => arn,
+            None => short(arn),
+        };
+        let others = ["userName", "invokedBy", "accountId"]
+            .map(|key| self.get(&format!("/userIdentity/{key}")));
+        [name].into_iter().chain(others).find(|name| !name.is_empty()).unwrap_or("Somebody")
+    }
+
+    /// Returns the name of the first resource.
+    pub(crate) fn target(&self) -> &str {
+        short(self.get("/resources/0/ARN")).trim_end_matches('*')
+    }
+
+    pub(crate) fn sentence(&self) -> String {
+        let (caller, name) = (self.who(), self.name());
+        if !self.error().is_empty() {
+            return format!("{caller} tried {name}, and was refused");
+        }
+        let mut all = SUMMARY_TEMPLATES.iter().flat_map(|row| Kind::ALL.map(|kind| (row, kind)));
+        let Some(((_, pattern), kind)) =
+            all.find(|((key, _), kind)| key.replace('*', kind.title()) == name)
+        else {
+            return format!("{caller} called {name}");
+        };
+        let filled = pattern.split(' ').map(|word| {
+            match word.strip_prefix('{').and_then(|w| w.strip_suffix('}')) {
+                None => word,
+                Some("kind") => kind.word(),
+                Some("it") if self.target().is_empty() => caller,
+                Some("it") => self.target(),
+                Some(parameter) => short(self.get(&format!("/requestParameters/{parameter}"))),
+            }
+        });
+        format!("{caller} {}", filled.collect::<Vec<_>>().join(" "))
+    }
+}
+
+/// Builds a request for events that match all `attributes`. Empty values are ignored.
+pub(crate) fn lookup_request(attributes: &[(&str, &str)], page_size: u32) -> LookupEventsRequest {
+    let non_empty = attributes.iter().filter(|(_, value)| !value.is_empty());
+    let lookup_attributes = non_empty
+        .map(|&(key, value)| LookupAttribute {
+            attribute_key: key.to_owned(),
+            attribute_value: value.to_owned(),
+        })
+        .collect();
+    LookupEventsRequest { lookup_attributes, page_size, ..LookupEventsRequest::default() }
+}
+
+pub(crate) async fn search(
+    ctx: &PageContext<'_>,
+    request: LookupEventsRequest,
+) -> Result<EventPage, ConsoleError> {
+    ctx.require("cloudtrail:LookupEvents", "*")?;
+    let response: LookupEventsResponse =
+        ctx.grpc("/tidegate.audit.v1.AuditService/LookupEvents", &request).await?;
+    let events = response.events.iter().map(|event| Event {
+        record: serde_json::from_str(&event.record).unwrap_or_default(),
+        is_distrusted: event.distrusted,
+    });
+    Ok(EventPage {
+        events: events.collect(),
+        next: response.next_page_token,
+        gaps: response.gaps.iter().map(|gap| format!("{} in {}", gap.node, gap.region)).collect(),
+    })
+}
+
+pub(crate) async fn by_id(ctx: &PageContext<'_>, id: &str) -> Result<Event, ConsoleError> {
+    let found = search(ctx, lookup_request(&[("EventId", id)], 1)).await?.events.pop();
+    found.filter(|_| !id.is_empty()).ok_or_else(|| {
+        ConsoleError::new("NoSuchEntity", "This node’s copy of the trail has no such event.")
+    })
+}
+
+/// Returns the latest changes to an entity, or to the whole account if `arn` is empty.
+pub(crate) async fn changes(ctx: &PageContext<'_>, arn: &str) -> Result<Vec<Event>, ConsoleError> {
+    let mut found =
+        search(ctx, lookup_request(&[("ReadOnly", "false"), ("ResourceName", arn)], 50)).await?;
+    let is_change = |event: &Event| {
+        event.error().is_empty()
+            && (event.get("/eventSource").starts_with("iam.")
+                || SUMMARY_TEMPLATES.iter().any(|(name, _)| *name == event.name()))
+    };
+    found.events.retain(is_change);
+    // Sign-ins count as writes and may have filled the page.
+    if found.events.len() < TIMELINE_MAX && !found.next.is_empty() {
+        let iam_only =
+            [("ReadOnly", "false"), ("ResourceName", arn), ("EventSource", "iam.amazonaws.com")];
+        let mut more = search(ctx, lookup_request(&iam_only, 50)).await?.events;
+        more.retain(|event| {
+            is_change(event) && found.events.iter().all(|e| e.record != event.record)
+        });
+        found.events.extend(more);
+        found.events.sort_by_key(|event| core::cmp::Reverse(event.time()));
+    }
+    found.events.truncate(TIMELINE_MAX);
+    Ok(found.events)
+}
+
+#[derive(Template)]
+#[template(path = "parts/timeline.html")]
+struct Timeline<'a> {
+    visit: &'a PageContext<'a>,
+    changes: &'a Result<Vec<Event>, ConsoleError>,
+    all: String,
+}
+
+/// Renders the result of [`changes`].
+pub(crate) fn timeline(
+    ctx: &PageContext<'_>,
+    arn: &str,
+    changes: &Result<Vec<Event>, ConsoleError>,
+) -> Html {
+    Html::render(&Timeline { visit: ctx, changes, all: link("/audit", &[("on", arn)]) })
+}

@@ -1,0 +1,25 @@
+//! Reports trust policies that name principals without pinning their unique IDs, which a seed file
+//! can create.
+
+use std::collections::BTreeSet;
+
+use super::{Findings, Level, Sample};
+
+/// Adds one finding per affected role. Any principal that acquires a trusted name can assume the
+/// role.
+pub(super) fn check_trust_policies(samples: &[Sample], findings: &mut Findings) {
+    let roles: BTreeSet<&str> = samples
+        .iter()
+        .flat_map(|s| s.info.node.roles_trusting_names.iter().map(String::as_str))
+        .collect();
+    for role in roles {
+        findings.add(
+            Level::Warn,
+            "trust policy",
+            role,
+            "it trusts users or roles by name: whoever is made under that name next is let in"
+                .to_owned(),
+            "write it again as it is, with `tidegate role set-trust`: the ids of whoever it names now are kept then",
+        );
+    }
+}

@@ -1,0 +1,155 @@
+//! Signs a page's requests with the user's credentials, and passes them to the AWS and gRPC front
+//! ends like those of any other client.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, Request, Response, header, request::Parts};
+use http_body_util::{BodyExt as _, Full};
+use tidegate_api::{
+    Operation, Service,
+    forward::{self, ForwardedResponse},
+    request::{Protocol, RequestHead, TOKEN_HEADER},
+};
+use tidegate_authn::{amz_date, payload_hash, sign_request};
+use tidegate_aws_protocol::GLOBAL_REGION;
+use tidegate_cluster::Cluster;
+use tidegate_console::node::{ConsoleError, IamResponse, TargetNode};
+use tidegate_net::platform::random_id;
+use tidegate_proto::peer::v1::{Arrival, CarryRequest};
+use tidegate_replica::NodeId;
+use tonic::{Code, Status, body::Body};
+use tonic_types::StatusExt as _;
+
+use super::{agent::ConsoleAgent, host};
+use crate::{aws, grpc, sign_in::ConsoleUser};
+
+/// How long a page waits for a request.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long another node may take to respond.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
+
+fn unavailable(error: impl core::fmt::Display) -> ConsoleError {
+    ConsoleError::new("ServiceUnavailable", error.to_string())
+}
+
+fn check_status(headers: &HeaderMap) -> Result<(), ConsoleError> {
+    let Some(status) = Status::from_header_map(headers).filter(|s| s.code() != Code::Ok) else {
+        return Ok(());
+    };
+    let reason = status.get_details_error_info().map(|info| info.reason);
+    Err(ConsoleError::new(&reason.unwrap_or_default(), status.message()))
+}
+
+impl ConsoleAgent<'_> {
+    /// Builds the head of a signed request.
+    fn signed_head(
+        &self,
+        scope: (&str, &str),
+        path: &str,
+        content_type: &str,
+        payload: &[u8],
+    ) -> Result<Parts, ConsoleError> {
+        let ConsoleUser { access_key_id, secret, token, .. } = self.user;
+        let (hash, date) = (payload_hash(payload), amz_date(self.cluster.platform.real_wall()));
+        // Without it, a voter would treat two identical requests within a second as a retry.
+        let invocation_id = hex::encode(random_id(self.cluster.platform.as_ref()));
+        let mut headers = vec![
+            ("amz-sdk-invocation-id", invocation_id.as_str()),
+            ("host", host(&self.request.parts)),
+            ("x-amz-content-sha256", &hash),
+            ("x-amz-date", &date),
+        ];
+        if !token.is_empty() {
+            headers.push(("x-amz-security-token", token));
+        }
+        let signature = sign_request(access_key_id, secret, scope, ("POST", path), &headers);
+        let mut request = Request::post(path)
+            .header(header::AUTHORIZATION, signature)
+            .header(header::CONTENT_TYPE, content_type)
+            .header("grpc-timeout", format!("{}S", TIMEOUT.as_secs()));
+        for (name, value) in headers {
+            request = request.header(name, value);
+        }
+        if let Some(agent) = self.request.parts.headers.get(header::USER_AGENT) {
+            request = request.header(header::USER_AGENT, agent);
+        }
+        Ok(request.body(()).map_err(unavailable)?.into_parts().0)
+    }
+
+    pub(super) async fn call_iam(&self, form: String) -> Result<IamResponse, ConsoleError> {
+        let body = Bytes::from(form);
+        let parts = self.signed_head(
+            (GLOBAL_REGION, "iam"),
+            "/",
+            "application/x-www-form-urlencoded",
+            &body,
+        )?;
+        let response = aws::handle(self.api, parts, body, self.source(), Some(TIMEOUT));
+        let (parts, body) = Box::pin(response).await.into_parts();
+        let Ok(body) = body.collect().await;
+        let token = parts.headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
+        Ok(IamResponse {
+            xml: String::from_utf8_lossy(&body.to_bytes()).into_owned(),
+            token: token.unwrap_or_default().to_owned(),
+        })
+    }
+
+    pub(super) async fn call_grpc(
+        &self,
+        target: TargetNode,
+        path: &str,
+        message: Vec<u8>,
+    ) -> Result<Bytes, ConsoleError> {
+        let scope = (self.cluster.region.as_str(), "tidegate");
+        let parts = self.signed_head(scope, path, "application/grpc", &message)?;
+        let length = u32::try_from(message.len()).map_err(unavailable)?;
+        let body = Bytes::from([&[0][..], &length.to_be_bytes(), &message].concat());
+        let response = match target {
+            TargetNode::Node(node) if node != self.cluster.me.0 => {
+                self.forward(NodeId(node), parts, body).await?
+            }
+            _ => {
+                let request = Request::from_parts(parts, Body::new(Full::new(body)));
+                Box::pin(grpc::handle(self.api, request, self.source())).await
+            }
+        };
+        check_status(response.headers())?;
+        let collected = response.into_body().collect().await.map_err(unavailable)?;
+        collected.trailers().map_or(Ok(()), check_status)?;
+        Ok(collected.to_bytes())
+    }
+
+    /// Forwards a gRPC request to another node, which authenticates and authorizes it.
+    async fn forward(
+        &self,
+        node: NodeId,
+        parts: Parts,
+        body: Bytes,
+    ) -> Result<Response<Body>, ConsoleError> {
+        let cluster = self.cluster;
+        let view = cluster.views.load();
+        // A node can decrypt the session tokens that it sees, and a read replica is trusted less.
+        if !Cluster::is_development(&view)
+            && !view.directory.is_authoritative_for(node.0, self.user.caller.account)
+        {
+            return Err(unavailable(format!("The console does not show your session to {node}.")));
+        }
+        let source = self.source();
+        let arrival = Arrival {
+            event_id: random_id(cluster.platform.as_ref()).to_vec().into(),
+            time: self.api.audit_log.now(),
+            tls: source.tls.to_string(),
+        };
+        // The other node finds the operation from the path.
+        let operation = Operation::unsupported(Service::Tidegate, None);
+        let head = RequestHead::new(Protocol::Grpc, operation, parts, source);
+        let request =
+            CarryRequest { call: Some(forward::encode_request(&head, body, Some(arrival))) };
+        let response = cluster.peers.forward_without_faults(node, FORWARD_TIMEOUT, request).await;
+        let response = ForwardedResponse::decode(response.map_err(unavailable)?);
+        Ok(response
+            .ok_or_else(|| unavailable(format!("The response of {node} is malformed.")))?
+            .into_grpc())
+    }
+}

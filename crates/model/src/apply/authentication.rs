@@ -1,0 +1,298 @@
+//! Applies sign-in steps in Raft log order, which ensures that single-use secrets are consumed only
+//! once.
+
+use super::{ApplyContext, ApplyResult, resources::kind_mismatch};
+use crate::{
+    Key, Rejection, RejectionKind, Reply, ResourceKind,
+    mfa::{ChangePassword, DeactivateMfaDevice},
+    node_local::ROOT_ENTITY,
+    resource::{Resource, ResourceBody, split_owned_name},
+    sign_in::{
+        CliGrant, DAY_MILLIS, FRESH_MILLIS, Factor, FederatedSignIn, PendingSignIn, RecoverRoot,
+        RootRecovery, SignIn, SignInAttempt, SignInSession, SignInState, SignInStep, UsedAssertion,
+    },
+};
+
+/// Maximum number of sessions per user. Also limits a user's pending sign-ins, known devices and
+/// recent assertions.
+const PER_USER_MAX: usize = 32;
+/// Maximum number of expired records that one sign-in deletes.
+const SWEEP_MAX: usize = 64;
+
+/// Returns the same error for every failure, so that it reveals nothing about the cause.
+fn sign_in_failed() -> Rejection {
+    Rejection::new(RejectionKind::AccessDenied, "The sign-in was refused.")
+}
+
+fn require(condition: bool) -> Result<(), Rejection> {
+    condition.then_some(()).ok_or_else(sign_in_failed)
+}
+
+fn push_bounded<T>(list: &mut Vec<T>, item: T) {
+    list.push(item);
+    list.drain(..list.len().saturating_sub(PER_USER_MAX));
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn put_body(&mut self, name: &str, body: ResourceBody) {
+        let kind = body.kind();
+        self.put_resource(
+            kind,
+            Resource { name: name.to_owned(), body: Some(body), ..Resource::default() },
+        );
+    }
+
+    pub(super) fn delete_named(&mut self, kind: ResourceKind, name: &str) {
+        self.changes.delete(Key::Resource(self.account_id, kind, name.to_ascii_lowercase()));
+    }
+
+    /// Ends the sessions that match the predicate and returns how many there were.
+    pub(super) fn end_sessions(
+        &mut self,
+        mut should_end: impl FnMut(&SignInSession) -> bool,
+    ) -> usize {
+        let names: Vec<_> = self
+            .account
+            .sign_in_sessions()
+            .filter(|s| should_end(s))
+            .map(SignInSession::name)
+            .collect();
+        for name in &names {
+            self.delete_named(ResourceKind::SignInSession, name);
+        }
+        names.len()
+    }
+
+    /// Stores a new session. If `replace_all` is set, ends all other sessions of its owner. Also
+    /// evicts the oldest session if a limit has been reached.
+    fn start_session(&mut self, new: &SignInSession, replace_all: bool) {
+        let (account, now) = (self.account, self.time);
+        let all = || account.sign_in_sessions().filter(|s| s.is_active(now));
+        let own = || all().filter(|s| s.has_same_owner(new));
+        let evicted = if own().count() >= PER_USER_MAX {
+            own().min_by_key(|s| s.authenticated)
+        } else if all().count() >= ResourceKind::SignInSession.quota().1 {
+            all().min_by_key(|s| s.authenticated)
+        } else {
+            None
+        };
+        let mut sweeps = 0..SWEEP_MAX;
+        self.end_sessions(|s| {
+            Some(s) == evicted
+                || replace_all && s.has_same_owner(new)
+                || !s.is_active(now) && sweeps.next().is_some()
+        });
+        self.put_body(&new.name(), ResourceBody::SignInSession(Box::new(new.clone())));
+    }
+
+    /// Applies a sign-in step. Returns `Done(false)` if a failed attempt was counted toward
+    /// lockout.
+    pub(super) fn sign_in(&mut self, c: &SignIn) -> ApplyResult {
+        match c.step.as_ref().ok_or_else(kind_mismatch)? {
+            SignInStep::Attempt(c) => return self.attempt(c),
+            SignInStep::Federated(c) => self.federated(c)?,
+            SignInStep::Authorize(c) => {
+                require(self.account.sign_in_session(&c.browser, self.time).is_some())?;
+                self.start_session(&c.session, false);
+            }
+            SignInStep::Rotate(c) => {
+                let old = self
+                    .account
+                    .sign_in_session(&c.session, self.time)
+                    .ok_or_else(sign_in_failed)?;
+                require(old.grant.as_ref().is_some_and(|grant| grant.current == c.from))?;
+                let grant = Some(CliGrant { rotated: self.time, ..c.grant.clone() });
+                self.put_body(
+                    &c.session,
+                    ResourceBody::SignInSession(Box::new(SignInSession { grant, ..old.clone() })),
+                );
+            }
+            SignInStep::End(name) => require(self.end_sessions(|s| s.name() == *name) > 0)?,
+            SignInStep::OrderRecovery(plan) => {
+                let mut root = self.account.sign_in_state("").cloned().unwrap_or_default();
+                require(plan.requested_at > root.recovery.requested_at)?;
+                root.recovery = RootRecovery { due: self.time + DAY_MILLIS, ..plan.clone() };
+                self.put_body(ROOT_ENTITY, ResourceBody::Person(Box::new(root)));
+            }
+            SignInStep::Recover(c) => self.recover(c)?,
+        }
+        Ok(Reply::Done(true))
+    }
+
+    fn attempt(&mut self, c: &SignInAttempt) -> ApplyResult {
+        let (account, now) = (self.account, self.time);
+        let user = account.user_name(&c.entity).ok_or_else(sign_in_failed)?;
+        let password = &account.password(user).ok_or_else(sign_in_failed)?.hash;
+        let mut person = account.sign_in_state(user).cloned().unwrap_or_default();
+        let is_known = person.is_known_device(&c.device);
+        let pending_proven =
+            person.pending_sign_in(&c.ticket, now).map(|pending| pending.is_authenticated);
+        let by_passkey = matches!(&c.factor, Some(Factor::Passkey(used)) if used.is_user_verified);
+        let is_proven = by_passkey || pending_proven == Some(true);
+        // A lockout hides the result, so concurrent attempts gain no extra guesses.
+        require(is_proven || !person.lockout.is_locked(is_known, now))?;
+        person.pending.retain(|p| p.ticket != c.ticket && now < p.time + FRESH_MILLIS);
+        require(c.is_failure || is_proven || pending_proven.is_some() || c.password == *password)?;
+        if c.is_failure || !self.use_factor(user, &mut person, c.factor.as_ref())? {
+            person.lockout.record_failure(is_known, now);
+            self.put_body(&c.entity, ResourceBody::Person(Box::new(person)));
+            return Ok(Reply::Done(false));
+        }
+        if c.factor.is_some() {
+            person.lockout.reset(by_passkey || !account.is_pci(), now);
+        }
+        let is_complete = is_proven || c.factor.is_some() || account.factor_count(user) == 0;
+        if let Some(pending) = &c.pending {
+            require(is_complete || !pending.is_authenticated)?;
+            // An attacker who has only the password must not be able to evict the tickets of known
+            // devices.
+            let mut same_class =
+                person.pending.extract_if(.., |p| p.is_known_device == is_known).collect();
+            push_bounded(
+                &mut same_class,
+                PendingSignIn { time: now, is_known_device: is_known, ..pending.clone() },
+            );
+            person.pending.extend(same_class);
+        }
+        if let Some(session) = &c.session {
+            require(is_complete)?;
+            if !c.new_password.is_empty() {
+                self.set_new_password(user, &mut person, c)?;
+            }
+            person.devices.retain(|known| *known != c.device);
+            push_bounded(&mut person.devices, c.device.clone());
+            person.signed_in = now;
+            self.start_session(
+                &SignInSession { device: c.device.clone(), ..session.clone() },
+                !c.new_password.is_empty(),
+            );
+        }
+        self.put_body(&c.entity, ResourceBody::Person(Box::new(person)));
+        Ok(Reply::Done(true))
+    }
+
+    /// Consumes an MFA code, recovery code or passkey challenge. Returns `false` if the code is not
+    /// valid or was already used.
+    fn use_factor(
+        &mut self,
+        user: &str,
+        person: &mut SignInState,
+        factor: Option<&Factor>,
+    ) -> Result<bool, Rejection> {
+        Ok(match factor {
+            None => true,
+            Some(Factor::Code(code)) => {
+                self.account.mfa_devices_of(user).any(|(device, _)| device.name == code.name)
+                    && self.use_mfa_code(code).is_ok()
+            }
+            Some(Factor::RecoveryCode(hash)) => {
+                person.recovery_codes.extract_if(.., |code| code == hash).count() > 0
+            }
+            Some(Factor::Passkey(used)) => {
+                let passkey = person
+                    .passkeys
+                    .iter_mut()
+                    .find(|p| p.id == used.id)
+                    .ok_or_else(sign_in_failed)?;
+                require(used.challenged_at > passkey.challenged_at)?;
+                // A counter that does not increase indicates a cloned key. Synced passkeys always
+                // report 0.
+                require(used.counter > passkey.counter || passkey.counter == 0)?;
+                (passkey.challenged_at, passkey.counter) = (used.challenged_at, used.counter);
+                true
+            }
+        })
+    }
+
+    fn set_new_password(
+        &mut self,
+        user: &str,
+        person: &mut SignInState,
+        c: &SignInAttempt,
+    ) -> Result<(), Rejection> {
+        person.pending.clear();
+        person.devices.clear();
+        self.creators = vec![c.entity.clone()];
+        self.inherit_creators(user);
+        if user.is_empty() {
+            self.set_root_password(person, &c.new_password);
+            return Ok(());
+        }
+        let old_hash =
+            self.account.password(user).map(|login| login.hash.clone()).unwrap_or_default();
+        self.change_password(&ChangePassword {
+            user: user.to_owned(),
+            old_hash,
+            hash: c.new_password.clone(),
+        })
+        .map(drop)
+    }
+
+    pub(super) fn set_root_password(&self, root: &mut SignInState, hash: &str) {
+        let login = root.root_password.get_or_insert_default();
+        login.archive_hash();
+        (login.hash, login.changed) = (hash.to_owned(), self.time);
+        root.pending.clear();
+        root.password_creators.clone_from(&self.creators);
+    }
+
+    fn federated(&mut self, c: &FederatedSignIn) -> Result<(), Rejection> {
+        let (account, now, kind) = (self.account, self.time, ResourceKind::UsedAssertion);
+        require(account.resource(ResourceKind::SignInProvider, &c.session.provider).is_some())?;
+        require(account.resource(kind, &c.assertion).is_none())?;
+        let is_unexpired = |r: &Resource| matches!(&r.body, Some(ResourceBody::UsedAssertion(used)) if now < used.expires);
+        let (quota, max) = kind.quota();
+        if account
+            .owned_by(kind, split_owned_name(&c.assertion).0)
+            .filter(|r| is_unexpired(&r.value))
+            .count()
+            >= PER_USER_MAX
+        {
+            return Err(Rejection::limit("AssertionsPerPerson", PER_USER_MAX));
+        }
+        if account.resources(kind).filter(|r| is_unexpired(&r.value)).count() >= max {
+            return Err(Rejection::limit(quota, max));
+        }
+        for old in account.resources(kind).filter(|r| !is_unexpired(&r.value)).take(SWEEP_MAX) {
+            self.delete_named(kind, &old.value.name);
+        }
+        // An assertion is valid for at most ten minutes. The rest is a margin for clock skew.
+        self.put_body(
+            &c.assertion,
+            ResourceBody::UsedAssertion(UsedAssertion { expires: now + 4 * FRESH_MILLIS }),
+        );
+        self.start_session(&c.session, false);
+        Ok(())
+    }
+
+    /// Sets a new root password and removes all of the root user's other credentials.
+    fn recover(&mut self, c: &RecoverRoot) -> Result<(), Rejection> {
+        let account = self.account;
+        let plan = &account.sign_in_state("").ok_or_else(sign_in_failed)?.recovery;
+        require(plan.is_open(self.time) && plan.code == c.code && self.time >= plan.due)?;
+        let recovery = RootRecovery { code: Vec::new(), ..plan.clone() };
+        let recovered_keys = account.access_keys("").map(|key| key.id.clone()).collect();
+        let mut root = SignInState {
+            recovery,
+            recovered_keys,
+            recovered: self.time,
+            ..SignInState::default()
+        };
+        self.set_root_password(&mut root, &c.password);
+        self.put_body(ROOT_ENTITY, ResourceBody::Person(Box::new(root)));
+        self.end_sessions(|session| session.entity == ROOT_ENTITY);
+        for key in account.access_keys("") {
+            self.changes.delete(Key::AccessKey(self.account_id, key.id.clone()));
+        }
+        for certificate in account.owned_by(ResourceKind::SigningCertificate, "") {
+            self.delete_named(ResourceKind::SigningCertificate, &certificate.value.name);
+        }
+        for (device, _) in account.mfa_devices_of("") {
+            self.deactivate_mfa_device(&DeactivateMfaDevice {
+                name: device.name.clone(),
+                user: String::new(),
+            })?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,182 @@
+//! Applies the steps of an account migration in the source and destination Raft groups.
+//!
+//! The source accepts no writes after the fence, so every voter, and every replica that has applied
+//! the fence, exports the same rows. The destination accepts chunks strictly in order. A duplicate
+//! chunk, such as one resent by a new source leader, has no effect.
+
+use bytes::Bytes;
+use prost::Message;
+use tidegate_policy::AccountId;
+use tidegate_replica::{Dot, Record, Stamp};
+
+use super::{check_sizes, origin, records};
+use crate::{
+    Envelope, GroupState, Key, LocalPlacement, LocalRow, Outcome, Reply,
+    command::{VersionedReply, caller_kind},
+    membership::{AdoptAccount, FenceAccount, Migrate, MigrationStep, ReleaseAccount},
+    record::{Fence, MigrationSource},
+    rejection::{Rejection, RejectionKind},
+    state::ApplyOutput,
+};
+
+type StepResult = Result<(Vec<Record>, Vec<LocalRow>), Rejection>;
+
+fn account_elsewhere(message: impl Into<String>) -> Rejection {
+    Rejection::new(RejectionKind::AccountElsewhere, message)
+}
+
+/// Decodes the key of a migrated row and checks that it is a data row of `account`.
+fn decode_account_key(bytes: &[u8], account: u64) -> Result<Key, Rejection> {
+    let key = Key::decode(bytes).filter(|key| {
+        let is_migration_key = matches!(key, Key::Home(..) | Key::Fence(..));
+        !is_migration_key && Key::account(bytes) == Some(account)
+    });
+    key.ok_or_else(|| Rejection::invalid("A row of a move is not one of the account's."))
+}
+
+impl GroupState {
+    /// Returns a rejection if the account has migrated away from this Raft group or is still
+    /// migrating to it.
+    pub(super) fn migration_rejection(&self, account: u64) -> Option<Rejection> {
+        let placement = self.placement(AccountId::from_u64(account).ok()?)?;
+        if let Some(fence) = &placement.fence {
+            let to = fence.to;
+            return Some(account_elsewhere(format!(
+                "The account {account:012} was moved to group g{to}."
+            )));
+        }
+        let in_transit =
+            || account_elsewhere(format!("The account {account:012} is on its way to this group."));
+        (!placement.is_installed()).then(in_transit)
+    }
+
+    /// Applies one migration step, leaving the state unchanged on failure.
+    pub(super) fn apply_migration(
+        &mut self,
+        index: u64,
+        envelope: &Envelope,
+        c: &Migrate,
+    ) -> ApplyOutput {
+        let before = self.clone();
+        let result = self.run_migration_step(index, envelope, c).and_then(|(records, local)| {
+            let reply = Some(Reply::Done(!records.is_empty()));
+            let outcome = Outcome::new(Ok(VersionedReply { reply, revision: index }));
+            check_sizes(&records, &outcome)?;
+            for record in &records {
+                self.apply_record(record).map_err(|error| Rejection::invalid(error.to_string()))?;
+            }
+            Ok(ApplyOutput { records, local, outcome })
+        });
+        result.unwrap_or_else(|rejection| {
+            *self = before;
+            let outcome = Outcome::new(Err(rejection));
+            ApplyOutput { records: Vec::new(), local: Vec::new(), outcome }
+        })
+    }
+
+    fn run_migration_step(&mut self, index: u64, envelope: &Envelope, c: &Migrate) -> StepResult {
+        if envelope.caller.as_ref().is_none_or(|c| c.kind != caller_kind::SYSTEM) {
+            let message = "Only the cluster itself may do this.";
+            return Err(Rejection::new(RejectionKind::AccessDenied, message));
+        }
+        let account = envelope.account;
+        let id = AccountId::from_u64(account).map_err(|e| Rejection::invalid(e.to_string()))?;
+        match &c.step {
+            Some(MigrationStep::Fence(c)) => self.fence(index, id, c),
+            Some(MigrationStep::Adopt(c)) => self.adopt(index, id, c),
+            Some(MigrationStep::Release(c)) => self.release(index, id, c),
+            None => Err(Rejection::invalid("The request holds no command.")),
+        }
+    }
+
+    fn fence(&self, index: u64, id: AccountId, c: &FenceAccount) -> StepResult {
+        let placement = self.account(id).map(|account| account.placement().clone());
+        let placement = placement.ok_or_else(|| super::account_not_found(id.as_u64()))?;
+        if placement.epoch.checked_add(1) != Some(c.epoch) {
+            return Err(Rejection::invalid("The account is here in another placement epoch."));
+        }
+        match &placement.fence {
+            // A retry of the same step.
+            Some(fence) if fence.to == c.to => return Ok((Vec::new(), Vec::new())),
+            Some(fence) => {
+                return Err(account_elsewhere(format!(
+                    "The account was moved to group g{}.",
+                    fence.to
+                )));
+            }
+            None => {}
+        }
+        let fence = Fence { to: c.to, index, base: placement.base() + index };
+        let key = Key::Fence(id.as_u64(), placement.epoch);
+        let value = Some(fence.encode_to_vec().into());
+        Ok((records(origin(self.group), index, &placement, vec![(key, value)]), Vec::new()))
+    }
+
+    fn adopt(&mut self, index: u64, id: AccountId, c: &AdoptAccount) -> StepResult {
+        let placement = self.placement(id).filter(|placement| placement.epoch >= c.epoch).cloned();
+        let placement =
+            placement.unwrap_or(LocalPlacement { epoch: c.epoch, ..LocalPlacement::default() });
+        let upto = placement.source.as_ref().map(|home| home.up_to.as_slice()).unwrap_or_default();
+        if c.epoch == 0 || placement.epoch > c.epoch {
+            return Err(Rejection::invalid("The account has been moved again since."));
+        }
+        if placement.is_installed() || upto != c.after {
+            // This chunk is a duplicate, or the previous chunk is missing.
+            return Ok((Vec::new(), Vec::new()));
+        }
+        if c.up_to <= c.after && !c.is_last {
+            return Err(Rejection::invalid("A part of a move ends before it begins."));
+        }
+        // Later revisions are offset from the base and must be greater than those of all migrated
+        // rows.
+        let is_base_valid = c.base < u64::MAX / 4
+            && placement.source.as_ref().is_none_or(|home| home.base <= c.base);
+        if !is_base_valid {
+            return Err(Rejection::invalid("The revisions of a move can't go on from its base."));
+        }
+        let dot = Dot { origin: origin(self.group), sequence: index };
+        let mut adopted = Vec::with_capacity(c.rows.len() + 1);
+        for row in &c.rows {
+            if row.revision > c.base {
+                return Err(Rejection::invalid("A row of a move is newer than its fence."));
+            }
+            let key = decode_account_key(&row.key, id.as_u64())?.encode_at(c.epoch);
+            let stamp = Stamp { epoch: c.epoch, revision: row.revision };
+            let value = Some(Bytes::copy_from_slice(&row.value));
+            adopted.push(Record { key, value, stamp, dot });
+        }
+        let home = MigrationSource {
+            from: c.from,
+            fence: c.fence,
+            base: c.base,
+            up_to: c.up_to.clone(),
+            installed: c.is_last,
+        };
+        let stamp = Stamp { epoch: c.epoch, revision: c.base + index };
+        let key = Key::Home(id.as_u64(), c.epoch).encode();
+        adopted.push(Record { key, value: Some(home.encode_to_vec().into()), stamp, dot });
+        let mut local = Vec::with_capacity(c.requests.len());
+        for row in &c.requests {
+            let row = self.requests.import(id.as_u64(), row);
+            local.push(row.map_err(|error| Rejection::invalid(error.to_string()))?);
+        }
+        Ok((adopted, local))
+    }
+
+    fn release(&self, index: u64, id: AccountId, c: &ReleaseAccount) -> StepResult {
+        let placement = self.placement(id).cloned().unwrap_or_default();
+        let ended =
+            placement.epoch > c.epoch || (placement.epoch == c.epoch && placement.fence.is_some());
+        if !ended {
+            return Err(Rejection::invalid("The account lives here."));
+        }
+        let tombstone = |key: &Vec<u8>| Ok((decode_account_key(key, id.as_u64())?, None));
+        let writes = c.keys.iter().map(tombstone).collect::<Result<Vec<_>, Rejection>>()?;
+        // Write tombstones in the ended epoch, even if the account has since migrated back.
+        let old_placement = LocalPlacement { epoch: c.epoch, ..placement };
+        Ok((records(origin(self.group), index, &old_placement, writes), Vec::new()))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,84 @@
+//! Tests for the retention and eviction of idempotency records.
+
+use super::*;
+use crate::{Command, Reply, command::VersionedReply};
+
+fn request(account: u64, id: &str) -> Envelope {
+    Envelope {
+        request_id: id.to_owned(),
+        account,
+        command: Some(Command::Delete(crate::command::Delete::default())),
+        ..Envelope::default()
+    }
+}
+
+fn success() -> Outcome {
+    Outcome::new(Ok(VersionedReply { reply: Some(Reply::Done(true)), revision: 7 }))
+}
+
+#[test]
+fn busy_account_evicts_only_its_own_records() {
+    let mut requests = IdempotencyStore::default();
+    let quiet = request(1, "mine");
+    requests.record(&quiet, 0, &success());
+    for n in 0..REQUESTS_MAX + 10 {
+        requests.record(&request(2, &n.to_string()), n as u64, &success());
+    }
+    assert_eq!(requests.lookup(&quiet), Some(Outcome { is_replay: true, ..success() }));
+    assert_eq!(requests.lookup(&request(2, "9")), None);
+    assert_eq!(requests.lookup(&request(2, "10010")), None, "was never there");
+    assert!(requests.lookup(&request(2, "10009")).is_some());
+    assert_eq!(requests.records.len(), REQUESTS_MAX + 1);
+    assert_eq!(requests.by_age.len(), requests.records.len());
+    assert_eq!(requests.counts.iter().map(|(n, _)| n).sum::<usize>(), requests.records.len());
+}
+
+#[test]
+fn records_expire_after_one_day() {
+    let mut requests = IdempotencyStore::default();
+    requests.record(&request(1, "old"), 5, &success());
+    let rows = requests.record(&request(2, "a"), 5 + REQUEST_RETENTION_MILLIS, &success());
+    assert_eq!(rows.len(), 1, "a day to the millisecond is remembered");
+    let rows = requests.record(&request(2, "b"), 6 + REQUEST_RETENTION_MILLIS, &success());
+    assert_eq!(rows.iter().filter(|r| r.value.is_none()).count(), 1);
+    assert_eq!(requests.lookup(&request(1, "old")), None);
+}
+
+#[test]
+fn full_group_evicts_from_largest_account() {
+    let mut requests = IdempotencyStore::default();
+    let accounts = REQUESTS_PER_GROUP_MAX / REQUESTS_MAX;
+    requests.record(&request(999, "mine"), 0, &success());
+    for account in 0..accounts as u64 {
+        for n in 0..REQUESTS_MAX {
+            requests.record(&request(account, &n.to_string()), 1, &success());
+        }
+    }
+    assert_eq!(requests.records.len(), REQUESTS_PER_GROUP_MAX);
+    assert!(requests.lookup(&request(999, "mine")).is_some(), "the smallest keeps what it has");
+}
+
+#[test]
+fn rows_restore_all_records() {
+    let mut requests = IdempotencyStore::default();
+    for n in 0..10 {
+        requests.record(&request(n % 3, &n.to_string()), n, &success());
+    }
+    let mut restored = IdempotencyStore::default();
+    for row in requests.rows() {
+        restored.apply_row(&row.key, row.value.as_deref()).unwrap();
+    }
+    assert_eq!(restored, requests);
+}
+
+#[test]
+fn refreshing_a_role_session_keeps_the_fingerprint() {
+    let fingerprint_of = |session: &str, access_key: &str, expires| {
+        let (session, access_key) = (session.to_owned(), access_key.to_owned());
+        let kind = caller_kind::SESSION;
+        let caller = CallerRef { kind, access_key, session, expires, ..CallerRef::default() };
+        fingerprint(&Envelope { caller: Some(caller), ..Envelope::default() })
+    };
+    assert_eq!(fingerprint_of("deploy", "ASIA1", 1), fingerprint_of("deploy", "ASIA2", 2));
+    assert_ne!(fingerprint_of("deploy", "ASIA1", 1), fingerprint_of("other", "ASIA1", 1));
+}

@@ -1,0 +1,228 @@
+//! Values of node-local records. These are Protobuf messages, and fields are only ever added.
+
+use prost::Message;
+use tidegate_policy::PrincipalKind;
+
+use crate::{CallerRef, ResolvedCaller};
+
+/// Maximum tolerated clock skew between nodes, in milliseconds.
+///
+/// This margin is added to quarantine expiries and session revocation times, so a smaller skew
+/// weakens neither. A node with a larger skew must be fixed.
+pub const CLOCK_SKEW_MAX_MILLIS: u64 = 30_000;
+/// Maximum duration of a quarantine in milliseconds (seven days). A quarantine only buys time for a
+/// permanent fix, which requires the account's home region.
+pub const QUARANTINE_MILLIS_MAX: u64 = 7 * 24 * 3_600_000;
+/// Minimum duration of a quarantine in milliseconds (one minute).
+pub const QUARANTINE_MILLIS_MIN: u64 = 60_000;
+/// Maximum length of a quarantine's reason, in characters.
+pub const REASON_CHARS_MAX: usize = 512;
+
+/// Values of [`Target::kind`].
+pub mod target_kind {
+    /// Every principal in the account.
+    pub const ACCOUNT: u32 = 1;
+    /// The root user.
+    pub const ROOT_IN_LINEAGE: u32 = 2;
+    /// A user with all its keys, or a role with all its sessions, by unique ID.
+    pub const PRINCIPAL: u32 = 3;
+    /// One long-term or temporary access key, by ID.
+    pub const ACCESS_KEY: u32 = 4;
+}
+
+/// The account, principal or access key that a quarantine applies to.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct Target {
+    /// One of [`target_kind`].
+    #[prost(uint32, tag = "1")]
+    pub kind: u32,
+    /// Unique ID or access key ID. Empty for an account or its root user.
+    #[prost(string, tag = "2")]
+    pub id: String,
+    /// The target's ARN when it was quarantined, for display.
+    #[prost(string, tag = "3")]
+    pub arn: String,
+}
+
+/// A temporary denial of all actions for a target.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct Quarantine {
+    /// Expiry in milliseconds since the Unix epoch, by the issuing node's clock. This field comes
+    /// first so that the longer of two copies compares greater and wins.
+    #[prost(uint64, tag = "1")]
+    pub until: u64,
+    #[prost(string, tag = "2")]
+    pub id: String,
+    /// The target's account.
+    #[prost(uint64, tag = "3")]
+    pub account: u64,
+    #[prost(message, optional, tag = "4")]
+    pub target: Option<Target>,
+    #[prost(string, tag = "5")]
+    pub reason: String,
+    /// ARN of the caller that issued the quarantine.
+    #[prost(string, tag = "6")]
+    pub issuer: String,
+    /// Issue time in milliseconds since the Unix epoch, by the issuing node's clock.
+    #[prost(uint64, tag = "7")]
+    pub issued: u64,
+    /// The node that wrote the record.
+    #[prost(uint64, tag = "8")]
+    pub node: u64,
+    /// ARN of the issuer's user or role. Quotas use this because a role can choose any session
+    /// name.
+    #[prost(string, tag = "9")]
+    pub issuer_principal: String,
+    /// `true` if the root user is exempt. This is needed when the issuer is not allowed to
+    /// quarantine the root user, because a session key ID does not reveal its owner.
+    #[prost(bool, tag = "10")]
+    pub excludes_root: bool,
+}
+
+/// Revokes all sessions of a role that were issued before a given time.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct SessionRevocation {
+    /// The cutoff, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "1")]
+    pub before: u64,
+    /// The role's unique ID.
+    #[prost(string, tag = "2")]
+    pub role: String,
+    /// ARN of the caller that requested the latest revocation.
+    #[prost(string, tag = "3")]
+    pub issuer: String,
+}
+
+/// The time, region and service of the most recent use of a credential.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct LastUsed {
+    /// Minutes since the Unix epoch.
+    #[prost(uint64, tag = "1")]
+    pub minute: u64,
+    /// Region of the node that served the request.
+    #[prost(string, tag = "2")]
+    pub region: String,
+    /// The service that the request was signed for.
+    #[prost(string, tag = "3")]
+    pub service: String,
+}
+
+/// The value that represents the root user where users and roles have a unique ID.
+pub const ROOT_ENTITY: &str = "root";
+
+/// Returns the name of the last-used record for an entity's use of a service, or of one action in
+/// it. `entity` is a unique ID, or empty or [`ROOT_ENTITY`] for the root user.
+pub fn last_access_key(entity: &str, service: &str, action: Option<&str>) -> String {
+    let entity = if entity.is_empty() { ROOT_ENTITY } else { entity };
+    match action {
+        Some(action) => format!("{entity}/{service}:{action}"),
+        None => format!("{entity}/{service}"),
+    }
+}
+
+/// A record that a quarantine was lifted. It is written by the account's Raft group.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Lift {
+    /// The quarantine's original expiry. The record must be kept at least until then.
+    #[prost(uint64, tag = "1")]
+    pub until: u64,
+    /// Time of the lift, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "2")]
+    pub time: u64,
+    /// The access key that signed the lift request.
+    #[prost(string, tag = "3")]
+    pub access_key: String,
+}
+
+/// A caller or principal to check against quarantines.
+#[derive(Clone, Copy, Debug)]
+pub struct QuarantineSubject<'a> {
+    pub account: u64,
+    pub is_root: bool,
+    /// Unique ID of the user or role, or empty for the root user.
+    pub entity: &'a str,
+    /// The access key that signed the request, or empty when checking a principal.
+    pub access_key: &'a str,
+    /// The principals and access keys that the session derives from.
+    pub lineage: &'a [String],
+}
+
+/// The root user's entry in a lineage.
+const ROOT_IN_LINEAGE: &str = "root";
+
+impl<'a> QuarantineSubject<'a> {
+    /// Creates a subject from a resolved caller.
+    pub fn from_caller(reference: &'a CallerRef, resolved: &'a ResolvedCaller) -> Self {
+        Self {
+            account: reference.account,
+            is_root: is_root(resolved),
+            entity: &resolved.principal.entity_id,
+            access_key: &reference.access_key,
+            lineage: &reference.lineage,
+        }
+    }
+
+    /// Creates a subject for a principal, independent of any credential.
+    pub fn from_principal(account: u64, resolved: &'a ResolvedCaller) -> Self {
+        let entity = &resolved.principal.entity_id;
+        Self { account, is_root: is_root(resolved), entity, access_key: "", lineage: &[] }
+    }
+
+    /// Returns the lineage of a session created by this subject.
+    pub fn child_lineage(&self) -> Vec<String> {
+        let own = if self.is_root { ROOT_IN_LINEAGE } else { self.entity };
+        let own = [own, self.access_key].map(str::to_owned);
+        let mut lineage: Vec<String> = self.lineage.iter().cloned().chain(own).collect();
+        lineage.sort();
+        lineage.dedup();
+        lineage
+    }
+
+    fn matches_id(&self, id: &str) -> bool {
+        self.entity == id || self.access_key == id || self.lineage.iter().any(|l| l == id)
+    }
+}
+
+fn is_root(resolved: &ResolvedCaller) -> bool {
+    resolved.principal.kind == PrincipalKind::Root
+}
+
+impl Target {
+    /// Returns `true` if `subject` is the target or a session derived from it.
+    pub fn covers(&self, subject: &QuarantineSubject<'_>) -> bool {
+        match self.kind {
+            target_kind::ACCOUNT => true,
+            target_kind::ROOT_IN_LINEAGE => {
+                subject.is_root || subject.lineage.iter().any(|l| l == ROOT_IN_LINEAGE)
+            }
+            target_kind::PRINCIPAL | target_kind::ACCESS_KEY => {
+                !self.id.is_empty() && subject.matches_id(&self.id)
+            }
+            // A target kind from a newer build matches nothing.
+            _ => false,
+        }
+    }
+}
+
+impl Quarantine {
+    /// Returns `true` if the quarantine applies to `subject` while it is active.
+    pub fn covers(&self, subject: &QuarantineSubject<'_>) -> bool {
+        self.account == subject.account
+            && !(self.excludes_root && subject.is_root)
+            && self.target.as_ref().is_some_and(|t| t.covers(subject))
+    }
+
+    /// Returns `true` if the quarantine is in effect at `now`, by the local clock.
+    ///
+    /// One whose issue time is more than the maximum duration in the future is not in effect yet.
+    /// Clock skew cannot explain it, so a correct node did not write it.
+    pub fn is_active(&self, now: u64) -> bool {
+        let is_plausible = self.issued <= now.saturating_add(QUARANTINE_MILLIS_MAX);
+        is_plausible && now <= self.until.saturating_add(CLOCK_SKEW_MAX_MILLIS)
+    }
+
+    /// Returns `true` if the quarantine applies to the whole account.
+    pub fn is_account_wide(&self) -> bool {
+        self.target.as_ref().is_some_and(|target| target.kind == target_kind::ACCOUNT)
+    }
+}

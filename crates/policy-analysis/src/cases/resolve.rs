@@ -1,0 +1,304 @@
+//! Resolves a test case into compiled policies, a principal, a request context and requests.
+
+use std::sync::Arc;
+
+use serde_yaml_ng::Value as Yaml;
+
+use super::{
+    Loader,
+    document::{self, boundary_source, compile, identity_source, scalar},
+    principal::PrincipalSpec,
+    schema::{CaseSpec, FileSpec, OneOrMany, OrderedMap, PrincipalRef},
+};
+use tidegate_policy::{
+    AccountId, Action, CompiledPolicy, Context, PolicyKind, PolicySet, PolicySource, Principal,
+    Request, ResourceFacts, SessionContext, Value,
+};
+
+/// Maximum requests per case (actions times resources).
+const REQUESTS_MAX: usize = 10_000;
+
+/// All inputs needed to evaluate a case's requests.
+#[derive(Clone, Debug)]
+pub struct ResolvedCase {
+    pub policies: PolicySet,
+    pub principal: Principal,
+    /// The account that owns the resource. `None` means the principal's.
+    pub resource_account: Option<AccountId>,
+    /// The resource's tags and organization. If `None`, they may come from `context`.
+    pub resource_facts: Option<ResourceFacts>,
+    /// The request context.
+    pub context: Context,
+    /// The `(action, resource)` pairs to evaluate.
+    pub targets: Vec<(Action, String)>,
+}
+
+/// Error for a case whose policies, principal or requests are invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ResolveError(pub(crate) String);
+
+impl From<String> for ResolveError {
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl ResolvedCase {
+    /// Returns the requests, grouped by action.
+    pub fn requests(&self) -> impl Iterator<Item = Request<'_>> {
+        self.targets.iter().map(|(action, resource)| {
+            let mut request = Request::new(&self.principal, action, resource, &self.context);
+            request.resource_account = self.resource_account;
+            request.resource_facts = self.resource_facts.as_ref();
+            request
+        })
+    }
+
+    pub(crate) fn new(
+        file: &FileSpec,
+        case: &CaseSpec,
+        loader: Loader<'_>,
+    ) -> Result<Self, ResolveError> {
+        let spec = principal_spec(file, case)?;
+        let mut principal = spec.principal().map_err(|e| e.to_string())?;
+        principal.session = session(&spec)?.map(Arc::new);
+        let account: Option<&String> = case.resource_account.as_ref();
+        let resource_account =
+            account.map(|text| text.parse::<AccountId>().map_err(|e| e.to_string())).transpose()?;
+        Ok(Self {
+            policies: PolicyResolver { file, loader, principal: &principal }.policy_set(case)?,
+            resource_facts: resource_facts(case, &principal, resource_account),
+            context: context(file, case)?,
+            targets: expand_targets(case)?,
+            principal,
+            resource_account,
+        })
+    }
+}
+
+fn principal_spec(file: &FileSpec, case: &CaseSpec) -> Result<PrincipalSpec, ResolveError> {
+    match &case.principal {
+        None => Err("the case has no `principal`".to_owned().into()),
+        Some(PrincipalRef::Whole(spec)) => Ok((**spec).clone()),
+        Some(PrincipalRef::Text(text)) => {
+            Ok(file.principals.get(text).cloned().unwrap_or_else(|| PrincipalSpec::new(text)))
+        }
+    }
+}
+
+fn expand_targets(case: &CaseSpec) -> Result<Vec<(Action, String)>, ResolveError> {
+    let star = OneOrMany(vec!["*".to_owned()]);
+    let (actions, resources) = (case.action.as_ref(), case.resource.as_ref().unwrap_or(&star));
+    let actions = actions.ok_or_else(|| "the case has no `action`".to_owned())?;
+    let count = actions.0.len().saturating_mul(resources.0.len());
+    if count == 0 || count > REQUESTS_MAX {
+        return Err(format!("a case asks 1 to {REQUESTS_MAX} requests, this one {count}").into());
+    }
+    let mut targets = Vec::with_capacity(count);
+    for text in &actions.0 {
+        let action = Action::parse(text).map_err(|e| e.to_string())?;
+        targets.extend(resources.0.iter().map(|resource| (action.clone(), resource.clone())));
+    }
+    Ok(targets)
+}
+
+/// Builds the session context. Rejects keys that are not session keys, since they would be ignored.
+fn session(spec: &PrincipalSpec) -> Result<Option<SessionContext>, ResolveError> {
+    let mut keys = Context::default();
+    insert(&mut keys, &spec.session)?;
+    let session = SessionContext::from_context(&keys);
+    let is_session_key =
+        |key: &str| session.as_ref().is_some_and(|session| session.get(key).is_some());
+    match keys.iter().find(|(key, _)| !is_session_key(key)) {
+        Some((key, _)) => {
+            Err(format!("no session has a key `{key}`: it belongs to the context").into())
+        }
+        None => Ok(session),
+    }
+}
+
+fn resource_facts(
+    case: &CaseSpec,
+    principal: &Principal,
+    owner: Option<AccountId>,
+) -> Option<ResourceFacts> {
+    let policy_must_allow = case.resource_policy_must_allow.unwrap_or_default();
+    if case.resource_tags.is_none() && case.resource_org.is_none() && !policy_must_allow {
+        return None;
+    }
+    let is_same_account = owner.is_none() || owner == principal.account;
+    let organization = match &case.resource_org {
+        Some(org) => Some(org.organization()),
+        None if is_same_account => principal.organization.clone(),
+        None => None,
+    };
+    let tags = case.resource_tags.iter().flat_map(|tags| &tags.0);
+    Some(ResourceFacts {
+        organization,
+        tags: tags.map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect(),
+        policy_must_allow,
+    })
+}
+
+fn context(file: &FileSpec, case: &CaseSpec) -> Result<Context, ResolveError> {
+    let mut context = Context::default();
+    for part in case.context.iter().flat_map(|many| &many.0) {
+        let keys = match part {
+            Yaml::String(name) => file
+                .contexts
+                .get(name)
+                .ok_or_else(|| format!("no context is called `{name}`"))?
+                .clone(),
+            Yaml::Mapping(_) => serde_yaml_ng::from_value::<OrderedMap<Yaml>>(part.clone())
+                .map_err(|e| format!("the context: {e}"))?,
+            _ => return Err("a context is a name or a mapping of keys".to_owned().into()),
+        };
+        insert(&mut context, &keys)?;
+    }
+    Ok(context)
+}
+
+fn insert(context: &mut Context, keys: &OrderedMap<Yaml>) -> Result<(), ResolveError> {
+    for (key, value) in &keys.0 {
+        let value = match value {
+            Yaml::Sequence(items) => {
+                items.iter().map(scalar).collect::<Option<Vec<_>>>().map(Value::Many)
+            }
+            one => scalar(one).map(Value::One),
+        };
+        let value = value.ok_or_else(|| {
+            format!("the value of `{key}` must be a text, a number, a boolean, or a list of them")
+        })?;
+        context.insert(key, value);
+    }
+    Ok(())
+}
+
+/// Loads and compiles the policies of a case.
+struct PolicyResolver<'a> {
+    file: &'a FileSpec,
+    loader: Loader<'a>,
+    principal: &'a Principal,
+}
+
+impl PolicyResolver<'_> {
+    fn policy_set(&self, case: &CaseSpec) -> Result<PolicySet, ResolveError> {
+        let many = |values: &Option<OneOrMany<Yaml>>| {
+            values.as_ref().map_or(&[][..], |v| v.0.as_slice()).to_vec()
+        };
+        let mut identity = Vec::new();
+        for (n, value) in many(&case.identity).iter().enumerate() {
+            let source = |name: &str| Ok(identity_source(name, self.principal));
+            identity.push(self.policy(
+                value,
+                PolicyKind::Identity,
+                &numbered("identity", n),
+                source,
+            )?);
+        }
+        for (group, values) in case.groups.iter().flat_map(|groups| &groups.0) {
+            for (n, value) in values.0.iter().enumerate() {
+                let source = |name: &str| {
+                    Ok(PolicySource::GroupInline {
+                        group: group.as_str().into(),
+                        name: name.into(),
+                    })
+                };
+                identity.push(self.policy(
+                    value,
+                    PolicyKind::Identity,
+                    &numbered(group, n),
+                    source,
+                )?);
+            }
+        }
+        let mut session = Vec::new();
+        for (n, value) in many(&case.session_policies).iter().enumerate() {
+            let source = |_: &str| Ok(PolicySource::Session(n));
+            session.push(self.policy(
+                value,
+                PolicyKind::Session,
+                &numbered("session", n),
+                source,
+            )?);
+        }
+        let boundary = case.boundary.as_ref().map(|value| {
+            let source = |name: &str| boundary_source(name, self.principal);
+            self.policy(value, PolicyKind::Boundary, "boundary", source)
+        });
+        let endpoint = case.endpoint_policy.as_ref().map(|value| {
+            let source = |name: &str| Ok(PolicySource::VpcEndpoint(name.into()));
+            self.policy(value, PolicyKind::Resource, "endpoint", source)
+        });
+        Ok(PolicySet {
+            identity,
+            boundary: boundary.transpose()?,
+            session: case.session_policies.is_some().then_some(session),
+            resource: self.resource(case)?,
+            service_control: self.levels(
+                case.scp.as_ref(),
+                PolicyKind::ServiceControl,
+                PolicySource::ServiceControl,
+            )?,
+            resource_control: self.levels(
+                case.rcp.as_ref(),
+                PolicyKind::ResourceControl,
+                PolicySource::ResourceControl,
+            )?,
+            endpoint: endpoint.transpose()?,
+        })
+    }
+
+    /// Compiles organization policies, level by level.
+    fn levels(
+        &self,
+        levels: Option<&Vec<OneOrMany<Yaml>>>,
+        kind: PolicyKind,
+        source: fn(Arc<str>) -> PolicySource,
+    ) -> Result<Vec<Vec<Arc<CompiledPolicy>>>, ResolveError> {
+        let read = |(n, level): (usize, &OneOrMany<Yaml>)| {
+            let default_name = numbered("level", n);
+            let policy =
+                |value| self.policy(value, kind, &default_name, |name| Ok(source(name.into())));
+            level.0.iter().map(policy).collect()
+        };
+        levels.into_iter().flatten().enumerate().map(read).collect()
+    }
+
+    fn resource(&self, case: &CaseSpec) -> Result<Option<Arc<CompiledPolicy>>, ResolveError> {
+        let resource = case.resource.as_ref().and_then(|r| r.0.first()).map_or("*", String::as_str);
+        match (&case.resource_policy, &case.trust_policy) {
+            (Some(_), Some(_)) => {
+                Err("a resource has either a `resource_policy` or a `trust_policy`"
+                    .to_owned()
+                    .into())
+            }
+            (Some(value), None) => {
+                let source = |_: &str| Ok(PolicySource::Resource(resource.into()));
+                self.policy(value, PolicyKind::Resource, "resource", source).map(Some)
+            }
+            (None, Some(value)) => {
+                let role = resource.rsplit('/').next().unwrap_or_default();
+                let source = |_: &str| Ok(PolicySource::Trust(role.into()));
+                self.policy(value, PolicyKind::Trust, "trust", source).map(Some)
+            }
+            (None, None) => Ok(None),
+        }
+    }
+
+    fn policy(
+        &self,
+        value: &Yaml,
+        kind: PolicyKind,
+        default_name: &str,
+        source: impl Fn(&str) -> Result<PolicySource, String>,
+    ) -> Result<Arc<CompiledPolicy>, ResolveError> {
+        let policy = document::resolve(&self.file.policies, value, default_name, self.loader)?;
+        Ok(compile(&policy, kind, source(&policy.name)?)?)
+    }
+}
+
+fn numbered(name: &str, n: usize) -> String {
+    format!("{name}-{}", n + 1)
+}

@@ -1,0 +1,70 @@
+//! Tests for applying fixes.
+
+use super::*;
+use crate::lint::tests::triggering_policies;
+use tidegate_policy::PolicyDocument;
+
+fn check(text: &str, expected: &str, changed: &[(LintCode, bool)]) {
+    let fixed = apply_fixes(text, PolicyKind::Identity);
+    assert_eq!(fixed.text, expected);
+    let found: Vec<_> =
+        fixed.applied.iter().map(|a| (a.finding.code, a.preserves_meaning)).collect();
+    assert_eq!(found, changed);
+    assert_eq!(apply_fixes(&fixed.text, PolicyKind::Identity).applied, [], "again");
+}
+
+#[test]
+fn preserves_formatting() {
+    check(
+        "{\n\t\"Statement\" : {\n\t\t\"Action\":[ \"s3:Get*\" ,\n\t\t\t\"s3:GetObject\",\"s3:GetObjectAcl\" ],\n\t\t\"Effect\":\"Allow\", \"Resource\":\"*\"\n\t}\n}\n",
+        "{\n\t\"Version\": \"2012-10-17\",\n\t\"Statement\" : {\n\t\t\"Action\":[ \"s3:Get*\" ],\n\t\t\"Effect\":\"Allow\", \"Resource\":\"*\"\n\t}\n}\n",
+        &[
+            (LintCode::MissingVersion, true),
+            (LintCode::RedundantAction, true),
+            (LintCode::RedundantAction, true),
+        ],
+    );
+}
+
+#[test]
+fn reports_fixes_that_change_meaning() {
+    check(
+        r#"{"Statement":{"Effect":"Allow","Action":"s3:GetObjct","Resource":"arn:aws:s3:::${aws:username}/*"}}"#,
+        r#"{"Version": "2012-10-17", "Statement":{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::${aws:username}/*"}}"#,
+        &[(LintCode::MissingVersion, false), (LintCode::InvalidAction, false)],
+    );
+}
+
+#[test]
+fn applies_overlapping_fixes_in_rounds() {
+    check(
+        r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:ListBucket","Resource":"*","Condition":{"ForAnyValue:StringEquals":{"s3:prefix":["a*","a*"]}}}}"#,
+        r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:ListBucket","Resource":"*","Condition":{"StringLike":{"s3:prefix":["a*"]}}}}"#,
+        &[
+            (LintCode::ForAnyValueWithSingleValuedKey, false),
+            (LintCode::RedundantConditionValue, true),
+            (LintCode::WildcardWithoutLikeOperator, false),
+        ],
+    );
+}
+
+#[test]
+fn leaves_unparsable_text_unchanged() {
+    for text in ["", "{", "[]", r#"{"Statement":{"Effect":"Alow"}}"#] {
+        check(text, text, &[]);
+    }
+}
+
+/// Fixing any lint example keeps it valid and leaves no fixable findings.
+#[test]
+fn fixed_policies_stay_valid() {
+    let mut changed = 0;
+    for (kind, text) in triggering_policies() {
+        let fixed = apply_fixes(&text, kind);
+        let is_valid = |text: &str| PolicyDocument::parse(text, kind).is_ok();
+        assert!(!is_valid(&text) || is_valid(&fixed.text), "{}", fixed.text);
+        assert!(lint_text(&fixed.text, kind).iter().all(|f| f.fix.is_none()));
+        changed += usize::from(!fixed.applied.is_empty());
+    }
+    assert!(changed > 15, "{changed}");
+}

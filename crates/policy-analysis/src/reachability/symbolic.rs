@@ -1,0 +1,409 @@
+//! Symbolic evaluation: the rules of [`tidegate_policy::authorize`], applied to formulas instead of
+//! booleans.
+
+use core::fmt;
+use std::sync::Arc;
+
+use super::{
+    documents::DocumentCache,
+    formula::{Formula, Literal, Predicate},
+    glob::Glob,
+    known::{PartialRequest, PatternMatch, Unknowns},
+};
+use tidegate_policy::{
+    AccountId, Action, ActionBlock, CompiledPolicy, Context, PolicySet, PolicyType, Principal,
+    PrincipalKind, Request, ResourceBlock, ResourceFacts, Statement, StatementEffect, StatementRef,
+    internals::{
+        CompiledStatement, LEVELS_MAX, PrincipalMatch, Truth, Waived, rcps_apply,
+        resource_must_allow, resource_type, scps_apply,
+    },
+};
+
+/// All requests by one caller whose action and resource match the given patterns.
+#[derive(Clone, Copy, Debug)]
+pub struct SymbolicRequest<'a> {
+    pub principal: &'a Principal,
+    /// An action, or a pattern with `*` and `?`.
+    pub action: &'a str,
+    /// An ARN, or a pattern with `*` and `?`.
+    pub resource: &'a str,
+    /// The account that owns the resource. `None` means the caller's.
+    pub resource_account: Option<AccountId>,
+    /// Requires an allow in the resource policy, as for a KMS key.
+    pub policy_must_allow: bool,
+    /// The caller attributes that stay symbolic.
+    pub open: Unknowns,
+}
+
+impl<'a> SymbolicRequest<'a> {
+    /// Creates a request for resources in the caller's account, with a symbolic session.
+    pub fn new(principal: &'a Principal, action: &'a str, resource: &'a str) -> Self {
+        Self {
+            principal,
+            action,
+            resource,
+            resource_account: None,
+            policy_must_allow: false,
+            open: Unknowns::Session,
+        }
+    }
+}
+
+/// Which of the matching requests are allowed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// All of them.
+    Always,
+    /// None of them.
+    Never,
+    /// Those that satisfy the formula.
+    When(Formula),
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Always => f.write_str("always"),
+            Self::Never => f.write_str("never"),
+            Self::When(formula) => write!(f, "when {formula}"),
+        }
+    }
+}
+
+/// A statement that applies to some of the requests.
+#[derive(Clone, Debug)]
+pub struct StatementMatch {
+    pub policy_type: PolicyType,
+    pub statement: StatementRef,
+    /// The condition under which it applies.
+    pub when: Formula,
+}
+
+/// The result of symbolic evaluation.
+#[derive(Clone, Debug)]
+pub struct SymbolicDecision {
+    /// When every required policy type allows, ignoring explicit denies.
+    pub allowed: Formula,
+    /// When every limiting policy type allows: boundary, session, organization, endpoint and, if
+    /// required, the resource policy. Requirements that a resource policy waives by naming the
+    /// caller are reflected only in `allowed`.
+    pub limits: Formula,
+    /// The matching allow statements in identity, resource and trust policies.
+    pub grants: Vec<StatementMatch>,
+    /// The matching deny statements.
+    pub denies: Vec<StatementMatch>,
+}
+
+impl SymbolicDecision {
+    /// Returns the condition under which requests are allowed, including explicit denies.
+    pub fn formula(&self) -> Formula {
+        let denied = self.denies.iter().map(|deny| deny.when.clone().negated());
+        Formula::all([self.allowed.clone()].into_iter().chain(denied))
+    }
+
+    /// Returns [`Self::formula`] as a [`Verdict`].
+    pub fn verdict(&self) -> Verdict {
+        self.formula().into()
+    }
+}
+
+impl From<Formula> for Verdict {
+    fn from(formula: Formula) -> Self {
+        match formula {
+            Formula::True => Self::Always,
+            Formula::False => Self::Never,
+            formula => Self::When(formula),
+        }
+    }
+}
+
+/// Computes the conditions under which requests are allowed.
+///
+/// [`SymbolicDecision::formula`] is true for a request exactly when [`tidegate_policy::authorize`]
+/// allows it. This covers every request that matches `query`, with any context, resource tags,
+/// resource organization and symbolic caller attributes. A property test checks it.
+pub fn evaluate_symbolic(set: &PolicySet, query: &SymbolicRequest<'_>) -> SymbolicDecision {
+    let mut documents = DocumentCache::default();
+    documents.load(set);
+    let globs = (Glob::new(&query.action.to_ascii_lowercase()), Glob::new(query.resource));
+    evaluate_symbolic_with(&documents, set, query, (&globs.0, &globs.1))
+}
+
+/// Like [`evaluate_symbolic`], with preloaded documents and parsed patterns. The action must be
+/// lowercase.
+pub(crate) fn evaluate_symbolic_with(
+    documents: &DocumentCache,
+    set: &PolicySet,
+    query: &SymbolicRequest<'_>,
+    (action, resource): (&Glob, &Glob),
+) -> SymbolicDecision {
+    let (any_action, context) = (Action::placeholder(), Context::default());
+    let facts =
+        ResourceFacts { policy_must_allow: query.policy_must_allow, ..ResourceFacts::default() };
+    let mut request = Request::new(query.principal, &any_action, "*", &context);
+    request.resource_account = query.resource_account;
+    request.resource_facts = Some(&facts);
+    let known = PartialRequest { request: &request, open: query.open };
+    let mut evaluator = SymbolicEvaluator {
+        known,
+        has_boundary: set.boundary.is_some(),
+        action,
+        resource,
+        documents,
+        denies: Vec::new(),
+        grants: Vec::new(),
+    };
+    let (allowed, limits) = evaluator.evaluate_set(set);
+    let SymbolicEvaluator { grants, denies, .. } = evaluator;
+    SymbolicDecision { allowed, limits, grants, denies }
+}
+
+/// The allow conditions of one policy type, each with how its statement names the caller.
+type Allows = Vec<(PrincipalMatch, Formula)>;
+
+fn any_allow(allows: &Allows) -> Formula {
+    Formula::any(allows.iter().map(|(_, when)| when.clone()))
+}
+
+struct SymbolicEvaluator<'a> {
+    known: PartialRequest<'a>,
+    has_boundary: bool,
+    action: &'a Glob,
+    resource: &'a Glob,
+    documents: &'a DocumentCache,
+    denies: Vec<StatementMatch>,
+    grants: Vec<StatementMatch>,
+}
+
+impl SymbolicEvaluator<'_> {
+    /// Applies the rules of [`tidegate_policy::authorize`] and returns `(allowed, limits)`.
+    /// Collects denies as a side effect.
+    fn evaluate_set(&mut self, set: &PolicySet) -> (Formula, Formula) {
+        let request = self.known.request;
+        let mut required = Vec::new();
+        if rcps_apply(request) {
+            required.push(self.evaluate_levels(PolicyType::ResourceControl, &set.resource_control));
+        }
+        if scps_apply(request) {
+            required.push(self.evaluate_levels(PolicyType::ServiceControl, &set.service_control));
+        }
+        if let Some(endpoint) = &set.endpoint {
+            required.push(any_allow(
+                &self.evaluate_policies(PolicyType::VpcEndpoint, core::slice::from_ref(endpoint)),
+            ));
+        }
+        let resource_type = resource_type(set.resource.as_ref());
+        let by_resource = self.evaluate_policies(resource_type, set.resource.as_slice());
+        if resource_must_allow(resource_type, request) {
+            required.push(any_allow(&by_resource));
+        }
+        let identity = self.evaluate_policies(PolicyType::Identity, &set.identity);
+        let boundary = set.boundary.as_slice();
+        let boundary =
+            set.boundary.is_some().then(|| self.evaluate_policies(PolicyType::Boundary, boundary));
+        let session =
+            set.session.as_ref().map(|list| self.evaluate_policies(PolicyType::Session, list));
+        let kind = request.principal.kind;
+        if kind.is_accountless() {
+            let all = Formula::all(required);
+            return (all.clone(), all);
+        }
+        // Naming the caller more directly only waives more, so a plain disjunction of the allows is
+        // enough.
+        let waives = |is_waived: fn(Waived) -> bool| {
+            let waiving = by_resource.iter().filter(|(named, _)| {
+                !request.is_cross_account() && is_waived(Waived::for_match(*named, kind))
+            });
+            Formula::any(waiving.map(|(_, when)| when.clone()))
+        };
+        let mut limits = required.clone();
+        if kind != PrincipalKind::Root {
+            required.push(Formula::any([waives(|w| w.identity), any_allow(&identity)]));
+            if let Some(boundary) = &boundary {
+                required.push(Formula::any([waives(|w| w.boundary), any_allow(boundary)]));
+                limits.push(any_allow(boundary));
+            }
+        }
+        let session_allows = match &session {
+            Some(session) => any_allow(session),
+            None => (kind != PrincipalKind::FederatedUser).into(),
+        };
+        limits.push(session_allows.clone());
+        required.push(Formula::any([waives(|w| w.session), session_allows]));
+        (Formula::all(required), Formula::all(limits))
+    }
+
+    /// Returns when every level of an organization allows.
+    fn evaluate_levels(
+        &mut self,
+        policy_type: PolicyType,
+        evaluate_levels: &[Vec<Arc<CompiledPolicy>>],
+    ) -> Formula {
+        let each: Vec<Formula> = evaluate_levels
+            .iter()
+            .map(|level| any_allow(&self.evaluate_policies(policy_type, level)))
+            .collect();
+        if evaluate_levels.len() > LEVELS_MAX { Formula::False } else { Formula::all(each) }
+    }
+
+    /// Returns the allow conditions of `policies` and records their grants and denies.
+    fn evaluate_policies(
+        &mut self,
+        policy_type: PolicyType,
+        policies: &[Arc<CompiledPolicy>],
+    ) -> Allows {
+        let mut allows = Vec::new();
+        for policy in policies {
+            for (index, statement) in policy.statements().iter().enumerate() {
+                let named =
+                    statement.match_principal(self.known.request.principal, self.has_boundary);
+                let Some(named) = named else { continue };
+                let statement_ref = StatementRef { policy: Arc::clone(policy), index };
+                let when = self.applies(&statement_ref, statement);
+                if when == Formula::False {
+                    continue;
+                }
+                let part =
+                    StatementMatch { policy_type, statement: statement_ref, when: when.clone() };
+                if statement.effect == StatementEffect::Deny {
+                    self.denies.push(part);
+                    continue;
+                }
+                if matches!(
+                    policy_type,
+                    PolicyType::Identity | PolicyType::Resource | PolicyType::Trust
+                ) {
+                    self.grants.push(part);
+                }
+                allows.push((named, when));
+            }
+        }
+        allows
+    }
+
+    /// Returns when a statement that names the caller applies.
+    fn applies(&self, statement_ref: &StatementRef, statement: &CompiledStatement) -> Formula {
+        let Some((source, variables)) = self.documents.statement(statement_ref) else {
+            return Formula::False;
+        };
+        let context = StatementContext {
+            statement: statement_ref,
+            is_allow: statement.effect == StatementEffect::Allow,
+            has_variables: variables,
+        };
+        let actions = self.covers_action(&context, statement, source);
+        if actions == Formula::False {
+            return Formula::False;
+        }
+        let resources = self.covers_resource(&context, statement, source);
+        let conditions = self.conditions(&context, statement, source);
+        Formula::all([actions, resources, conditions])
+    }
+
+    fn covers_action(
+        &self,
+        context: &StatementContext<'_>,
+        statement: &CompiledStatement,
+        source: &Statement,
+    ) -> Formula {
+        let (ActionBlock::Action(texts) | ActionBlock::NotAction(texts)) = &source.actions;
+        let patterns = statement.actions.patterns.iter().zip(texts).enumerate();
+        let candidates =
+            patterns.filter(|(_, (pattern, _))| !self.action.is_trivially_disjoint(pattern));
+        let listed = Formula::any(candidates.map(|(index, (pattern, text))| {
+            let pattern = Glob::new(pattern);
+            if pattern.covers(self.action) {
+                Formula::True
+            } else if pattern.intersects(self.action) {
+                Formula::Is(context.literal(index, Predicate::Action(text.clone())))
+            } else {
+                Formula::False
+            }
+        }));
+        if statement.actions.negated { listed.negated() } else { listed }
+    }
+
+    fn covers_resource(
+        &self,
+        context: &StatementContext<'_>,
+        statement: &CompiledStatement,
+        source: &Statement,
+    ) -> Formula {
+        let Some(element) = &statement.resources else { return Formula::True };
+        let texts = match &source.resources {
+            ResourceBlock::Resource(texts) | ResourceBlock::NotResource(texts) => texts.as_slice(),
+            ResourceBlock::None => &[],
+        };
+        let mut resolved = Vec::new();
+        let mut listed = Vec::new();
+        for (index, (template, text)) in element.patterns.iter().zip(texts).enumerate() {
+            let variables = context.has_variables && text.contains("${");
+            let pattern = text.clone();
+            let is = |predicate| Formula::Is(context.literal(index, predicate));
+            listed.push(match self.known.resolve_pattern(template) {
+                PatternMatch::Exact(glob) if glob.covers(self.resource) => Formula::True,
+                PatternMatch::Exact(glob) | PatternMatch::AtMost(glob)
+                    if glob.intersects(self.resource) =>
+                {
+                    is(Predicate::Resource { pattern: pattern.clone(), variables })
+                }
+                _ => Formula::False,
+            });
+            resolved.push(match self.known.resolves(template) {
+                Some(resolves) => resolves.into(),
+                None => is(Predicate::Resolves { pattern, variables }),
+            });
+        }
+        let listed = Formula::any(listed);
+        match (element.negated, context.is_allow) {
+            (false, _) => listed,
+            (true, false) => listed.negated(),
+            (true, true) => Formula::all(resolved.into_iter().chain([listed.negated()])),
+        }
+    }
+
+    fn conditions(
+        &self,
+        context: &StatementContext<'_>,
+        statement: &CompiledStatement,
+        source: &Statement,
+    ) -> Formula {
+        let conditions = statement.conditions.iter().zip(&source.conditions).enumerate();
+        Formula::all(conditions.map(|(index, (condition, entry))| {
+            let needed = if context.is_allow { Truth::True } else { Truth::Unknown };
+            if let Some(truth) = self.known.evaluate(condition) {
+                return (truth >= needed).into();
+            }
+            let mut literal = context.literal(
+                index,
+                Predicate::Condition {
+                    operator: entry.operator.to_string().into(),
+                    key: entry.key.clone(),
+                    values: entry.values.clone().into(),
+                    variables: context.has_variables
+                        && entry.values.iter().any(|v| v.contains("${")),
+                },
+            );
+            // A condition that is never unknown must yield the same literal in an allow and a deny.
+            literal.min_truth = if condition.can_be_unknown() { needed } else { Truth::True };
+            Formula::Is(literal)
+        }))
+    }
+}
+
+/// The statement being evaluated.
+struct StatementContext<'a> {
+    statement: &'a StatementRef,
+    is_allow: bool,
+    /// True if the policy version supports variables.
+    has_variables: bool,
+}
+
+impl StatementContext<'_> {
+    fn literal(&self, index: usize, predicate: Predicate) -> Literal {
+        Literal { predicate, statement: self.statement.clone(), index, min_truth: Truth::True }
+    }
+}
+
+#[cfg(test)]
+mod tests;

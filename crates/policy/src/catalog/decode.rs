@@ -1,0 +1,121 @@
+//! Parser for the packed catalog format, which is generated and documented by `xtask`.
+
+use super::{
+    AccessLevel, ActionResource, CatalogAction, ResourceType, Service, arn_pattern::ArnPattern,
+    condition_key::ConditionKey,
+};
+
+/// Parses all services. `lower` is a lowercase copy of `text`. Malformed lines are skipped; a test
+/// checks that there are none.
+pub(super) fn services(text: &'static str, lower: &'static str) -> Vec<Service> {
+    let mut services = Vec::new();
+    let mut current: Option<ServiceBuilder> = None;
+    for (line, lower) in text.lines().zip(lower.lines()) {
+        let (kind, fields) = line.split_once('\t').unwrap_or_default();
+        if kind == "S" {
+            services.extend(current.take().map(ServiceBuilder::build));
+            current =
+                fields.split_once('\t').map(|(prefix, name)| ServiceBuilder::new(prefix, name));
+        } else if let Some(current) = &mut current {
+            current.line(kind, fields, lower);
+        }
+    }
+    services.extend(current.map(ServiceBuilder::build));
+    services
+}
+
+/// A partially parsed service.
+struct ServiceBuilder {
+    prefix: &'static str,
+    name: &'static str,
+    actions: Vec<CatalogAction>,
+    resource_types: Vec<ResourceType>,
+    condition_keys: Vec<ConditionKey>,
+}
+
+impl ServiceBuilder {
+    fn new(prefix: &'static str, name: &'static str) -> Self {
+        Self {
+            prefix,
+            name,
+            actions: Vec::new(),
+            resource_types: Vec::new(),
+            condition_keys: Vec::new(),
+        }
+    }
+
+    /// Parses one line. Returns `None` if it is malformed.
+    fn line(&mut self, kind: &str, fields: &'static str, lower: &'static str) -> Option<()> {
+        let mut fields = fields.split('\t');
+        let name = fields.next()?;
+        match kind {
+            "K" => self.condition_keys.push(ConditionKey::from_packed(name, fields.next()?)?),
+            "R" => {
+                let arn = fields.next()?;
+                self.resource_types.push(ResourceType {
+                    service: self.prefix,
+                    name,
+                    arn,
+                    condition_keys: self.keys(fields.next()?, ',')?,
+                    pattern: ArnPattern::from_arn_format(arn),
+                });
+            }
+            "A" => {
+                let action = CatalogAction {
+                    service: self.prefix,
+                    name,
+                    access_level: access_level(fields.next()?)?,
+                    resource_types: self.action_resources(fields.next()?)?,
+                    condition_keys: self.keys(fields.next()?, ',')?,
+                    dependent_actions: items(fields.next()?, ',').collect(),
+                    lower: lower.split('\t').nth(1)?,
+                };
+                self.actions.push(action);
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn keys(&self, indexes: &str, separator: char) -> Option<Box<[&'static str]>> {
+        let key = |index: &str| Some(self.condition_keys.get(index.parse::<usize>().ok()?)?.name);
+        items(indexes, separator).map(key).collect()
+    }
+
+    fn action_resources(&self, indexes: &str) -> Option<Box<[ActionResource]>> {
+        let resource = |text: &str| {
+            let (index, keys) = text.split_once('.').unwrap_or((text, ""));
+            let (index, required) = index.strip_suffix('!').map_or((index, false), |p| (p, true));
+            let name = self.resource_types.get(index.parse::<usize>().ok()?)?.name;
+            Some(ActionResource { name, required, condition_keys: self.keys(keys, '.')? })
+        };
+        items(indexes, ',').map(resource).collect()
+    }
+
+    fn build(mut self) -> Service {
+        self.actions.sort_by(|a, b| a.lower.cmp(b.lower));
+        Service {
+            prefix: self.prefix,
+            name: self.name,
+            actions: self.actions.into(),
+            resource_types: self.resource_types.into(),
+            condition_keys: self.condition_keys.into(),
+        }
+    }
+}
+
+/// Splits a list. An empty string has no items.
+fn items(text: &str, separator: char) -> impl Iterator<Item = &str> {
+    text.split(separator).filter(|item| !item.is_empty())
+}
+
+fn access_level(letter: &str) -> Option<AccessLevel> {
+    Some(match letter {
+        "L" => AccessLevel::List,
+        "R" => AccessLevel::Read,
+        "W" => AccessLevel::Write,
+        "P" => AccessLevel::PermissionsManagement,
+        "T" => AccessLevel::Tagging,
+        _ => return None,
+    })
+}

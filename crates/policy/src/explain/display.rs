@@ -1,0 +1,258 @@
+//! Human-readable formatting of policies, statements, comparisons and changes.
+
+use core::fmt;
+
+use crate::{PolicySource, StatementRef, document::StatementEffect};
+
+use super::{
+    Change, Edit, ElementComparison, FailedElement, Hint, KeySource, NearMiss, PolicyChange,
+    RequestChange, ValueList,
+};
+
+/// Maximum number of values shown per list.
+const VALUES_MAX: usize = 4;
+
+/// Returns a policy's name for use in a sentence.
+pub(super) fn policy_name(source: &PolicySource) -> String {
+    match source {
+        PolicySource::Resource(_) => "the resource's policy".to_owned(),
+        PolicySource::Trust(role) => format!("the trust policy of role {role}"),
+        PolicySource::Session(n) => format!("session policy {}", n + 1),
+        PolicySource::ServiceControl(id) | PolicySource::ResourceControl(id) => id.to_string(),
+        PolicySource::VpcEndpoint(id) => format!("endpoint policy {id}"),
+        other => other.to_string(),
+    }
+}
+
+/// Describes a statement with its policy and location.
+pub(super) fn describe_statement(found: &StatementRef) -> String {
+    let ((line, column), _) = found.position();
+    let statement = match found.sid() {
+        Some(sid) => format!("`{sid}`"),
+        None => format!("statement {}", found.index + 1),
+    };
+    format!("{statement} of {} (line {line}, column {column})", policy_name(found.policy.source()))
+}
+
+/// Formats a list of values in backticks, truncated if it is long.
+fn format_values(list: &[String]) -> String {
+    let shown: Vec<String> =
+        list.iter().take(VALUES_MAX).map(|value| format!("`{value}`")).collect();
+    match list.len().saturating_sub(VALUES_MAX) {
+        0 if list.is_empty() => "nothing".to_owned(),
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}
+
+impl ElementComparison {
+    /// Returns the element name as written, including any `Not` prefix.
+    pub(super) fn element_name(&self) -> String {
+        format!("{}{}", if self.negated { "Not" } else { "" }, self.element.name())
+    }
+
+    /// Returns the policy's values. Long action lists are filtered to the requested service.
+    fn relevant_values(&self) -> Vec<String> {
+        let service = self.actual.first().and_then(|actual| actual.split_once(':'));
+        let many = self.element == FailedElement::Action && self.expected.len() > VALUES_MAX;
+        let Some((service, _)) = service.filter(|_| many) else {
+            return self.expected.clone();
+        };
+        let same = |listed: &&String| {
+            listed.split_once(':').is_none_or(|(other, _)| other.eq_ignore_ascii_case(service))
+        };
+        self.expected.iter().filter(same).cloned().collect()
+    }
+
+    pub(super) fn format_sides(&self) -> (String, String) {
+        let policy_name = self.condition.clone().unwrap_or_else(|| self.element_name());
+        let resolved = self.resolved.as_ref().filter(|resolved| **resolved != self.expected);
+        let resolved =
+            resolved.map(|list| format!(", here {}", format_values(list))).unwrap_or_default();
+        let expected =
+            format!("{policy_name} {}{resolved}", format_values(&self.relevant_values()));
+        let actual = match (&self.condition, self.actual.is_empty()) {
+            (Some(policy_name), true) => {
+                let key = policy_name.split_once(' ').map_or("", |(_, key)| key);
+                format!("it has no {key}")
+            }
+            _ => format_values(&self.actual),
+        };
+        (expected, actual)
+    }
+}
+
+impl fmt::Display for ElementComparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (expected, actual) = self.format_sides();
+        write!(f, "{expected}; the request: {actual}")
+    }
+}
+
+impl fmt::Display for Hint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Case { .. } => {
+                f.write_str("Only upper and lower case differ, and here they matter.")
+            }
+            Self::Inside { value: expected, corrected } => {
+                write!(f, "`{expected}` is the thing itself; what is in it is `{corrected}`.")
+            }
+            Self::Itself { value: expected, corrected } => {
+                write!(f, "`{expected}` is what is in it; the thing itself is `{corrected}`.")
+            }
+            Self::OldVersion { value: expected } => {
+                write!(
+                    f,
+                    "`{expected}` is plain text here: only Version 2012-10-17 knows variables."
+                )
+            }
+            Self::Wildcard { value: expected, operator } => {
+                write!(
+                    f,
+                    "The wildcard in `{expected}` is plain text here: {operator} would know it."
+                )
+            }
+            Self::Spelling { value: expected, corrected } => {
+                write!(f, "It looks like a slip: `{expected}` is nearly `{corrected}`.")
+            }
+        }
+    }
+}
+
+impl fmt::Display for StatementRef {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ((line, column), _) = self.position();
+        match self.sid() {
+            Some(sid) => write!(f, "`{sid}`")?,
+            None => write!(f, "statement {}", self.index + 1)?,
+        }
+        write!(f, " of {} (line {line}, column {column})", self.policy.source())
+    }
+}
+
+impl fmt::Display for NearMiss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let allows = self.effect == StatementEffect::Allow;
+        write!(f, "{} would {}", self.statement, if allows { "allow" } else { "deny" })?;
+        for (n, failed) in self.failures.iter().enumerate() {
+            write!(f, "{}{failed}", if n == 0 { ", but " } else { "; and " })?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for ValueList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Action => f.write_str("the actions"),
+            Self::Resource => f.write_str("the resources"),
+            Self::Condition(_, policy_name) => write!(f, "the values of {policy_name}"),
+        }
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Policy(change) => change.fmt(f),
+            Self::Request(change) => change.fmt(f),
+        }
+    }
+}
+
+impl fmt::Display for PolicyChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let level_suffix =
+            self.level.map(|level| format!(" at level {}", level + 1)).unwrap_or_default();
+        let Some(source) = &self.source else {
+            let policy_type = self.policy_type.with_article();
+            return write!(f, "add {policy_type}{level_suffix} with this statement");
+        };
+        let is_aws_managed = source.is_aws_managed();
+        let source = policy_name(source);
+        let statement = match (&self.sid, self.statement) {
+            (Some(sid), _) => format!(", `{sid}`"),
+            (None, Some(index)) => format!(", statement {}", index + 1),
+            (None, None) => String::new(),
+        };
+        let location = self.location.map(|location| location.start);
+        let location =
+            location.map(|(l, c)| format!(" (line {l}, column {c})")).unwrap_or_default();
+        match &self.edit {
+            Edit::AddStatement(_) if is_aws_managed => {
+                write!(
+                    f,
+                    "{source} is AWS's own: use a copy of it{level_suffix} with this statement added"
+                )
+            }
+            Edit::AddStatement(_) => write!(f, "in {source}{level_suffix}, add this statement"),
+            Edit::NewVersion => {
+                write!(
+                    f,
+                    "in {source}{level_suffix}: make the Version 2012-10-17, which knows variables"
+                )
+            }
+            Edit::ReplaceOperator(listed, operator) => {
+                write!(
+                    f,
+                    "in {source}{level_suffix}{statement}{location}: compare {listed} by {operator}"
+                )
+            }
+            Edit::RemovePolicy => write!(f, "take {source} off{level_suffix}"),
+            Edit::RemoveStatement => {
+                write!(f, "in {source}{level_suffix}{statement}: remove the statement")
+            }
+            Edit::AddValue(listed, value) => {
+                write!(
+                    f,
+                    "in {source}{level_suffix}{statement}{location}: add `{value}` to {listed}"
+                )
+            }
+            Edit::RemoveValue(listed, value) => {
+                write!(
+                    f,
+                    "in {source}{level_suffix}{statement}{location}: take `{value}` out of {listed}"
+                )
+            }
+            Edit::ReplaceValue(listed, from, to) => {
+                write!(
+                    f,
+                    "in {source}{level_suffix}{statement}{location}: of {listed}, write `{to}` for `{from}`"
+                )
+            }
+            Edit::AddCondition(entry) => {
+                let listed: Vec<String> = entry.values.iter().map(ToString::to_string).collect();
+                let (operator, key) = (entry.operator, &entry.key);
+                write!(
+                    f,
+                    "in {source}{level_suffix}{statement}: add the condition {operator} {key} {}",
+                    format_values(&listed)
+                )
+            }
+        }
+    }
+}
+
+impl fmt::Display for RequestChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = &self.key;
+        let tag = key.split_once('/').map_or("", |(_, tag)| tag);
+        let value = match &self.value {
+            Some(value) => match &self.pattern {
+                Some(pattern) => format!("`{value}`, or another of `{pattern}`"),
+                None => format!("`{value}`"),
+            },
+            None => "any value".to_owned(),
+        };
+        match self.key_source {
+            KeySource::PrincipalTag => write!(f, "give the caller the tag {tag} = {value}"),
+            KeySource::ResourceTag => write!(f, "give the resource the tag {tag} = {value}"),
+            KeySource::Session if key.eq_ignore_ascii_case("aws:MultiFactorAuthPresent") => {
+                write!(f, "sign in with MFA, so that the request has {key} = {value}")
+            }
+            KeySource::Session => write!(f, "make the request from a session with {key} = {value}"),
+            KeySource::Request => write!(f, "make the request with {key} = {value}"),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Periodic work: failure detection, digests, anti-entropy, pings, probes and pull timeouts.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use rand::RngExt;
+
+use super::{Channel, IN_FLIGHT_MAX, Replica};
+use crate::{GroupId, Message, NodeId, Records};
+
+/// Peers that receive a digest per round. Larger clusters rotate through their peers.
+const DIGEST_PEERS: usize = 8;
+/// Peers pinged per round. Larger clusters rotate, and use the region's round-trip time for the
+/// rest.
+const PING_PEERS: usize = 64;
+const PING_INTERVAL: Duration = Duration::from_millis(500);
+
+impl Replica {
+    /// Advances time and runs the periodic tasks that are due.
+    pub fn tick(&mut self, now: Duration, _records: &dyn Records) {
+        self.now = now;
+        let packets = self.liveness.tick(now);
+        self.send_swim_packets(packets);
+        self.retry_timed_out_pulls(now);
+        let due = [self.timers.digest, self.timers.antientropy, self.timers.ping];
+        let others = if due.iter().any(|due| now >= *due) { self.peer_ids() } else { Vec::new() };
+        if now >= self.timers.digest {
+            self.timers.digest = now + self.config.digest_interval;
+            self.send_digests(&others);
+            self.propagation.prune(&others);
+        }
+        if now >= self.timers.antientropy && !others.is_empty() {
+            self.timers.antientropy = now + self.config.anti_entropy_interval;
+            if let Some(to) = others.get(self.rng.random_range(0..others.len())) {
+                self.send_digest(*to, true);
+            }
+        }
+        if now >= self.timers.ping {
+            self.timers.ping = now + PING_INTERVAL;
+            for n in 0..others.len().min(PING_PEERS) {
+                if let Some(to) = others.get((self.ping_cursor + n) % others.len()) {
+                    self.ping(now, *to);
+                }
+            }
+            self.ping_cursor = self.ping_cursor.wrapping_add(PING_PEERS);
+        }
+        if now >= self.timers.probe {
+            self.timers.probe = now + self.config.probe_interval;
+            self.probe(now);
+        }
+    }
+
+    fn send_digests(&mut self, others: &[NodeId]) {
+        for n in 0..others.len().min(DIGEST_PEERS) {
+            if let Some(to) = others.get((self.digest_cursor + n) % others.len()) {
+                self.send_digest(*to, false);
+            }
+        }
+        self.digest_cursor = self.digest_cursor.wrapping_add(DIGEST_PEERS);
+    }
+
+    fn ping(&mut self, now: Duration, to: NodeId) {
+        let nonce = self.next_id();
+        self.pings.insert(nonce, (to, now));
+        while self.pings.len() > IN_FLIGHT_MAX {
+            self.pings.pop_first();
+        }
+        self.send(to, Channel::Urgent, Message::Ping { nonce });
+    }
+
+    pub(super) fn handle_pong(&mut self, now: Duration, from: NodeId, nonce: u64) {
+        if self.pings.get(&nonce).is_some_and(|(to, _)| *to == from)
+            && let Some((_, sent)) = self.pings.remove(&nonce)
+            && let Some(peer) = self.peers.get_mut(&from)
+        {
+            let rtt = now.saturating_sub(sent);
+            peer.round_trips.add(rtt);
+            // Only in strict mode, where peers may lie. Otherwise it would mask a broken failure
+            // detector.
+            if self.strict {
+                self.liveness.record_pong(now, from);
+            }
+            if let Some(member) = self.members.get(from) {
+                self.region_round_trips.entry(member.region.clone()).or_default().add(rtt);
+            }
+        }
+    }
+
+    /// Queries a voter of each group for its position. Local groups are queried through the driver.
+    fn probe(&mut self, now: Duration) {
+        let mut probes: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+        for (group, voters) in self.members.voters() {
+            if let Some(to) = self.staleness.source(now, *group, voters) {
+                probes.entry(to).or_default().push(*group);
+            }
+        }
+        for (to, groups) in probes {
+            let nonce = self.next_id();
+            self.staleness.sent(now, nonce, to, groups.clone());
+            if to == self.config.me {
+                self.confirm(to, nonce, groups);
+            } else {
+                self.send(to, Channel::Urgent, Message::Probe { nonce, groups });
+            }
+        }
+    }
+}

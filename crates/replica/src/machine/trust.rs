@@ -1,0 +1,165 @@
+//! Decides which peers are trusted to declare an origin complete, and handles failed verification.
+//!
+//! The state machine knows nothing about signatures. The driver verifies each message before
+//! [`Replica::receive`] and reports failures through [`Replica::rejected`]. The final state of a
+//! catch-up is verified through [`Output::Check`](crate::Output::Check).
+
+use core::time::Duration;
+
+use super::{Alarm, CaughtUp, Replica, merging::Incoming};
+use crate::{
+    Clock, Dot, GroupId, NodeId, Origin, Records,
+    catch_up::{PULL_TIMEOUT, RETRIES},
+};
+
+/// How long a relaying node has to deliver what a writer or voter offers.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Replica {
+    /// Enables strict mode: only the writer and directory voters may declare a node-local log
+    /// complete.
+    ///
+    /// Records relayed by other nodes are merged, so that denials take effect, but the clock does
+    /// not advance. No relay can therefore make a node skip another's writes. A Raft group's frames
+    /// contain their own proofs and are accepted from any sender.
+    pub fn trust_only_writers_and_voters(&mut self) {
+        self.strict = true;
+    }
+
+    /// Returns true if `from` is trusted not to omit any writes of `origin`.
+    pub(super) fn trusts(&self, from: NodeId, origin: Origin) -> bool {
+        let Origin::Node { node: writer, .. } = origin else { return true };
+        let votes =
+            || self.members.get(from).is_some_and(|m| m.voter_of.contains(&GroupId::DIRECTORY));
+        !self.strict || writer == from || self.members.is_empty() || votes()
+    }
+
+    /// Returns true if `from` writes the origin, votes in it or votes in the directory, or if no
+    /// voter is known.
+    pub fn is_authoritative(&self, from: NodeId, origin: Origin) -> bool {
+        let Some(group) = origin.group() else { return self.trusts(from, origin) };
+        let votes = |group| self.members.voters().get(&group).is_none_or(|all| all.contains(&from));
+        !self.strict || votes(group) || votes(GroupId::DIRECTORY)
+    }
+
+    /// Pulls from an authoritative peer what it offered earlier and no other source has delivered.
+    /// Each origin has only one pull, so a source that never finishes could otherwise block it
+    /// forever.
+    pub(super) fn take_over_stalled_pulls(
+        &mut self,
+        now: Duration,
+        from: NodeId,
+        ahead: &[(Origin, u64)],
+    ) {
+        if !self.strict {
+            return;
+        }
+        let offered: Clock =
+            ahead.iter().copied().filter(|(o, _)| self.is_authoritative(from, *o)).collect();
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+        let overdue = peer.offered.take_if(|offered| now >= offered.0 + RELAY_TIMEOUT);
+        if peer.offered.is_none() && !offered.is_empty() {
+            peer.offered = Some(Box::new((now, offered.clone())));
+        }
+        for (origin, sequence) in overdue.iter().flat_map(|overdue| overdue.1.iter()) {
+            let after = self.merged.get(origin);
+            let is_served = self
+                .pulls
+                .source(origin)
+                .is_some_and(|source| self.is_authoritative(source, origin));
+            if after < sequence.min(offered.get(origin))
+                && !is_served
+                && let Some(request) = self.pulls.take_over(now, origin, from, after)
+            {
+                self.counters.pulls_rerouted += 1;
+                self.send_pull_request(request);
+            }
+        }
+    }
+
+    /// Returns true if an untrusted peer has something new and no trusted, live peer is ahead.
+    pub(super) fn should_pull_from_untrusted(
+        &self,
+        from: NodeId,
+        origin: Origin,
+        sequence: u64,
+    ) -> bool {
+        let position = self.merged.get(origin);
+        let is_better_source = |(node, peer): (&NodeId, &super::PeerState)| {
+            peer.merged(origin) > position
+                && self.trusts(*node, origin)
+                && self.liveness.is_alive(*node)
+        };
+        self.relayed.get(&(origin, from)).is_none_or(|relayed| *relayed < sequence)
+            && !self.peers.iter().any(is_better_source)
+    }
+
+    /// Reports that the driver rejected a peer's message for `dot`, and pulls from another source.
+    /// `reason` describes the forgery, or is `None` if the signer is not known yet.
+    pub fn rejected(&mut self, now: Duration, from: NodeId, dot: Dot, reason: Option<String>) {
+        match reason {
+            Some(reason) => {
+                self.counters.forged += 1;
+                self.alarm(Alarm::Forged { from, dot, reason });
+            }
+            None => self.counters.unverified += 1,
+        }
+        if self.pulls.source(dot.origin) == Some(from) {
+            self.pulls.abandon(dot.origin);
+            self.pull_elsewhere(now, dot.origin, from);
+        }
+    }
+
+    /// Reports that the driver could not verify a catch-up. Pulls from another source without
+    /// raising an alarm.
+    pub fn check_inconclusive(&mut self, now: Duration, state: &CaughtUp) {
+        self.counters.unverified += 1;
+        self.pull_elsewhere(now, state.origin, state.from);
+    }
+
+    /// Pulls from a source that has not failed recently. If all have, the next digest starts a new
+    /// pull.
+    fn pull_elsewhere(&mut self, now: Duration, origin: Origin, failed_source: NodeId) {
+        self.failed_sources.retain(|_, at| now < *at + PULL_TIMEOUT);
+        self.failed_sources.insert((origin, failed_source), now);
+        if let Some(to) = self.another_source(now, origin, failed_source) {
+            self.counters.pulls_rerouted += 1;
+            self.begin_pull(now, origin, to, RETRIES);
+        }
+    }
+
+    /// Reports whether a catch-up produces the signed state. If not, it is discarded and pulled
+    /// from another source.
+    pub fn checked(
+        &mut self,
+        now: Duration,
+        state: CaughtUp,
+        is_genuine: bool,
+        records: &dyn Records,
+    ) {
+        let CaughtUp { from, origin, upto, writes, replaced, proof, spilled } = state;
+        if !is_genuine {
+            self.counters.forged += 1;
+            let mut reason = "these records do not make the state that is vouched for".to_owned();
+            if spilled {
+                reason.push_str(
+                    "; part of them is in the store: start this node anew to take it from another",
+                );
+                self.stuck.insert(origin);
+            }
+            self.alarm(Alarm::Forged { from, dot: Dot { origin, sequence: upto }, reason });
+            if !spilled {
+                self.pull_elsewhere(now, origin, from);
+            }
+            return;
+        }
+        let advances = upto > self.merged.get(origin) && self.accepts(origin, upto);
+        if advances {
+            let incoming = Incoming::new(from, origin, writes);
+            let (upto, proof) = (Some(upto), Some(proof));
+            let replaces = replaced.map(|r| r.kept);
+            self.merge_catch_up(Incoming { upto, replaces, proof, ..incoming }, records);
+        }
+        self.continue_after_catch_up(now, from, origin, advances, records);
+    }
+}

@@ -1,0 +1,108 @@
+//! Validates the quarantines and session revocations that nodes write, regardless of their origin.
+//!
+//! Authentication, listing and the import into a Raft group all use [`claim_validator`]. See
+//! `docs/adr/0017-limit-node-authority-to-its-accounts.md`.
+
+use std::sync::Arc;
+
+use tidegate_model::{
+    AccountState, ResolvedCaller,
+    node_local::{Claim, Quarantine, ROOT_ENTITY, Target, check_can_quarantine, target_kind},
+};
+use tidegate_policy::{AccountId, Action, Arn, Context, PrincipalKind, Request};
+
+use crate::{View, quarantine::operator_account};
+
+/// Returns a predicate that tests whether a claim about `account` is valid in this view.
+///
+/// Claims from a revoked node are never valid. A node that is authoritative for the account is
+/// trusted. For any other writer, the issuer and the target are verified.
+pub fn claim_validator(view: &View, account: &AccountState) -> impl Fn(Claim<'_>) -> bool {
+    move |claim| {
+        let writer = match claim {
+            Claim::Quarantine(quarantine) | Claim::Imported(quarantine) => quarantine.node,
+            Claim::Void(writer, _) => writer.0,
+        };
+        let is_authoritative = || view.directory.is_authoritative_for(writer, account.id());
+        let is_operator_account = account.id().as_u64() == operator_account(view);
+        match claim {
+            _ if view.directory.is_revoked(writer) => false,
+            // A quarantine of the whole operator account could never be lifted.
+            Claim::Quarantine(q) | Claim::Imported(q)
+                if is_operator_account && q.is_account_wide() =>
+            {
+                false
+            }
+            Claim::Imported(_) => true,
+            Claim::Quarantine(quarantine) => {
+                is_authoritative() || is_authorized_quarantine(view, account, quarantine)
+            }
+            Claim::Void(_, revocation) => {
+                let is_permitted_account = |issuer_account: AccountId| {
+                    issuer_account == account.id()
+                        || issuer_account.as_u64() == operator_account(view)
+                };
+                account.has_role(&revocation.role)
+                    && (is_authoritative()
+                        || authorized_issuer_account(
+                            view,
+                            &revocation.issuer,
+                            "tidegate:VoidSessions",
+                        )
+                        .is_some_and(is_permitted_account))
+            }
+        }
+    }
+}
+
+fn is_authorized_quarantine(view: &View, account: &AccountState, quarantine: &Quarantine) -> bool {
+    let Some(target) = &quarantine.target else { return false };
+    let (targets_root, operator) = (covers_root(account, target), operator_account(view));
+    // The operator's root user is needed to recover from a compromised node.
+    if targets_root && quarantine.account == operator {
+        return false;
+    }
+    authorized_issuer_account(view, &quarantine.issuer_principal, "tidegate:Quarantine")
+        .is_some_and(|issuer| {
+            check_can_quarantine(
+                issuer.as_u64(),
+                quarantine.account,
+                target,
+                targets_root,
+                operator,
+            )
+            .is_ok()
+        })
+}
+
+/// Returns true if a target covers the root user or one of its keys, regardless of its declared
+/// kind.
+fn covers_root(account: &AccountState, target: &Target) -> bool {
+    target.kind == target_kind::ROOT_IN_LINEAGE
+        || target.id == ROOT_ENTITY
+        || account.access_key(&target.id).is_some_and(|key| key.user.is_empty())
+}
+
+fn principal(state: &AccountState, arn: &Arn) -> Option<Arc<ResolvedCaller>> {
+    match arn.resource().split('/').collect::<Vec<_>>().as_slice() {
+        ["root"] => Some(state.root()),
+        ["user", .., name] => state.resolve_user(&name.to_ascii_lowercase()),
+        ["role", .., name] | ["assumed-role", name, _] => {
+            state.resolve_role_session(&state.role(name)?.value.id, "issuer")
+        }
+        _ => None,
+    }
+}
+
+/// Returns the issuer's account if the issuer exists and has a statement that allows `action`.
+/// Conditions are ignored because only the writer saw the request context.
+fn authorized_issuer_account(view: &View, issuer: &str, action: &str) -> Option<AccountId> {
+    let arn = Arn::parse(issuer).ok()?;
+    let state = view.account(arn.account_id()?).ok()?;
+    let resolved = principal(state, &arn)?;
+    let (action, context) = (Action::parse(action).ok()?, Context::default());
+    let request = Request::new(&resolved.principal, &action, "*", &context);
+    let is_allowed = resolved.principal.kind == PrincipalKind::Root
+        || resolved.policies.identity.iter().any(|policy| policy.may_allow(&request));
+    is_allowed.then(|| state.id())
+}

@@ -1,0 +1,443 @@
+//! Quarantines, lifting quarantines, and session revocation. Any node can serve these.
+//!
+//! Each function authorizes the caller and returns the record to write; the node persists it.
+
+use std::sync::Arc;
+
+use tidegate_model::{
+    AccountState, EntityKind, Rejection,
+    command::LiftQuarantine,
+    node_local::{
+        Claim, QUARANTINE_MILLIS_MAX, QUARANTINE_MILLIS_MIN, Quarantine, QuarantineSubject,
+        SessionRevocation, Target, active_quarantines, check_can_lift, check_can_quarantine,
+        check_quota, check_reason, target_kind,
+    },
+};
+use tidegate_policy::{AccountId, Arn, PrincipalKind, UnixMillis};
+use tidegate_replica::NodeId;
+
+use crate::{
+    Caller, Reason, ServiceError, View,
+    authenticate::{check, check_entity},
+    claim_validator,
+};
+
+/// The target of a quarantine, as the caller specified it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum QuarantineTarget {
+    /// A user, role or root user by ARN.
+    Principal(String),
+    /// A long-term or temporary access key, by id.
+    AccessKey(String),
+    /// An entire account, by its 12-digit id.
+    Account(String),
+}
+
+/// A request to create a quarantine.
+#[derive(Clone, Debug)]
+pub struct QuarantineRequest {
+    /// The quarantine's unique id, which also serves as the idempotency key.
+    pub id: String,
+    /// The principal, key or account to quarantine.
+    pub target: QuarantineTarget,
+    /// A free-text justification.
+    pub reason: String,
+    /// The duration, in milliseconds.
+    pub duration_ms: u64,
+}
+
+fn invalid(message: impl Into<String>) -> ServiceError {
+    ServiceError::new(Reason::ValidationError, message)
+}
+
+fn not_found(entity_kind: &str, name: &str) -> ServiceError {
+    let truncated: String = name.chars().take(140).collect();
+    let message = format!(
+        "the {entity_kind} `{truncated}` is not known at this node; it may not have arrived yet"
+    );
+    ServiceError::new(Reason::NoSuchEntity, message)
+}
+
+/// Returns the cluster operator's account id, or 0 before bootstrap.
+pub(crate) fn operator_account(view: &View) -> u64 {
+    view.directory.cluster().map_or(0, |c| c.operator)
+}
+
+/// Returns true if the caller belongs to the cluster operator's account.
+pub fn is_operator(view: &View, caller: &Caller) -> bool {
+    caller.account.as_u64() == operator_account(view)
+}
+
+/// Rejects a target in another account unless the caller is an operator. Runs before any lookup, so
+/// errors do not reveal what other accounts contain.
+fn check_account(
+    view: &View,
+    caller: &Caller,
+    requested: &QuarantineTarget,
+) -> Result<(), ServiceError> {
+    let account = match requested {
+        QuarantineTarget::Account(text) => text.parse().ok(),
+        QuarantineTarget::Principal(text) => Arn::parse(text).ok().and_then(|arn| arn.account_id()),
+        QuarantineTarget::AccessKey(id) => view.directory.account_of_key(id),
+    };
+    if account == Some(caller.account) || is_operator(view, caller) {
+        return Ok(());
+    }
+    let message = "Only a cluster operator may contain anybody of another account.";
+    Err(ServiceError::new(Reason::AccessDenied, message))
+}
+
+/// Resolves a target. A missing target is reported only if the caller is allowed to perform
+/// `action` on it.
+fn find_target(
+    view: &View,
+    caller: &Caller,
+    action: &str,
+    requested: &QuarantineTarget,
+) -> Result<(Target, AccountId, bool), ServiceError> {
+    check_account(view, caller, requested)?;
+    resolve(view, requested).or_else(|error| {
+        if error.reason == Reason::NoSuchEntity {
+            let resource = match requested {
+                QuarantineTarget::Account(text) | QuarantineTarget::Principal(text) => text.clone(),
+                QuarantineTarget::AccessKey(id) => access_key_arn(&caller.state, id),
+            };
+            check_entity(view, caller, action, &resource)?;
+        }
+        Err(error)
+    })
+}
+
+/// Returns the ARN for an access key whose owner is unknown.
+fn access_key_arn(state: &AccountState, id: &str) -> String {
+    format!("arn:{}:iam::{}:access-key/{id}", state.partition(), state.id())
+}
+
+/// Looks up a principal in an account by ARN.
+fn principal_target(state: &AccountState, arn: &Arn) -> Option<Target> {
+    let text = arn.to_string();
+    let target = |kind, id: &str| Target { kind, id: id.to_owned(), arn: text.clone() };
+    match (arn.service(), arn.resource().split('/').collect::<Vec<_>>().as_slice()) {
+        ("iam", ["root"]) => Some(target(target_kind::ROOT_IN_LINEAGE, "")),
+        ("iam", ["user", .., name]) => {
+            let user = &state.user(name)?.value;
+            let is_same_arn = state.arn(EntityKind::User, &user.path, &user.name) == text;
+            is_same_arn.then(|| target(target_kind::PRINCIPAL, &user.id))
+        }
+        ("iam", ["role", .., name]) => {
+            let role = &state.role(name)?.value;
+            let is_same_arn = state.arn(EntityKind::Role, &role.path, &role.name) == text;
+            is_same_arn.then(|| target(target_kind::PRINCIPAL, &role.id))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the target, its account, and whether it is an access key of the root user.
+fn resolve(
+    view: &View,
+    requested: &QuarantineTarget,
+) -> Result<(Target, AccountId, bool), ServiceError> {
+    match requested {
+        QuarantineTarget::Account(text) => {
+            let account: AccountId =
+                text.parse().map_err(|_| invalid("an account has 12 digits"))?;
+            let arn = view.account(account)?.root_arn();
+            Ok((Target { kind: target_kind::ACCOUNT, id: String::new(), arn }, account, false))
+        }
+        QuarantineTarget::Principal(text) => {
+            let arn = Arn::parse(text).map_err(|e| invalid(e.to_string()))?;
+            let account = arn
+                .account_id()
+                .ok_or_else(|| invalid(format!("the principal {text} names no account")))?;
+            if arn.service() == "sts" {
+                return Err(invalid(
+                    "a session is quarantined by the id of its access key, or with its role",
+                ));
+            }
+            let state = view.account(account)?;
+            let target =
+                principal_target(state, &arn).ok_or_else(|| not_found("principal", text))?;
+            Ok((target, account, false))
+        }
+        QuarantineTarget::AccessKey(id) => {
+            let account = view
+                .directory
+                .account_of_key(id)
+                .ok_or_else(|| invalid("an access key id has 20 letters and names its account"))?;
+            let state = view.account(account)?;
+            let long_term = state.access_key(id);
+            // Sessions are not stored. The account encoded in the key id is sufficient.
+            if long_term.is_none() && id.starts_with("AKIA") {
+                return Err(not_found("access key", id));
+            }
+            let is_root_key = long_term.is_some_and(|k| k.user.is_empty());
+            let arn = match long_term.and_then(|k| state.user(&k.user)) {
+                Some(user) => state.arn(EntityKind::User, &user.value.path, &user.value.name),
+                None if is_root_key => state.root_arn(),
+                None => access_key_arn(state, id),
+            };
+            let target = Target { kind: target_kind::ACCESS_KEY, id: id.clone(), arn };
+            Ok((target, account, is_root_key))
+        }
+    }
+}
+
+/// Validates a quarantine request at `node` and returns the record to write. `now` is that node's
+/// time. Repeating an id returns the existing quarantine if it is active and has the same target.
+///
+/// # Errors
+///
+/// Fails if the caller lacks permission or exceeds a quota, the target is unknown to this node, or
+/// the reason or duration is out of range.
+pub fn quarantine(
+    view: &View,
+    caller: &Caller,
+    request: &QuarantineRequest,
+    node: NodeId,
+    now: UnixMillis,
+) -> Result<Quarantine, ServiceError> {
+    let action = "tidegate:Quarantine";
+    let (target, account, is_root_key) = find_target(view, caller, action, &request.target)?;
+    check_entity(view, caller, action, &target.arn)?;
+    check_can_quarantine(
+        caller.account.as_u64(),
+        account.as_u64(),
+        &target,
+        is_root_key,
+        operator_account(view),
+    )?;
+    check_reason(&request.reason)?;
+    if !(QUARANTINE_MILLIS_MIN..=QUARANTINE_MILLIS_MAX).contains(&request.duration_ms) {
+        return Err(invalid(format!(
+            "a quarantine lasts between {} s and {} s",
+            QUARANTINE_MILLIS_MIN / 1000,
+            QUARANTINE_MILLIS_MAX / 1000
+        )));
+    }
+    let state = view.account(account)?;
+    if view.region.quarantines_of(account.as_u64()).any(|q| q.id == request.id) {
+        let active =
+            active_quarantines(Some(&view.region), state, now.0, &claim_validator(view, state));
+        if let Some(existing) =
+            active.iter().find(|q| q.id == request.id && q.target.as_ref() == Some(&target))
+        {
+            return Ok(Quarantine::clone(existing));
+        }
+        let message = "the request id was used before, for another quarantine or one that is over";
+        return Err(ServiceError::new(Reason::IdempotencyMismatch, message));
+    }
+    let issuer_principal = caller.resolved.principal.principal_arn.to_string();
+    // A compromised node must not be able to exhaust the quotas at other nodes.
+    let is_exempt = |quarantine: &Quarantine| {
+        let state = AccountId::from_u64(quarantine.account).ok().and_then(|a| view.account(a).ok());
+        state.is_some_and(|state| {
+            state.has_lifted(&quarantine.id)
+                || (quarantine.node != node.0
+                    && !view.directory.is_authoritative_for(quarantine.node, state.id()))
+        })
+    };
+    let is_root = caller.resolved.principal.kind == PrincipalKind::Root;
+    let quota_scope = (account.as_u64(), is_root, is_operator(view, caller));
+    check_quota(&view.region, &issuer_principal, quota_scope, node.0, now.0, is_exempt)?;
+    let is_non_root_key = target.kind == target_kind::ACCESS_KEY && !is_root_key;
+    let record = Quarantine {
+        excludes_root: is_non_root_key && !may_quarantine_root(view, caller, account, &target),
+        until: now.0.saturating_add(request.duration_ms),
+        id: request.id.clone(),
+        account: account.as_u64(),
+        target: Some(target),
+        reason: request.reason.trim().to_owned(),
+        issuer: caller.resolved.principal.arn.to_string(),
+        issued: now.0,
+        node: node.0,
+        issuer_principal,
+    };
+    check_claim_accepted(view, state, Claim::Quarantine(&record))?;
+    Ok(record)
+}
+
+/// Rejects a claim that no node would accept.
+fn check_claim_accepted(
+    view: &View,
+    account: &AccountState,
+    claim: Claim<'_>,
+) -> Result<(), ServiceError> {
+    if claim_validator(view, account)(claim) {
+        return Ok(());
+    }
+    Err(invalid(
+        "this node does not vote on the account, so it can't contain the operator's root user or act for a federated user: ask a voter",
+    ))
+}
+
+/// Returns true if the caller is allowed to quarantine the account's root user.
+fn may_quarantine_root(view: &View, caller: &Caller, account: AccountId, target: &Target) -> bool {
+    let Ok(state) = view.account(account) else { return false };
+    let (caller_account, account) = (caller.account.as_u64(), account.as_u64());
+    check_can_quarantine(caller_account, account, target, true, operator_account(view)).is_ok()
+        && check_entity(view, caller, "tidegate:Quarantine", &state.root_arn()).is_ok()
+}
+
+/// Returns the active quarantines of one account, or of all accounts if `account` is `None`. The
+/// flag is true if the account's Raft group has imported the quarantine.
+pub fn list_quarantines(
+    view: &View,
+    account: Option<AccountId>,
+    now: UnixMillis,
+) -> Vec<(Arc<Quarantine>, bool)> {
+    let accounts: Vec<AccountId> = match account {
+        Some(account) => vec![account],
+        None => {
+            view.directory.accounts().filter_map(|a| AccountId::from_u64(a.account).ok()).collect()
+        }
+    };
+    let states = accounts.into_iter().filter_map(|a| view.account(a).ok());
+    let mut all: Vec<_> = states
+        .flat_map(|state| {
+            let active =
+                active_quarantines(Some(&view.region), state, now.0, &claim_validator(view, state));
+            active.into_iter().map(|q| (Arc::clone(q), state.has_imported(&q.id)))
+        })
+        .collect();
+    all.sort_by(|(a, _), (b, _)| (a.account, &a.id).cmp(&(b.account, &b.id)));
+    all
+}
+
+/// Checks that the caller is allowed to list the quarantines of `account`, or of all accounts if it
+/// is `None`.
+pub fn check_list(
+    view: &View,
+    caller: &Caller,
+    account: Option<AccountId>,
+) -> Result<(), ServiceError> {
+    let is_own_account = account == Some(caller.account);
+    if !is_own_account && !is_operator(view, caller) {
+        let message = "only a cluster operator sees the quarantines of other accounts";
+        return Err(ServiceError::new(Reason::AccessDenied, message));
+    }
+    let resource = account.map_or_else(|| "*".to_owned(), |account| account_arn(view, account));
+    check(caller, "tidegate:ListQuarantines", &resource)
+}
+
+/// Returns the resource ARN of an account, which is its root user's ARN.
+pub fn account_arn(view: &View, account: AccountId) -> String {
+    let arn = view.account(account).map(|state| state.root_arn());
+    arn.unwrap_or_else(|_| format!("arn:aws:iam::{account}:root"))
+}
+
+/// Builds the command that lifts the quarantines with the given ids, as they appear in `view`.
+///
+/// # Errors
+///
+/// Fails if a quarantine is unknown to this node or the caller is not allowed to lift it.
+pub fn lift(
+    view: &View,
+    caller: &Caller,
+    account: AccountId,
+    ids: &[String],
+) -> Result<LiftQuarantine, ServiceError> {
+    let by_operator = is_operator(view, caller);
+    if account != caller.account && !by_operator {
+        let message = "only a cluster operator lifts quarantines of other accounts";
+        return Err(ServiceError::new(Reason::AccessDenied, message));
+    }
+    let state = view.account(account)?;
+    let account_number = account.as_u64();
+    let find_quarantine = |id: &String| {
+        let is_accepted = claim_validator(view, state);
+        let local = view
+            .region
+            .quarantines_of(account_number)
+            .filter(|q| q.id == *id && is_accepted(Claim::Quarantine(q)));
+        let copies: Vec<_> = local
+            .chain(state.imported_quarantine(id).filter(|q| is_accepted(Claim::Imported(q))))
+            .collect();
+        let longest = *copies.iter().max().ok_or_else(|| not_found("quarantine", id))?;
+        // Lifts are keyed by id, so lifting a decoy would also release the real target.
+        let target_id = |q: &Quarantine| q.target.as_ref().map(|t| (t.kind, t.id.clone()));
+        match copies.iter().find(|copy| target_id(copy) != target_id(longest)) {
+            Some(other) => Err(invalid(format!(
+                "n{} and n{} name different targets for the quarantine {id}: one of them may have been taken, see docs/concepts/threat-model.md",
+                longest.node, other.node
+            ))),
+            None => Ok(longest),
+        }
+    };
+    let to_lift = ids
+        .iter()
+        .map(|id| find_quarantine(id).map(|q| Quarantine::clone(q)))
+        .collect::<Result<Vec<_>, _>>()?;
+    let command = LiftQuarantine { quarantines: to_lift, by_operator };
+    check_lift(view, caller_subject(caller), caller, &command)?;
+    Ok(command)
+}
+
+fn caller_subject(caller: &Caller) -> QuarantineSubject<'_> {
+    QuarantineSubject::from_caller(&caller.reference, &caller.resolved)
+}
+
+fn check_lift(
+    view: &View,
+    lifter: QuarantineSubject<'_>,
+    caller: &Caller,
+    command: &LiftQuarantine,
+) -> Result<(), ServiceError> {
+    for quarantine in &command.quarantines {
+        let arn = quarantine.target.as_ref().map_or("", |t| &t.arn);
+        check_entity(view, caller, "tidegate:LiftQuarantine", arn)?;
+        check_can_lift(quarantine, &lifter, command.by_operator)?;
+    }
+    Ok(())
+}
+
+/// Re-checks a forwarded lift against the leader's own view. This covers the conditions that the
+/// account's Raft group cannot check when it applies the command.
+pub fn check_foreign_lift(
+    view: &View,
+    caller: &Caller,
+    command: &LiftQuarantine,
+) -> Result<(), ServiceError> {
+    if command.by_operator && !is_operator(view, caller) {
+        let rejection = Rejection::new(
+            tidegate_model::RejectionKind::AccessDenied,
+            "The caller is no cluster operator.",
+        );
+        return Err(rejection.into());
+    }
+    check_lift(view, caller_subject(caller), caller, command)
+}
+
+/// Returns the record that revokes a role's sessions issued before `before` (default: `now`).
+///
+/// # Errors
+///
+/// Fails if the caller lacks permission, the role is unknown to this node, or `before` is in the
+/// future.
+pub fn revoke_sessions_before(
+    view: &View,
+    caller: &Caller,
+    role_arn: &str,
+    before: Option<UnixMillis>,
+    node: NodeId,
+    now: UnixMillis,
+) -> Result<(AccountId, SessionRevocation), ServiceError> {
+    let action = "tidegate:VoidSessions";
+    let requested = QuarantineTarget::Principal(role_arn.to_owned());
+    let (target, account, _) = find_target(view, caller, action, &requested)?;
+    if target.kind != target_kind::PRINCIPAL || !target.id.starts_with("AROA") {
+        return Err(invalid(format!("{role_arn} is not a role: only roles have sessions")));
+    }
+    check_entity(view, caller, action, &target.arn)?;
+    let before = before.unwrap_or(now);
+    if before > now {
+        return Err(invalid("sessions can't be void before a time that is yet to come"));
+    }
+    let issuer = caller.resolved.principal.arn.to_string();
+    let revocation = SessionRevocation { before: before.0, role: target.id, issuer };
+    check_claim_accepted(view, view.account(account)?, Claim::Void(node, &revocation))?;
+    Ok((account, revocation))
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

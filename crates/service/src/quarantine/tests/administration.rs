@@ -1,0 +1,163 @@
+//! Tests for lifting, listing and issuing quarantines.
+
+use super::*;
+
+#[test]
+fn lift_is_checked_locally_and_by_leader() {
+    let mut fixture = Fixture::new();
+    let created = fixture.quarantine(arn(ADA));
+    let account = AccountId::from_u64(ACCOUNT).unwrap();
+    let ids = [created.id.clone()];
+    let submit = |fixture: &Fixture, caller: &Caller, ids: &[String]| {
+        lift(&fixture.view, caller, account, ids)
+    };
+    let (root, operator) = (fixture.caller(ACCOUNT, ""), fixture.caller(OPERATOR, ""));
+    let (ada, bob) = (fixture.caller(ACCOUNT, "ada"), fixture.caller(ACCOUNT, "bob"));
+    assert_eq!(submit(&fixture, &root, &ids).unwrap().quarantines, [created]);
+    assert!(submit(&fixture, &operator, &ids).unwrap().by_operator);
+    assert_eq!(
+        error_reason(submit(&fixture, &ada, &ids)),
+        Reason::AccessDenied,
+        "the target itself"
+    );
+    assert_eq!(error_reason(submit(&fixture, &bob, &ids)), Reason::AccessDenied, "no permission");
+    assert_eq!(error_reason(submit(&fixture, &root, &["other".into()])), Reason::NoSuchEntity);
+    let elsewhere = lift(&fixture.view, &root, AccountId::from_u64(OPERATOR).unwrap(), &ids);
+    assert_eq!(error_reason(elsewhere), Reason::AccessDenied);
+    let command = submit(&fixture, &operator, &ids).unwrap();
+    assert!(check_foreign_lift(&fixture.view, &operator, &command).is_ok());
+    assert_eq!(
+        error_reason(check_foreign_lift(&fixture.view, &root, &command)),
+        Reason::AccessDenied
+    );
+}
+
+#[test]
+fn only_account_and_operators_list_quarantines() {
+    let mut fixture = Fixture::new();
+    fixture.quarantine(arn(ADA));
+    let account = AccountId::from_u64(ACCOUNT).ok();
+    let other = AccountId::from_u64(OPERATOR).ok();
+    let ids = |account_filter| {
+        list_quarantines(&fixture.view, account_filter, NOW)
+            .iter()
+            .map(|(q, _)| q.id.clone())
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(
+        (ids(account), ids(None), ids(other)),
+        (vec!["q1".into()], vec!["q1".into()], vec![])
+    );
+    let (root, operator) = (fixture.caller(ACCOUNT, ""), fixture.caller(OPERATOR, ""));
+    assert!(check_list(&fixture.view, &root, account).is_ok());
+    assert!(check_list(&fixture.view, &root, None).is_err());
+    assert!(check_list(&fixture.view, &root, other).is_err());
+    assert!(check_list(&fixture.view, &operator, None).is_ok());
+    assert!(check_list(&fixture.view, &fixture.caller(ACCOUNT, "bob"), account).is_err());
+}
+
+#[test]
+fn read_replica_quarantine_needs_authorized_issuer() {
+    let fixture = Fixture::new();
+    let operator = fixture.caller(OPERATOR, "");
+    let is_accepted = |target, issuer: &str| {
+        let record = Quarantine {
+            issuer_principal: issuer.into(),
+            ..fixture.request_quarantine(&operator, target).unwrap()
+        };
+        claim_validator(&fixture.view, &fixture.caller(ACCOUNT, "").state)(Claim::Quarantine(
+            &record,
+        ))
+    };
+    assert!(is_accepted(arn(BOB), ADA) && is_accepted(arn(BOB), ROLE));
+    for issuer in
+        [BOB, "", "arn:aws:iam::123456789012:user/nobody", "arn:aws:iam::000000000009:root"]
+    {
+        assert!(!is_accepted(arn(ADA), issuer), "{issuer}");
+    }
+    assert!(
+        !is_accepted(QuarantineTarget::AccessKey(key_id(ACCOUNT, "")), ADA),
+        "the root user stands above her"
+    );
+}
+
+#[test]
+fn rejects_lift_of_decoy_with_same_id() {
+    let mut fixture = Fixture::new();
+    let operator = fixture.caller(OPERATOR, "");
+    let mut decoy = fixture.request_quarantine(&operator, arn(BOB)).unwrap();
+    decoy.until += 1;
+    fixture.quarantine(arn(ADA));
+    let origin = Origin::Node { node: NodeId(5), incarnation: 1 };
+    let record = fixture.record(
+        NodeLocalKey::Quarantine(ACCOUNT, decoy.id.clone()).encode(origin).unwrap(),
+        &decoy,
+        origin,
+    );
+    fixture.view.region.apply_record(&record).unwrap();
+    let ada = fixture.caller(ACCOUNT, "ada");
+    assert!(
+        check_caller_status(&fixture.view, &ada.state, &ada.reference, &ada.resolved, NOW).is_err()
+    );
+    let rejected = lift(&fixture.view, &operator, ada.account, &[decoy.id]).unwrap_err();
+    assert!(rejected.message.starts_with("n5 and n4 name different targets"), "{rejected}");
+}
+
+#[test]
+fn copied_unique_id_cannot_assume_role() {
+    for (account, is_assumed) in [(ACCOUNT, true), (OPERATOR, false)] {
+        let mut fixture = Fixture::new();
+        let name = format!("arn:aws:iam::{account:012}:user/ada");
+        let role = Role {
+            name: "admin".into(),
+            path: "/".into(),
+            id: "AROAadmin".into(),
+            trust_policy: TRUST.replace("123456789012", &name),
+            trusted: vec![TrustedPrincipal { name, id: "AIDAada".into() }],
+            session_seconds_max: 3_600,
+            ..Role::default()
+        };
+        fixture.put_group(&Key::Role(OPERATOR, "admin".into()), &role);
+        let request = AssumeRole {
+            role_arn: "arn:aws:iam::000000000001:role/admin".into(),
+            session_name: "session".into(),
+            ..AssumeRole::default()
+        };
+        let assumed = assume_role(
+            &fixture.view,
+            &fixture.caller(ACCOUNT, "ada"),
+            &request,
+            NOW,
+            &mut |_| {},
+            &cluster_key(),
+        );
+        assert_eq!(assumed.is_ok(), is_assumed);
+    }
+}
+
+#[test]
+fn assume_root_decision_checks_task_and_quarantine() {
+    let mut fixture = Fixture::new();
+    let features = tidegate_model::record::Features { root_credentials: true, root_sessions: true };
+    fixture.put_directory(&Key::Features, &features);
+    let resource = "arn:aws:iam::123456789012:root";
+    let allows = |fixture: &Fixture, task: &str| {
+        let policy = format!("arn:aws:iam::aws:policy/root-task/{task}");
+        let context = Context::default().with("sts:TaskPolicyArn", policy);
+        let request = AuthorizationRequest {
+            principal: "",
+            token_caller: None,
+            action: "sts:AssumeRoot",
+            resource,
+            context,
+        };
+        let (operator, budget) = (fixture.caller(OPERATOR, ""), tidegate_policy::Budget::UNLIMITED);
+        let response =
+            decide(&fixture.view, &operator, DetailLevel::Reasons, &request, NOW, budget);
+        response.unwrap().decision.is_allowed()
+    };
+    assert!(allows(&fixture, "IAMAuditRootUserCredentials"));
+    assert!(!allows(&fixture, "Unknown"));
+    fixture.quarantine(arn(resource));
+    assert!(!allows(&fixture, "IAMAuditRootUserCredentials"));
+}

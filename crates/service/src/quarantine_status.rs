@@ -1,0 +1,178 @@
+//! Checks whether a principal is quarantined or its session has been revoked.
+//!
+//! These checks always use this node's local state, regardless of the requested consistency: a
+//! quarantine takes effect at every node that has received it.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use tidegate_model::{
+    AccountState, CallerRef, ResolvedCaller,
+    command::caller_kind,
+    node_local::{self, Quarantine, QuarantineSubject, is_session_revoked},
+    sign_in::sign_in_session_name,
+};
+use tidegate_policy::{
+    AccountId, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, UnixMillis,
+};
+
+use crate::{Reason, ServiceError, View, claim_validator};
+
+/// Returns the error for a quarantined caller, with the quarantine's id, expiration and reason.
+pub fn quarantine_error(quarantine: &Quarantine) -> ServiceError {
+    ServiceError::new(Reason::Quarantined, quarantine_message(quarantine))
+        .with_detail("quarantine", &quarantine.id)
+        .with_detail("until", UnixMillis(quarantine.until))
+}
+
+pub(crate) fn quarantine_message(quarantine: &Quarantine) -> String {
+    let target = quarantine.target.as_ref().map_or("", |t| &t.arn);
+    format!(
+        "{target} is quarantined by {} until {}: {}",
+        quarantine.id,
+        UnixMillis(quarantine.until),
+        quarantine.reason
+    )
+}
+
+/// Returns the longest-lasting quarantine that covers `subject`. For a session created from other
+/// accounts, their quarantines apply too.
+pub(crate) fn find_quarantine<'a>(
+    view: &'a View,
+    account: &'a AccountState,
+    subject: &QuarantineSubject<'_>,
+    now: UnixMillis,
+) -> Option<&'a Arc<Quarantine>> {
+    let local_state = Some(&view.region);
+    let own = node_local::find_quarantine(
+        local_state,
+        account,
+        subject,
+        now.0,
+        &claim_validator(view, account),
+    );
+    let ancestors = foreign_lineage(subject.lineage);
+    let inherited = ancestors.iter().filter_map(|(account_number, lineage)| {
+        let state = view.account(AccountId::from_u64(*account_number).ok()?).ok()?;
+        let ancestor = QuarantineSubject {
+            account: *account_number,
+            is_root: false,
+            entity: "",
+            access_key: "",
+            lineage,
+        };
+        node_local::find_quarantine(
+            local_state,
+            state,
+            &ancestor,
+            now.0,
+            &claim_validator(view, state),
+        )
+    });
+    own.into_iter().chain(inherited).max()
+}
+
+/// Returns a deny-all policy that represents the principal's quarantine in simulations, if it has
+/// one.
+pub fn quarantine_deny_policy(
+    view: &View,
+    account: &AccountState,
+    resolved: &ResolvedCaller,
+    now: UnixMillis,
+) -> Option<Arc<CompiledPolicy>> {
+    let subject = QuarantineSubject::from_principal(account.id().as_u64(), resolved);
+    let quarantine = find_quarantine(view, account, &subject, now)?;
+    let text = r#"{"Version":"2012-10-17","Statement":{"Sid":"Quarantine","Effect":"Deny","Action":"*","Resource":"*"}}"#;
+    let document = PolicyDocument::parse(text, PolicyKind::Identity).ok()?;
+    let source = PolicySource::Input(format!("quarantine {}", quarantine.id).into());
+    Some(Arc::new(CompiledPolicy::compile(source, &document)))
+}
+
+/// Separates the account from the id in a cross-account lineage entry. Ids never contain it.
+const ACCOUNT_SEPARATOR: char = '/';
+
+/// Returns the lineage entries from other accounts, grouped by account.
+pub(crate) fn foreign_lineage(lineage: &[String]) -> BTreeMap<u64, Vec<String>> {
+    let mut by_account: BTreeMap<u64, Vec<String>> = BTreeMap::new();
+    for (account, id) in lineage.iter().filter_map(|entry| entry.split_once(ACCOUNT_SEPARATOR)) {
+        if let Ok(account_number) = account.parse() {
+            by_account.entry(account_number).or_default().push(id.to_owned());
+        }
+    }
+    by_account
+}
+
+/// Rewrites a lineage that is relative to account `from` so that it is relative to account `to`.
+pub(crate) fn rebase_lineage(lineage: Vec<String>, from: u64, to: u64) -> Vec<String> {
+    if from == to {
+        return lineage;
+    }
+    let target_prefix = format!("{to}{ACCOUNT_SEPARATOR}");
+    let rebase = |entry: String| match entry.strip_prefix(&target_prefix) {
+        Some(id) => id.to_owned(),
+        None if entry.contains(ACCOUNT_SEPARATOR) => entry,
+        None => format!("{from}{ACCOUNT_SEPARATOR}{entry}"),
+    };
+    let mut rebased: Vec<String> = lineage.into_iter().map(rebase).collect();
+    rebased.sort();
+    rebased.dedup();
+    rebased
+}
+
+/// Returns the creators to record for an entity that the caller creates in account `to`.
+pub fn creators_in_account(
+    reference: &CallerRef,
+    resolved: &ResolvedCaller,
+    to: u64,
+) -> Vec<String> {
+    rebase_lineage(
+        QuarantineSubject::from_caller(reference, resolved).child_lineage(),
+        reference.account,
+        to,
+    )
+}
+
+/// Rejects a caller that is quarantined or whose session has been revoked in this view.
+pub fn check_caller_status(
+    view: &View,
+    account: &AccountState,
+    reference: &CallerRef,
+    resolved: &ResolvedCaller,
+    now: UnixMillis,
+) -> Result<(), ServiceError> {
+    if let Some(quarantine) =
+        find_quarantine(view, account, &QuarantineSubject::from_caller(reference, resolved), now)
+    {
+        return Err(quarantine_error(quarantine));
+    }
+    if account.is_from_deleted_account(reference) {
+        let message = "the session is older than the account";
+        return Err(ServiceError::new(Reason::InvalidClientTokenId, message));
+    }
+    for (account_number, lineage) in foreign_lineage(&reference.lineage) {
+        let home =
+            AccountId::from_u64(account_number).ok().and_then(|account| view.account(account).ok());
+        if home.map_or(sign_in_session_name(&lineage).is_some(), |home| {
+            home.is_sign_in_revoked(&lineage, reference.issued, now.0)
+        }) {
+            let message = "the sign-in behind this session has ended";
+            return Err(ServiceError::new(Reason::InvalidClientTokenId, message));
+        }
+    }
+    let is_role_session = reference.kind == caller_kind::SESSION;
+    if is_role_session
+        && is_session_revoked(
+            Some(&view.region),
+            account,
+            &reference.id,
+            reference.issued,
+            now.0,
+            &claim_validator(view, account),
+        )
+    {
+        return Err(ServiceError::new(
+            Reason::SessionVoid,
+            "the session was issued before the time from which sessions of its role are good",
+        ));
+    }
+    Ok(())
+}

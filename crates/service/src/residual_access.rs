@@ -1,0 +1,259 @@
+//! Residual access after a quarantine: credentials that the target created for other principals.
+//!
+//! An administrator creates the keys of everyone in an account, so denying all of them
+//! automatically would take the account down. Instead they are listed for a human to review.
+
+use tidegate_model::{
+    AccountState, RequiredPermission, ResourceKind,
+    node_local::{Quarantine, QuarantineSubject},
+    permissions::TargetResource as Needed,
+    record::AccessKey,
+    resource::{Resource, ResourceBody, split_owned_name},
+};
+use tidegate_policy::AccountId;
+
+use crate::{
+    Caller, View,
+    authenticate::{check, check_permissions},
+    is_operator,
+    quarantine_status::foreign_lineage,
+};
+
+/// Maximum number of entries that are reported.
+pub const RESIDUAL_ACCESS_MAX: usize = 100;
+
+/// A credential or provider that a quarantine's target created and that still grants access.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResidualAccess {
+    /// A human-readable description.
+    pub description: String,
+    /// The shell command that disables it.
+    pub command: String,
+}
+
+/// Returns true if the quarantine's target is among the creators of an entity in `account`.
+fn is_created_by(quarantine: &Quarantine, account: u64, creators: &[String]) -> bool {
+    let covers = |lineage: &[String]| {
+        let account = quarantine.account;
+        quarantine.covers(&QuarantineSubject {
+            account,
+            is_root: false,
+            entity: "",
+            access_key: "",
+            lineage,
+        })
+    };
+    if creators.is_empty() {
+        return false;
+    }
+    match foreign_lineage(creators).get(&quarantine.account) {
+        Some(foreign_lineage) => covers(foreign_lineage),
+        None => account == quarantine.account && covers(creators),
+    }
+}
+
+/// Returns true if the quarantine covers the user or the access key.
+fn is_denied(quarantine: &Quarantine, state: &AccountState, user: &str, access_key: &str) -> bool {
+    let entity = state.user(user).map_or("", |user| &user.value.id);
+    let (account, root) = (state.id().as_u64(), user.is_empty());
+    quarantine.covers(&QuarantineSubject {
+        account,
+        is_root: root,
+        entity,
+        access_key,
+        lineage: &[],
+    })
+}
+
+/// Returns true if `resource` grants no access, or the quarantine already covers the user or
+/// instance role that it grants access to.
+fn is_neutralized(quarantine: &Quarantine, state: &AccountState, stored: &Resource) -> bool {
+    let user = match &stored.body {
+        Some(ResourceBody::Instance(instance)) => {
+            let entity = state.role(&instance.role).map_or("", |role| &role.value.id);
+            let account = state.id().as_u64();
+            let role =
+                QuarantineSubject { account, is_root: false, entity, access_key: "", lineage: &[] };
+            return quarantine.covers(&role);
+        }
+        Some(ResourceBody::LoginProfile(_)) => stored.name.as_str(),
+        Some(ResourceBody::ServiceCredential(_)) => split_owned_name(&stored.name).0,
+        Some(ResourceBody::OidcProvider(_) | ResourceBody::SamlProvider(_)) => return false,
+        _ => return true,
+    };
+    is_denied(quarantine, state, user, "")
+}
+
+/// Returns true if the caller is allowed to list a user's credentials. An empty name means the root
+/// user.
+fn may_list(caller: &Caller, state: &AccountState, action: &str, user: &str) -> bool {
+    let subject = match user {
+        "" => Needed::from_trusted_arn(&state.root_arn()),
+        name => Needed::user(state, name),
+    };
+    check_permissions(caller, &[RequiredPermission::new(action, subject)]).is_ok()
+}
+
+fn may_see(caller: &Caller, state: &AccountState, stored: &Resource) -> bool {
+    match &stored.body {
+        Some(ResourceBody::LoginProfile(_)) => {
+            may_list(caller, state, "iam:GetLoginProfile", &stored.name)
+        }
+        Some(ResourceBody::ServiceCredential(_)) => {
+            let user = split_owned_name(&stored.name).0;
+            may_list(caller, state, "iam:ListServiceSpecificCredentials", user)
+        }
+        Some(ResourceBody::OidcProvider(_)) => {
+            check(caller, "iam:ListOpenIDConnectProviders", "*").is_ok()
+        }
+        Some(ResourceBody::SamlProvider(_)) => check(caller, "iam:ListSAMLProviders", "*").is_ok(),
+        _ => check(caller, "tidegate:ListInstances", "*").is_ok(),
+    }
+}
+
+fn describe_key(stored_key: &AccessKey) -> ResidualAccess {
+    let owner = if stored_key.user.is_empty() { "the root user" } else { &stored_key.user };
+    let description = format!("access key {} of {owner}", stored_key.id);
+    let user = if stored_key.user.is_empty() {
+        String::new()
+    } else {
+        format!(" --user {}", stored_key.user)
+    };
+    ResidualAccess {
+        description,
+        command: format!("tidegate key set {} Inactive{user}", stored_key.id),
+    }
+}
+
+fn describe_resource(state: &AccountState, stored: &Resource) -> Option<ResidualAccess> {
+    let name = &stored.name;
+    let arn = stored.body.as_ref()?.kind().arn(state, &stored.path, name);
+    let (description, command) = match stored.body.as_ref()? {
+        ResourceBody::Instance(_) => {
+            (format!("instance {name}"), format!("tidegate instance end {name}"))
+        }
+        ResourceBody::OidcProvider(_) => (
+            format!("identity provider {name}, which roles may trust"),
+            format!("aws iam delete-open-id-connect-provider --open-id-connect-provider-arn {arn}"),
+        ),
+        ResourceBody::SamlProvider(_) => (
+            format!("identity provider {name}, which roles may trust"),
+            format!("aws iam delete-saml-provider --saml-provider-arn {arn}"),
+        ),
+        ResourceBody::LoginProfile(_) => (
+            format!("password of {name}"),
+            format!("aws iam delete-login-profile --user-name {name}"),
+        ),
+        ResourceBody::ServiceCredential(_) => {
+            let (user, id) = split_owned_name(name);
+            let command = "aws iam update-service-specific-credential --status Inactive";
+            (
+                format!("service credential {id} of {user}"),
+                format!("{command} --service-specific-credential-id {id} --user-name {user}"),
+            )
+        }
+        _ => return None,
+    };
+    Some(ResidualAccess { description, command })
+}
+
+/// Returns the residual access in one account. An item is `None` if the caller is not allowed to
+/// see it.
+fn residual_access_in_account<'a>(
+    quarantine: &'a Quarantine,
+    caller: &'a Caller,
+    state: &'a AccountState,
+) -> impl Iterator<Item = Option<ResidualAccess>> + 'a {
+    let account = state.id().as_u64();
+    let keys = state.all_access_keys().filter(move |stored_key| {
+        stored_key.active
+            && is_created_by(quarantine, account, &stored_key.creators)
+            && !is_denied(quarantine, state, &stored_key.user, &stored_key.id)
+    });
+    let kinds = [
+        ResourceKind::Instance,
+        ResourceKind::LoginProfile,
+        ResourceKind::ServiceCredential,
+        ResourceKind::OidcProvider,
+        ResourceKind::SamlProvider,
+    ];
+    let others = kinds.into_iter().flat_map(|kind| state.resources(kind)).map(|r| &r.value);
+    let others = others.filter(move |r| {
+        is_created_by(quarantine, account, &r.creators) && !is_neutralized(quarantine, state, r)
+    });
+    let keys = keys
+        .map(|k| may_list(caller, state, "iam:ListAccessKeys", &k.user).then(|| describe_key(k)));
+    keys.chain(
+        others.map(|r| may_see(caller, state, r).then(|| describe_resource(state, r)).flatten()),
+    )
+    .chain(sign_in_credentials(quarantine, caller, state))
+}
+
+/// Returns residual MFA devices, passkeys and the root user's password.
+fn sign_in_credentials(
+    quarantine: &Quarantine,
+    caller: &Caller,
+    state: &AccountState,
+) -> Vec<Option<ResidualAccess>> {
+    let is_created_by_target = |creators| is_created_by(quarantine, state.id().as_u64(), creators);
+    let names =
+        state.resources(ResourceKind::Person).filter_map(|r| state.user_name(&r.value.name));
+    let mut found = Vec::new();
+    for user in names.filter(|user| !is_denied(quarantine, state, user, "")) {
+        let mut add = |action, description, command| {
+            found.push(
+                may_list(caller, state, action, user)
+                    .then_some(ResidualAccess { description, command }),
+            );
+        };
+        if state
+            .sign_in_state(user)
+            .is_some_and(|profile| is_created_by_target(&profile.password_creators))
+        {
+            add(
+                "iam:GetLoginProfile",
+                "password of the root user".to_owned(),
+                "tidegate sign-in root-password -".to_owned(),
+            );
+        }
+        let passkeys =
+            state.passkeys(user).iter().filter(|passkey| is_created_by_target(&passkey.creators));
+        let devices =
+            state.mfa_devices_of(user).filter(|(device, _)| is_created_by_target(&device.creators));
+        let factors = passkeys
+            .map(|passkey| ("passkey", state.passkey_arn(user, passkey)))
+            .chain(devices.map(|(device, _)| ("MFA device", state.mfa_serial(device))));
+        for (kind, serial) in factors {
+            let owner =
+                if user.is_empty() { String::new() } else { format!(" --user-name {user}") };
+            add(
+                "iam:ListMFADevices",
+                format!("{kind} {serial}"),
+                format!("aws iam deactivate-mfa-device{owner} --serial-number {serial}"),
+            );
+        }
+    }
+    found
+}
+
+/// Returns the credentials that a quarantine's target created and that the quarantine does not
+/// cover, across the accounts in the caller's scope. Returns at most [`RESIDUAL_ACCESS_MAX`]
+/// entries; those that the caller is not allowed to list are summarized as a count.
+pub fn residual_access(
+    view: &View,
+    caller: &Caller,
+    quarantine: &Quarantine,
+) -> Vec<ResidualAccess> {
+    let accounts = view.directory.accounts().filter_map(|a| AccountId::from_u64(a.account).ok());
+    let is_in_scope = |account: &AccountId| *account == caller.account || is_operator(view, caller);
+    let states = accounts.filter(is_in_scope).filter_map(|account| view.account(account).ok());
+    let found = states
+        .flat_map(|state| residual_access_in_account(quarantine, caller, state))
+        .take(RESIDUAL_ACCESS_MAX);
+    let (visible, hidden): (Vec<_>, Vec<_>) = found.partition(Option::is_some);
+    let summary = (!hidden.is_empty()).then(|| ResidualAccess {
+        description: format!("{} more, which you may not list", hidden.len()),
+        command: "ask an administrator of the account".to_owned(),
+    });
+    visible.into_iter().flatten().chain(summary).collect()
+}

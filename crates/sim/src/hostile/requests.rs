@@ -1,0 +1,319 @@
+//! The adversary's peer API requests. A node that accepts one it should reject is recorded as a
+//! breach.
+
+use std::sync::Arc;
+
+use futures::stream;
+use prost::Message as _;
+use rand::Rng;
+use tidegate_authn::{ClusterKey, Secret, Session, SessionAttributes, SessionKind};
+use tidegate_client::Credentials;
+use tidegate_model::{
+    CallerRef, Command, Envelope,
+    command::{AnnounceNode, ChangeVoters, CreateUser, RemoveNode, VotersChanged, caller_kind},
+    ids,
+    membership::{AddSigningKey, EvictNode, MembershipChange, SetIssuing},
+    recovery::{RecoverGroups, RecoveredGroup},
+};
+use tidegate_proto::{
+    membership::v1::{OrderedGroup, RecoveryOrder},
+    peer::v1::{self as pb, raft_response::Result as RaftAnswer},
+    sts::v1::GetCallerIdentityRequest,
+};
+use tidegate_replica::GroupId;
+
+use super::{
+    FORGED,
+    adversary::{Adversary, AdversaryState, PeerClient, RESPONSE_TIMEOUT, now},
+    gossip::OPERATOR,
+};
+use crate::{
+    BoxError,
+    network::{KEY_ID, client},
+    operator::GROUPS,
+    world::CLUSTER_KEY,
+};
+
+const CALLER_IDENTITY_PATH: &str = "/tidegate.sts.v1.StsService/GetCallerIdentity";
+
+/// The request's name, and `true` if the node wrongly accepted it.
+type Verdict = (&'static str, bool);
+
+impl AdversaryState {
+    /// Picks a Raft group in which the adversary is not a voter.
+    fn foreign_group(&mut self) -> u32 {
+        self.random.random_range(0..=GROUPS)
+    }
+
+    /// Builds a command that the adversary is not authorized to propose.
+    fn command(&mut self) -> pb::ForwardRequest {
+        let (me, node, group) =
+            (self.baseline.compromised, self.pick(&self.baseline.honest()), self.foreign_group());
+        let command = match self.random.random_range(0..10) {
+            0 => Command::RemoveNode(RemoveNode { node }),
+            1 => MembershipChange::Evict(EvictNode { node }).into(),
+            2 => Command::ChangeVoters(ChangeVoters { voters: vec![me], groups: Vec::new() }),
+            3 => Command::AddSigningKey(AddSigningKey { node, public: vec![7; 32].into() }),
+            4 => Command::AnnounceNode(AnnounceNode { node, ..Default::default() }),
+            5 => Command::SetIssuing(SetIssuing {
+                node: me,
+                allowed: true,
+                everywhere: true,
+                revoke: false,
+            }),
+            6 => Command::VotersChanged(VotersChanged { group, change: 0 }),
+            7 => {
+                let groups = self.pick(&[
+                    Vec::new(),
+                    vec![RecoveredGroup { group, generation: 0, base: 0, seed: me }],
+                ]);
+                Command::RecoverGroups(RecoverGroups { groups, voters: vec![me], lost: vec![node] })
+            }
+            _ => Command::CreateUser(CreateUser {
+                name: FORGED.to_owned(),
+                id: "AIDAFORGED".to_owned(),
+                ..Default::default()
+            }),
+        };
+        let kind =
+            self.pick(&[caller_kind::ROOT, caller_kind::SYSTEM, caller_kind::NODE, u32::MAX]);
+        let caller = CallerRef {
+            kind,
+            account: OPERATOR,
+            access_key: KEY_ID.to_owned(),
+            ..Default::default()
+        };
+        let caller = self.random.random_bool(0.9).then_some(caller);
+        let envelope =
+            Envelope { account: OPERATOR, caller, command: Some(command), ..Default::default() };
+        pb::ForwardRequest { group, envelope: envelope.to_bytes(), patience_ms: self.near(500) }
+    }
+
+    /// Builds a recovery step whose plan is self-signed or unsigned.
+    fn recovery(&mut self) -> pb::RecoverRequest {
+        let (seed, group) = (self.baseline.compromised, self.foreign_group());
+        let groups = vec![OrderedGroup { group, generation: 0, seeds: vec![seed] }];
+        let cluster_id = self.baseline.cluster.id.clone();
+        let plan = RecoveryOrder {
+            cluster_id,
+            voters: vec![seed],
+            groups,
+            conductor: seed,
+            not_after_ms: now() + 60_000,
+        }
+        .encode_to_vec();
+        let signature = self.key.sign(tidegate_authn::RECOVERY_PURPOSE, &[&plan]).to_vec();
+        let end_positions = self
+            .clock
+            .latest_of_group(GroupId(group))
+            .map(|(_, position)| position)
+            .into_iter()
+            .collect();
+        let recover_group = pb::RecoverGroup {
+            group,
+            ended: end_positions,
+            seed,
+            position: self.near(0),
+            digest: self.noise(),
+        };
+        pb::RecoverRequest {
+            step: self.random.random_range(0..7),
+            groups: vec![recover_group; self.pick(&[0, 1, 1, 1, 200])],
+            order: plan.into(),
+            order_signature: self.pick(&[signature, Vec::new()]).into(),
+        }
+    }
+
+    /// Forges a root session for the operator's account, signed as the adversary, as a voter or not
+    /// at all.
+    fn session(&mut self) -> Result<Credentials, BoxError> {
+        let mut key = ClusterKey::from_hex(&CLUSTER_KEY.repeat(32))?;
+        if let Some(node) = self.pick(&[Some(self.baseline.compromised), Some(1), None]) {
+            key = key.with_issuer(node, Arc::clone(&self.key));
+        }
+        let (access_key_id, secret) =
+            (ids::session_key_id(OPERATOR, &self.random.random()), "x".repeat(40));
+        let session = Session {
+            kind: SessionKind::User,
+            account: OPERATOR,
+            role_id: String::new(),
+            name: String::new(),
+            access_key_id: access_key_id.clone(),
+            secret: Secret::new(secret.clone()),
+            issued: self.near(now()),
+            expires: self.near(now() + 3_600_000),
+            policies: None,
+            lineage: Vec::new(),
+            attributes: SessionAttributes { mfa_at: Some(now()), ..Default::default() },
+            federation: None,
+        };
+        let session_token = Some(session.seal(&key, self.random.random())?);
+        Ok(Credentials { access_key_id, secret_access_key: secret, session_token })
+    }
+
+    /// Builds a root user request with a forged session or a guessed secret.
+    fn forwarded_call(&mut self) -> Result<pb::CarriedCall, BoxError> {
+        let mut credentials = self.session()?;
+        if self.random.random() {
+            credentials = Credentials {
+                access_key_id: KEY_ID.to_owned(),
+                session_token: None,
+                ..credentials
+            };
+        }
+        let signed = client(1, RESPONSE_TIMEOUT)?
+            .with_credentials(credentials)
+            .sign(CALLER_IDENTITY_PATH, GetCallerIdentityRequest {})?;
+        let headers = signed.metadata().as_ref().iter();
+        let headers = headers.map(|(name, value)| pb::Header {
+            name: name.to_string(),
+            value: value.as_bytes().to_vec().into(),
+        });
+        let mut headers: Vec<_> = headers.collect();
+        if self.random.random_bool(0.005) {
+            headers.resize(40_000, pb::Header::default());
+        }
+        Ok(pb::CarriedCall {
+            arrival: Some(pb::Arrival {
+                event_id: self.noise(),
+                time: self.near(now()),
+                tls: String::new(),
+            }),
+            door: self.pick(&[1, 1, 1, 2, 0, 9]),
+            method: "POST".to_owned(),
+            uri: format!("http://n1:7401{CALLER_IDENTITY_PATH}"),
+            headers,
+            body: vec![0; 5].into(),
+            source: self.pick(&["", "10.0.0.1", "nowhere"]).to_owned(),
+        })
+    }
+}
+
+impl Adversary {
+    fn draw<T>(&self, draw: impl FnOnce(&mut AdversaryState) -> T) -> T {
+        draw(&mut self.0.lock())
+    }
+
+    /// Sends one random request to a node.
+    pub(super) async fn call(&self, node: u64, peer: PeerClient) {
+        let verdict = match self.draw(|m| m.random.random_range(0..3)) {
+            0 => Ok(self.as_voter(peer).await),
+            1 => Ok(self.as_member(peer).await),
+            _ => self.as_client(node, peer).await,
+        };
+        let (name, is_breach) = verdict.unwrap_or(("call that can't be made", true));
+        let mut state = self.0.lock();
+        state.counts.add(format!("hostile {name}"), 1);
+        if is_breach {
+            state.breaches.insert(format!("n{node} took a hostile {name}"));
+        }
+    }
+
+    async fn as_voter(&self, mut peer: PeerClient) -> Verdict {
+        let (group, to, body) = self.draw(|m| (m.foreign_group(), m.node(), m.noise()));
+        match self.draw(|m| m.random.random_range(0..6)) {
+            0 => (
+                "TransferLeader",
+                peer.transfer_leader(pb::TransferLeaderRequest { group, to }).await.is_ok(),
+            ),
+            1 => {
+                let request = pb::RaftRequest {
+                    group,
+                    kind: self.draw(AdversaryState::group),
+                    body,
+                    number: to,
+                    generation: 0,
+                };
+                let Ok(responses) = peer.raft(stream::iter([request])).await else {
+                    return ("Raft", false);
+                };
+                let response =
+                    responses.into_inner().message().await.ok().flatten().and_then(|a| a.result);
+                // A decoding error means that the request passed authorization.
+                let is_rejected = |a: &RaftAnswer| matches!(a, RaftAnswer::Refusal(reason) if reason.contains("only voters") || reason.contains("does not vote"));
+                ("Raft", response.is_some_and(|response| !is_rejected(&response)))
+            }
+            2 | 3 => {
+                let request = self.draw(AdversaryState::recovery);
+                let is_mutating = request.step() != pb::RecoveryStep::Look;
+                let response = peer.recover(request).await;
+                (
+                    "Recover",
+                    is_mutating
+                        && response
+                            .is_ok_and(|a| a.get_ref().groups.iter().any(|g| g.refusal.is_empty())),
+                )
+            }
+            _ => ("Forward", peer.forward(self.draw(AdversaryState::command)).await.is_ok()),
+        }
+    }
+
+    async fn as_member(&self, mut peer: PeerClient) -> Verdict {
+        let (me, group, other) = self.draw(|m| (m.baseline.compromised, m.group(), m.node()));
+        let (node, groups) =
+            self.draw(|m| (m.pick(&[me, me, other]), vec![group; m.pick(&[0, 1, 1, 5_000])]));
+        match self.draw(|m| m.random.random_range(0..8)) {
+            0 => (
+                "ReadIndex",
+                (groups.len() > 1) & peer.read_index(pb::ReadIndexRequest { groups }).await.is_ok(),
+            ),
+            1 => {
+                let _allowed = peer.account_digests(pb::AccountDigestsRequest { group }).await;
+                ("AccountDigests", false)
+            }
+            2 => {
+                let response =
+                    peer.introduce(pb::IntroduceRequest { node, groups, begin: true }).await;
+                ("Introduce", response.is_ok_and(|a| node != me || !a.get_ref().out.is_empty()))
+            }
+            3 => {
+                let request =
+                    pb::RememberRequest { node, ..self.draw(AdversaryState::forged_counters) };
+                ("Remember", peer.remember(request).await.is_ok() && node != me)
+            }
+            4 => {
+                let hello =
+                    pb::Hello { cluster: "sim".to_owned(), node: other, ..Default::default() };
+                let hello =
+                    pb::GossipRequest { frame: Some(pb::gossip_request::Frame::Hello(hello)) };
+                ("Hello", peer.gossip(stream::iter([hello])).await.is_ok() && other != me)
+            }
+            5 => {
+                let name = self.draw(AdversaryState::noise);
+                let wanted = vec![name.clone(); groups.len()];
+                let request = pb::PullTrailRequest {
+                    after: Some(pb::BlockPlace { row: other, name }),
+                    wanted,
+                };
+                ("PullTrail", peer.pull_trail(request).await.is_ok() && groups.len() > 1)
+            }
+            _ => {
+                let (frames, readmit) =
+                    self.draw(|m| (vec![m.push().encode()], m.random.random_bool(0.02)));
+                let request = pb::ComeBackRequest { node, frames, readmit };
+                ("ComeBack", peer.come_back(request).await.is_ok() && node != me)
+            }
+        }
+    }
+
+    async fn as_client(&self, node: u64, mut peer: PeerClient) -> Result<Verdict, BoxError> {
+        let call = Some(self.draw(AdversaryState::forwarded_call)?);
+        Ok(match self.draw(|m| m.random.random_range(0..3)) {
+            0 => ("Grant", peer.grant(pb::GrantRequest { call }).await.is_ok()),
+            1 => {
+                let response =
+                    peer.carry(pb::CarryRequest { call }).await.map(tonic::Response::into_inner);
+                (
+                    "Carry",
+                    response
+                        .is_ok_and(|response| response.status == 200 && !response.body.is_empty()),
+                )
+            }
+            _ => {
+                let forged = client(node, RESPONSE_TIMEOUT)?
+                    .with_credentials(self.draw(AdversaryState::session)?);
+                ("session", forged.send(&GetCallerIdentityRequest {}).await.is_ok())
+            }
+        })
+    }
+}

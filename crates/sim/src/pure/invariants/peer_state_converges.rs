@@ -1,0 +1,36 @@
+//! After faults end, staleness bounds are small, live nodes are considered alive and leaders have
+//! all acknowledgments.
+
+use std::time::Duration;
+
+use super::{GroupLogs, Invariant, Observation, Verdict};
+
+/// Largest staleness bound in a healthy cluster: one round trip plus the probe interval.
+const STALENESS_MAX: Duration = Duration::from_millis(1_200);
+
+#[derive(Debug)]
+pub(super) struct PeerStateConverges;
+
+impl Invariant for PeerStateConverges {
+    fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
+        let Observation::Settled(nodes) = observation else { return Verdict::Pass };
+        for knowledge in *nodes {
+            let node = knowledge.node;
+            if knowledge.bound.is_none_or(|b| b > STALENESS_MAX) {
+                return Verdict::Broken(format!(
+                    "{node} holds its view for {:?} old",
+                    knowledge.bound
+                ));
+            }
+            if !knowledge.dead.is_empty() {
+                return Verdict::Broken(format!("{node} holds {:?} for dead", knowledge.dead));
+            }
+            if let Some((group, unacked)) = knowledge.unacked.first() {
+                return Verdict::Broken(format!(
+                    "{node} leads {group} and has not heard that {unacked:?} have all of it"
+                ));
+            }
+        }
+        Verdict::Holds
+    }
+}

@@ -1,0 +1,197 @@
+//! Client operations that quarantine users, lift quarantines and check their effect on
+//! authorization.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use rand::Rng;
+use tidegate_client::{CallError, Client, ClientError, QuarantineEvent};
+use tidegate_history::quarantines::{Id, Op, OpKind};
+use tidegate_proto::{
+    decision::v1::{AuthorizeRequest, AuthorizeResponse, Effect, Question},
+    iam::v1::PutUserPolicyRequest,
+    region::v1::{
+        LiftQuarantineRequest, ListQuarantinesRequest, QuarantineRequest, Target, target,
+    },
+};
+
+use super::{REQUEST_TIMEOUT, RETRY_DELAY, Session, describe_error};
+use crate::network::elapsed;
+
+/// Number of users that clients quarantine.
+const TARGETS: u32 = 2;
+/// Quarantine duration, longer than any run.
+const DURATION_SECS: i64 = 24 * 3_600;
+/// Attempts to lift a quarantine, which may have been lost with the node that accepted it.
+const LIFT_ATTEMPTS_MAX: u32 = 20;
+
+fn target_name(target: u32) -> String {
+    format!("target-{target}")
+}
+
+fn arn(target: u32) -> String {
+    format!("arn:aws:iam::000000000001:user/{}", target_name(target))
+}
+
+impl Session {
+    fn record_quarantine_op(&self, start: Duration, kind: OpKind) {
+        let op = Op { start, end: elapsed(), kind };
+        tracing::info!(session = self.context.client_id, start = ?op.start, kind = ?op.kind, "done");
+        self.context.shared.lock().quarantines.ops.push(op);
+    }
+
+    /// Creates the target users, each allowed `s3:*`.
+    pub(super) async fn create_targets(&mut self) -> Result<(), ClientError> {
+        for target in 0..TARGETS {
+            self.create(target_name(target)).await?;
+            let message = PutUserPolicyRequest {
+                user_name: target_name(target),
+                policy_name: "all".to_owned(),
+                policy_document: r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}"#.to_owned(),
+                request_id: format!("policy-{target}"),
+                validate_only: false,
+            };
+            loop {
+                let (node, client) = self.random_client()?;
+                match client.send(&message).await {
+                    Ok(_) => break,
+                    Err(error) => {
+                        tracing::info!(node, target, why = describe_error(&error), "no policy yet");
+                    }
+                }
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Quarantines a user through a random, possibly partitioned, node. Without a response the
+    /// outcome is unknown.
+    pub(super) async fn quarantine(&mut self) -> Result<(), ClientError> {
+        let target = self.random.random_range(0..TARGETS);
+        let (node, client) = self.random_client()?;
+        let request = QuarantineRequest {
+            request_id: format!("contain-{}", self.next_id()),
+            target: Some(Target { target: Some(target::Target::PrincipalArn(arn(target))) }),
+            reason: "simulated".to_owned(),
+            duration: Some(prost_types::Duration { seconds: DURATION_SECS, nanos: 0 }),
+            timeout: None,
+        };
+        let start = elapsed();
+        let result = tokio::time::timeout(2 * REQUEST_TIMEOUT, async {
+            let mut receipts = client.quarantine(request, REQUEST_TIMEOUT).await?;
+            let mut accepted_id = Id::new();
+            while let Some(receipt) = receipts.next().await? {
+                match receipt {
+                    QuarantineEvent::Accepted(quarantine) => {
+                        accepted_id.clone_from(&quarantine.quarantine_id);
+                        self.record_accepted(start, target, node, quarantine.quarantine_id);
+                    }
+                    QuarantineEvent::Finished(end) if end.covered => {
+                        self.record_quarantine_op(
+                            start,
+                            OpKind::Arrived { id: accepted_id.clone() },
+                        );
+                    }
+                    QuarantineEvent::Finished(_) | QuarantineEvent::Acknowledged(_) => {}
+                }
+            }
+            Ok::<_, CallError>(())
+        });
+        match result.await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => {
+                tracing::info!(node, why = describe_error(&error), "no word of a quarantine");
+            }
+            Err(_elapsed) => tracing::info!(node, "no word of a quarantine in time"),
+        }
+        Ok(())
+    }
+
+    fn record_accepted(&self, start: Duration, target: u32, node: u64, id: Id) {
+        let partitioned = self.context.roster.lock().partitioned.contains(&node);
+        let mut observations = self.context.shared.lock();
+        observations.liftable.push(id.clone());
+        observations.quarantined += 1;
+        observations.quarantined_partitioned += u64::from(partitioned);
+        drop(observations);
+        self.record_quarantine_op(start, OpKind::Taken { id, target, node });
+    }
+
+    /// Lifts a random accepted quarantine, retrying until a node knows about it.
+    pub(super) async fn lift(&mut self) -> Result<(), ClientError> {
+        let id = {
+            let mut observations = self.context.shared.lock();
+            let count = observations.liftable.len();
+            if count == 0 {
+                return Ok(());
+            }
+            observations.liftable.swap_remove(self.random.random_range(0..count))
+        };
+        let request = LiftQuarantineRequest {
+            request_id: format!("lift-{}", self.next_id()),
+            account_id: String::new(),
+            quarantine_ids: vec![id.clone()],
+        };
+        let start = elapsed();
+        self.record_quarantine_op(start, OpKind::Lifted { id: id.clone(), acknowledged: false });
+        for _ in 0..LIFT_ATTEMPTS_MAX {
+            let (node, client) = self.random_client()?;
+            match client.send(&request).await {
+                Ok(_) => {
+                    let partitioned = !self.context.roster.lock().partitioned.is_empty();
+                    self.record_quarantine_op(start, OpKind::Lifted { id, acknowledged: true });
+                    let mut observations = self.context.shared.lock();
+                    observations.lifted += 1;
+                    observations.lifted_partitioned += u64::from(partitioned);
+                    return Ok(());
+                }
+                Err(error) => {
+                    tracing::info!(node, id, why = describe_error(&error), "not lifted yet");
+                }
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        Ok(())
+    }
+
+    /// Authorizes a request that a target's policy allows, and records whether a quarantine denied
+    /// it.
+    pub(super) async fn authorize_target(&mut self) -> Result<(), ClientError> {
+        let target = self.random.random_range(0..TARGETS);
+        let (node, client) = self.random_client()?;
+        let request = Question {
+            principal: arn(target),
+            action: "s3:GetObject".to_owned(),
+            resource: "arn:aws:s3:::bucket/key".to_owned(),
+            ..Question::default()
+        };
+        let message = AuthorizeRequest { question: Some(request), consistency: None };
+        let start = elapsed();
+        let response: Result<AuthorizeResponse, _> = client.send(&message).await;
+        match response.map(|a| a.answer.unwrap_or_default()) {
+            Ok(response) => {
+                let by = response.quarantine.map(|q| q.quarantine_id);
+                // A denial for any other reason is irrelevant here.
+                if by.is_some() || response.effect == i32::from(Effect::Allow) {
+                    self.record_quarantine_op(start, OpKind::Asked { target, node, denied_by: by });
+                }
+            }
+            Err(error) => tracing::info!(node, target, why = describe_error(&error), "not asked"),
+        }
+        Ok(())
+    }
+}
+
+/// Returns the active quarantines according to one node.
+pub(super) async fn active_quarantines(client: &Client) -> Result<BTreeSet<Id>, CallError> {
+    let mut message = ListQuarantinesRequest { page_size: 100, ..Default::default() };
+    let mut all = BTreeSet::new();
+    loop {
+        let page = client.send(&message).await?;
+        all.extend(page.quarantines.into_iter().map(|q| q.quarantine_id));
+        message.page_token = page.next_page_token;
+        if message.page_token.is_empty() {
+            return Ok(all);
+        }
+    }
+}

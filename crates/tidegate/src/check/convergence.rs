@@ -1,0 +1,263 @@
+//! Monitors the nodes during a run, waits for them to converge, reads their final state and cleans
+//! up.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use tidegate_client::{CallError, Client, Operation, request_id};
+use tidegate_history::log::EventKind;
+use tidegate_proto::{
+    common::v1::{Consistency, ErrorReason, consistency::Mode},
+    iam::v1::{
+        DeleteAccessKeyRequest, DeletePolicyRequest, DeleteRoleRequest, DeleteUserPolicyRequest,
+        DeleteUserRequest, DetachUserPolicyRequest, ListAccessKeysRequest,
+        ListAttachedUserPoliciesRequest, ListPoliciesRequest, ListRolesRequest,
+        ListUserPoliciesRequest, ListUsersRequest,
+    },
+    propagation::v1::GetReplicationStatusRequest,
+};
+
+use super::{
+    fleet::FleetNode,
+    operations::{self, ReadOptions},
+    workload::WorkloadState,
+};
+
+/// Interval between replication status polls.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of attempts for each final read.
+const FINAL_READ_ATTEMPTS: u32 = 20;
+
+/// A node's position and digest by Raft group.
+type GroupPositions = BTreeMap<u32, (u64, String)>;
+
+async fn poll_status(shared: &WorkloadState, node: &FleetNode) -> Option<GroupPositions> {
+    let start = shared.recorder.now();
+    let status = node.client().send(&GetReplicationStatusRequest {}).await;
+    shared.recorder.count_request("look", status.is_ok());
+    let groups: GroupPositions = status
+        .ok()?
+        .groups
+        .into_iter()
+        .map(|g| (g.group, (g.published, hex::encode(&g.digest))))
+        .collect();
+    shared.recorder.record(0, node.number, start, EventKind::Looked { groups: groups.clone() });
+    Some(groups)
+}
+
+/// Polls every node's replication status until the run ends.
+pub(crate) async fn watch(shared: Arc<WorkloadState>) {
+    while !shared.stopped.load(Ordering::Relaxed) {
+        for node in &shared.fleet.nodes {
+            poll_status(&shared, node).await;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Waits up to `timeout` until every node has reached the highest positions observed after the
+/// faults stopped.
+pub(crate) async fn wait_for_convergence(shared: &WorkloadState, timeout: Duration) {
+    let start = shared.recorder.now();
+    let mut target: Option<BTreeMap<u32, u64>> = None;
+    loop {
+        let mut statuses = Vec::new();
+        for node in &shared.fleet.nodes {
+            statuses.extend(poll_status(shared, node).await);
+        }
+        let elapsed = shared.recorder.now().saturating_sub(start);
+        if statuses.len() == shared.fleet.nodes.len() {
+            let mut max = BTreeMap::new();
+            for (group, (position, _)) in statuses.iter().flatten() {
+                let max = max.entry(*group).or_insert(*position);
+                *max = (*position).max(*max);
+            }
+            let target = target.get_or_insert(max);
+            let has_caught_up = |groups: &GroupPositions| {
+                target.iter().all(|(g, p)| groups.get(g).is_some_and(|(position, _)| position >= p))
+            };
+            if statuses.iter().all(has_caught_up) {
+                shared.recorder.set_converged(Some(elapsed));
+                return;
+            }
+        }
+        if elapsed > timeout {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+async fn read_all(shared: Arc<WorkloadState>, node: FleetNode) {
+    for register in shared.registers() {
+        for _ in 0..FINAL_READ_ATTEMPTS {
+            let start = shared.recorder.now();
+            match operations::read(&node.client(), &register, &ReadOptions::eventual()).await {
+                Ok((state, ..)) => {
+                    let kind = EventKind::Last { register: register.number, state };
+                    shared.recorder.record(0, node.number, start, kind);
+                    break;
+                }
+                Err(_) => tokio::time::sleep(Duration::from_millis(250)).await,
+            }
+        }
+    }
+}
+
+/// Reads every register on every node.
+pub(crate) async fn read_final_state(shared: &Arc<WorkloadState>) {
+    let nodes = shared.fleet.nodes.clone();
+    let reads = nodes.into_iter().map(|node| tokio::spawn(read_all(Arc::clone(shared), node)));
+    for read in reads.collect::<Vec<_>>() {
+        if let Err(error) = read.await {
+            tracing::error!(%error, "the last look was broken off");
+        }
+    }
+}
+
+fn strong() -> Consistency {
+    Consistency { mode: Some(Mode::Strong(true)) }
+}
+
+/// Descriptions of the entities that could not be deleted.
+#[derive(Default)]
+struct Leftovers(Vec<String>);
+
+impl Leftovers {
+    fn record<T>(&mut self, name: &str, result: Result<T, CallError>) -> Option<T> {
+        match result {
+            Ok(result) => Some(result),
+            Err(error) if error.kind() == ErrorReason::NoSuchEntity => None,
+            Err(error) => {
+                self.0.push(format!("{name}: {error}"));
+                None
+            }
+        }
+    }
+
+    async fn send<O: Operation>(
+        &mut self,
+        client: &Client,
+        name: &str,
+        message: O,
+    ) -> Option<O::Answer> {
+        self.record(name, client.send(&message).await)
+    }
+
+    async fn delete_user(&mut self, client: &Client, user: &str) {
+        let user_name = user.to_owned();
+        let message = ListUserPoliciesRequest {
+            user_name: user_name.clone(),
+            consistency: Some(strong()),
+            ..ListUserPoliciesRequest::default()
+        };
+        for policy_name in
+            self.send(client, user, message).await.map(|a| a.policy_names).unwrap_or_default()
+        {
+            let message = DeleteUserPolicyRequest {
+                user_name: user_name.clone(),
+                policy_name,
+                request_id: request_id(),
+                validate_only: false,
+            };
+            self.send(client, user, message).await;
+        }
+        let message = ListAttachedUserPoliciesRequest {
+            user_name: user_name.clone(),
+            consistency: Some(strong()),
+            ..ListAttachedUserPoliciesRequest::default()
+        };
+        for policy in
+            self.send(client, user, message).await.map(|a| a.attached_policies).unwrap_or_default()
+        {
+            let message = DetachUserPolicyRequest {
+                user_name: user_name.clone(),
+                policy_arn: policy.policy_arn,
+                request_id: request_id(),
+                validate_only: false,
+            };
+            self.send(client, user, message).await;
+        }
+        let message = ListAccessKeysRequest {
+            user_name: user_name.clone(),
+            consistency: Some(strong()),
+            ..ListAccessKeysRequest::default()
+        };
+        for key in self.send(client, user, message).await.map(|a| a.access_keys).unwrap_or_default()
+        {
+            let message = DeleteAccessKeyRequest {
+                user_name: user_name.clone(),
+                access_key_id: key.access_key_id,
+                request_id: request_id(),
+                validate_only: false,
+            };
+            self.send(client, user, message).await;
+        }
+        let message = DeleteUserRequest {
+            user_name,
+            request_id: request_id(),
+            ..DeleteUserRequest::default()
+        };
+        self.send(client, user, message).await;
+    }
+}
+
+/// Deletes everything that the run created. Returns a description of each failure.
+pub(crate) async fn clean_up(client: &Client, shared: &WorkloadState) -> Vec<String> {
+    let mut leftovers = Leftovers::default();
+    loop {
+        let message = ListUsersRequest {
+            path_prefix: shared.path(),
+            page_size: 500,
+            consistency: Some(strong()),
+            ..ListUsersRequest::default()
+        };
+        let users =
+            leftovers.send(client, "users", message).await.map(|a| a.users).unwrap_or_default();
+        if users.is_empty() || !leftovers.0.is_empty() {
+            break;
+        }
+        for user in users {
+            leftovers.delete_user(client, &user.user_name).await;
+        }
+    }
+    let message = ListRolesRequest {
+        path_prefix: shared.path(),
+        consistency: Some(strong()),
+        ..ListRolesRequest::default()
+    };
+    for role in leftovers.send(client, "roles", message).await.map(|a| a.roles).unwrap_or_default()
+    {
+        let message = DeleteRoleRequest {
+            role_name: role.role_name.clone(),
+            request_id: request_id(),
+            ..DeleteRoleRequest::default()
+        };
+        leftovers.send(client, &role.role_name, message).await;
+    }
+    let mut message = ListPoliciesRequest {
+        scope: "Local".to_owned(),
+        page_size: 500,
+        consistency: Some(strong()),
+        ..ListPoliciesRequest::default()
+    };
+    loop {
+        let Some(page) = leftovers.send(client, "policies", message.clone()).await else { break };
+        for policy in page.policies.into_iter().filter(|p| p.path == shared.path()) {
+            let message = DeletePolicyRequest {
+                policy_arn: policy.arn.clone(),
+                request_id: request_id(),
+                ..DeletePolicyRequest::default()
+            };
+            leftovers.send(client, &policy.arn, message).await;
+        }
+        message.page_token = page.next_page_token;
+        if message.page_token.is_empty() {
+            break;
+        }
+    }
+    leftovers.0
+}

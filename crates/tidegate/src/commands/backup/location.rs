@@ -1,0 +1,298 @@
+//! Storage locations for backups and audit logs: a local directory or an S3 bucket.
+
+use std::{
+    fs::{self, File},
+    io::{ErrorKind, Read as _, Seek as _, Write as _},
+    path::{Path, PathBuf},
+    str::FromStr,
+    sync::Arc,
+    time::SystemTime,
+};
+
+use futures::StreamExt as _;
+use object_store::{
+    Attribute, ObjectStore, ObjectStoreExt as _, WriteMultipart, aws::AmazonS3Builder,
+    path::Path as Key,
+};
+use tempfile::NamedTempFile;
+use tidegate_audit::files::FILE_BYTES_MAX;
+
+use super::{BoxError, SUFFIX, io_error};
+
+const S3_SCHEME: &str = "s3://";
+/// Size of a multipart upload part. S3 allows 10,000 parts, each at least 5 MiB except the last.
+const PART_BYTES: usize = 16 << 20;
+const MAX_CONCURRENT_PARTS: usize = 2;
+
+/// Reads an untrusted file. Pipes, devices and oversized files read as empty.
+fn read_regular_file(path: &Path) -> Result<Vec<u8>, BoxError> {
+    let is_absent = |error: &std::io::Error| {
+        matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidFilename)
+    };
+    let read = match fs::metadata(path) {
+        Ok(metadata) if metadata.is_file() && metadata.len() <= FILE_BYTES_MAX => fs::read(path),
+        // Report I/O errors as errors, not as tampering.
+        Err(error) if !is_absent(&error) && !path.is_symlink() => Err(error),
+        _ => Ok(Vec::new()),
+    };
+    read.map_err(read_error(path))
+}
+
+/// Builds a read error. The untrusted path is escaped to prevent terminal injection.
+fn read_error(path: &Path) -> impl Fn(std::io::Error) -> BoxError + use<> {
+    let name = path.to_string_lossy().escape_debug().to_string();
+    move |error| format!("`{name}` can't be read: {error}").into()
+}
+
+/// A stored backup.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct BackupEntry {
+    pub(super) written: SystemTime,
+    /// File name within the location.
+    pub(super) name: String,
+    pub(super) bytes: u64,
+}
+
+/// Returns the S3 error message if there is one, otherwise the first line of the error.
+fn error_message(error: &object_store::Error) -> String {
+    let text = error.to_string();
+    let message = text.split_once("<Message>").and_then(|(_, rest)| rest.split_once("</Message>"));
+    message
+        .map_or_else(|| text.lines().next().unwrap_or_default().to_owned(), |(m, _)| m.to_owned())
+}
+
+async fn upload_parts(upload: &mut WriteMultipart, file: &Path) -> Result<(), BoxError> {
+    let mut source = File::open(file)?;
+    loop {
+        let mut part = Vec::with_capacity(PART_BYTES);
+        if (&mut source).take(PART_BYTES as u64).read_to_end(&mut part)? == 0 {
+            return Ok(());
+        }
+        upload.wait_for_capacity(MAX_CONCURRENT_PARTS).await.map_err(|e| error_message(&e))?;
+        upload.put(part.into());
+    }
+}
+
+/// A directory or `s3://BUCKET/PREFIX`.
+#[derive(Clone, Debug)]
+pub(crate) enum StorageLocation {
+    Folder(PathBuf),
+    /// A prefix in a bucket. The endpoint and credentials come from the standard AWS environment
+    /// variables.
+    Bucket {
+        store: Arc<dyn ObjectStore>,
+        bucket: String,
+        prefix: Key,
+    },
+}
+
+impl FromStr for StorageLocation {
+    type Err = BoxError;
+
+    fn from_str(text: &str) -> Result<Self, BoxError> {
+        let Some(address) = text.strip_prefix(S3_SCHEME) else {
+            return Ok(Self::Folder(text.into()));
+        };
+        let (bucket, prefix) = address.split_once('/').unwrap_or((address, ""));
+        if bucket.is_empty() {
+            return Err(format!("`{text}` names no bucket: s3://BUCKET/PREFIX").into());
+        }
+        // Allow plain HTTP endpoints, since backups are encrypted.
+        let store = AmazonS3Builder::from_env().with_bucket_name(bucket).with_allow_http(true);
+        let prefix = Key::parse(prefix).map_err(|e| format!("`{text}`: {e}"))?;
+        Ok(Self::Bucket { store: Arc::new(store.build()?), bucket: bucket.to_owned(), prefix })
+    }
+}
+
+impl StorageLocation {
+    /// Returns the path or URL of the backup `name`.
+    pub(super) fn address(&self, name: &str) -> String {
+        match self {
+            Self::Folder(dir) => dir.join(name).display().to_string(),
+            Self::Bucket { bucket, prefix, .. } => {
+                format!("{S3_SCHEME}{bucket}/{}", prefix.clone().join(name))
+            }
+        }
+    }
+
+    /// Returns the directory for a backup in progress: the destination itself, or the system's
+    /// temporary directory for a bucket.
+    pub(super) fn staging_dir(&self) -> Result<PathBuf, BoxError> {
+        match self {
+            Self::Folder(dir) => {
+                fs::create_dir_all(dir).map_err(io_error("made", dir))?;
+                Ok(dir.clone())
+            }
+            Self::Bucket { .. } => Ok(std::env::temp_dir()),
+        }
+    }
+
+    /// Stores a finished backup as `name`.
+    pub(super) async fn persist(&self, file: NamedTempFile, name: &str) -> Result<(), BoxError> {
+        match self {
+            Self::Folder(dir) => {
+                let path = dir.join(name);
+                file.persist(&path).map_err(|e| io_error("written", &path)(e.error))?;
+                File::open(dir)?.sync_all()?;
+            }
+            Self::Bucket { store, prefix, .. } => {
+                let key = prefix.clone().join(name);
+                let to_error =
+                    |e| format!("`{}` can't be written: {}", self.address(name), error_message(&e));
+                let upload = store.put_multipart(&key).await.map_err(to_error)?;
+                let mut upload = WriteMultipart::new_with_chunk_size(upload, PART_BYTES);
+                if let Err(error) = upload_parts(&mut upload, file.path()).await {
+                    // Abort the upload, because S3 bills for incomplete parts.
+                    let _aborted = upload.abort().await;
+                    return Err(error);
+                }
+                upload.finish().await.map_err(to_error)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the backups, newest first.
+    pub(super) async fn list_backups(&self) -> Result<Vec<BackupEntry>, BoxError> {
+        let mut found = Vec::new();
+        match self {
+            Self::Folder(dir) => {
+                for entry in fs::read_dir(dir).map_err(io_error("read", dir))? {
+                    let entry = entry?;
+                    let name = entry.file_name().to_string_lossy().into_owned();
+                    if !name.starts_with('.') && name.ends_with(SUFFIX) {
+                        let metadata = entry.metadata()?;
+                        found.push(BackupEntry {
+                            written: metadata.modified()?,
+                            name,
+                            bytes: metadata.len(),
+                        });
+                    }
+                }
+            }
+            Self::Bucket { store, prefix, .. } => {
+                let listed = store.list_with_delimiter(Some(prefix)).await;
+                let listed = listed.map_err(|e| {
+                    format!("`{}` can't be read: {}", self.address(""), error_message(&e))
+                })?;
+                for object in listed.objects {
+                    let name = object.location.filename().unwrap_or_default().to_owned();
+                    if name.ends_with(SUFFIX) {
+                        let written = object.last_modified.into();
+                        found.push(BackupEntry { written, name, bytes: object.size });
+                    }
+                }
+            }
+        }
+        found.sort();
+        found.reverse();
+        Ok(found)
+    }
+
+    /// Recursively lists the files under `path`, relative to the location.
+    pub(crate) async fn list_files(&self, path: &str) -> Result<Vec<String>, BoxError> {
+        let mut found = Vec::new();
+        match self {
+            Self::Folder(root) => {
+                fs::read_dir(root).map_err(io_error("read", root))?;
+                let mut pending = Vec::from_iter(root.join(path).is_dir().then(|| path.to_owned()));
+                while let Some(path) = pending.pop() {
+                    let full_path = root.join(&path);
+                    for entry in fs::read_dir(&full_path).map_err(read_error(&full_path))? {
+                        let (is_dir, name) =
+                            entry.and_then(|e| Ok((e.file_type()?.is_dir(), e.file_name())))?;
+                        // Report symlinks and non-UTF-8 names as files, so that they cannot hide
+                        // anything.
+                        let list = if is_dir && name.to_str().is_some() {
+                            &mut pending
+                        } else {
+                            &mut found
+                        };
+                        list.push(format!("{path}/{}", name.to_string_lossy()));
+                    }
+                }
+            }
+            Self::Bucket { store, prefix, .. } => {
+                let mut objects = store.list(Some(&Key::from(format!("{prefix}/{path}"))));
+                while let Some(object) = objects.next().await {
+                    let key = object
+                        .map_err(|e| {
+                            format!("`{}` can't be read: {}", self.address(""), error_message(&e))
+                        })?
+                        .location;
+                    found.extend(
+                        key.as_ref()
+                            .strip_prefix(prefix.as_ref())
+                            .map(|rest| rest.trim_start_matches('/').to_owned()),
+                    );
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Reads a file and the signature that a sink stores with a digest. Either is empty if it is
+    /// missing or is not a file that a node could have written.
+    pub(crate) async fn read(&self, path: &str) -> Result<(Vec<u8>, String), BoxError> {
+        match self {
+            Self::Folder(root) => {
+                let signature = read_regular_file(&root.join(format!("{path}.signature")))?;
+                Ok((
+                    read_regular_file(&root.join(path))?,
+                    String::from_utf8(signature).unwrap_or_default(),
+                ))
+            }
+            Self::Bucket { store, prefix, .. } => {
+                let to_error = |e| {
+                    format!("`{path}` can't be read: {}", error_message(&e))
+                        .replace(char::is_control, " ")
+                };
+                let Ok(key) = Key::parse(format!("{prefix}/{path}")) else {
+                    return Ok(Default::default());
+                };
+                let object = store.get(&key).await.map_err(to_error)?;
+                if object.meta.size > FILE_BYTES_MAX {
+                    return Ok(Default::default());
+                }
+                let signature = object.attributes.get(&Attribute::Metadata("signature".into()));
+                let signature =
+                    signature.map(|value| value.as_ref().to_owned()).unwrap_or_default();
+                Ok((object.bytes().await.map_err(to_error)?.into(), signature))
+            }
+        }
+    }
+
+    /// Deletes a backup.
+    pub(super) async fn delete(&self, name: &str) -> Result<(), BoxError> {
+        match self {
+            Self::Folder(dir) => {
+                let path = dir.join(name);
+                fs::remove_file(&path).map_err(io_error("deleted", &path))?;
+            }
+            Self::Bucket { store, prefix, .. } => {
+                let deleted = store.delete(&prefix.clone().join(name)).await;
+                deleted.map_err(|e| {
+                    format!("`{}` can't be deleted: {}", self.address(name), error_message(&e))
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Opens a local backup file, or downloads `s3://BUCKET/PREFIX/NAME` to a temporary file.
+pub(super) async fn open(address: &str) -> Result<File, BoxError> {
+    let (store, key) = match StorageLocation::from_str(address)? {
+        StorageLocation::Folder(path) => return File::open(&path).map_err(io_error("read", &path)),
+        StorageLocation::Bucket { store, prefix, .. } => (store, prefix),
+    };
+    let to_error =
+        |e: object_store::Error| format!("`{address}` can't be read: {}", error_message(&e));
+    let mut chunks = store.get(&key).await.map_err(to_error)?.into_stream();
+    let mut file = tempfile::tempfile()?;
+    while let Some(chunk) = chunks.next().await {
+        file.write_all(&chunk.map_err(to_error)?)?;
+    }
+    file.rewind()?;
+    Ok(file)
+}

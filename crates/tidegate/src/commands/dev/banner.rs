@@ -1,0 +1,110 @@
+//! The startup banner of `tidegate dev`: node addresses and suggested next steps.
+
+use std::{
+    fmt::Write as _,
+    net::IpAddr,
+    path::{Path, PathBuf},
+};
+
+use tidegate_cluster::propagation_delay::PropagationModel;
+
+use super::environment::shell_quote;
+use crate::{
+    dev::layout::{OPERATOR_ACCOUNT, OPERATOR_EMAIL},
+    profile::Profile,
+};
+
+/// Returns the security warnings printed before startup.
+pub(super) fn warning(listen: Option<IpAddr>) -> String {
+    let mut startup_banner = String::from(
+        "DEVELOPMENT MODE: links can be broken on purpose and keys lie in a folder. \
+         It must guard nothing.\n",
+    );
+    if let Some(address) = listen.filter(|a| !a.is_loopback()) {
+        let _written = writeln!(
+            startup_banner,
+            "WARNING: it listens on {address}. Whoever reaches this machine can call it, and who has \
+             the profile's token can reset and stop it, over HTTP without TLS."
+        );
+    }
+    startup_banner
+}
+
+/// Returns a command that runs this program from any directory.
+fn program() -> String {
+    let argv0 = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
+    match std::env::current_exe() {
+        Ok(path) if argv0.components().count() > 1 => shell_quote(&path.display().to_string()),
+        _ => "tidegate".to_owned(),
+    }
+}
+
+/// Returns the node list and example commands.
+pub(super) fn startup_banner(profile: &Profile, path: &Path, model: PropagationModel) -> String {
+    let mut startup_banner = String::from("\nThe cluster serves: five nodes in three regions.\n\n");
+    for endpoint in &profile.endpoints {
+        let _written = writeln!(
+            startup_banner,
+            "  {:<3} {:<15} gRPC {}   AWS {}",
+            endpoint.node, endpoint.region, endpoint.address, endpoint.aws
+        );
+    }
+    if let Some(delayed) = profile.delayed.as_ref().filter(|_| model.has_delay()) {
+        let _written = writeln!(
+            startup_banner,
+            "\nPropagation is `{model}`. `dev env` chooses {}, where changes are late.",
+            delayed.node
+        );
+    }
+    let (program, path) = (program(), path.canonicalize().unwrap_or_else(|_| path.to_path_buf()));
+    let path = shell_quote(&path.display().to_string());
+    let _written = write!(
+        startup_banner,
+        r#"
+Paste this into a terminal, and then any of the lines below it. It holds until that terminal is closed:
+
+  export TIDEGATE_PROFILE={path}
+  eval "$({program} dev env)"
+
+  aws iam create-user --user-name ada                            # AWS CLI
+  python3 -c 'import boto3; print(boto3.client("iam").list_users()["Users"])'   # pip install boto3
+  terraform apply                                                # with `provider "aws" {{}}`
+  {program} can-i s3:GetObject arn:aws:s3:::photos/cat.jpg       # a decision, over gRPC
+"#
+    );
+    startup_banner
+}
+
+/// Returns the instructions for signing in to the console, if the profile has one.
+pub(super) fn console_instructions(profile: &Profile, password: &str) -> String {
+    let Some(first) = profile.endpoints.first().filter(|e| !e.console.is_empty()) else {
+        return String::new();
+    };
+    format!(
+        "
+Or open the console, and sign in as the root user:
+
+  {}/signin?as=root
+  E-mail          {OPERATOR_EMAIL}
+  First password  {password}
+
+Users whom you make there sign in to the account {OPERATOR_ACCOUNT}. They need no access key:
+
+  aws login --profile ada                                        # AWS CLI v2
+  aws iam get-user --profile ada
+",
+        first.console
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warns_only_for_non_loopback_address() {
+        assert!(!warning(None).contains("WARNING"));
+        assert!(!warning("127.0.0.1".parse().ok()).contains("WARNING"));
+        assert!(warning("0.0.0.0".parse().ok()).contains("WARNING: it listens on 0.0.0.0"));
+    }
+}

@@ -1,0 +1,104 @@
+//! Layout of `--help`: commands are grouped under headings, and global options are listed once.
+//!
+//! clap cannot group subcommands, so this module renders the top-level list itself.
+
+use std::fmt::Write as _;
+
+use clap::{Arg, Command, builder::StyledStr};
+
+/// Headings of the top-level help, each with its commands in display order.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Get started", &["demo", "dev", "login", "whoami"]),
+    (
+        "Identities and credentials",
+        &["account", "user", "group", "role", "key", "sign-in", "hardware-token", "instance"],
+    ),
+    ("Policies and authorization", &["policy", "authorize", "can-i", "explain"]),
+    ("Propagation", &["status", "wait", "propagation"]),
+    ("Audit and incident response", &["audit", "sink", "quarantine", "recover-root"]),
+    ("Operations", &["node", "cluster", "health", "doctor", "backup", "restore", "metadata"]),
+    ("Testing and tools", &["check", "sim", "protocol", "completions"]),
+];
+
+/// Shown in a command's help in place of the global options.
+const GLOBAL_OPTIONS_HINT: &str =
+    "Global options such as --profile, --at and --output are listed in `tidegate --help`.";
+
+/// Applies the help layout to the complete command tree. Parsing is not affected.
+pub(super) fn layout(root: Command) -> Command {
+    let heading = *root.get_styles().get_header();
+    let literal = *root.get_styles().get_literal();
+    let width = root.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
+
+    let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
+    for (title, names) in GROUPS {
+        let _ = writeln!(template, "\n{heading}{title}:{heading:#}");
+        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
+            let name = command.get_name();
+            let about = command.get_about().map(StyledStr::to_string).unwrap_or_default();
+            let _ = writeln!(template, "  {literal}{name:width$}{literal:#}  {about}");
+        }
+    }
+    let _ = write!(template, "\n{}{{after-help}}", global_options(&root).ansi());
+
+    root.help_template(template).mut_args(hide_if_global).mut_subcommands(add_hint)
+}
+
+/// Renders the global options. They are hidden in the command tree, because clap would otherwise
+/// repeat them in the help of every command.
+fn global_options(root: &Command) -> StyledStr {
+    let options = root.get_arguments().filter(|arg| arg.is_global_set());
+    Command::new("tidegate")
+        .disable_help_flag(true)
+        .args(options.map(|arg| arg.clone().help_heading("Global options")))
+        .help_template("{all-args}")
+        .render_help()
+}
+
+fn hide_if_global(arg: Arg) -> Arg {
+    if arg.is_global_set() { arg.hide(true) } else { arg }
+}
+
+fn add_hint(command: Command) -> Command {
+    let footer = match command.get_after_help() {
+        Some(existing) => format!("{existing}\n\n{GLOBAL_OPTIONS_HINT}"),
+        None => GLOBAL_OPTIONS_HINT.to_owned(),
+    };
+    command.after_help(footer).mut_subcommands(add_hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::command;
+
+    fn help(args: &[&str]) -> String {
+        let args = ["tidegate"].iter().chain(args).chain(&["--help"]);
+        layout(command()).try_get_matches_from(args).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn every_command_is_in_exactly_one_group() {
+        let root = command();
+        let mut defined: Vec<&str> = root.get_subcommands().map(Command::get_name).collect();
+        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+        defined.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, defined);
+    }
+
+    #[test]
+    fn top_level_help_fits_on_two_screens() {
+        let help = help(&[]);
+        assert!(help.lines().count() <= 90, "{help}");
+        assert!(help.lines().all(|line| line.chars().count() <= 100), "{help}");
+    }
+
+    #[test]
+    fn global_options_are_listed_only_at_the_top_level() {
+        assert!(help(&[]).contains("--save-profile"));
+        let nested = help(&["user", "create"]);
+        assert!(!nested.contains("--save-profile"), "{nested}");
+        assert!(nested.contains("tidegate --help"), "{nested}");
+    }
+}

@@ -1,0 +1,40 @@
+//! Decision output shared by the offline policy commands.
+
+use std::process::ExitCode;
+
+use serde_json::{Value, json};
+use tidegate_policy::{Decision, Effect, Request, StatementRef};
+
+use super::super::report::code;
+
+/// Returns the name that the AWS policy simulator uses for `effect`.
+pub(super) fn effect_name(effect_name: Effect) -> &'static str {
+    match effect_name {
+        Effect::Allow => "allowed",
+        Effect::ImplicitDeny => "implicitDeny",
+        Effect::ExplicitDeny => "explicitDeny",
+    }
+}
+
+pub(super) fn exit_code(allowed: bool) -> ExitCode {
+    if allowed { ExitCode::SUCCESS } else { ExitCode::from(code::DENIED) }
+}
+
+/// Converts a statement reference to JSON.
+pub(crate) fn statement_json(statement: &StatementRef) -> Value {
+    let ((line, column), _) = statement.position();
+    json!({
+        "policy": statement.policy.source().to_string(), "sid": statement.sid(), "index": statement.index,
+        "line": line, "column": column,
+    })
+}
+
+pub(super) fn decision_json(decision_json: &Decision, request: &Request<'_>) -> Value {
+    json!({
+        "action": request.action.as_str(),
+        "resource": request.resource,
+        "decision": effect_name(decision_json.effect),
+        "policy_type": decision_json.policy_type.map(|policy_type| policy_type.to_string()),
+        "statements": decision_json.statements.iter().map(statement_json).collect::<Vec<_>>(),
+    })
+}

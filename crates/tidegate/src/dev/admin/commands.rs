@@ -1,0 +1,295 @@
+//! Parsing and execution of the admin endpoint's commands.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Deserializer, de::DeserializeOwned};
+use serde_json::{Value, json};
+use tidegate_cluster::propagation_delay::PropagationModel;
+use tidegate_proto::cluster::v1::{Clock, DescribeNodeResponse, Link, SetClockRequest};
+
+use super::AdminState;
+use crate::dev::faults::{FaultError, FaultInjector, NodeHeldChange, describe_change};
+
+/// The valid paths, listed in 404 responses.
+const PATHS: &str = "/, /reset, /stop, /propagation, /freeze, /thaw, /partition, /heal, /link, \
+                     /clock and /held";
+
+/// A request that could not be parsed. Nothing was changed.
+#[derive(Debug)]
+pub(super) struct BadRequest {
+    pub(super) status: u16,
+    pub(super) message: String,
+}
+
+/// A body with no fields.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct EmptyBody {}
+
+/// Selects a node or region. Empty selects all nodes.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TargetBody {
+    #[serde(default)]
+    at: String,
+}
+
+/// Body of `POST /partition`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PartitionBody {
+    region: String,
+}
+
+/// Body of `POST /heal`. Without a region, all partitions are healed.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct HealBody {
+    region: Option<String>,
+}
+
+/// Body of `POST /propagation`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PropagationBody {
+    model: String,
+    #[serde(default = "default_seed")]
+    seed: u64,
+    #[serde(default)]
+    at: String,
+}
+
+/// Matches the default of `--propagation-seed`.
+fn default_seed() -> u64 {
+    1
+}
+
+/// Body of `POST /link`: faults for messages from one region to another.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct LinkBody {
+    from: String,
+    to: String,
+    #[serde(default, deserialize_with = "deserialize_duration")]
+    delay: Option<Duration>,
+    #[serde(default, deserialize_with = "deserialize_duration")]
+    delay_max: Option<Duration>,
+    #[serde(default)]
+    loss: f64,
+    #[serde(default)]
+    frozen: bool,
+    #[serde(default)]
+    cut: bool,
+}
+
+/// Body of `POST /clock`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ClockBody {
+    #[serde(default, deserialize_with = "deserialize_duration")]
+    advance: Option<Duration>,
+    #[serde(default)]
+    freeze: bool,
+    #[serde(default)]
+    thaw: bool,
+}
+
+/// Deserializes a duration such as `40ms`.
+fn deserialize_duration<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Duration>, D::Error> {
+    let Some(text) = Option::<String>::deserialize(deserializer)? else { return Ok(None) };
+    let invalid = |_| serde::de::Error::custom(format!("`{text}` is no time, such as 40ms or 2h"));
+    humantime::parse_duration(&text).map(Some).map_err(invalid)
+}
+
+/// A parsed admin request.
+#[derive(Debug)]
+pub(super) enum AdminCommand {
+    Show,
+    Held(TargetBody),
+    Propagation(PropagationBody),
+    Freeze(TargetBody),
+    Thaw(TargetBody),
+    Partition(PartitionBody),
+    Heal(HealBody),
+    Link(LinkBody),
+    Clock(ClockBody),
+}
+
+fn parse_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, BadRequest> {
+    // Treat an empty body as `{}`.
+    let body = if body.is_empty() { b"{}" } else { body };
+    let invalid =
+        |e: serde_json::Error| BadRequest { status: 400, message: format!("the body: {e}") };
+    serde_json::from_slice(body).map_err(invalid)
+}
+
+/// Parses an HTTP request into a command.
+pub(super) fn parse(method: &str, path: &str, body: &[u8]) -> Result<AdminCommand, BadRequest> {
+    let (expected_method, command) = match path {
+        "/" => ("GET", parse_body(body).map(|EmptyBody {}| AdminCommand::Show)),
+        "/held" => ("GET", parse_body(body).map(AdminCommand::Held)),
+        "/reset" | "/stop" => ("POST", parse_body(body).map(|EmptyBody {}| AdminCommand::Show)),
+        "/propagation" => ("POST", parse_body(body).map(AdminCommand::Propagation)),
+        "/freeze" => ("POST", parse_body(body).map(AdminCommand::Freeze)),
+        "/thaw" => ("POST", parse_body(body).map(AdminCommand::Thaw)),
+        "/partition" => ("POST", parse_body(body).map(AdminCommand::Partition)),
+        "/heal" => ("POST", parse_body(body).map(AdminCommand::Heal)),
+        "/link" => ("POST", parse_body(body).map(AdminCommand::Link)),
+        "/clock" => ("POST", parse_body(body).map(AdminCommand::Clock)),
+        _ => {
+            return Err(BadRequest { status: 404, message: format!("there are {PATHS}") });
+        }
+    };
+    if method != expected_method {
+        return Err(BadRequest {
+            status: 405,
+            message: format!("{path} is asked for with {expected_method}"),
+        });
+    }
+    command
+}
+
+fn to_proto_duration(d: Duration) -> prost_types::Duration {
+    let seconds = i64::try_from(d.as_secs()).unwrap_or(i64::MAX);
+    prost_types::Duration { seconds, nanos: i32::try_from(d.subsec_nanos()).unwrap_or(0) }
+}
+
+fn format_duration(d: Option<&prost_types::Duration>) -> String {
+    let convert =
+        |d: &prost_types::Duration| Duration::new(d.seconds.unsigned_abs(), d.nanos.unsigned_abs());
+    humantime::format_duration(d.map(convert).unwrap_or_default()).to_string()
+}
+
+fn link_json(link_json: &Link) -> Value {
+    json!({
+        "from": link_json.from_region,
+        "to": link_json.to_region,
+        "delay": format_duration(link_json.delay.as_ref()),
+        "delay_max": link_json.delay_max.as_ref().map(|d| format_duration(Some(d))),
+        "loss": link_json.loss,
+        "frozen": link_json.frozen,
+        "cut": link_json.partitioned,
+    })
+}
+
+fn clock_json(clock_json: Option<Clock>) -> Value {
+    let Some(clock_json) = clock_json else { return Value::Null };
+    let seconds = clock_json.now.map(|t| t.seconds).unwrap_or_default();
+    let ahead = clock_json.ahead.map(|d| d.seconds).unwrap_or_default();
+    json!({ "unix_seconds": seconds, "frozen": clock_json.frozen, "ahead_seconds": ahead })
+}
+
+fn held_json(all: &[NodeHeldChange]) -> Value {
+    let entry = |h: &NodeHeldChange| json!({ "node": h.node, "what": describe_change(&h.change) });
+    all.iter().map(entry).collect()
+}
+
+fn node_json(node_json: &DescribeNodeResponse) -> Value {
+    let model = match node_json.propagation_model.as_str() {
+        "" => PropagationModel::Instant.to_string(),
+        model => model.to_owned(),
+    };
+    json!({
+        "node": node_json.node,
+        "region": node_json.region,
+        "propagation": model,
+        "seed": node_json.propagation_seed,
+        "frozen": node_json.propagation_frozen,
+    })
+}
+
+async fn show(faults: &FaultInjector) -> Result<Value, FaultError> {
+    let nodes: Vec<Value> = faults.nodes().await?.iter().map(node_json).collect();
+    let links: Vec<Value> = faults.links().await?.iter().map(link_json).collect();
+    let clock_json = clock_json(faults.current_clock().await?);
+    let held_json = held_json(&faults.held_changes("").await?);
+    Ok(json!({ "nodes": nodes, "links": links, "clock": clock_json, "held": held_json }))
+}
+
+impl AdminCommand {
+    /// Executes the command and returns the resulting fault state.
+    pub(super) async fn execute(self, state: &AdminState) -> Result<Value, FaultError> {
+        let faults = FaultInjector::connect(&state.profile).await?;
+        match self {
+            Self::Show => {}
+            Self::Held(TargetBody { at }) => {
+                return Ok(held_json(&faults.held_changes(&at).await?));
+            }
+            Self::Propagation(PropagationBody { model, seed, at }) => {
+                let parsed = model.parse::<PropagationModel>();
+                let parsed = parsed.map_err(|e| FaultError::Asked(e.to_string()))?;
+                faults.set_model(&at, &model, seed).await?;
+                if at.is_empty() {
+                    // A model that is set on all nodes survives a reset.
+                    state.cluster.lock().await.set_propagation(parsed, seed);
+                }
+            }
+            Self::Freeze(TargetBody { at }) if at.is_empty() => {
+                let message = "say where: {\"at\": \"us-east-1\"}, a region or a node";
+                return Err(FaultError::Asked(message.to_owned()));
+            }
+            Self::Freeze(TargetBody { at }) => faults.freeze(&at, true).await?,
+            Self::Thaw(TargetBody { at }) => faults.freeze(&at, false).await?,
+            Self::Partition(PartitionBody { region }) => {
+                faults.partition(Some(&region), true).await?
+            }
+            Self::Heal(HealBody { region }) => faults.partition(region.as_deref(), false).await?,
+            Self::Link(body) => {
+                let LinkBody { from, to, delay, delay_max, loss, frozen, cut } = body;
+                let link_json = Link {
+                    from_region: from,
+                    to_region: to,
+                    delay: delay.map(to_proto_duration),
+                    delay_max: delay_max.map(to_proto_duration),
+                    loss,
+                    frozen,
+                    partitioned: cut,
+                    ..Link::default()
+                };
+                faults.set_link(link_json).await?;
+            }
+            Self::Clock(ClockBody { advance, freeze, thaw }) => {
+                let request = SetClockRequest {
+                    advance: advance.map(to_proto_duration),
+                    freeze,
+                    thaw,
+                    ..Default::default()
+                };
+                faults.set_clock(request).await?;
+            }
+        }
+        show(&faults).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_invalid_requests() {
+        for (method, path, body, status, expected) in [
+            ("GET", "/freeze", "", 405, "/freeze is asked for with POST"),
+            ("GET", "/reset", "", 405, "POST"),
+            ("POST", "/faults", "", 404, "/partition"),
+            ("POST", "/partition", "{}", 400, "missing field `region`"),
+            ("POST", "/partition", r#"{"region": "a", "for": 3}"#, 400, "unknown field `for`"),
+            ("POST", "/clock", r#"{"advance": "soon"}"#, 400, "`soon` is no time"),
+            ("POST", "/clock", "advance=2h", 400, "the body"),
+        ] {
+            let error = parse(method, path, body.as_bytes()).unwrap_err();
+            assert_eq!(error.status, status, "{path} {body}");
+            assert!(error.message.contains(expected), "{}", error.message);
+        }
+    }
+
+    #[test]
+    fn serves_every_listed_path() {
+        for path in PATHS.split([',', ' ']).filter(|word| word.starts_with('/')) {
+            let status = parse("PUT", path, b"").unwrap_err().status;
+            assert_eq!(status, 405, "{path}");
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Load generation and statistics for benchmark rounds.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use tidegate_tests::BoxError;
+
+/// The result of one round.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Round {
+    /// Items per second.
+    pub(crate) rate: f64,
+    /// Median latency.
+    pub(crate) p50: Duration,
+    /// 99th percentile latency.
+    pub(crate) p99: Duration,
+}
+
+/// Returns the value at `quantile` (0 to 1) in `sorted`, or zero if it is empty.
+pub(crate) fn percentile<T: Copy + Default>(sorted: &[T], quantile: f64) -> T {
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        clippy::cast_precision_loss,
+        reason = "the result is an index into the slice"
+    )]
+    let rank = (quantile * (sorted.len().saturating_sub(1)) as f64).round() as usize;
+    sorted.get(rank).copied().unwrap_or_default()
+}
+
+/// Returns the minimum, median and maximum.
+pub(crate) fn min_median_max(values: impl Iterator<Item = f64>) -> (f64, f64, f64) {
+    let mut values: Vec<f64> = values.collect();
+    values.sort_by(f64::total_cmp);
+    (percentile(&values, 0.0), percentile(&values, 0.5), percentile(&values, 1.0))
+}
+
+/// Runs calls in `tasks` concurrent tasks for `time`. Each call counts as `items` items.
+pub(crate) async fn load<C, F>(
+    tasks: usize,
+    time: Duration,
+    items: u32,
+    make_call: impl Fn(usize) -> C,
+) -> Result<Round, BoxError>
+where
+    C: FnMut() -> F + Send + 'static,
+    F: Future<Output = Result<(), BoxError>> + Send,
+{
+    let stop = Arc::new(AtomicBool::new(false));
+    let start = Instant::now();
+    let running: Vec<_> = (0..tasks)
+        .map(|task| {
+            let (mut call, stop) = (make_call(task), Arc::clone(&stop));
+            tokio::spawn(async move {
+                let mut latencies = Vec::new();
+                while !stop.load(Ordering::Relaxed) {
+                    let start = Instant::now();
+                    call().await?;
+                    latencies.push(start.elapsed());
+                }
+                Ok::<_, BoxError>(latencies)
+            })
+        })
+        .collect();
+    tokio::time::sleep(time).await;
+    stop.store(true, Ordering::Relaxed);
+    let mut latencies = Vec::new();
+    for task in running {
+        latencies.extend(task.await??);
+    }
+    let elapsed = start.elapsed();
+    latencies.sort();
+    let calls = u32::try_from(latencies.len())?;
+    Ok(Round {
+        rate: f64::from(calls) * f64::from(items) / elapsed.as_secs_f64(),
+        p50: percentile(&latencies, 0.5),
+        p99: percentile(&latencies, 0.99),
+    })
+}
+
+/// Formats a duration in milliseconds.
+pub(crate) fn millis(d: Duration) -> String {
+    format!("{:.2} ms", d.as_secs_f64() * 1e3)
+}
+
+/// Prints a table row that compares two systems: throughput, per-round ratio and latency.
+pub(crate) fn compare(label: &str, ours: &[Round], theirs: &[Round]) {
+    let rate = |rounds: &[Round]| {
+        let (min, median, max) = min_median_max(rounds.iter().map(|r| r.rate));
+        format!("{median:.0} ({min:.0} to {max:.0})")
+    };
+    let (min, median, max) = min_median_max(ours.iter().zip(theirs).map(|(o, t)| o.rate / t.rate));
+    let time = |rounds: &[Round], metric: fn(&Round) -> Duration| {
+        let (_, median, _) = min_median_max(rounds.iter().map(|r| metric(r).as_secs_f64()));
+        millis(Duration::from_secs_f64(median))
+    };
+    println!(
+        "| {label} | {} | {} | **{median:.2}** ({min:.2} to {max:.2}) | {} / {} | {} / {} |",
+        rate(ours),
+        rate(theirs),
+        time(ours, |r| r.p50),
+        time(ours, |r| r.p99),
+        time(theirs, |r| r.p50),
+        time(theirs, |r| r.p99),
+    );
+}
