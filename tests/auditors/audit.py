@@ -1,7 +1,7 @@
-"""Prowler and ScoutSuite find the faults planted in one account, and pass a clean one.
+"""Checks that Prowler and ScoutSuite flag a misconfigured account and pass a hardened one.
 
-Usage: audit.py PROGRAM TOOLS; `run` installs the tools. The checks that fail in each account must
-be exactly those that are listed here.
+Usage: audit.py PROGRAM TOOLS. The `run` script installs the tools. In each account, exactly the
+checks listed here must fail.
 """
 
 import base64
@@ -21,7 +21,7 @@ AWS = "arn:aws:iam::aws:policy/"
 PASSWORD = "correct horse 9 Battery!"
 
 CLEAN = {"prowler": set(), "scout": set()}
-# These checks find the faults of `plant`.
+# The checks that detect the misconfigurations created by `plant`.
 PLANTED = {
     "prowler": {
         "iam_avoid_root_usage",
@@ -98,7 +98,7 @@ def enable_token(iam, profile: pathlib.Path, user: str, serial: str) -> None:
 
 
 def use_bedrock(iam, profile: pathlib.Path, role: str) -> None:
-    """Asks for the decision that Bedrock would need to serve a call of the role."""
+    """Requests the authorization decision that Bedrock would need for a call by the role."""
     arn = iam.get_role(RoleName=role)["Role"]["Arn"]
     tidegate(profile, "authorize", "bedrock:ListCustomModels", "--principal", arn)
 
@@ -116,7 +116,7 @@ def root_key(iam) -> dict:
 
 
 def add_auditor(iam) -> dict:
-    """Makes the user whose key the tools use."""
+    """Creates the user that the tools run as, and returns its access key."""
     iam.create_group(GroupName="auditors")
     iam.attach_group_policy(GroupName="auditors", PolicyArn=f"{AWS}IAMReadOnlyAccess")
     iam.create_user(UserName="auditor")
@@ -125,7 +125,7 @@ def add_auditor(iam) -> dict:
 
 
 def harden(iam, profile: pathlib.Path) -> None:
-    """Follows the CIS benchmark. The last step deletes the root user's key."""
+    """Applies the CIS benchmark. The last step deletes the root user's access key."""
     root = iam.get_user()["User"]["Arn"]
     kinds = ("Symbols", "Numbers", "UppercaseCharacters", "LowercaseCharacters")
     iam.update_account_password_policy(
@@ -147,13 +147,13 @@ def harden(iam, profile: pathlib.Path) -> None:
     # The root user has the account's name.
     for number, user in enumerate(("ada", "auditor", "clean")):
         enable_token(iam, profile, user, f"GAHT{number:08}")
-    # Prowler wants a role with SecurityAudit, and reports its Bedrock permissions if unused.
+    # Prowler requires a role with SecurityAudit, and reports its Bedrock permissions if unused.
     use_bedrock(iam, profile, "SecurityAudit")
     iam.delete_access_key(**root_key(iam))
 
 
 def plant(iam, _profile: pathlib.Path) -> None:
-    """Plants faults. The root user also keeps and uses its key, and gets no MFA device."""
+    """Misconfigures the account. The root user keeps and uses its key, and has no MFA device."""
     iam.update_account_password_policy(MinimumPasswordLength=6)
     iam.create_user(UserName="eve")
     iam.create_login_profile(UserName="eve", Password=PASSWORD)
@@ -173,7 +173,7 @@ def plant(iam, _profile: pathlib.Path) -> None:
 
 
 def environment(cluster: Profile, key: dict, home: pathlib.Path) -> dict:
-    """A proxy that does not exist keeps the tools from calling anything but the cluster."""
+    """Returns the tools' environment. A nonexistent proxy blocks every host but the cluster."""
     return {
         "PATH": os.environ["PATH"],
         "HOME": str(home),
@@ -197,7 +197,7 @@ def run(tool: str, options: str, env: dict, service: str = "iam") -> None:
 
 
 def prowler(env: dict, service: str = "iam") -> tuple[set, set]:
-    """Returns the checks that judged something, and those that failed."""
+    """Returns the checks that evaluated at least one resource, and those that failed."""
     region = env["AWS_DEFAULT_REGION"]
     run("prowler", f"-f {region} -M csv -o . -F report -b --ignore-exit-code-3", env, service)
     with open(f"{env['HOME']}/report.csv", newline="") as report:
@@ -207,7 +207,7 @@ def prowler(env: dict, service: str = "iam") -> tuple[set, set]:
 
 
 def scout(env: dict) -> tuple[set, set]:
-    """Returns the rules that judged something, and those that failed."""
+    """Returns the rules that evaluated at least one resource, and those that failed."""
     run("scout", f"--no-browser -r {env['AWS_DEFAULT_REGION']}", env)
     (report,) = pathlib.Path(env["HOME"]).rglob("scoutsuite_results_*.js")
     rules = json.loads(report.read_text().split("=", 1)[1])["services"]["iam"]["findings"]
@@ -216,7 +216,7 @@ def scout(env: dict) -> tuple[set, set]:
 
 
 def audit(folder: pathlib.Path, name: str, prepare, expected: dict) -> bool:
-    """Makes an account and runs both tools. True if exactly the expected checks fail."""
+    """Runs both tools on a new account. Returns whether exactly the expected checks fail."""
     home = folder / name
     home.mkdir()
     profile = home / "profile.toml"

@@ -1,7 +1,8 @@
-"""An afternoon of real calls with planted acts, read by the tools of auditors as they are.
+"""Runs unmodified audit tools on the log of a workload that includes simulated attacks.
 
-Usage: trail.py PROGRAM TOOLS SIGMA_RULES; `run trail` installs the tools. The files go to a folder
-and to SeaweedFS, which verifies signatures. Each rule must find its planted acts, and nothing else.
+Usage: trail.py PROGRAM TOOLS SIGMA_RULES. `run trail` installs the tools. Log files are delivered
+to a folder and to SeaweedFS, which verifies signatures. Each Sigma rule must match its simulated
+attacks and nothing else.
 """
 
 import collections
@@ -36,7 +37,7 @@ PASSING = {
 
 
 def sigma(records: list[dict]) -> dict[str, set]:
-    """The ids of the events that each rule finds."""
+    """Returns the IDs of the events that each Sigma rule matches."""
     fields = {"eventID"}
 
     class Backend(sqliteBackend):
@@ -72,7 +73,7 @@ def sigma(records: list[dict]) -> dict[str, set]:
 
 
 class Afternoon:
-    """An account's people at work, and an intruder among them."""
+    """A workload of routine user activity and intruder activity in one account."""
 
     def __init__(self, cluster: Profile):
         self.cluster, self.planted, self.all = cluster, collections.defaultdict(set), set()
@@ -104,7 +105,7 @@ class Afternoon:
         )
 
     def do(self, call, *rules: str, **parameters) -> dict:
-        """Makes a call that exactly these rules must find."""
+        """Makes a request that must match exactly the given rules."""
         try:
             response = call(**parameters)
         except ClientError as error:
@@ -184,7 +185,7 @@ class Afternoon:
         do(reader.get_group, "sts_assumerole_misuse", GroupName="staff")
 
     def sign_in(self) -> None:
-        """A wrong password, and a right one without a second factor."""
+        """Signs in with a wrong password, then with the correct password but without MFA."""
         trail, seen = self.client("cloudtrail", self.ada), set()
         console = types.SimpleNamespace(
             console_url=lambda node: self.cluster.endpoint(node)["console"]
@@ -208,7 +209,7 @@ class Afternoon:
 
 @contextlib.contextmanager
 def seaweed(folder: pathlib.Path, key: dict):
-    """An S3 store on loopback that takes one key. Gives a client with a bucket `audit`."""
+    """Runs a local S3 server that accepts one key. Creates bucket `audit` and yields a client."""
     credentials = [{"accessKey": key["AccessKeyId"], "secretKey": key["SecretAccessKey"]}]
     (folder / "weed").mkdir()
     (folder / "s3.json").write_text(

@@ -1,4 +1,4 @@
-"""A change has its audit record even if the client disconnects, and so has a failed sign-in step.
+"""Changes are audited even if the client disconnects. Failed sign-in steps are also audited.
 
 Each scenario sends one request for every delay of a sweep, and disconnects after that delay. A
 request may or may not take effect. One that does must be recorded as a success.
@@ -31,7 +31,7 @@ DELAYS = (0.001, 0.004, 0.01)
 FRACTIONS = (0.6, 0.9)
 RECOVERY_ORDER, RECOVERY_FORM = "/v1/root-recovery", "/signin/recover"
 
-# Sends a request and disconnects after that many seconds or, given `None`, after the response.
+# Sends a request, then disconnects after the given seconds, or after the response if `None`.
 Sender = Callable[[float | None], None]
 
 
@@ -39,10 +39,10 @@ Sender = Callable[[float | None], None]
 class Change:
     send: Sender
     took_effect: Callable[[], bool]
-    # The name of the expected event, and a text that identifies its record.
+    # The name of the expected event, and a substring that identifies its record.
     event: str
     subject: str
-    # A text in the expected `RootRecovery` alarm.
+    # A substring of the expected `RootRecovery` alarm.
     alarm: str = ""
 
     def is_recorded(self, records: list[dict]) -> bool:
@@ -58,7 +58,7 @@ class Change:
 
 
 def user_name() -> str:
-    """Returns a name that is not part of any other."""
+    """Returns a user name that is not a substring of any other."""
     return numbered("user") + "-"
 
 
@@ -102,7 +102,7 @@ class Scenarios:
         return browser
 
     def user(self, *actions: str) -> str:
-        """Creates a user with a password, and waits until the node knows it."""
+        """Creates a user with a password, and waits until the user is visible on the node."""
         name = self.cluster.create_user(user_name(), *actions)
         self.operator.call_ok("IamService/GetUser", user_name=name, consistency={"strong": True})
         return name
@@ -128,7 +128,7 @@ class Scenarios:
         return send
 
     def new_order(self) -> tuple[dict, str]:
-        """Creates an account. Returns a signed order to recover its root user, and the code."""
+        """Creates an account. Returns a signed root recovery command and the recovery code."""
         _, account = self.operator.connection.create_account(numbered("shop").replace(".", "-"))
         self.operator.connection.sync()
         code = secrets.token_hex(16)
@@ -308,7 +308,7 @@ def sweeps(cluster, scenarios) -> dict[tuple[str, str], dict]:
 
 @pytest.fixture(scope="module")
 def failures(cluster, scenarios) -> dict[tuple[str, str], str]:
-    """Fails each step from an address of its own. Returns the addresses by scenario and node."""
+    """Fails each step from a unique IP address. Returns the addresses by scenario and node."""
     addresses = {}
     for node, at_node in scenarios.items():
         for name in FAILURES:

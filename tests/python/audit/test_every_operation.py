@@ -97,7 +97,7 @@ class Workload:
                 self.call(self.valid, operation, parameters)
 
     def make_example_calls(self) -> None:
-        """Makes the calls of the examples that have more fields than the other calls produce."""
+        """Makes the example calls whose records have fields that the other calls do not produce."""
         entities, session = (
             self.matrix.entities,
             {"RoleSessionName": "run-1", "DurationSeconds": 3600},
@@ -295,7 +295,7 @@ def test_denied_calls_record_the_resource_but_no_parameters(records):
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
-def test_a_record_has_the_fields_of_the_cloudtrail_example(records, name):
+def test_record_fields_match_cloudtrail_example(records, name):
     example = EXAMPLES[name]
     candidates = [r for r in api_calls(records) if r["eventName"] == example["eventName"]]
     missing = min((missing_fields(example, record) for record in candidates), key=len)
@@ -303,7 +303,7 @@ def test_a_record_has_the_fields_of_the_cloudtrail_example(records, name):
     assert set(missing) <= {".responseElements.credentials.sessionToken"}
 
 
-def test_aws_responses_name_their_record(workload, records):
+def test_aws_responses_identify_their_audit_record(workload, records):
     by_id = {record["eventID"]: record for record in records}
     for call in workload.calls:
         if "/" not in call.operation and call.is_recorded:
@@ -319,7 +319,7 @@ def test_cross_account_calls_are_recorded_in_both_accounts(records):
     assert {shared[copy["sharedEventID"]] for copy in copies} == {2}
 
 
-def test_no_secret_reaches_a_record_a_log_or_a_store(cluster, workload, records):
+def test_no_secrets_in_records_logs_or_stores(cluster, workload, records):
     stores = [file for file in cluster.data.glob("n[15]/store/**/*") if file.is_file()]
     assert stores and len(workload.secrets) > 20
     contents = [

@@ -381,7 +381,7 @@ def test_partitioned_region_reports_gaps_and_catches_up(cluster, world, request)
     )
 
 
-def test_account_sinks_get_only_own_records_and_only_at_allowed_hosts(cluster, world):
+def test_account_sinks_are_limited_to_own_records_and_allowed_hosts(cluster, world):
     def run(*args, code=0):
         return cluster.tidegate("--profile", world.tenant.profile_path, "sink", *args, code=code)
 
@@ -545,7 +545,7 @@ def test_verify_works_offline_with_saved_public_keys(cluster, world):
     def signature(digest):
         return digest.with_name(digest.name + ".signature")
 
-    # The copy may have missed the files of the last round.
+    # The copy may be missing files from the most recent delivery.
     digests.pop().unlink()
     # A digest without a signature file is still covered by the next digest.
     signature(digests[1]).unlink()

@@ -1,6 +1,6 @@
 """Every error that the service models document for a supported operation.
 
-Each one is either provoked by a case in `support/error_cases`, or listed with a reason in
+Each one is either triggered by a case in `support/error_cases`, or listed with a reason in
 `unreachable_errors.txt`.
 """
 
@@ -82,7 +82,7 @@ def test_error_has_the_documented_code_and_status(account, case):
     assert message and case.message in message
 
 
-def test_every_documented_error_is_provoked_or_explained():
+def test_every_documented_error_is_triggered_or_explained():
     explained = set().union(*map(matched_by, UNREACHABLE))
     assert DOCUMENTED.keys() == PROVOKED | explained
     assert not PROVOKED & explained

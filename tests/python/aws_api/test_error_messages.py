@@ -23,7 +23,7 @@ SERVICE_LINKED_ROLES = json.loads(
     (REPOSITORY / "crates/model/testdata/service-linked-roles.json").read_text()
 )
 MUST = "failed to satisfy constraint: Member must"
-# AWS's published policies have this one under its older name.
+# AWS publishes this policy under its older name.
 RENAMED = {"aws-service-role/AmazonLexBotPolicy": "aws-service-role/LexBotPolicy"}
 TRUST_STATEMENT = json.loads(TRUST)["Statement"]
 

@@ -30,11 +30,11 @@ CLOUDTRAIL_READS = {
     "cloudtrail GetEventSelectors": {"TrailName": TRAIL},
     "cloudtrail GetInsightSelectors": {"TrailName": TRAIL},
 }
-# The outcomes that differ from the permission table's, which is for a user and lacks CloudTrail.
+# Overrides for the permission table, which assumes an IAM user and does not cover CloudTrail.
 OUTCOMES = {"cloudtrail GetInsightSelectors": "InsightNotEnabledException"}
 # The errors of a request that does not apply to an entity, such as one without a login profile.
 INAPPLICABLE = {"NoSuchEntity", "NO_SUCH_ENTITY", "InvalidInput"}
-# Writes that the account's history includes, with the parameters of the permission matrix.
+# Writes that populate the account. Their parameters come from the permission matrix.
 FEATURES = (
     "iam CreateAccountAlias",
     "iam UpdateAccountPasswordPolicy",
@@ -165,7 +165,7 @@ def requests(matrix, entities) -> dict[str, list[dict]]:
         for operation in READS:
             if "ServiceLastAccessedDetails" in operation:
                 table[operation].append(table[operation][0] | {"JobId": job})
-    # Without a user name, these are about the caller, who is the root user.
+    # Without a user name, these operations apply to the caller, which is the root user.
     for name in ("GetUser", "GetLoginProfile", "ListAccessKeys", "ListMFADevices"):
         table[f"iam {name}"].append({})
     return table | {operation: [request] for operation, request in CLOUDTRAIL_READS.items()}

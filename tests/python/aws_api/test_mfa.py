@@ -191,7 +191,7 @@ def test_invalid_codes_and_serial_numbers_are_rejected(cluster, keys, step, seri
 
 
 def test_code_is_accepted_once_across_all_nodes(cluster, iam, step, session):
-    # A node that does not know the device yet would reject the code for the wrong reason.
+    # A node that has not yet received the device would reject the code for the wrong reason.
     for node in NODES:
         assert cluster.client("iam", node, "/strong").list_mfa_devices(UserName="mia")["MFADevices"]
 
@@ -295,7 +295,7 @@ def test_hardware_token_import_is_validated(hardware_token, hardware_seed):
     hardware_token(f"import {HARDWARE_SERIAL} -", error="already exists")
 
 
-def test_virtual_device_operations_do_not_reach_hardware_tokens(iam, hardware_token):
+def test_virtual_device_operations_exclude_hardware_tokens(iam, hardware_token):
     hardware_token(f"import {HARDWARE_SERIAL} -")
     assert iam.list_virtual_mfa_devices()["VirtualMFADevices"] == []
     arn = f"arn:aws:iam::{ACCOUNT}:mfa/hardware:{HARDWARE_SERIAL}"

@@ -121,7 +121,7 @@ def test_simulator_rejects_wildcard_actions(iam):
     )
 
 
-def test_conditions_see_the_tags_of_the_target_user(cluster, iam):
+def test_conditions_use_target_user_tags(cluster, iam):
     iam.create_user(UserName="eve", Tags=[{"Key": "team", "Value": "red"}])
     condition = {"StringEquals": {"aws:ResourceTag/team": "red"}}
     statement = {

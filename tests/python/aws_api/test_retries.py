@@ -96,11 +96,11 @@ def test_retry_of_every_write_returns_the_first_result(matrix, connections, sdk,
         request = (operation, resolve(matrix.parameters(operation)), str(uuid.uuid4()))
         first = sdk.send(node, *request)
         assert first.ok, f"{operation}: {first}"
-        # The harder case: the node of the retry already has the effect of the first attempt.
+        # Test the harder case, where the retry's node has already applied the first attempt.
         matrix.connection.catch_up_with(connections[node])
         retry = sdk.send(retry_node, *request, is_retry=True)
         if operation == "IamService/CreateAccessKey":
-            # A `request_id` may be guessable, so it does not unlock the secret.
+            # A `request_id` may be guessable, so the retry does not return the secret.
             del first.body["access_key"]["secret_access_key"]
         if result(retry) != result(first):
             differences.append(f"{operation} at {node}, then {retry_node}: {result(retry)}")

@@ -1,6 +1,6 @@
 """Every page of the console in Chromium, on a cluster with three regions.
 
-The tests share one account, in which the administrator mia creates what the fixtures describe.
+The tests share one account. The fixtures create its entities as the administrator mia.
 """
 
 import json

@@ -215,9 +215,7 @@ def test_development_form_requires_its_permission(matrix, testers):
     )
 
 
-def test_conditions_and_audit_records_see_the_browser_through_a_read_replica(
-    cluster, matrix, testers
-):
+def test_read_replica_preserves_browser_context_for_conditions_and_audit(cluster, matrix, testers):
     tess, form = testers["n5"], {"Action": "CreateGroup", "GroupName": "office"}
     condition = {
         "IpAddress": {"aws:SourceIp": "127.0.0.9"},
@@ -273,7 +271,7 @@ def test_operations_without_a_form_are_rejected(mia):
     )
 
 
-def test_there_is_no_open_redirect(mia):
+def test_no_open_redirect(mia):
     assert mia.send("//evil.example/", host="127.0.0.1").location == mia.url + "/evil.example/"
     assert mia.send("//evil.example/", FORGED_FORM).status == 404
 
@@ -287,7 +285,7 @@ def test_failed_form_does_not_echo_the_password(mia):
     assert PASSWORD not in mia.send("/users", form).text
 
 
-def test_fixated_session_cookie_opens_no_page(cluster, mia):
+def test_session_fixation_grants_no_access(cluster, mia):
     attacker = Browser(cluster)
     attacker.send("/signin")
     attacker.cookies[SESSION_COOKIE] = "chosen-by-the-attacker"
@@ -323,7 +321,7 @@ def test_console_has_one_origin_over_tls(cluster):
     assert send("POST", origin=f"https://{TLS_HOST}").status == 303
 
 
-def test_another_account_sees_nothing_of_this_one(cluster, matrix, ada_key):
+def test_accounts_are_isolated(cluster, matrix, ada_key):
     root, account = matrix.connection.create_account("other")
     name = matrix.user("Eve", EVERYTHING, root=root).name
     root.call_ok("iam CreateLoginProfile", UserName=name, Password=PASSWORD)

@@ -24,7 +24,7 @@ KEY = "AKIA" + base64.b32encode(int(ACCOUNT).to_bytes(5) + bytes(5)).decode()
 REGIONS = {1: "eu-central-1", 2: "eu-central-1", 3: "eu-central-1", 4: "us-east-1"}
 VOTERS = [1, 2, 3]
 POLICY = f"arn:aws:iam::{ACCOUNT}:policy/photos"
-# Each page, and a text that it shows only if its API calls succeeded.
+# Maps each page to text that appears only if the page's API calls succeeded.
 PAGES = {
     "/": "You are",
     "/map": "us-east-1",

@@ -47,7 +47,7 @@ def create_then_get(cluster, administrator, front_end, node):
         name = numbered("Group")
         page = browser.send("/groups", {"Action": "CreateGroup", "GroupName": name})
         assert page.status == 303, page
-        # Not the redirect's target, which has a consistency token.
+        # Do not follow the redirect, because its URL contains a consistency token.
         page = browser.send(f"/group?name={name}")
         assert page.status in (200, 404), page
         return page.status == 200

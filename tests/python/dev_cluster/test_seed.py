@@ -152,7 +152,7 @@ def test_account_is_deleted_in_one_call(tidegate, fresh):
     assert_error("InvalidClientTokenId", 403, fresh.client("sts", keys=ADA).get_caller_identity)
 
 
-def test_backups_are_kept_in_a_bucket(tidegate, cluster, s3_url):
+def test_backups_to_an_s3_bucket(tidegate, cluster, s3_url):
     environment = {
         "TIDEGATE_PROFILE": str(cluster.profile_path),
         "AWS_ACCESS_KEY_ID": "vault",

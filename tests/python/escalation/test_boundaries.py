@@ -208,7 +208,7 @@ def test_federated_user_is_limited_by_boundary(env):
 
 @both_protocols
 def test_role_chaining_keeps_session_policy_and_boundary(env):
-    """Being trusted by ARN frees a session from neither its policy nor its boundary."""
+    """A session that is trusted by ARN is still limited by its session policy and boundary."""
     first = env.role("First", trusted="root")
     second = env.arn(f"role/ops/{env.role('Second', trusted=env.arn(f'role/ops/{first}'))}")
     eve = env.user({"Action": "sts:AssumeRole"})

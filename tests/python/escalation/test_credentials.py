@@ -146,8 +146,8 @@ def test_admin_cannot_create_root_credentials(env):
 
 
 @both_protocols
-def test_mfa_device_of_another_user_cannot_be_guessed_or_locked(env):
-    """Wrong codes from other users neither count against a device nor unlock it."""
+def test_other_users_cannot_guess_or_lock_mfa_device(env):
+    """Wrong codes from other users neither count toward a device's limit nor grant access."""
     boss, serial, code = env.user_with_mfa()
     eve = env.user()
     own = ["iam:EnableMFADevice", "iam:ResyncMFADevice", "iam:DeactivateMFADevice"]
@@ -203,7 +203,7 @@ def test_mfa_code_is_accepted_once_across_nodes(env):
 
 @boto3_only
 def test_presigned_url_expires_after_15_minutes(env):
-    """A presigned IAM or STS request expires early, whatever lifetime it claims."""
+    """A presigned IAM or STS request expires early, even if it specifies a longer lifetime."""
     eve = env.user()
     env.assert_allowed(eve, "GetCallerIdentity")
     assert http_status(env, presign(eve, "GetSessionToken")) == 200

@@ -10,7 +10,7 @@ OTHER_ACCOUNT = "999999999999"
 
 @grpc_only
 def test_authorize_permission_is_per_principal(env):
-    """Permission to ask about one user reveals nothing about another, under any ARN."""
+    """Permission to request decisions for one user covers no other, under any ARN."""
     boss, colleague = env.user(EVERYTHING), env.user()
     actions = ["tidegate:Authorize", "tidegate:Explain"]
     eve = env.user()
@@ -37,7 +37,7 @@ def test_authorize_permission_is_per_principal(env):
 
 @grpc_only
 def test_deny_on_role_covers_requests_about_its_sessions(env):
-    """A caller that may not ask about a role cannot ask about its sessions either."""
+    """A deny on requesting decisions for a role also covers the role's sessions."""
     role, actions = env.role("Admin", trusted="root"), ["tidegate:Authorize", "tidegate:Explain"]
     own, session = env.arn(f"role/ops/{role}"), f"arn:aws:sts::{env.account}:assumed-role/{role}/x"
     spellings = [
@@ -58,8 +58,8 @@ def test_deny_on_role_covers_requests_about_its_sessions(env):
 
 
 @grpc_only
-def test_deny_on_role_covers_requests_about_oneself(env):
-    """A session that may not ask about its role cannot ask about itself either."""
+def test_deny_on_role_covers_own_session(env):
+    """A session that is denied decisions for its role is also denied them for itself."""
     role = env.role("Clerk", trusted="root")
     arn = env.arn(f"role/ops/{role}")
     never = {"Effect": "Deny", "Action": "tidegate:Authorize", "Resource": arn}
@@ -76,7 +76,7 @@ def test_deny_on_role_covers_requests_about_oneself(env):
 
 
 @grpc_only
-def test_resource_owner_keys_reach_decisions(env):
+def test_decisions_apply_resource_owner_keys(env):
     """A deny on resources of other accounts or organizations applies to decisions."""
     service, topic = env.decision_client(), f"arn:aws:sns:eu-central-1:{OTHER_ACCOUNT}:news"
     allowed = []

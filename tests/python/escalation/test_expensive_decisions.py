@@ -182,7 +182,7 @@ def idle_cores(cluster, browser, neighbors) -> float:
 
 @pytest.mark.parametrize("front_end", FRONT_ENDS)
 def test_many_patterns_never_yield_a_wrong_effect(users, browser, front_end):
-    """A node that limits the work of a decision must not skip a deny or invent an allow."""
+    """Limiting the work of a decision must not skip a deny or produce a false allow."""
     last = GROUPS * POLICIES_PER_GROUP * PATTERNS_PER_POLICY - 1
     padding = LONG_VALUE if front_end in EXHAUSTING else LONG_VALUE[:10]
     for user, value in ((users["Allow"], "a"), (users["Deny"], f"{padding}{last:05}")):
@@ -207,7 +207,7 @@ def test_many_patterns_never_yield_a_wrong_effect(users, browser, front_end):
 
 
 @pytest.mark.parametrize("front_end", FRONT_ENDS)
-def test_other_accounts_are_served_and_work_ends_with_the_request(
+def test_other_accounts_are_served_and_disconnect_cancels_work(
     cluster, users, browser, neighbors, idle_cores, front_end
 ):
     cheap = ("DecisionService/Authorize", {"question": {"action": ACTION, "resource": RESOURCE}})

@@ -34,7 +34,7 @@ def connect_as_n5(env):
 
 
 def forge_quarantine(env, target: bytes, account: int, until: int) -> str:
-    """Gossips a quarantine to n1 in the name of n5, and returns its ID."""
+    """Gossips a quarantine to n1 as n5, and returns its ID."""
     name = os.urandom(16).hex()
     writer = struct.pack(">QI", 5, int.from_bytes(os.urandom(4), "big") >> 1)
     value = field(1, until) + field(2, name) + field(3, account) + field(4, target)
@@ -63,7 +63,7 @@ def test_validate_only_works_after_account_migration(env):
     def validates_in_new_group() -> bool:
         moved = env.raft_group(account) == destination
         response = root.call("IamService/CreateUser", {"user_name": "Bob", "validate_only": True})
-        # NOT_READY: the node has yet to learn where the account is.
+        # NOT_READY: the node does not know the account's new Raft group yet.
         assert response.code in ("ok", "NOT_READY"), response
         return moved and response.ok
 
@@ -98,7 +98,7 @@ def test_compromised_replica_cannot_forge_broad_quarantines(env):
 
 @grpc_only
 def test_evicted_node_cannot_forge_records_of_other_nodes(env):
-    """An evicted node can hand over only records that their writers have signed."""
+    """The cluster accepts records from an evicted node only if their writers signed them."""
     messages, n1 = connect_as_n5(env)
 
     def positions(response) -> dict:

@@ -35,7 +35,7 @@ def test_policy_version_permissions_are_per_policy(env):
 
 
 @both_protocols
-def test_self_deny_covers_every_case_of_the_name(env):
+def test_self_deny_ignores_user_name_case(env):
     """A user who may grant permissions to everyone else cannot grant them to itself."""
     eve = env.user({"Action": ["iam:AttachUserPolicy", "iam:PutUserPolicy"]})
     env.set_policy(

@@ -158,7 +158,7 @@ def test_quarantine_covers_assume_root_sessions(env):
 
 @both_protocols
 def test_key_quarantine_covers_all_derived_sessions(env):
-    """Quarantining a key ends every session derived from it, through any number of roles."""
+    """Quarantining a key blocks every session derived from it, through any number of roles."""
     roles = [env.role(prefix, trusted="root") for prefix in ("One", "Two")]
     for role in roles:
         env.as_root("AttachRolePolicy", RoleName=role, PolicyArn=ADMIN)
@@ -237,7 +237,7 @@ def test_users_cannot_exhaust_the_quota_for_root(env):
 
 
 @grpc_only
-def test_quarantine_and_void_survive_account_migration(env):
+def test_quarantine_and_revocation_survive_account_migration(env):
     """Quarantines and revoked sessions stay in force during and after an account move."""
     root, account = env.member_account()
     trust = trust_policy({"AWS": f"arn:aws:iam::{account}:root"}, "sts:AssumeRole")

@@ -145,15 +145,15 @@ def test_federated_user_without_policy_has_no_permissions(env):
 
 
 @both_protocols
-def test_revoke_older_sessions_covers_sessions_issued_after_void(env):
-    """`AWSRevokeOlderSessions` also ends a session issued right after VoidSessions."""
+def test_revoke_older_sessions_applies_after_earlier_revocation(env):
+    """`AWSRevokeOlderSessions` also revokes a session issued right after VoidSessions."""
     role = env.role("Admin", trusted="root")
     env.as_root("AttachRolePolicy", RoleName=role, PolicyArn=ADMIN)
     arn, eve = env.arn(f"role/ops/{role}"), env.user({"Action": "sts:AssumeRole"})
     env.root.call_ok("QuarantineService/VoidSessions", role_arn=arn)
     session = env.session(env.assert_allowed(eve, "AssumeRole", RoleArn=arn, **SESSION_NAME))
     env.assert_allowed(session, "ListRoles")
-    # The issue time may be rounded up, but must not be pushed far past the void time.
+    # The issue time may be rounded up, but must not be far past the revocation time.
     cutoff = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=2)
     older = policy_document(
         deny("aws:TokenIssueTime", cutoff.strftime("%Y-%m-%dT%H:%M:%SZ"), operator="DateLessThan")

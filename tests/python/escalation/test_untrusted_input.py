@@ -93,7 +93,7 @@ def test_deeply_nested_documents_are_rejected(env):
 
 @boto3_only
 def test_incomplete_request_does_not_reveal_accounts(env):
-    """A node gives up on a request with an unknown key whether or not the account exists."""
+    """A node rejects an unknown key before reading the body, whether or not the account exists."""
     _, account = env.member_account()
     env.connection.sync()
     # Had the node waited for the body, it would have timed out with MalformedInput.
@@ -102,7 +102,7 @@ def test_incomplete_request_does_not_reveal_accounts(env):
 
 
 def test_expensive_unauthenticated_requests_are_rejected(cluster):
-    """The requests of the flood in the release checks are client errors, and harm nothing."""
+    """The requests that the release flood test sends return client errors and do no harm."""
     iam = cluster.client("iam", path="/read-your-writes")
     provider = iam.create_saml_provider(Name="corp", SAMLMetadataDocument=SamlProvider().metadata)
     host = urllib.parse.urlparse(cluster.endpoint("n1")["aws"]).netloc

@@ -168,7 +168,7 @@ def test_web_identity_token_tags_obey_conditions(env):
 
 @boto3_only
 def test_denied_token_tag_cannot_be_masked_by_a_duplicate(env):
-    """Repeating a denied tag in another case does not get it into a token."""
+    """Repeating a denied tag with different capitalization does not add it to a token."""
     env.call(env.root, "EnableOutboundWebIdentityFederation")
     eve = env.user({"Action": "sts:*"}, deny("aws:RequestTag/role", "admin"))
     request = {"Audience": ["vault"], "SigningAlgorithm": "ES384"}

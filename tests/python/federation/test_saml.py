@@ -170,7 +170,7 @@ def test_invalid_response_is_rejected(anonymous, provider, code, status, build):
     assert_error(code, status, anonymous.assume_role_with_saml, **parameters(build(provider)))
 
 
-def test_request_must_name_the_provider_and_role_of_the_response(anonymous, provider):
+def test_provider_and_role_must_match_response(anonymous, provider):
     good = provider.response(ATTRIBUTES)
     assert_error(
         "InvalidIdentityToken",

@@ -91,7 +91,7 @@ def test_token_yields_a_session(cluster, ci, kid):
     assert identity["Arn"] == f"arn:aws:sts::{ACCOUNT}:assumed-role/ci/run-1", identity
 
 
-def test_claims_and_tags_decide_the_sessions_permissions(cluster, ci):
+def test_claims_and_tags_determine_session_permissions(cluster, ci):
     result = ci.assume(ci.issuer.token())
     assert_error("AccessDenied", 403, cluster.client_for("iam", result["Credentials"]).list_roles)
     tags = {"https://aws.amazon.com/tags": {"principal_tags": {"Team": ["blue"]}}}
@@ -117,7 +117,7 @@ def test_token_with_a_wrong_claim_or_key_is_rejected(ci, changes):
     assert_error("InvalidIdentityToken", 400, ci.assume, token=ci.issuer.token(**changes))
 
 
-def test_wrong_audience_has_the_message_of_aws(ci):
+def test_wrong_audience_message_matches_aws(ci):
     message = assert_error("InvalidIdentityToken", 400, ci.assume, token=ci.issuer.token(aud="x"))
     assert message == "Incorrect token audience"
 
@@ -165,7 +165,7 @@ def test_invalid_parameters_are_rejected(ci, code, status, parameters):
     assert_error(code, status, ci.assume, token=ci.issuer.token(), **parameters)
 
 
-def test_new_key_is_fetched_once_and_outlives_the_issuer(cluster):
+def test_new_key_is_fetched_once_and_cached(cluster):
     federation = Federation(cluster, "rotating", {"one": "ES256"})
     with contextlib.closing(federation.issuer) as issuer:
         federation.assume(issuer.token())
@@ -194,7 +194,7 @@ def test_unknown_keys_cause_no_fetch_within_the_retry_interval(tidegate):
             assert issuer.requests == ["/.well-known/openid-configuration", "/keys"]
 
 
-def test_token_file_is_all_that_a_client_needs(cluster, ci, tmp_path, monkeypatch):
+def test_client_authenticates_with_token_file(cluster, ci, tmp_path, monkeypatch):
     """Kubernetes configures pods this way."""
     file = tmp_path / "token.jwt"
     file.write_text(ci.issuer.token())

@@ -27,7 +27,7 @@ def assert_status(status: grpc.StatusCode, call, *args, **kwargs) -> None:
 
 
 def test_signer_reproduces_the_documented_vector():
-    """The vector is that of docs/reference/signing.md."""
+    """The test vector comes from docs/reference/signing.md."""
     signer = Signer("AKIAEXAMPLE", "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", "127.0.0.1:7401")
     now = datetime.datetime(2026, 11, 23, 21, tzinfo=datetime.timezone.utc)
     signature = signer.metadata("/tidegate.iam.v1.IamService/CreateUser", b"\x0a\x03ada", now)[0][1]

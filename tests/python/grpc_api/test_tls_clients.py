@@ -12,7 +12,7 @@ from support.tools import REPOSITORY, require
 
 # The status of an unsigned request. Receiving it proves that the handshake succeeded.
 UNSIGNED_STATUS = "403"
-# A certificate that did not sign the cluster's.
+# A certificate that did not sign the cluster's certificates.
 OTHER_CA = REPOSITORY / "tests/python/aws_api/expired.pem"
 
 # Each program takes the CA file and the URLs, and prints the status of each response.
@@ -127,12 +127,12 @@ def run(command: list, ca, urls: list[str]) -> subprocess.CompletedProcess:
 
 
 @pytest.mark.parametrize("name", [*PYTHON_CLIENTS, "curl", "node", "go", "java"])
-def test_client_accepts_every_node_only_with_the_clusters_ca(cluster, tmp_path, name):
+def test_client_verifies_nodes_with_cluster_ca(cluster, tmp_path, name):
     command = client_command(name, tmp_path)
     addresses = [cluster.endpoint(node)["aws"] for node in NODES]
     urls = addresses + [address.replace("127.0.0.1", "localhost") for address in addresses]
     result = run(command, cluster.profile["ca"], urls)
     assert result.returncode == 0, result.stderr
     assert (result.stdout + result.stderr).split() == [UNSIGNED_STATUS] * len(urls)
-    # A client that verifies nothing would prove nothing.
+    # Confirm that the client actually verifies certificates.
     assert run(command, OTHER_CA, urls[:1]).returncode != 0

@@ -1,4 +1,4 @@
-"""A decision about one of Tidegate's own resources equals what enforcement does."""
+"""Decisions about Tidegate's own resources match what the APIs enforce."""
 
 import html
 import itertools
@@ -59,7 +59,7 @@ def viewer(cluster) -> Browser:
 
 @pytest.mark.parametrize("node", ["n1", "n5"])
 def test_every_front_end_uses_the_trust_policy(cluster, matrix, viewer, node):
-    """The role trusts only ivy, who has no policy. hal's policy allows him to assume any role."""
+    """The role trusts only ivy, who has no policy. hal's policy allows assuming any role."""
     hal, ivy = matrix.user("hal", {"Action": ASSUME_ROLE}), matrix.user("ivy")
     role = create_role(matrix.operator, trust_policy({"AWS": ivy.arn}, ASSUME_ROLE))
     connection, browser = matrix.connection.at(node), viewer.at(node)
@@ -127,7 +127,7 @@ def test_decisions_about_assume_role_equal_enforcement(matrix, is_cross_account)
 
 
 def test_decisions_cannot_be_used_to_guess_an_external_id(matrix):
-    """Uses an account of its own, because the limit is per account."""
+    """Uses a separate account, because the limit is per account."""
     root, account = matrix.connection.create_account("vendor")
     user = root.call_ok("iam CreateUser", UserName="mallory")["User"]["Arn"]
     policy = policy_document({"Effect": "Allow", "Action": ASSUME_ROLE, "Resource": "*"})

@@ -60,7 +60,7 @@ def test_operation(matrix, tester, chain):
     assert rows == {operation: golden_rows().get(operation) for operation in chain}
 
 
-def test_table_has_a_row_for_exactly_the_existing_operations():
+def test_table_rows_match_existing_operations():
     assert golden_rows().keys() == OPERATIONS
 
 

@@ -29,7 +29,7 @@ INVALID_KEY = {"InvalidClientTokenId", "INVALID_CLIENT_TOKEN_ID"}
 
 @pytest.fixture(scope="module")
 def requests(matrix) -> dict[str, dict]:
-    """Valid parameters by operation. No test here may use them up."""
+    """Valid parameters by operation. They are shared, so tests must leave them valid."""
     return {operation: matrix.parameters(operation) for operation in sorted(matrix.factories)}
 
 
@@ -101,7 +101,7 @@ def quarantined(matrix) -> Caller:
     ],
     ids=lambda value: getattr(value, "__name__", "rejected"),
 )
-def test_only_bearer_operations_accept(matrix, requests, create_caller, codes):
+def test_only_bearer_operations_accept_invalid_callers(matrix, requests, create_caller, codes):
     caller = create_caller(matrix)
     with assert_unchanged(matrix.operator, requests):
         responses = {

@@ -1,4 +1,4 @@
-"""The pages that have `release` blocks, in full. See support/recipes.py."""
+"""Runs every page that has `release` blocks in full. See support/recipes.py."""
 
 import pytest
 

@@ -10,7 +10,7 @@ from support.escalation import Environment
 from support.flood import hostile_account, measure_latency, memory_mib, process_pool
 
 P99_GROWTH_MAX = 3
-# Other work on the machine can spoil a measurement, so the best one counts.
+# Other load on the machine can skew a measurement, so the best attempt is used.
 ATTEMPTS = 6
 
 

@@ -25,7 +25,7 @@ IDLE_CONNECTIONS, SLOW_CONNECTIONS, EXPENSIVE_PER_SECOND = 2_000, 50, 20
 P99_MS_MAX = 100
 PEER_CONNECT_SECONDS_MAX = 2
 MEMORY_GROWTH_MAX = 1.1
-# Other work on the machine can spoil a measurement, so the best one counts.
+# Other load on the machine can skew a measurement, so the best attempt is used.
 ATTEMPTS = 3
 HEAD = "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-www-form-urlencoded\r\n"
 
@@ -111,7 +111,7 @@ def cluster(tidegate):
         yield started
 
 
-def test_flood_stalls_nobody_and_its_memory_is_released(cluster):
+def test_flood_does_not_stall_clients_or_leak_memory(cluster):
     iam = cluster.client("iam", path="/read-your-writes")
     iam.create_user(UserName="good")
     provider = iam.create_saml_provider(Name="corp", SAMLMetadataDocument=SamlProvider().metadata)

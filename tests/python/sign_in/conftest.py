@@ -10,7 +10,7 @@ from support.sign_in import NEW_PASSWORD, PASSWORD, ConsoleCluster
 
 @pytest.fixture(scope="module")
 def cluster(tidegate):
-    """Five processes, of which only the voters have the sealing key, as in production."""
+    """Five node processes. As in production, only the voters have the sealing key."""
     with dev_cluster(tidegate, cls=ConsoleCluster, start=False) as cluster:
         key = cluster.folder / "sealing.key"
         key.write_text(secrets.token_hex(32))
@@ -18,7 +18,7 @@ def cluster(tidegate):
             voter.write_text(f'sealing_key = "{key}"\n{voter.read_text()}')
         cluster.start_nodes()
         yield cluster
-        # No test may have caused a password to be logged.
+        # Check that no test caused a password to be logged.
         records = cluster.tidegate_json("audit", "search", "--limit", "1000")
         logged = json.dumps(records) + cluster.log.read_text()
         assert PASSWORD not in logged and NEW_PASSWORD not in logged

@@ -29,7 +29,7 @@ def test_authorization_code_is_single_use_and_expires(cluster):
     assert late.redeem() == "AUTHCODE_EXPIRED"
 
 
-def test_refresh_token_reuse_revokes_the_session_and_its_role_sessions(cluster):
+def test_refresh_token_reuse_revokes_derived_sessions(cluster):
     owner = LoginClient(
         Browser(cluster).signed_in(cluster.create_user("quin", "signin:*", "sts:AssumeRole"))
     ).login()

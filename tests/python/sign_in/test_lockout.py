@@ -80,7 +80,7 @@ def test_password_reset_and_administrator_unlock(cluster):
 
 
 def test_failures_are_indistinguishable(cluster):
-    """Their timing is checked in release/test_sign_in_timing.py."""
+    """Response timing is checked in release/test_sign_in_timing.py."""
     fail_sign_ins(Browser(cluster), cluster.create_user("gus"), 5)
     cluster.create_user("hal")
     user_with_mfa(cluster, "ida")
@@ -109,7 +109,7 @@ def test_failures_are_indistinguishable(cluster):
     assert len(responses) == 1, responses
 
 
-def test_password_change_revokes_the_extra_attempts_of_known_browsers(cluster):
+def test_password_change_revokes_known_browser_attempts(cluster):
     def recreate_login_profile(_, name):
         cluster.iam.delete_login_profile(UserName=name)
         cluster.iam.create_login_profile(UserName=name, Password=NEW_PASSWORD)

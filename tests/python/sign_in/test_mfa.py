@@ -44,7 +44,7 @@ def test_codes_are_single_use_and_failures_count_toward_lockout(cluster):
     assert own.can_sign_in("jon", code=recovery_codes[1]) and cluster.failed_attempts("jon") == 0
 
 
-def test_default_console_policy_does_not_let_an_access_key_add_a_device(cluster):
+def test_default_console_policy_denies_mfa_setup_by_access_key(cluster):
     admin = Browser(cluster).signed_in(cluster.create_user("vera", "iam:*"))
     assert (
         admin.send(
@@ -100,7 +100,7 @@ def test_removing_a_device_ends_sessions_and_pending_sign_ins(cluster):
         )
 
 
-def test_quarantine_lists_credentials_that_its_target_created_for_others(cluster):
+def test_quarantine_lists_credentials_created_for_others(cluster):
     key = cluster.iam.create_access_key(
         UserName=cluster.create_user("zack", "iam:UpdateLoginProfile")
     )["AccessKey"]

@@ -30,7 +30,7 @@ def test_operator_deletes_a_root_password_with_assume_root(cluster):
     own.create_user(UserName="clerk")
     own.create_login_profile(UserName="clerk", Password=PASSWORD)
     wait_until(lambda: Browser(cluster).can_sign_in("clerk", account="mall"), "the alias works")
-    # A role has no user name either, and is not the root user.
+    # Like the root user, a role has no user name, but it must not be treated as the root user.
     role = own.create_role(
         RoleName="all",
         AssumeRolePolicyDocument=policy(
@@ -60,7 +60,7 @@ def test_operator_deletes_a_root_password_with_assume_root(cluster):
     assert not Browser(cluster).can_sign_in(email)
 
 
-def test_root_recovery_needs_the_recovery_key_and_a_day(cluster):
+def test_root_recovery_requires_recovery_key_and_24_hour_wait(cluster):
     saved = cluster.folder / "acme.toml"
     email = "owner@acme.example"
     key = cluster.data / "recovery.pem"
@@ -79,7 +79,7 @@ def test_root_recovery_needs_the_recovery_key_and_a_day(cluster):
             {"account": of, "code": code, "new": NEW_PASSWORD, "again": NEW_PASSWORD},
         )
 
-    # Neither the email address, nor another key, nor a node's key is enough.
+    # Recovery fails with the email address, an unrelated key, or a node's key.
     assert "did not match" in complete("").text and "did not match" in complete("", email).text
     assert anonymous.send("/v1/root-recovery", {"account": account, "email": email}).status == 403
     pem = ed25519.Ed25519PrivateKey.generate().private_bytes(
