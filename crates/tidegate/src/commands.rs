@@ -42,7 +42,7 @@ pub(crate) struct GlobalOptions {
     /// `tidegate dev` writes one.
     #[arg(long, global = true, env = "TIDEGATE_PROFILE", default_value = "data/profile.toml")]
     profile: PathBuf,
-    /// Node or region to connect to [default: any]
+    /// Node or region to connect to; any node if empty
     #[arg(long, global = true, env = "TIDEGATE_AT", default_value = "")]
     at: String,
     /// Output format
@@ -57,19 +57,13 @@ pub(crate) struct GlobalOptions {
         default_value = "table"
     )]
     output: output::OutputFormat,
-    /// Consistency mode for reads
-    ///
-    /// One of: eventual, strong, bounded:2s, at-least-as-fresh:TOKEN.
+    /// Read consistency: eventual, strong, bounded:2s or at-least-as-fresh:TOKEN
     #[arg(long, global = true, default_value = "eventual", value_parser = call::parse_consistency)]
     consistency: call::ConsistencyArg,
-    /// Wait until the change has propagated
-    ///
-    /// SCOPE is one of: all (the default), quorum, region:NAME, nodes:n4,n5.
+    /// Wait until the change has propagated to: all (default), quorum, region:NAME or nodes:n4,n5
     #[arg(long, global = true, value_name = "SCOPE", num_args = 0..=1, default_missing_value = "all", require_equals = true, value_parser = call::parse_wait_scope, conflicts_with = "dry_run")]
     wait: Option<call::WaitScope>,
-    /// Timeout for a request, including retries
-    ///
-    /// Also limits the wait for propagation.
+    /// Timeout for a request, including retries, and then for --wait
     #[arg(long, global = true, default_value = "30s")]
     timeout: humantime::Duration,
     /// Validate the change without applying it
