@@ -284,9 +284,10 @@ impl Machine {
         self.store.for_each_record(|r| stored.push((r.key, r.value, r.dot))).unwrap();
         let mut hasher = DefaultHasher::new();
         let debug = format!("{:?}", self.replica);
-        let (from, to) = (debug.find(", own: ").unwrap(), debug.find(", liveness: ").unwrap());
+        let (from, to) =
+            (debug.find(", own_groups: ").unwrap(), debug.find(", liveness: ").unwrap());
         assert!(
-            [", merged: ", ", peers: ", ", pulls: ", ", early: "]
+            [", merged: ", ", peers: ", ", pulls: ", ", reorder_buffer: "]
                 .iter()
                 .all(|f| debug[from..to].contains(f))
         );

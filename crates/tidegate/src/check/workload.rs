@@ -243,10 +243,10 @@ impl Session {
                 }
             }
             4..=5 if register.supports_consistency() && !uses_session_tokens => {
-                options.mode = ReadConsistency::Strong
+                options.mode = ReadConsistency::Strong;
             }
             6 if register.supports_consistency() && !uses_session_tokens => {
-                options.mode = ReadConsistency::Bounded(STALENESS_BOUND)
+                options.mode = ReadConsistency::Bounded(STALENESS_BOUND);
             }
             _ => {}
         }

@@ -29,7 +29,7 @@ const COLUMNS: [&str; 7] = ["time", "who", "event", "on", "from", "outcome", "id
 pub(crate) enum AuditCommand {
     /// Search events, newest first
     ///
-    /// With -o json, the output has the format of a CloudTrail log file.
+    /// With -o json, the output has the format of a `CloudTrail` log file.
     Search {
         #[command(flatten)]
         filters: EventFilters,

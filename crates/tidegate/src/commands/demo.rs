@@ -352,7 +352,7 @@ impl Demo {
         match self.authorize(&remote, "s3:GetObject", Some(bounded)).await {
             Ok(_) => return Err("a decision was given on a view that is too old".into()),
             Err(status) => {
-                print_line(&format!("   n5: {} - {}", reason(&status).0, status.message()))
+                print_line(&format!("   n5: {} - {}", reason(&status).0, status.message()));
             }
         }
         print_line("\n7. The partition heals:");

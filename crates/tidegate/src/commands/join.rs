@@ -43,7 +43,7 @@ pub(super) async fn join(config: &mut NodeConfig, token: &str) -> Result<(), Box
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::info!(%error, "whom to call the store alone says"),
             Err(_elapsed) => {
-                tracing::info!("nobody says in time whom to call: the store alone does")
+                tracing::info!("nobody says in time whom to call: the store alone does");
             }
         }
     }

@@ -27,7 +27,7 @@ use crate::{
 /// Subcommands of `tidegate metadata`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum MetadataCommand {
-    /// Serve IMDSv2 and container credentials to local applications
+    /// Serve instance metadata and container credentials to local applications
     Serve(ServeArgs),
 }
 

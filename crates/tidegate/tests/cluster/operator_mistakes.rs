@@ -154,7 +154,7 @@ async fn apply_mistake(cluster: &mut Cluster, mistake: Mistake, node: u64) {
             .await;
         }
         Mistake::Full => {
-            run_on_failing_disk(cluster, node, "full", |disk| fill(&disk.path, 8 << 20)).await
+            run_on_failing_disk(cluster, node, "full", |disk| fill(&disk.path, 8 << 20)).await;
         }
         Mistake::ReadOnly => run_on_failing_disk(cluster, node, "read-only", disk::abort).await,
         Mistake::Drill => {}

@@ -64,7 +64,7 @@ pub(crate) async fn as_node(
     let connector = TlsConnector::from(Arc::new(config));
     let mut name = String::new();
     cluster.configure(target, |s| {
-        name = format!("n{target}.{}.tidegate", s["cluster"].as_str().unwrap())
+        name = format!("n{target}.{}.tidegate", s["cluster"].as_str().unwrap());
     });
     let dial = tower::service_fn(move |_| {
         let (connector, address) = (connector.clone(), address.clone());

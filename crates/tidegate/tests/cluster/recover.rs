@@ -178,7 +178,7 @@ async fn recover_from_one_voter() -> usize {
         request.consistency = Some(Consistency { mode: Some(mode) });
         match authorize(&client, request).await {
             Ok(_) => {
-                assert!(present.contains(name), "{name} was acknowledged and held, and is gone")
+                assert!(present.contains(name), "{name} was acknowledged and held, and is gone");
             }
             Err(status) => {
                 assert_eq!(reason(&status), "POSITION_DROPPED", "{status:?}");

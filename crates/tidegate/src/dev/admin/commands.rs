@@ -233,7 +233,7 @@ impl AdminCommand {
             Self::Freeze(TargetBody { at }) => faults.freeze(&at, true).await?,
             Self::Thaw(TargetBody { at }) => faults.freeze(&at, false).await?,
             Self::Partition(PartitionBody { region }) => {
-                faults.partition(Some(&region), true).await?
+                faults.partition(Some(&region), true).await?;
             }
             Self::Heal(HealBody { region }) => faults.partition(region.as_deref(), false).await?,
             Self::Link(body) => {
