@@ -15,7 +15,7 @@
 //! let mut wait = client.propagation(&token, None, std::time::Duration::from_secs(10));
 //! while let Some(progress) = wait.next().await? {
 //!     match progress {
-//!         Progress::Reached(event) => println!("visible on {}", event.node),
+//!         Progress::Arrived(event) => println!("visible on {}", event.node),
 //!         Progress::Finished(end) => println!("fully propagated: {}", end.covered),
 //!     }
 //! }
