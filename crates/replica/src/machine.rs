@@ -45,7 +45,7 @@ const IN_FLIGHT_MAX: usize = 4_096;
 /// The maximum size of a pushed frame. Larger ones are announced with a digest and pulled in pages.
 const PUSH_BYTES_MAX: usize = 1 << 20;
 
-/// What this node knows about a peer.
+/// This node's view of a peer.
 #[derive(Debug, Default)]
 struct PeerState {
     /// Positions that the peer has merged but not published. They can already be pulled.

@@ -59,7 +59,7 @@ pub enum Message {
         /// The sender's stored position, durable or not, when the page was built. The page may omit
         /// keys overwritten up to here. Also the base of a full state that starts with this page.
         cut: u64,
-        /// What follows this page.
+        /// The continuation after this page.
         next: Continuation,
         /// True if this response starts a full state, which replaces the receiver's copy of the
         /// origin.

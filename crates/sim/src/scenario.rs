@@ -33,7 +33,7 @@ pub enum Script {
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Scenario {
-    /// What the scenario tests.
+    /// The purpose of the scenario.
     pub about: String,
     /// Can be overridden with `--world`.
     pub world: Option<WorldKind>,

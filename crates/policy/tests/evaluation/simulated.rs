@@ -72,7 +72,7 @@ fn denies(found: &StatementRef) -> bool {
     text["Statement"][found.index]["Effect"] == "Deny"
 }
 
-/// What a simulation calls a policy of the generated cases.
+/// Returns the name that a simulation uses for a generated policy.
 fn id(source: &PolicySource) -> String {
     match source {
         PolicySource::Resource(_) => "ResourcePolicy".to_owned(),

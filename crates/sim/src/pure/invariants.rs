@@ -62,7 +62,7 @@ pub(crate) struct ClientResponse<'a> {
     pub(crate) floor: u64,
 }
 
-/// What a node knows about its peers at the end of a run.
+/// A node's view of its peers at the end of a run.
 #[derive(Debug)]
 pub(crate) struct PeerKnowledge {
     pub(crate) node: NodeId,
