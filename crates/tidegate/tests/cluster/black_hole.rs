@@ -6,9 +6,10 @@
 //! connections.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     net::SocketAddr,
+    path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
@@ -26,7 +27,7 @@ use tokio::{
 };
 
 use crate::{
-    harness::{Cluster, NODES, TIMEOUT, eventually, setup},
+    harness::{Cluster, NODES, TIMEOUT, eventually, setup, status},
     quarantine::{
         drain_receipts, expect_accepted, quarantine_request, rejection_reason, user_with_key,
         wait_until_accepted,
@@ -52,6 +53,11 @@ struct BlackHole {
     generation: AtomicU64,
     /// Connection attempts swallowed by the current hole, by destination node.
     swallowed: Mutex<BTreeMap<u64, usize>>,
+    /// When the latest scan of the isolated node's ports began, and its result.
+    last_scan: tokio::sync::Mutex<Option<(Instant, BTreeSet<u16>)>>,
+    scans: AtomicU64,
+    /// The longest time that a connection has waited for a scan.
+    longest_wait: Mutex<Duration>,
 }
 
 impl BlackHole {
@@ -66,21 +72,36 @@ impl BlackHole {
     }
 
     /// Returns `true` if the isolated node opened the connection from this address.
-    fn is_from_isolated(&self, from: SocketAddr) -> bool {
-        let port = format!(":{:04X}", from.port());
-        let table = fs::read_to_string("/proc/net/tcp").unwrap();
-        let inodes: Vec<String> = table
-            .lines()
-            .filter(|line| line.contains(&port))
-            .map(|line| line.split_whitespace().collect::<Vec<_>>())
-            .filter(|cells| cells.get(1).is_some_and(|local| local.ends_with(&port)))
-            .filter_map(|cells| cells.get(9).map(|inode| format!("socket:[{inode}]")))
-            .collect();
-        let fd_dir = format!("/proc/{}/fd", self.isolated_pid.load(Ordering::SeqCst));
-        let Ok(open) = fs::read_dir(fd_dir) else { return false };
-        let mut links = open.flatten().filter_map(|file| fs::read_link(file.path()).ok());
-        links.any(|link| inodes.iter().any(|inode| link.as_os_str() == inode.as_str()))
+    ///
+    /// Waiting connections share one scan, because a scan reads every socket of the machine. With a
+    /// scan each, they delay one another past the nodes' connection timeout, and the reconnects
+    /// then add scans faster than they finish.
+    async fn is_from_isolated(&self, from: SocketAddr, accepted: Instant) -> bool {
+        let mut scan = self.last_scan.lock().await;
+        if scan.as_ref().is_none_or(|(began, _)| *began <= accepted) {
+            let (began, pid) = (Instant::now(), self.isolated_pid.load(Ordering::SeqCst));
+            let ports = tokio::task::spawn_blocking(move || local_ports(pid)).await.unwrap();
+            *scan = Some((began, ports));
+            self.scans.fetch_add(1, Ordering::SeqCst);
+        }
+        let mut longest_wait = self.longest_wait.lock().unwrap();
+        *longest_wait = accepted.elapsed().max(*longest_wait);
+        scan.as_ref().is_some_and(|(_, ports)| ports.contains(&from.port()))
     }
+}
+
+/// Returns the local ports of a process's TCP sockets.
+fn local_ports(pid: u32) -> BTreeSet<u16> {
+    let Ok(open) = fs::read_dir(format!("/proc/{pid}/fd")) else { return BTreeSet::new() };
+    let links: BTreeSet<PathBuf> =
+        open.flatten().filter_map(|file| fs::read_link(file.path()).ok()).collect();
+    let own_port = |line: &str| {
+        let mut cells = line.split_ascii_whitespace();
+        let (local, inode) = (cells.nth(1)?, cells.nth(7)?);
+        let port = u16::from_str_radix(local.split_once(':')?.1, 16).ok()?;
+        links.contains(Path::new(&format!("socket:[{inode}]"))).then_some(port)
+    };
+    fs::read_to_string("/proc/net/tcp").unwrap().lines().filter_map(own_port).collect()
 }
 
 async fn pump(
@@ -104,10 +125,9 @@ async fn pump(
 async fn proxy(listener: TcpListener, hole: Arc<BlackHole>, node: u64, target: String) {
     while let Ok((caller, from)) = listener.accept().await {
         let (hole, target) = (Arc::clone(&hole), target.clone());
+        let accepted = Instant::now();
         tokio::spawn(async move {
-            // Reading the socket table can be slow, so do not block other connections.
-            let is_affected = node == ISOLATED_NODE
-                || tokio::task::block_in_place(|| hole.is_from_isolated(from));
+            let is_affected = node == ISOLATED_NODE || hole.is_from_isolated(from, accepted).await;
             if is_affected && hole.is_active.load(Ordering::SeqCst) {
                 *hole.swallowed.lock().unwrap().entry(node).or_default() += 1;
                 // Hang without responding or closing.
@@ -180,6 +200,18 @@ async fn delay_links(cluster: &Cluster) {
     }
 }
 
+/// Describes the proxies and the nodes, to tell a slow proxy from a replication failure.
+async fn diagnostics(cluster: &Cluster, hole: &BlackHole) -> String {
+    let (scans, wait) = (hole.scans.load(Ordering::SeqCst), *hole.longest_wait.lock().unwrap());
+    let mut lines =
+        vec![format!("proxies: {scans} scans, longest wait {wait:?} (nodes give up after 2 s)")];
+    for node in NODES {
+        let nodes = status(&cluster.profile, node).await.map(|status| status.nodes);
+        lines.push(format!("n{node} sees: {nodes:?}"));
+    }
+    lines.join("\n")
+}
+
 /// Quarantines a user on the isolated node. Returns how long after healing all nodes enforce it.
 async fn round(cluster: &Cluster, hole: &BlackHole, name: &str) -> Duration {
     let user = user_with_key(&cluster.client(1).await, name).await;
@@ -206,8 +238,16 @@ async fn round(cluster: &Cluster, hole: &BlackHole, name: &str) -> Duration {
     hole.heal();
     let healed = Instant::now();
     for node in NODES {
-        while rejection_reason(cluster, node, &user).await != "QUARANTINED" {
-            assert!(healed.elapsed() < TIMEOUT, "n{node} never hears of it");
+        loop {
+            let reason = rejection_reason(cluster, node, &user).await;
+            if reason == "QUARANTINED" {
+                break;
+            }
+            assert!(
+                healed.elapsed() < TIMEOUT,
+                "n{node} does not enforce the quarantine; its rejection reason is {reason:?}\n{}",
+                diagnostics(cluster, hole).await
+            );
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
@@ -219,6 +259,21 @@ async fn round(cluster: &Cluster, hole: &BlackHole, name: &str) -> Duration {
 async fn a_quarantine_propagates_after_black_holed_connections_heal() {
     let hole = Arc::new(BlackHole::default());
     round(&behind_proxies(&hole).await, &hole, "ada").await;
+}
+
+#[tokio::test]
+async fn waiting_connections_share_one_scan() {
+    let hole = BlackHole::default();
+    hole.isolated_pid.store(std::process::id(), Ordering::SeqCst);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (from, accepted) = (listener.local_addr().unwrap(), Instant::now());
+    for _ in 0..50 {
+        assert!(hole.is_from_isolated(from, accepted).await);
+    }
+    assert_eq!(hole.scans.load(Ordering::SeqCst), 1);
+    // An earlier scan cannot know a later connection.
+    hole.isolated_pid.store(0, Ordering::SeqCst);
+    assert!(!hole.is_from_isolated(from, Instant::now()).await);
 }
 
 mod release {
