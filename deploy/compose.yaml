@@ -1,4 +1,5 @@
-# Five nodes in three regions. `deploy/configure deploy/cluster` writes what they need, `deploy/image` builds the image.
+# Five nodes in three regions. Run `deploy/configure deploy/cluster` to generate their
+# configuration, and `deploy/image` to build the image.
 version: "3.8"
 
 x-node: &node

@@ -17,13 +17,14 @@ fuzz_target!(|data: &[u8]| {
         b's' => match SshKey::parse(text) {
             Ok(key) => {
                 let printed = key.to_open_ssh();
-                let reparsed = SshKey::parse(&printed).expect("what was shown is read");
+                let reparsed = SshKey::parse(&printed).expect("printed keys parse");
                 assert_eq!(reparsed.fingerprint(), key.fingerprint());
             }
             Err(error) => assert!(!error.to_string().is_empty()),
         },
         b'k' => {
-            let certificate = Certificate::parse(FIXED_CERTIFICATE).expect("the certificate of the tests is read");
+            let certificate =
+                Certificate::parse(FIXED_CERTIFICATE).expect("the test certificate is valid");
             // The fuzzer cannot produce the matching private key.
             assert!(certificate.check_key(text).is_err());
             let _ = certificate.check_chain(text);

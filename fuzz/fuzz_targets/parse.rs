@@ -38,7 +38,7 @@ fuzz_target!(|data: &[u8]| {
     };
     let printed = document.to_json();
     let reparsed = PolicyDocument::parse(&printed, kind)
-        .unwrap_or_else(|error| panic!("the printed text is refused: {error}\n{printed}"));
+        .unwrap_or_else(|error| panic!("the printed policy does not parse: {error}\n{printed}"));
     assert_eq!(reparsed.version(), document.version(), "{printed}");
     assert_eq!(reparsed.id(), document.id(), "{printed}");
     assert!(are_equivalent(reparsed.statements(), document.statements()), "{printed}");

@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use tidegate_aws_protocol::{OperationRef, Form, AwsError, Service};
+use tidegate_aws_protocol::{AwsError, Form, OperationRef, Service};
 
 /// Parses a form as the AWS endpoint does.
 fn parse_form(text: &str, scope: Option<Service>) -> Result<(), AwsError> {

@@ -20,10 +20,14 @@ fuzz_target!(|data: &[u8]| {
         "authorization" => (!authorization.is_empty()).then(|| authorization.to_owned()),
         _ => Some(other.to_owned()),
     };
-    let request = HttpRequest { method: "POST", path, query, header: &header, body: body.as_bytes() };
+    let request =
+        HttpRequest { method: "POST", path, query, header: &header, body: body.as_bytes() };
     match RequestSignature::parse_http(&request) {
         Ok(presented) => {
-            let key = SigningKey::derive(&Secret::new("nobody knows this one".to_owned()), &presented);
+            let key = SigningKey::derive(
+                &Secret::new("a secret unknown to the fuzzer".to_owned()),
+                &presented,
+            );
             assert!(presented.verify_http(&key, &request, NOW).is_err());
         }
         Err(error) => assert!(!error.to_string().is_empty()),

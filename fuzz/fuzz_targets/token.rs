@@ -12,7 +12,7 @@ use tidegate_policy::UnixMillis;
 
 /// One key of each type, from RFC 7515 (A.2, A.3) and RFC 7517 (A.1). None of them signed a seed.
 static KEYS: LazyLock<JwkSet> = LazyLock::new(|| {
-    JwkSet::parse(include_bytes!("../seeds/token/keys")).expect("the key set of the seeds is read")
+    JwkSet::parse(include_bytes!("../seeds/token/keys")).expect("the seed key set is valid")
 });
 const NOW: UnixMillis = UnixMillis(1_800_000_000_000);
 const NAME: &str = "idp.example.com";
@@ -39,7 +39,7 @@ fuzz_target!(|data: &[u8]| {
     let (header, claims, signature) = (line(), line(), line());
     let packed = [header, claims, signature].map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
     match verify_token(&packed, &KEYS) {
-        Ok(()) => panic!("a token is believed that nobody signed: {text}"),
+        Ok(()) => panic!("accepted an unsigned token: {text}"),
         Err(error) => assert!(!error.to_string().is_empty()),
     }
     if let Some(fuzzed_keys) = fuzzed_keys {

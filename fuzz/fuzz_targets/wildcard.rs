@@ -46,7 +46,9 @@ fn split(data: &[u8]) -> Option<(String, String)> {
     let (first, rest) = data.split_first()?;
     let (pattern, text) = rest.split_at(usize::from(first >> 1) % (rest.len() + 1));
     if first & 1 == 0 {
-        let to_alphabet = |bytes: &[u8]| bytes.iter().map(|b| ALPHABET[usize::from(*b) % ALPHABET.len()]).collect();
+        let to_alphabet = |bytes: &[u8]| {
+            bytes.iter().map(|b| ALPHABET[usize::from(*b) % ALPHABET.len()]).collect()
+        };
         return Some((to_alphabet(pattern), to_alphabet(text)));
     }
     let read = |bytes: &[u8]| std::str::from_utf8(bytes).ok().map(str::to_owned);

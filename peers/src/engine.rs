@@ -72,7 +72,7 @@ struct Loaded<E: Engine> {
 
 impl<E: Engine> Loaded<E> {
     fn reload(&self) -> E {
-        E::load(&self.source).expect("it was loaded before")
+        E::load(&self.source).expect("the source loaded successfully before")
     }
 }
 

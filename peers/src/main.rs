@@ -62,10 +62,12 @@ fn main() -> ExitCode {
     let flags =
         if cfg!(feature = "rustfs") { " --ignore-rust-version --features rustfs" } else { "" };
     let command = format!(
-        "cargo run --release{flags} --manifest-path peers/Cargo.toml -- --requests {} --rounds {} --seconds {} --seed {}",
+        "cargo run --release{flags} --manifest-path peers/Cargo.toml -- --requests {} --rounds \
+         {} --seconds {} --seed {}",
         plan.requests, plan.rounds, options.seconds, plan.seed
     );
     report::print(&cells, &command, plan.requests);
-    let has_mismatch = cells.iter().filter_map(|cell| cell.rows.first()).any(|row| row.mismatches > 0);
+    let has_mismatch =
+        cells.iter().filter_map(|cell| cell.rows.first()).any(|row| row.mismatches > 0);
     if has_mismatch { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }

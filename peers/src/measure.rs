@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::{
     engine::{self, Runner},
-    workload::{TestRequest, Shape},
+    workload::{Shape, TestRequest},
 };
 
 /// Benchmark parameters.
@@ -111,7 +111,13 @@ fn rounds(plan: Plan) -> u32 {
     u32::try_from(plan.rounds).unwrap_or(u32::MAX)
 }
 
-fn run_round(runner: &mut dyn Runner, row: &mut Row, inputs: &[TestRequest], round: usize, plan: Plan) {
+fn run_round(
+    runner: &mut dyn Runner,
+    row: &mut Row,
+    inputs: &[TestRequest],
+    round: usize,
+    plan: Plan,
+) {
     let range = if row.verify == inputs.len() {
         0..row.verify
     } else {

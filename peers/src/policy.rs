@@ -86,7 +86,7 @@ impl Policy {
 
     /// Serializes the policy as AWS policy JSON.
     pub(crate) fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("a policy is plain data")
+        serde_json::to_string(self).expect("policies always serialize")
     }
 }
 

@@ -67,7 +67,7 @@ fn print_table(cells: &[&Cell], measure: Column) {
                         format_range(&ratios)
                     );
                 }
-                _ => print!(" left out | |"),
+                _ => print!(" skipped | |"),
             }
         }
         println!();
@@ -81,11 +81,11 @@ pub(crate) fn print(cells: &[Cell], command: &str, requests: usize) {
     for shape in Shape::ALL {
         let cells: Vec<&Cell> = cells.iter().filter(|cell| cell.shape == shape).collect();
         println!("### {}\n", shape.title());
-        println!("µs a decision, the request built before:\n");
+        println!("µs per decision, with a prebuilt request:\n");
         print_table(&cells, |row| &row.decide);
-        println!("µs a decision with building the request from its plain values:\n");
+        println!("µs per decision, including request construction:\n");
         print_table(&cells, |row| &row.build_and_decide);
-        println!("µs to load the set (parse and compile):\n");
+        println!("µs to load the policies (parse and compile):\n");
         print_table(&cells, |row| &row.load);
         print_memory(&cells);
     }
@@ -96,40 +96,43 @@ fn print_memory(cells: &[&Cell]) {
     let Some(cell) = cells.last() else { return };
     let Some(first) = cell.rows.first() else { return };
     println!(
-        "| engine | KiB held, K = {} | ratio | to the {:.0} KiB of JSON |\n|---|---|---|---|",
+        "| engine | KiB retained, K = {} | ratio | ratio to {:.0} KiB of JSON |\n|---|---|---|---|",
         cell.policies,
         cell.json_bytes as f64 / 1024.0
     );
     for row in &cell.rows {
         let ratio = row.bytes as f64 / first.bytes as f64;
         let json_ratio = row.bytes as f64 / cell.json_bytes as f64;
-        println!("| {} | {:.0} | **{ratio:.2}** | {json_ratio:.1} |", row.name, row.bytes as f64 / 1024.0);
+        println!(
+            "| {} | {:.0} | **{ratio:.2}** | {json_ratio:.1} |",
+            row.name,
+            row.bytes as f64 / 1024.0
+        );
     }
     println!();
 }
 
 /// Prints how many decisions were verified, and any mismatches.
 fn print_verification(cells: &[Cell], requests: usize) {
-    println!("### Answers\n");
-    println!(
-        "Every request that is timed was answered before and its answer compared with the effect that it must have.\n"
-    );
+    println!("### Correctness\n");
+    println!("The decision for every timed request was first compared with the expected effect.\n");
     let mut wrong = Vec::new();
-    println!("| shape | K | engine | checked | otherwise |\n|---|---|---|---|---|");
+    println!("| shape | K | engine | checked | mismatches |\n|---|---|---|---|---|");
     for cell in cells {
         let shape = cell.shape.title().split(' ').next().unwrap_or_default();
         for row in cell.rows.iter().filter(|row| row.verify < requests || row.mismatches > 0) {
             let Row { name, verify: checked, mismatches: wrong, .. } = row;
             println!("| {shape} | {} | {name} | {checked} | {wrong} |", cell.policies);
         }
-        wrong
-            .extend(cell.rows.iter().filter_map(|row| Some((row.name, row.first_mismatch.as_ref()?))));
+        wrong.extend(
+            cell.rows.iter().filter_map(|row| Some((row.name, row.first_mismatch.as_ref()?))),
+        );
         for reason in &cell.skipped {
-            println!("| {shape} | {} | left out: {reason} | | |", cell.policies);
+            println!("| {shape} | {} | skipped: {reason} | | |", cell.policies);
         }
     }
-    println!("| all the others | | | {requests} | 0 |\n");
+    println!("| all others | | | {requests} | 0 |\n");
     for (name, input) in wrong {
-        println!("- {name} answers otherwise, for instance: `{input:?}`");
+        println!("- {name} returned a wrong decision, for example for `{input:?}`");
     }
 }

@@ -42,8 +42,8 @@ impl Shape {
     pub(crate) fn title(self) -> &'static str {
         match self {
             Self::Mixed => "(a) the workload of `testdata/decision-workload`",
-            Self::Exact => "(b) exact actions, 16 resources a statement",
-            Self::Wild => "(c) wildcards with conditions, two denies in eight",
+            Self::Exact => "(b) exact actions, 16 resources per statement",
+            Self::Wild => "(c) wildcards with conditions, two denies per eight statements",
         }
     }
 

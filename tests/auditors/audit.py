@@ -21,8 +21,8 @@ AWS = "arn:aws:iam::aws:policy/"
 PASSWORD = "correct horse 9 Battery!"
 
 CLEAN = {"prowler": set(), "scout": set()}
-# The checks that detect the misconfigurations created by `plant`.
-PLANTED = {
+# The checks that detect the misconfigurations created by `misconfigure`.
+MISCONFIGURED = {
     "prowler": {
         "iam_avoid_root_usage",
         "iam_aws_attached_policy_no_administrative_privileges",
@@ -83,10 +83,10 @@ def trust(principal: dict, **rest) -> str:
     return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
 
 
-def tidegate(profile: pathlib.Path, *words, stdin: bytes = b"") -> None:
-    command = [sys.argv[1], "--profile", profile, *words]
-    done = subprocess.run(command, input=stdin, capture_output=True)
-    assert done.returncode == 0, done
+def tidegate(profile: pathlib.Path, *args, stdin: bytes = b"") -> None:
+    command = [sys.argv[1], "--profile", profile, *args]
+    result = subprocess.run(command, input=stdin, capture_output=True)
+    assert result.returncode == 0, result
 
 
 def enable_token(iam, profile: pathlib.Path, user: str, serial: str) -> None:
@@ -152,7 +152,7 @@ def harden(iam, profile: pathlib.Path) -> None:
     iam.delete_access_key(**root_key(iam))
 
 
-def plant(iam, _profile: pathlib.Path) -> None:
+def misconfigure(iam, _profile: pathlib.Path) -> None:
     """Misconfigures the account. The root user keeps and uses its key, and has no MFA device."""
     iam.update_account_password_policy(MinimumPasswordLength=6)
     iam.create_user(UserName="eve")
@@ -191,9 +191,9 @@ def environment(cluster: Profile, key: dict, home: pathlib.Path) -> dict:
 
 def run(tool: str, options: str, env: dict, service: str = "iam") -> None:
     program = pathlib.Path(sys.argv[2], tool, "bin", tool).absolute()
-    words = [program, "aws", "--services", service, *options.split()]
-    done = subprocess.run(words, env=env, cwd=env["HOME"], capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+    args = [program, "aws", "--services", service, *options.split()]
+    result = subprocess.run(args, env=env, cwd=env["HOME"], capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 def prowler(env: dict, service: str = "iam") -> tuple[set, set]:
@@ -226,20 +226,20 @@ def audit(folder: pathlib.Path, name: str, prepare, expected: dict) -> bool:
     iam = cluster.client("iam", path="/read-your-writes")
     env = environment(cluster, add_auditor(iam), home)
     prepare(iam, profile)
-    holds = True
+    passed = True
     for tool in (scout, prowler):
-        judged, failed = tool(env)
-        print(f"{tool.__name__}, {name} account: {len(failed)} of {len(judged)} checks fail")
+        evaluated, failed = tool(env)
+        print(f"{tool.__name__}, {name} account: {len(failed)} of {len(evaluated)} checks fail")
         for check in sorted(failed ^ expected[tool.__name__]):
             print(f"  {check} should {'pass' if check in failed else 'fail'}")
-            holds = False
-    return holds
+            passed = False
+    return passed
 
 
 def main() -> None:
     with dev_cluster(os.path.abspath(sys.argv[1])) as cluster:
         clean = audit(cluster.folder, "clean", harden, CLEAN)
-        faulty = audit(cluster.folder, "faulty", plant, PLANTED)
+        faulty = audit(cluster.folder, "faulty", misconfigure, MISCONFIGURED)
     sys.exit(0 if clean and faulty else 1)
 
 

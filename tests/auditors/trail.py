@@ -72,11 +72,11 @@ def sigma(records: list[dict]) -> dict[str, set]:
     }
 
 
-class Afternoon:
+class Workload:
     """A workload of routine user activity and intruder activity in one account."""
 
     def __init__(self, cluster: Profile):
-        self.cluster, self.planted, self.all = cluster, collections.defaultdict(set), set()
+        self.cluster, self.attacks, self.all = cluster, collections.defaultdict(set), set()
         root = self.client("iam", None)
         self.account = self.do(root.create_user, "root_account_usage", UserName="ada")["User"][
             "Arn"
@@ -110,7 +110,7 @@ class Afternoon:
             response = call(**parameters)
         except ClientError as error:
             response = error.response
-        for events in (self.all, *(self.planted[f"aws_{rule}"] for rule in rules)):
+        for events in (self.all, *(self.attacks[f"aws_{rule}"] for rule in rules)):
             events.add(response["ResponseMetadata"]["HTTPHeaders"]["x-tidegate-event-id"])
         return response
 
@@ -190,7 +190,7 @@ class Afternoon:
         console = types.SimpleNamespace(
             console_url=lambda node: self.cluster.endpoint(node)["console"]
         )
-        wanted = [{"AttributeKey": "EventName", "AttributeValue": "ConsoleLogin"}]
+        attributes = [{"AttributeKey": "EventName", "AttributeValue": "ConsoleLogin"}]
         for password, rule in (
             ("wrong", "failed_authentication"),
             (PASSWORD, "success_without_mfa"),
@@ -198,12 +198,15 @@ class Afternoon:
             Browser(console).sign_in("clerk5", password, account=self.account)
             new = wait_until(
                 lambda: (
-                    {e["EventId"] for e in trail.lookup_events(LookupAttributes=wanted)["Events"]}
+                    {
+                        e["EventId"]
+                        for e in trail.lookup_events(LookupAttributes=attributes)["Events"]
+                    }
                     - seen
                 ),
-                "its record",
+                "the ConsoleLogin record",
             )
-            for events in (seen, self.all, self.planted[f"aws_cloudtrail_console_login_{rule}"]):
+            for events in (seen, self.all, self.attacks[f"aws_cloudtrail_console_login_{rule}"]):
                 events |= new
 
 
@@ -239,7 +242,7 @@ def seaweed(folder: pathlib.Path, key: dict):
         "s3", "us-east-1", endpoint_url=f"http://127.0.0.1:{ports['s3.port']}", **keys
     )
 
-    def made():
+    def create_bucket():
         with contextlib.suppress(BotoCoreError, ClientError):
             return s3.create_bucket(Bucket="audit")
 
@@ -247,33 +250,33 @@ def seaweed(folder: pathlib.Path, key: dict):
         args, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
     ) as server:
         try:
-            wait_until(made, "the bucket")
+            wait_until(create_bucket, "the bucket")
             yield s3
         finally:
             server.terminate()
 
 
-def read(cluster: Cluster, afternoon: Afternoon, s3) -> None:
+def run_tools(cluster: Cluster, workload: Workload, s3) -> None:
     files = cluster.folder / "files"
     wait_until(
-        lambda: afternoon.all <= {record["eventID"] for record in delivered_records(files)},
+        lambda: workload.all <= {record["eventID"] for record in delivered_records(files)},
         "all records",
     )
     records = [
         record
         for record in delivered_records(files)
-        if record["recipientAccountId"] == afternoon.account
+        if record["recipientAccountId"] == workload.account
     ]
     found = sigma(records)
-    assert {rule: events for rule, events in found.items() if events} == afternoon.planted, (
+    assert {rule: events for rule, events in found.items() if events} == workload.attacks, (
         found,
-        afternoon.planted,
+        workload.attacks,
     )
-    acts = set().union(*afternoon.planted.values())
+    events = set().union(*workload.attacks.values())
     print(
-        f"Sigma: {len(afternoon.planted)} of {len(found)} rules find the {len(acts)} planted acts"
+        f"Sigma: {len(workload.attacks)} of {len(found)} rules matched {len(events)} attack events"
     )
-    print(f"  among {len(records)} records, and nothing else")
+    print(f"  no false positives in {len(records)} records")
 
     def scraper(*args, text=None):
         return subprocess.run(
@@ -286,7 +289,7 @@ def read(cluster: Cluster, afternoon: Afternoon, s3) -> None:
     policy = json.loads(
         scraper(
             "generate",
-            text=scraper("select", "--log-dir", files, "--filter-assumed-role-arn", afternoon.role),
+            text=scraper("select", "--log-dir", files, "--filter-assumed-role-arn", workload.role),
         )
     )
     used = {
@@ -296,26 +299,26 @@ def read(cluster: Cluster, afternoon: Afternoon, s3) -> None:
         for arn in s["Resource"]
     }
     assert used == {("iam:GetUser", "user/ada"), ("iam:GetGroup", "group/staff")}, policy
-    assert afternoon.all <= {
+    assert workload.all <= {
         record["eventID"] for record in json.loads(scraper("select", "--log-dir", files))["Records"]
     }
-    print("trailscraper: it reads all records, and the role's policy is what the role did")
+    print("trailscraper: read all records; the generated policy matches the role's activity")
 
-    env = environment(cluster, afternoon.ada, cluster.folder) | {
+    env = environment(cluster, workload.ada, cluster.folder) | {
         "AWS_ENDPOINT_URL_S3": s3.meta.endpoint_url
     }
-    assert afternoon.all <= {
+    assert workload.all <= {
         event["EventId"]
         for event in json.loads(aws_cli(env, "cloudtrail", "lookup-events"))["Events"]
     }
     check_validate_logs(
-        env, s3, "audit", f"arn:aws:cloudtrail:{HOME_REGION}:{afternoon.account}:trail/bucket"
+        env, s3, "audit", f"arn:aws:cloudtrail:{HOME_REGION}:{workload.account}:trail/bucket"
     )
-    print("AWS CLI: it lists all events, says valid, and names a changed and a missing file")
+    print("AWS CLI: listed all events, validated the logs, detected a modified and a missing file")
 
-    judged, failed = prowler(env, "cloudtrail")
-    assert PASSING <= judged - failed, (judged, failed)
-    print("Prowler: these do not fail:", *sorted(judged - failed), "\nthese fail:", *sorted(failed))
+    evaluated, failed = prowler(env, "cloudtrail")
+    assert PASSING <= evaluated - failed, (evaluated, failed)
+    print("Prowler passed:", *sorted(evaluated - failed), "\nProwler failed:", *sorted(failed))
 
 
 def main() -> None:
@@ -325,20 +328,20 @@ def main() -> None:
         cluster.tidegate(
             "account", "create", "shop", "shop@example.com", "--save-profile", profile, "--wait"
         )
-        afternoon = Afternoon(Profile(profile))
+        workload = Workload(Profile(profile))
         cluster.stop()
-        secret.write_text(afternoon.ada["SecretAccessKey"])
-        with seaweed(cluster.folder, afternoon.ada) as s3:
+        secret.write_text(workload.ada["SecretAccessKey"])
+        with seaweed(cluster.folder, workload.ada) as s3:
             cluster.start(
                 sink_settings(
                     "bucket",
                     "s3",
                     f"{s3.meta.endpoint_url}/audit",
-                    access_key_id=afternoon.ada["AccessKeyId"],
+                    access_key_id=workload.ada["AccessKeyId"],
                     secret_file=secret,
                 )
             )
-            read(cluster, afternoon, s3)
+            run_tools(cluster, workload, s3)
 
 
 if __name__ == "__main__":

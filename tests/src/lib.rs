@@ -74,12 +74,12 @@ impl Cluster {
         let status = Command::new(binary).args(args).arg(dir).stdout(Stdio::null()).status();
         let status = status.map_err(|e| {
             format!(
-                "`{}` can't be run ({e}); build it with `cargo build --release`",
+                "failed to run `{}` ({e}); build it with `cargo build --release`",
                 binary.display()
             )
         })?;
         if !status.success() {
-            return Err("the cluster could not be laid out".into());
+            return Err("failed to generate the cluster configuration".into());
         }
         let profile = toml::from_str(&fs::read_to_string(dir.join("profile.toml"))?)?;
         Ok(Self { binary: binary.into(), dir: dir.into(), profile, processes: BTreeMap::new() })
@@ -101,7 +101,7 @@ impl Cluster {
                     number(p).is_some_and(|n| nodes.iter().any(|k| i64::try_from(*k) == Ok(n)))
                 });
             }
-            if let Some(bootstrap) = config.get_mut("founding").and_then(toml::Value::as_table_mut)
+            if let Some(bootstrap) = config.get_mut("bootstrap").and_then(toml::Value::as_table_mut)
             {
                 let voters =
                     nodes.iter().filter_map(|n| i64::try_from(*n).ok()).map(toml::Value::Integer);
@@ -136,7 +136,7 @@ impl Cluster {
 
     /// Returns a node's resident set size in bytes.
     pub fn resident_bytes(&self, node: u64) -> Result<u64, BoxError> {
-        let child = self.processes.get(&node).ok_or("the node does not run")?;
+        let child = self.processes.get(&node).ok_or("the node is not running")?;
         let status = fs::read_to_string(format!("/proc/{}/status", child.id()))?;
         let line = status.lines().find_map(|l| l.strip_prefix("VmRSS:")).ok_or("no VmRSS")?;
         let kilobytes: u64 = line.trim().trim_end_matches("kB").trim().parse()?;
@@ -201,7 +201,7 @@ impl Cluster {
         // Include the log in the error, because the temporary directory is about to be deleted.
         let log = fs::read_to_string(self.dir.join(format!("n{node}.log"))).unwrap_or_default();
         let tail = log.get(log.floor_char_boundary(log.len().saturating_sub(LOG_BYTES))..);
-        Err(format!("n{node} does not serve; its log ends in:\n{}", tail.unwrap_or_default())
+        Err(format!("n{node} did not become ready; end of its log:\n{}", tail.unwrap_or_default())
             .into())
     }
 }

@@ -1,4 +1,4 @@
-# What people manage in IAM with the AWS provider as it is, against a development cluster.
+# Commonly used IAM resources, managed with the unmodified AWS provider in a development cluster.
 
 terraform {
   required_providers {
@@ -6,7 +6,7 @@ terraform {
   }
 }
 
-# Endpoint, region, keys and authority come from the environment: `tidegate dev env`.
+# The endpoint, region, credentials and CA come from the environment: `tidegate dev env`.
 provider "aws" {
   skip_region_validation = true
   default_tags {

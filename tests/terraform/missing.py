@@ -1,6 +1,6 @@
-"""Fails if the provider has an IAM resource that the stack has not made.
+"""Fails if the provider has an IAM resource type that the stack does not use.
 
-Usage: missing.py STACK, the folder of an applied stack.
+Usage: missing.py STACK, the directory of an applied stack.
 """
 
 import json
@@ -8,13 +8,13 @@ import subprocess
 import sys
 
 
-def terraform(*words: str) -> str:
-    return subprocess.check_output(["terraform", f"-chdir={sys.argv[1]}", *words], text=True)
+def terraform(*args: str) -> str:
+    return subprocess.check_output(["terraform", f"-chdir={sys.argv[1]}", *args], text=True)
 
 
 (provider,) = json.loads(terraform("providers", "schema", "-json"))["provider_schemas"].values()
 known = {name for name in provider["resource_schemas"] if name.startswith("aws_iam_")}
-made = {address.split(".")[0] for address in terraform("state", "list").splitlines()}
-missing = sorted(known - made)
-print(f"{len(known)} kinds of IAM resources, not made: {missing or 'none'}")
+created = {address.split(".")[0] for address in terraform("state", "list").splitlines()}
+missing = sorted(known - created)
+print(f"{len(known)} IAM resource types, not covered: {missing or 'none'}")
 sys.exit(1 if missing else 0)

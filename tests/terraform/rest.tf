@@ -1,4 +1,4 @@
-# Every IAM resource of the provider that main.tf leaves out. `run` makes the keys and certificates.
+# The IAM resource types that main.tf omits. `run` generates the keys and certificates.
 
 resource "aws_iam_user" "builder" {
   name = "builder"

@@ -1,6 +1,6 @@
-"""Counts, in the provider's log, calls that were sent again after a refusal.
+"""Counts the requests in the provider's log that were retried after an error.
 
-Usage: retries.py LOG READS. With reads `read-your-writes` or `strong` there must be none: exit code 1 otherwise.
+Usage: retries.py LOG READS. Exits with 1 if there are retries and READS is not `eventual`.
 """
 
 import re
@@ -9,11 +9,11 @@ import sys
 METHOD = re.compile(r"rpc\.method=(\S+)")
 ID = re.compile(r"tf_req_id=(\S+)")
 STATUS = re.compile(r"http\.(?:response\.)?status_code=(\d+)")
-ATTEMPT = re.compile(r'attempt=(\d+)')
+ATTEMPT = re.compile(r"attempt=(\d+)")
 
 
 def entries(path: str):
-    """The log's entries: a line that begins with a time, and those behind it that do not."""
+    """Yields log entries: a line that starts with a timestamp, plus its continuation lines."""
     entry = ""
     with open(path, encoding="utf-8", errors="replace") as log:
         for line in log:
@@ -27,33 +27,33 @@ def entries(path: str):
         yield entry
 
 
-def found(pattern: re.Pattern, entry: str, otherwise: str) -> str:
+def extract(pattern: re.Pattern, entry: str, default: str) -> str:
     match = pattern.search(entry)
-    return match.group(1) if match else otherwise
+    return match.group(1) if match else default
 
 
 def main() -> int:
     path, reads = sys.argv[1], sys.argv[2]
-    calls, refused, again = 0, {}, {}
+    calls, failed, retried = 0, {}, {}
     last: dict[tuple[str, str], int] = {}
     for entry in entries(path):
-        # One operation of the provider on one resource, and the call in it.
-        call = (found(ID, entry, ""), found(METHOD, entry, "?"))
+        # Identifies the provider operation on a resource, and the API method that it calls.
+        call = (extract(ID, entry, ""), extract(METHOD, entry, "?"))
         if "HTTP Request Sent" in entry:
             calls += 1
-            # The SDK's own second attempt, or the provider's.
-            if int(found(ATTEMPT, entry, "1")) > 1 or last.get(call, 200) >= 400:
-                again[call[1]] = again.get(call[1], 0) + 1
+            # A retry by either the SDK or the provider.
+            if int(extract(ATTEMPT, entry, "1")) > 1 or last.get(call, 200) >= 400:
+                retried[call[1]] = retried.get(call[1], 0) + 1
         elif "HTTP Response Received" in entry:
-            code = int(found(STATUS, entry, "0"))
+            code = int(extract(STATUS, entry, "0"))
             last[call] = code
             if code >= 400:
-                refused[call[1]] = refused.get(call[1], 0) + 1
-    print(f"{calls} calls, refused: {refused or 'none'}, sent again after a refusal: {again or 'none'}")
+                failed[call[1]] = failed.get(call[1], 0) + 1
+    print(f"{calls} requests, failed: {failed or 'none'}, retried: {retried or 'none'}")
     if calls == 0:
-        print("the log holds no calls")
+        print("the log contains no requests")
         return 1
-    return 1 if again and reads != "eventual" else 0
+    return 1 if retried and reads != "eventual" else 0
 
 
 if __name__ == "__main__":

@@ -45,7 +45,7 @@ enum Command {
     /// Generate `crates/proto` from the files in `proto/`
     Generate,
     /// Pack the service authorization reference into the file that the policy crate embeds
-    Catalogue {
+    Catalog {
         /// The reference, with one JSON object per line and service
         source: PathBuf,
     },
@@ -72,7 +72,7 @@ fn main() -> ExitCode {
         Command::Fix => run(&[tiers::FIX], &[], true),
         Command::Tidy => tidy::report(&root),
         Command::Generate => generate::generate(&root),
-        Command::Catalogue { source } => catalog::pack(&root, &source),
+        Command::Catalog { source } => catalog::pack(&root, &source),
     };
     if success { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

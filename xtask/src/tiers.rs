@@ -138,9 +138,10 @@ pub(crate) const RELEASE: &[Step] = &[
     Step {
         name: "seeds",
         script: r#"sim() { cargo run --profile seeds --package tidegate-sim -- --jobs 2 "$@"; }
-                   sim --world pure --seeds 0..100000 --everything
-                   sim --world nodes --seeds 0..2000 --seconds 300 --everything
-                   for name in mistakes most-stores-lost hostile-peer password-guessing; do
+                   sim --world pure --seeds 0..100000 --require-coverage
+                   sim --world nodes --seeds 0..2000 --seconds 300 --require-coverage
+                   for name in operator-errors majority-store-loss hostile-peer \
+                       password-guessing; do
                      sim --scenario crates/sim/scenarios/$name.toml --seeds 0..500
                    done"#,
         requires: &[],

@@ -26,9 +26,9 @@ const SECRET_MESSAGES: [&str; 12] = [
     ".tidegate.audit.v1.CreateSinkRequest",
     ".tidegate.iam.v1.ImportHardwareTokenRequest",
     ".tidegate.peer.v1.Header",
-    ".tidegate.peer.v1.CarriedCall",
-    ".tidegate.peer.v1.CarryRequest",
-    ".tidegate.peer.v1.CarryResponse",
+    ".tidegate.peer.v1.ForwardedCall",
+    ".tidegate.peer.v1.ForwardCallRequest",
+    ".tidegate.peer.v1.ForwardCallResponse",
     ".tidegate.peer.v1.GrantRequest",
     ".tidegate.peer.v1.GrantResponse",
     ".tidegate.peer.v1.DayKey",
@@ -91,5 +91,5 @@ fn generated_code_is_up_to_date() {
         .chain(old.iter().filter(|(name, _)| new.iter().all(|(other, _)| other != name)))
         .map(|(name, _)| name.as_str())
         .collect();
-    assert!(changed.is_empty(), "run `cargo xtask generate`: out of date are {changed:?}");
+    assert!(changed.is_empty(), "run `cargo xtask generate`; out of date: {changed:?}");
 }

@@ -176,7 +176,7 @@ pub(crate) async fn read_grpc_body(
     };
     let message = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
     if signed_hash.is_some_and(|signature| signature.content_sha256 != payload_hash(message)) {
-        let message = "the message does not have the hash that was signed";
+        let message = "the message does not match the signed payload hash";
         return Err(ServiceError::new(Reason::SignatureDoesNotMatch, message).into());
     }
     *payload = Payload::Buffered(body);

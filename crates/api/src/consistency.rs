@@ -57,7 +57,7 @@ pub fn not_propagated(cluster: &Cluster, required: &Clock) -> ServiceError {
     if let Err(dropped) = view.check_positions(required) {
         return dropped;
     }
-    let message = format!("{} has not yet what was asked for", cluster.me);
+    let message = format!("{} has not yet caught up to the requested position", cluster.me);
     let behind = required.iter().find(|(origin, index)| view.positions.get(*origin) < *index);
     let Some((origin, required)) = behind else {
         // The view caught up after the deadline.
@@ -70,7 +70,7 @@ pub fn not_propagated(cluster: &Cluster, required: &Clock) -> ServiceError {
         .with_detail("node", cluster.me)
         .with_detail("origin", origin)
         .with_detail("position", position)
-        .with_detail("wanted", required)
+        .with_detail("required", required)
 }
 
 /// A view together with its freshness. The freshness is loaded first, so the view can only be newer
@@ -94,8 +94,8 @@ impl Deref for ReadView {
 pub struct ConsistencyMetadata {
     /// A consistency token that covers the response.
     pub token: String,
-    /// An upper bound on the view's age. `None` for a write, and until the node has heard from the
-    /// account's home.
+    /// An upper bound on the view's age. `None` for a write, and until the node first reaches the
+    /// account's home region.
     pub staleness: Option<Duration>,
     /// Identifies the response in the audit log: 128 random bits in hexadecimal.
     pub decision_id: String,
@@ -207,16 +207,16 @@ pub(crate) async fn wait_for_all_nodes(
             .gossip
             .send(GossipInput::Coverage { positions, scope: CoverageScope::All, reply })
             .await;
-        let coverage = response.await.map_err(|_| {
-            ServiceError::new(Reason::Internal, "the gossip of this node has stopped")
-        })?;
+        let coverage = response
+            .await
+            .map_err(|_| ServiceError::new(Reason::Internal, "gossip has stopped on this node"))?;
         if coverage.covered {
             return Ok(());
         }
         if cluster.platform.monotonic() >= deadline {
             let missing: Vec<String> = coverage.missing.iter().map(ToString::to_string).collect();
             let message = format!(
-                "the change was made, but has not reached {}: the propagation model `none` waits \
+                "the change was committed but has not reached {}: propagation model `none` waits \
                  for every node",
                 missing.join(", ")
             );
@@ -243,7 +243,7 @@ async fn wait_for(
                 return Ok(());
             }
             let current_bound = staleness
-                .map_or_else(|| "not known".to_owned(), |age| format!("{} ms", age.as_millis()));
+                .map_or_else(|| "unknown".to_owned(), |age| format!("{} ms", age.as_millis()));
             let message = format!(
                 "the view of {} may be older than {} ms: its staleness bound is {current_bound}",
                 cluster.me,

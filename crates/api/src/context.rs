@@ -2,7 +2,7 @@
 //!
 //! [`Context::read`], [`Context::commit`] and [`Context::authorize`] each check a permission before
 //! they return anything. Wider access, through [`Context::api`], fails until a check has passed,
-//! unless the operation's registry row says that it authorizes in its own way.
+//! unless the operation's registry row specifies custom authorization.
 
 mod authorize;
 mod commit;

@@ -103,8 +103,10 @@ impl Api {
         timeout: Duration,
     ) -> Result<DecisionView, ServiceError> {
         if requests.len() > BATCH_REQUESTS_MAX {
-            let message =
-                format!("{} questions are more than {BATCH_REQUESTS_MAX}", requests.len());
+            let message = format!(
+                "a batch of {} requests exceeds the limit of {BATCH_REQUESTS_MAX}",
+                requests.len()
+            );
             return Err(ServiceError::new(Reason::TooLarge, message));
         }
         let cluster = &self.cluster;

@@ -20,7 +20,7 @@ use tidegate_cluster::{
     peers::PeerCallError,
     router::{LEADER_RETRY, no_quorum, unknown_outcome},
 };
-use tidegate_proto::peer::v1::{CarriedCall, CarryRequest, CarryResponse, Door};
+use tidegate_proto::peer::v1::{Endpoint, ForwardCallRequest, ForwardCallResponse, ForwardedCall};
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
 use tonic::{Code, Status};
@@ -52,7 +52,7 @@ pub struct Redirect(pub GroupId);
 pub(crate) fn must_forward() -> ServiceError {
     ServiceError::new(
         Reason::NotReady,
-        "only voters of a group change anything in it, and this node is none",
+        "this node is not a voter of the Raft group and cannot write to it",
     )
 }
 
@@ -64,15 +64,15 @@ pub(crate) fn must_forward() -> ServiceError {
 pub(crate) async fn send(
     cluster: &Cluster,
     target: Target,
-    request: &CarriedCall,
+    request: &ForwardedCall,
     timeout: Duration,
-) -> Result<Option<CarryResponse>, ServiceError> {
+) -> Result<Option<ForwardCallResponse>, ServiceError> {
     let mut group = target.group;
     if target.is_optional {
         return Ok(sessions::try_voters(cluster, group, request, timeout).await);
     }
     // A sign-in step consumes its code, so a slow voter must not be overtaken by the next one.
-    let is_sign_in = request.door() == Door::SignIn;
+    let is_sign_in = request.endpoint() == Endpoint::SignIn;
     if is_sign_in && is_partitioned(cluster, group) {
         return Err(no_quorum(group));
     }
@@ -87,8 +87,8 @@ pub(crate) async fn send(
             }
             last_error = match send_to(cluster, node, request, remaining.min(attempt_timeout)).await
             {
-                // The account was migrated, and this node has not heard of it yet.
-                Ok(CarryResponse { group: Some(other), .. }) => {
+                // The account was migrated, and this node has not seen the migration yet.
+                Ok(ForwardCallResponse { group: Some(other), .. }) => {
                     group = GroupId(other);
                     last_error = must_forward();
                     break;
@@ -115,11 +115,14 @@ pub(crate) async fn send(
 async fn send_to(
     cluster: &Cluster,
     node: NodeId,
-    request: &CarriedCall,
+    request: &ForwardedCall,
     timeout: Duration,
-) -> Result<CarryResponse, PeerCallError> {
-    let request = CarryRequest { call: Some(request.clone()) };
-    cluster.peers.call(node, timeout, |mut client| async move { client.carry(request).await }).await
+) -> Result<ForwardCallResponse, PeerCallError> {
+    let request = ForwardCallRequest { call: Some(request.clone()) };
+    cluster
+        .peers
+        .call(node, timeout, |mut client| async move { client.forward_call(request).await })
+        .await
 }
 
 /// Returns the other voters of `group`, the likely leader first. Sign-ins are instead spread by

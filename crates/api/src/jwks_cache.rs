@@ -140,8 +140,11 @@ impl JwksCache {
             return Ok(keys);
         }
         let permits = (entry.waiters.try_acquire(), self.waiters.try_acquire());
-        let (Ok(_issuer_permit), Ok(_total_permit)) = permits else { return Err(FetchError::Soon) };
-        let _account_permit = self.account_waiters.try_acquire(account).ok_or(FetchError::Soon)?;
+        let (Ok(_issuer_permit), Ok(_total_permit)) = permits else {
+            return Err(FetchError::Throttled);
+        };
+        let _account_permit =
+            self.account_waiters.try_acquire(account).ok_or(FetchError::Throttled)?;
         let (fetcher, entry) = (Arc::clone(&self.fetcher), Arc::clone(&entry));
         let (platform, times) = (Arc::clone(&self.platform), self.times);
         let (issuer, jws) = (issuer.to_owned(), jws.clone());
@@ -155,12 +158,12 @@ impl JwksCache {
                 .next_action(&times, platform.monotonic(), |keys| keys.has_key_for(&jws));
             let stale = match step {
                 JwksAction::Use(keys) => return Ok(keys),
-                JwksAction::Refuse => {
-                    return Err(entry.last_error.lock().unwrap_or(FetchError::Soon));
+                JwksAction::Reject => {
+                    return Err(entry.last_error.lock().unwrap_or(FetchError::Throttled));
                 }
-                JwksAction::Ask(stale) => stale,
+                JwksAction::Fetch(stale) => stale,
             };
-            let _permit = account_fetches.try_acquire(account).ok_or(FetchError::Soon)?;
+            let _permit = account_fetches.try_acquire(account).ok_or(FetchError::Throttled)?;
             entry.cache.lock().record_fetch(platform.monotonic());
             match fetch_keys(&fetcher, &issuer, &thumbprints, development).await {
                 Ok(keys) => {
@@ -170,13 +173,13 @@ impl JwksCache {
                     Ok(keys)
                 }
                 Err(error) => {
-                    tracing::warn!(%issuer, %error, "the keys of an identity provider can't be fetched");
+                    tracing::warn!(%issuer, %error, "failed to fetch identity provider keys");
                     *entry.last_error.lock() = Some(error);
                     stale.ok_or(error)
                 }
             }
         });
-        task.await.unwrap_or(Err(FetchError::Soon))
+        task.await.unwrap_or(Err(FetchError::Throttled))
     }
 
     /// Sends one request to a provider for a sign-in.
@@ -192,7 +195,7 @@ impl JwksCache {
         let _permits = per_account
             .try_acquire(account)
             .zip(total.try_acquire().ok())
-            .ok_or(FetchError::Soon)?;
+            .ok_or(FetchError::Throttled)?;
         self.fetcher.request(url, post, thumbprints, development).await
     }
 

@@ -1,16 +1,16 @@
 //! The request pipeline, the registry of operations and their handlers.
 //!
-//! A front end decodes a request's operation and calls [`pipeline::run`], which authenticates,
-//! limits, executes, forwards and audits it according to the operation's row in the [`registry`].
-//! The handler, in [`ops`], receives a [`Context`] and reaches account state through it.
+//! A front end decodes a request and calls [`pipeline::run`], which authenticates, rate-limits,
+//! executes or forwards, and audits it as specified by the operation's entry in the [`registry`].
+//! The handler, in [`ops`], receives a [`Context`] and accesses account state through it.
 //!
 //! # Invariants
 //!
-//! - A request succeeds only after a permission check has passed, unless its row exempts it.
+//! - A request succeeds only after a permission check has passed, unless the registry exempts it.
 //! - A change and its audit record commit in the same Raft log entry.
 //! - A node serves every write that it has acknowledged, unless a propagation model delays it.
 //! - Expensive operations never run on the serving threads.
-//! - Nothing depends on an operation's name, and no request state is implicit.
+//! - No code branches on an operation's name, and request state is always passed explicitly.
 
 pub mod audit;
 pub mod authenticate;

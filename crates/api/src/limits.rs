@@ -22,7 +22,7 @@ pub use self::{
 };
 use crate::error::ApiError;
 
-/// One account may use at most this fraction (1/n) of `limits.calls_max`.
+/// One account may use at most this fraction (1/n) of `limits.requests_max`.
 const ACCOUNT_FRACTION: usize = 4;
 /// How long the body of a signed request may take to arrive.
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,7 +50,7 @@ pub struct Limits {
 
 impl Limits {
     pub(crate) fn new(cluster: &Cluster) -> Self {
-        let requests_max = cluster.config.limits.calls_max;
+        let requests_max = cluster.config.limits.requests_max;
         Self {
             bodies: ConnectionLimiter::new(requests_max),
             requests: FairLimiter::new((requests_max / ACCOUNT_FRACTION).max(1)),
@@ -86,7 +86,7 @@ impl Limits {
                 Ok(collected) => Ok(collected.to_bytes()),
                 Err(error) if error.is::<LengthLimitError>() => Err(ApiError::new(
                     Code::RequestEntityTooLarge,
-                    format!("a body of more than {bytes_max} bytes is too large"),
+                    format!("the request body exceeds the limit of {bytes_max} bytes"),
                 )),
                 Err(error) => Err(malformed(format!("the body is incomplete: {error}"))),
             },

@@ -10,7 +10,7 @@
 //! record        the audit event and metrics, for every outcome
 //! ```
 //!
-//! A request is cancelled when its client disconnects, unless it has proposed a change: then it
+//! A request is canceled when its client disconnects, unless it has proposed a change: then it
 //! runs to completion, so that its audit record and any alarms report what happened.
 
 mod admit;

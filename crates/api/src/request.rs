@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderName, header::AUTHORIZATION, request::Parts, uri::Authority};
 use tidegate_net::{connection::PeerIdentity, connection_limiter::Slot};
-use tidegate_proto::peer::v1::Arrival;
+use tidegate_proto::peer::v1::IngressInfo;
 use tidegate_service::Caller;
 
 use crate::operation::Operation;
@@ -48,13 +48,13 @@ pub struct Source {
     pub forwarded: Option<Forwarded>,
 }
 
-/// A forwarding node's report about a request.
+/// Request metadata supplied by the forwarding node.
 #[derive(Clone, Debug)]
 pub struct Forwarded {
     /// The region of the node that the client called.
     pub region: String,
     /// The event id, time and TLS details at that node.
-    pub arrival: Option<Arrival>,
+    pub arrival: Option<IngressInfo>,
 }
 
 impl Source {
@@ -79,7 +79,7 @@ pub struct RequestHead {
     pub operation: Operation,
     /// The HTTP method, URI and headers.
     pub parts: Parts,
-    /// Where it came from.
+    /// The client's connection details.
     pub source: Source,
     /// The request id that the response reports; empty if the protocol has none.
     pub request_id: String,

@@ -95,7 +95,7 @@ pub async fn run(cluster: Arc<Cluster>, usage: Arc<Usage>) {
         writes.extend(usage.accesses.take(&view, &cluster.region.to_string()));
         for batch in writes.chunks(BATCH_SIZE) {
             if let Err(error) = cluster.local_log.append(batch.to_vec()).await {
-                tracing::warn!(%error, "last uses were not written down");
+                tracing::warn!(%error, "failed to persist last-used data");
                 break;
             }
         }

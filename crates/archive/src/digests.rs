@@ -35,7 +35,8 @@ pub(crate) fn insert(db: &Connection, row: i64, decoded: &DecodedBlock) -> Resul
     }
     for status in &decoded.contents.statuses {
         let sql = "INSERT INTO statuses VALUES (?1, ?2, ?3, ?4, ?5)
-            ON CONFLICT DO UPDATE SET node = ?3, time = ?4, bytes = ?5 WHERE time <= ?4 OR node = ?3";
+            ON CONFLICT DO UPDATE SET node = ?3, time = ?4, bytes = ?5 WHERE time <= ?4 OR node \
+             = ?3";
         run(db, sql, (status.account, &status.name, node, time, status.encode_to_vec()))?;
         if !status.public_key.is_empty() {
             let sql = "INSERT INTO public_keys VALUES (?1, ?2, ?2)
@@ -53,7 +54,8 @@ impl Archive {
         let db = self.reader();
         let sql = "SELECT time, sink, key, hash, row, node FROM digests JOIN blocks USING (row)
             WHERE account = ?1 AND time IN (
-                SELECT DISTINCT time FROM digests WHERE account = ?1 AND time > ?2 ORDER BY time LIMIT ?3)
+                SELECT DISTINCT time FROM digests WHERE account = ?1 AND time > ?2 ORDER BY time \
+             LIMIT ?3)
             ORDER BY time, row";
         let to_digest = |(end, sink, key, hash, row, node): (_, _, _, _, u64, _)| {
             let witnesses = rows(&db, "SELECT node FROM witnesses WHERE row = ?", [row])?;

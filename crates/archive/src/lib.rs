@@ -51,10 +51,10 @@ const SCAN_BLOCKS_MAX: u32 = 4_096;
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// A database error, such as a full or failing disk.
-    #[error("the file of the audit trail can't be used: {0}")]
+    #[error("audit log database error: {0}")]
     Database(#[from] rusqlite::Error),
     /// The block in this row is corrupt.
-    #[error("block {0} of the audit trail is damaged at this node: ask again in a minute")]
+    #[error("audit log block {0} is damaged at this node: retry in a minute")]
     Damaged(u64),
     /// A block cannot be decoded.
     #[error(transparent)]
@@ -207,7 +207,10 @@ impl Archive {
         db.set_prepared_statement_cache_capacity(64);
         schema::prepare(&mut db)?;
         // 8 MiB is enough to cache the index of the newest segments.
-        db.execute_batch("PRAGMA cache_size = -8192; PRAGMA journal_size_limit = 16777216; PRAGMA temp_store = MEMORY")?;
+        db.execute_batch(
+            "PRAGMA cache_size = -8192; PRAGMA journal_size_limit = 16777216; \
+             PRAGMA temp_store = MEMORY",
+        )?;
         let (recent, index_damaged) = Default::default();
         Ok(Self { writer: Mutex::new(db), reader: None, recent, index_damaged })
     }
@@ -237,7 +240,8 @@ impl Archive {
 
     /// Returns up to `limit` facts whose names start with `prefix` and sort after `after`.
     pub fn facts(&self, prefix: &str, after: &str, limit: usize) -> Result<Vec<Fact>> {
-        let sql = "SELECT name, value FROM facts WHERE name > max(?1, ?2) AND name < ?1 || '~' ORDER BY name LIMIT ?3";
+        let sql = "SELECT name, value FROM facts WHERE name > max(?1, ?2) AND name < ?1 || '~' \
+             ORDER BY name LIMIT ?3";
         rows(&self.writer.lock(), sql, (prefix, after, limit))
     }
 

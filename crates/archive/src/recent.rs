@@ -20,7 +20,7 @@ impl RecentEvents {
     pub(crate) fn record(&mut self, blocks: &[DecodedBlock]) {
         let mut runs = BTreeMap::<u64, Vec<i64>>::new();
         for DecodedBlock { block, index, .. } in
-            blocks.iter().filter(|b| b.block.kind() == BlockKind::Calls)
+            blocks.iter().filter(|b| b.block.kind() == BlockKind::Requests)
         {
             runs.entry(block.node).or_default().extend(&index.ids);
         }

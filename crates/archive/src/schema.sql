@@ -1,6 +1,6 @@
 -- Times are milliseconds since the Unix epoch.
--- Blocks that arrived one after the other. `oldest` and `newest` are the times of their events,
--- `began` is this node's own time.
+-- Segments: runs of blocks in arrival order. `oldest` and `newest` are event times; `began` is
+-- this node's local time.
 CREATE TABLE epochs (
     epoch INTEGER PRIMARY KEY AUTOINCREMENT,
     began INTEGER, oldest INTEGER, newest INTEGER, weight INTEGER, is_indexed INTEGER
@@ -11,9 +11,9 @@ CREATE TABLE blocks (
     name BLOB UNIQUE, epoch INTEGER, node INTEGER, kind INTEGER, oldest INTEGER, newest INTEGER
 );
 CREATE INDEX blocks_by_epoch ON blocks (epoch);
-CREATE INDEX strangers ON blocks (node, newest) WHERE kind = 2;
+CREATE INDEX unauthenticated ON blocks (node, newest) WHERE kind = 2;
 CREATE TABLE bodies (row INTEGER PRIMARY KEY, bytes BLOB);
--- A second hash for one key stands beside the first.
+-- Conflicting hashes for the same key are all kept.
 CREATE TABLE digests (
     account INTEGER, time INTEGER, sink TEXT, key TEXT, hash TEXT, row INTEGER,
     PRIMARY KEY (account, time, sink, key, hash)
@@ -34,28 +34,29 @@ CREATE TABLE terms (
     epoch INTEGER, term INTEGER, row INTEGER, places BLOB, checksum INTEGER,
     PRIMARY KEY (epoch, term, row)
 ) WITHOUT ROWID;
--- The index of the last epoch's large blocks. `ids` has the term of each event's id. `terms` has
--- an item for each other term: its eight bytes, a length, and that many places (32: a bitmap).
+-- The index of the current segment's large blocks. `ids` has the term of each event's id. `terms` has
+-- an item for each other term: its eight bytes, a length, and that many offsets (32: a bitmap).
 CREATE TABLE waiting (row INTEGER PRIMARY KEY, checksum INTEGER, ids BLOB, terms BLOB);
--- Those terms once their epoch is over. An item begins with two bytes: its block's row, less
+-- Those terms after their segment is closed. An item starts with two bytes: its block's row minus
 -- `first`.
 CREATE TABLE lists (
     epoch INTEGER, term INTEGER, first INTEGER, items BLOB, checksum INTEGER,
     PRIMARY KEY (epoch, term, first)
 ) WITHOUT ROWID;
--- The ids of large blocks. `items` has nine bytes for each event: its term and its place.
+-- The ids of large blocks. `items` has nine bytes for each event: its term and its offset.
 CREATE TABLE ids (
     epoch INTEGER, bucket INTEGER, row INTEGER, items BLOB, checksum INTEGER,
     PRIMARY KEY (epoch, bucket, row)
 ) WITHOUT ROWID;
--- `next_term` is the first term that the era's summary lacks, in eight bytes; empty: it is complete.
+-- `next_term` is the first term that is missing from the segment group's summary, in eight bytes.
+-- It is empty once the summary is complete.
 CREATE TABLE eras (era INTEGER PRIMARY KEY, next_term BLOB, checksum INTEGER);
 -- `postings` has three bytes for each event, in ascending order; empty: the term is too common.
 CREATE TABLE summaries (
     era INTEGER, term INTEGER, postings BLOB, checksum INTEGER, PRIMARY KEY (era, term)
 ) WITHOUT ROWID;
 -- The summary of `ids`. `first` is the smallest term of a row. `items` has twelve bytes for each
--- id: its term, and a bit for each epoch of the era.
+-- id: its term, and a bit for each segment of the group.
 CREATE TABLE runs (
     era INTEGER, first INTEGER, items BLOB, checksum INTEGER, PRIMARY KEY (era, first)
 ) WITHOUT ROWID;

@@ -42,7 +42,7 @@ pub struct SearchPage {
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Candidate {
-    Epoch(u64),
+    Segment(u64),
     Block { row: u64, node: u64, positions: Vec<u8> },
 }
 
@@ -217,7 +217,7 @@ impl Archive {
         let sql = "SELECT newest, epoch FROM epochs WHERE newest >= ? AND oldest <= ?";
         let segments = rows(&self.reader(), sql, times)?.into_iter();
         let mut heap: BinaryHeap<(u64, Candidate)> =
-            segments.map(|(newest, segment)| (newest, Candidate::Epoch(segment))).collect();
+            segments.map(|(newest, segment)| (newest, Candidate::Segment(segment))).collect();
         let (mut best, mut opened) = (BTreeMap::<SearchCursor, LoggedEvent>::new(), 0);
         let (mut blocks_by_node, mut segment_filter) = (BTreeMap::new(), SegmentFilter::default());
         let rank = |found: &LoggedEvent| (is_trusted(found.node), !found.is_recovered);
@@ -232,7 +232,7 @@ impl Archive {
             }
             let (row, node, positions) = match candidate {
                 Candidate::Block { row, node, positions } => (row, node, positions),
-                Candidate::Epoch(segment) => {
+                Candidate::Segment(segment) => {
                     if segment_filter.may_match(self, segment, &search_terms.terms)? {
                         heap.extend(candidates(self, segment, &mut search_terms, times)?);
                     }

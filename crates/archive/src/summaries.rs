@@ -114,7 +114,8 @@ fn drop_summary(db: &Connection, group: u64) -> Result<()> {
 /// Drops the summary of one group that has no indexed segment left. Returns false if there is none.
 pub(crate) fn expire(db: &Connection) -> Result<bool> {
     let sql = "SELECT era FROM eras WHERE NOT EXISTS (
-        SELECT 1 FROM epochs WHERE is_indexed AND epoch >= era * ?1 AND epoch < (era + 1) * ?1) LIMIT 1";
+        SELECT 1 FROM epochs WHERE is_indexed AND epoch >= era * ?1 AND epoch < (era + 1) * ?1) \
+         LIMIT 1";
     let Some(group) = value::<u64>(db, sql, [SEGMENTS_PER_GROUP])? else { return Ok(false) };
     drop_summary(db, group)?;
     Ok(true)
@@ -131,7 +132,8 @@ fn next_unfinished_group(archive: &Archive, db: &Connection) -> Result<Option<(u
         // The progress is unknown, so the summary starts over.
         drop_summary(db, group)?;
     }
-    let sql = "SELECT epoch / ?1 FROM epochs WHERE is_indexed AND epoch < (SELECT max(epoch) FROM epochs) / ?1 * ?1
+    let sql = "SELECT epoch / ?1 FROM epochs WHERE is_indexed AND epoch < (SELECT max(epoch) \
+         FROM epochs) / ?1 * ?1
         AND epoch / ?1 NOT IN (SELECT era FROM eras) ORDER BY epoch DESC LIMIT 1";
     let Some(group) = value::<u64>(db, sql, [SEGMENTS_PER_GROUP])? else { return Ok(None) };
     // Mark its segments full, so that they get no more blocks even if all later ones expire.

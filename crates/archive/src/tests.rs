@@ -44,15 +44,19 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
     fn pages_contain_each_match_once_in_order(
-        arrivals in prop::collection::vec((0_u64..60, prop::collection::vec((0_u16..90, 0_u64..4), 1..12)), 1..40),
+        arrivals in prop::collection::vec(
+            (0_u64..60, prop::collection::vec((0_u16..90, 0_u64..4), 1..12)),
+            1..40,
+        ),
         limit in 1_usize..20, attributes in 0_usize..3, from in 0_u64..30, cold in 0_u64..90,
         steps in 0_usize..12,
     ) {
         let (archive, mut expected) = (Archive::in_memory().unwrap(), Vec::new());
         for (start, events) in arrivals {
-            let events: Vec<_> = events.into_iter().map(|(id, later)| event(id, start + later)).collect();
+            let events: Vec<_> =
+                events.into_iter().map(|(id, later)| event(id, start + later)).collect();
             expected.extend(events.clone());
-            archive.append(&blocks(1, BlockKind::Calls, events), &[], 100).unwrap();
+            archive.append(&blocks(1, BlockKind::Requests, events), &[], 100).unwrap();
             // Summaries can be missing, partial or complete.
             for _ in 0..steps {
                 archive.summarize().unwrap();
@@ -60,34 +64,43 @@ proptest! {
         }
         while archive.expire(cold, 0).unwrap() {}
         for target in expected.iter().step_by(7) {
-            let attributes = vec![(Attribute::EventName, target.name.clone()), (Attribute::EventId, uuid(&target.id))];
-            let found = search_all(&archive, &Filter { account: target.account, attributes, ..filter() }, 9);
+            let attributes = vec![
+                (Attribute::EventName, target.name.clone()),
+                (Attribute::EventId, uuid(&target.id)),
+            ];
+            let by_id = Filter { account: target.account, attributes, ..filter() };
+            let found = search_all(&archive, &by_id, 9);
             prop_assert!(found.iter().any(|found| found.event == *target));
             let signers = archive.signers([target].into_iter()).unwrap().concat();
-            prop_assert!(signers.contains(&(1, BlockKind::Calls)));
+            prop_assert!(signers.contains(&(1, BlockKind::Requests)));
         }
-        let pairs = [(Attribute::EventName, "Call1".to_owned()), (Attribute::Username, "USER4".to_owned())];
-        let filter = Filter { times: from..=55, attributes: pairs[..attributes].to_vec(), ..filter() };
+        let pairs =
+            [(Attribute::EventName, "Call1".to_owned()), (Attribute::Username, "USER4".to_owned())];
+        let filter =
+            Filter { times: from..=55, attributes: pairs[..attributes].to_vec(), ..filter() };
         expected.retain(|e| e.account == 1 && (from..=55).contains(&e.time));
-        expected.retain(|e| (attributes < 1 || e.name == "Call1") && (attributes < 2 || e.identity.name == "user4"));
+        expected.retain(|e| {
+            (attributes < 1 || e.name == "Call1") && (attributes < 2 || e.identity.name == "user4")
+        });
         expected.sort_by_key(|e| core::cmp::Reverse((e.time, e.content_hash())));
         expected.dedup();
-        let found: Vec<_> = search_all(&archive, &filter, limit).into_iter().map(|found| found.event).collect();
+        let found: Vec<_> =
+            search_all(&archive, &filter, limit).into_iter().map(|found| found.event).collect();
         prop_assert_eq!(found, expected);
     }
 }
 
 #[test]
 fn summaries_skip_segments_and_expire_with_them() {
-    let folder = tempfile::tempdir().unwrap();
-    let open = || Archive::open(&folder.path().join("trail"), false).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Archive::open(&dir.path().join("trail"), false).unwrap();
     // Each block fills a segment. Ada appears in all of them but is denied only in the fourth.
     for segment in 1..=6 {
         let mut events: Vec<_> =
             (0..64).map(|n| event(128 * segment + 2 * n, segment.into())).collect();
         events[7].identity.name = "ada".into();
         events[if segment == 4 { 7 } else { 8 }].fail("AccessDenied", "");
-        open().append(&blocks(1, BlockKind::Calls, events), &[], 9).unwrap();
+        open().append(&blocks(1, BlockKind::Requests, events), &[], 9).unwrap();
     }
     let pairs = [
         (Attribute::Username, "ada"),
@@ -108,7 +121,7 @@ fn summaries_skip_segments_and_expire_with_them() {
     while open().summarize().unwrap() {
         assert_eq!(search_all(&open(), &denied, 9).len(), 1);
     }
-    assert_eq!(candidates(&terms), [4, 6], "the last era is not over");
+    assert_eq!(candidates(&terms), [4, 6], "the last group is not complete");
     assert_eq!(candidates(&terms[2..]), [1, 2, 3, 4, 5, 6], "the term is too common");
     assert_eq!(candidates(&[0]), [6]);
     let archive = open();
@@ -126,7 +139,7 @@ fn ids_in_buckets_are_summarized_and_expire() {
     let archive = Archive::in_memory().unwrap();
     for segment in 1..=4 {
         let events = (0..64).map(|n| event(128 * segment + 2 * n, segment.into())).collect();
-        archive.append(&blocks(1, BlockKind::Calls, events), &[], 9).unwrap();
+        archive.append(&blocks(1, BlockKind::Requests, events), &[], 9).unwrap();
     }
     let count = |sql| value::<u64>(&archive.reader(), sql, []).unwrap().unwrap();
     assert_eq!(count("SELECT count(*) FROM lists"), 3 * 16, "a block has 16 other terms");
@@ -151,7 +164,7 @@ fn run_lists_every_segment_with_id() {
     // Segments 2 and 3 form one group, and two nodes signed the same events.
     for (node, first) in [(1, 128), (2, 0), (3, 0), (4, 256)] {
         let events = (0..64).map(|n| event(first + 2 * n, 7)).collect();
-        archive.append(&blocks(node, BlockKind::Calls, events), &[], 9).unwrap();
+        archive.append(&blocks(node, BlockKind::Requests, events), &[], 9).unwrap();
     }
     while archive.summarize().unwrap() {}
     for id in (0..128).step_by(2) {
@@ -171,7 +184,7 @@ fn summary_drops_terms_of_trimmed_failures() {
         while archive.summarize().unwrap() {}
         assert_eq!(summarized(0), (minute > 1).then_some(0));
         let events = (0..64).map(|n| event(128 * minute + 2 * n, minute.into())).collect();
-        archive.append(&blocks(1, BlockKind::Strangers, events), &[], 9).unwrap();
+        archive.append(&blocks(1, BlockKind::AuthenticationFailures, events), &[], 9).unwrap();
     }
     assert_eq!(summarized(0), None);
 }
@@ -183,15 +196,15 @@ fn trimming_failures_keeps_real_events_in_summary() {
         let events = (0..64).map(|n| event(first + 2 * n, time)).collect();
         archive.append(&blocks(1, kind, events), &[], 9).unwrap();
     };
-    append(BlockKind::Calls, 128, 9);
+    append(BlockKind::Requests, 128, 9);
     // One group has a forged block whose index is dropped, and a real block with the same ids.
-    append(BlockKind::Strangers, 0, 1);
-    append(BlockKind::Calls, 0, 9);
-    append(BlockKind::Calls, 256, 9);
+    append(BlockKind::AuthenticationFailures, 0, 1);
+    append(BlockKind::Requests, 0, 9);
+    append(BlockKind::Requests, 256, 9);
     while archive.expire(5, 0).unwrap() {}
     while archive.summarize().unwrap() {}
     for minute in 3..6 {
-        append(BlockKind::Strangers, 128 * minute, 9);
+        append(BlockKind::AuthenticationFailures, 128 * minute, 9);
     }
     let attributes = vec![(Attribute::EventId, uuid(&event(0, 9).id))];
     assert_eq!(search_all(&archive, &Filter { attributes, ..filter() }, 9).len(), 1);
@@ -204,11 +217,11 @@ fn node_cannot_hide_event_by_reusing_id() {
         archive.append(&blocks(node, kind, vec![event]), &[], 9).unwrap();
         search_all(&archive, &filter(), 1).iter().map(|found| found.node).collect::<BTreeSet<_>>()
     };
-    assert_eq!(signers(5, BlockKind::Calls, event(0, 7)), [5].into());
+    assert_eq!(signers(5, BlockKind::Requests, event(0, 7)), [5].into());
     assert_eq!(signers(2, BlockKind::Recovered, event(0, 7)), [2].into());
-    assert_eq!(signers(1, BlockKind::Calls, event(0, 7)), [1].into());
+    assert_eq!(signers(1, BlockKind::Requests, event(0, 7)), [1].into());
     assert_eq!(
-        signers(4, BlockKind::Calls, Event { name: "Harmless".into(), ..event(0, 7) }),
+        signers(4, BlockKind::Requests, Event { name: "Harmless".into(), ..event(0, 7) }),
         [1, 4].into()
     );
     let event_signers = archive.signers([event(0, 7), event(2, 7)].iter()).unwrap();
@@ -218,21 +231,21 @@ fn node_cannot_hide_event_by_reusing_id() {
 #[test]
 fn finds_signers_in_segments_open_at_event_time() {
     const HOUR: u64 = 3_600_000;
-    let folder = tempfile::tempdir().unwrap();
-    let open = || Archive::open(&folder.path().join("trail"), false).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Archive::open(&dir.path().join("trail"), false).unwrap();
     let events: Vec<_> = (0..64).map(|id| event(id, 3 * HOUR)).collect();
     // Each block fills a segment. The first block claims events from the future.
     for node in 1..=4 {
         let now = [HOUR, 2 * HOUR, 3 * HOUR, 99 * HOUR][usize::try_from(node - 1).unwrap()];
-        open().append(&blocks(node, BlockKind::Calls, events.clone()), &[], now).unwrap();
+        open().append(&blocks(node, BlockKind::Requests, events.clone()), &[], now).unwrap();
     }
-    let mut expected = vec![[2, 3, 4].map(|node| (node, BlockKind::Calls)).to_vec(); 64];
+    let mut expected = vec![[2, 3, 4].map(|node| (node, BlockKind::Requests)).to_vec(); 64];
     expected.push(Vec::new());
     assert_eq!(open().signers(events.iter().chain([&event(64, 3 * HOUR)])).unwrap(), expected);
     assert_eq!(
         value(&open().reader(), "SELECT count(DISTINCT row) FROM ids", []).unwrap(),
         Some(3),
-        "the last block still waits for its merge"
+        "the last block is still staged"
     );
 }
 
@@ -246,10 +259,10 @@ fn only_serving_nodes_event_clears_outbox_entry() {
         open.is_empty()
     };
     let stored = [
-        (2, BlockKind::Calls, event(0, 7)),
+        (2, BlockKind::Requests, event(0, 7)),
         (1, BlockKind::Recovered, event(0, 7)),
-        (1, BlockKind::Calls, Event { account: 2, ..event(0, 7) }),
-        (1, BlockKind::Calls, event(0, 7)),
+        (1, BlockKind::Requests, Event { account: 2, ..event(0, 7) }),
+        (1, BlockKind::Requests, event(0, 7)),
     ];
     assert_eq!(stored.map(clears), [false, false, false, true]);
 }
@@ -258,7 +271,7 @@ fn only_serving_nodes_event_clears_outbox_entry() {
 fn failure_blocks_evict_only_failure_blocks() {
     let archive = Archive::in_memory().unwrap();
     for time in 0..9 {
-        let kind = if time == 0 { BlockKind::Calls } else { BlockKind::Strangers };
+        let kind = if time == 0 { BlockKind::Requests } else { BlockKind::AuthenticationFailures };
         archive.append(&blocks(1, kind, vec![event(0, time)]), &[], 9).unwrap();
     }
     assert_eq!(
@@ -272,10 +285,10 @@ fn failure_blocks_evict_only_failure_blocks() {
 #[test]
 fn retains_blocks_until_expiry_and_detects_corruption() {
     const DAY: u64 = 86_400_000;
-    let folder = tempfile::tempdir().unwrap();
-    let open = || Archive::open(&folder.path().join("trail"), false).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Archive::open(&dir.path().join("trail"), false).unwrap();
     for (time, now) in [(DAY, DAY), (9_000 * DAY, 2 * DAY), (9 * DAY, 9 * DAY)] {
-        let blocks = blocks(1, BlockKind::Calls, vec![event(0, time)]);
+        let blocks = blocks(1, BlockKind::Requests, vec![event(0, time)]);
         assert_eq!(open().append(&blocks, &[], now).unwrap(), [true]);
         assert_eq!(open().append(&blocks, &[], now).unwrap(), [false]);
     }
@@ -285,21 +298,21 @@ fn retains_blocks_until_expiry_and_detects_corruption() {
     assert_eq!(archive.block_ids_after(2, &names[0].1, 9).unwrap(), names, "the file was replaced");
     while archive.expire(5 * DAY, 5 * DAY).unwrap() {}
     assert_eq!(archive.events(0, 9, (1, 0), 1 << 20).unwrap().0.len(), 1);
-    let other = blocks(1, BlockKind::Calls, vec![event(2, 9 * DAY)]).remove(0).block;
+    let other = blocks(1, BlockKind::Requests, vec![event(2, 9 * DAY)]).remove(0).block;
     run(&archive.writer.lock(), "UPDATE bodies SET bytes = ?", [other.encode_to_vec()]).unwrap();
     assert!(matches!(archive.search(&filter(), None, 9, |_| true), Err(ArchiveError::Damaged(3))));
     archive.set_aside(3).unwrap();
-    archive.append(&blocks(1, BlockKind::Calls, vec![event(0, 9 * DAY)]), &[], 9 * DAY).unwrap();
+    archive.append(&blocks(1, BlockKind::Requests, vec![event(0, 9 * DAY)]), &[], 9 * DAY).unwrap();
     assert_eq!(search_all(&archive, &filter(), 9).len(), 1);
 }
 
 #[test]
 fn wide_time_ranges_do_not_break_search() {
     let archive = Archive::in_memory().unwrap();
-    archive.append(&blocks(1, BlockKind::Calls, vec![event(0, 7)]), &[], 9).unwrap();
+    archive.append(&blocks(1, BlockKind::Requests, vec![event(0, 7)]), &[], 9).unwrap();
     for id in 0..200 {
         archive
-            .append(&blocks(5, BlockKind::Calls, vec![event(id, 0), event(id, 1 << 50)]), &[], 9)
+            .append(&blocks(5, BlockKind::Requests, vec![event(id, 0), event(id, 1 << 50)]), &[], 9)
             .unwrap();
     }
     assert_eq!(search_all(&archive, &Filter { times: 5..=9, ..filter() }, 9).len(), 1);

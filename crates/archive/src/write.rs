@@ -25,8 +25,10 @@ fn assign_segment(
     weight: usize,
     now: u64,
 ) -> Result<u64> {
-    let sql = "UPDATE epochs SET oldest = min(oldest, ?1), newest = max(newest, ?2), weight = weight + ?3
-        WHERE epoch = (SELECT max(epoch) FROM epochs) AND is_indexed AND weight < ?5 AND abs(?4 - began) < ?6";
+    let sql = "UPDATE epochs SET oldest = min(oldest, ?1), newest = max(newest, ?2), weight = \
+         weight + ?3
+        WHERE epoch = (SELECT max(epoch) FROM epochs) AND is_indexed AND weight < ?5 AND abs(?4 \
+         - began) < ?6";
     if run(db, sql, (oldest, newest, weight, now, summaries::SEGMENT_WEIGHT, SEGMENT_MILLIS))? == 0
     {
         lists::merge(archive, db)?;
@@ -51,7 +53,7 @@ fn insert(archive: &Archive, db: &Connection, decoded: &DecodedBlock, now: u64) 
     let row = db.last_insert_rowid();
     run(db, "INSERT INTO bodies VALUES (?, ?)", (row, block.encode_to_vec()))?;
     let add = |term, positions: &[u8]| TERMS.put(db, [segment.cast_signed(), term, row], positions);
-    let is_large = block.kind() == BlockKind::Calls && index.ids.len() >= ids::EVENTS_MIN;
+    let is_large = block.kind() == BlockKind::Requests && index.ids.len() >= ids::EVENTS_MIN;
     if is_large && lists::can_stage(index) {
         lists::stage(db, row, index)?;
     } else if is_large {
@@ -65,7 +67,7 @@ fn insert(archive: &Archive, db: &Connection, decoded: &DecodedBlock, now: u64) 
         }
     }
     digests::insert(db, row, decoded)?;
-    if block.kind() == BlockKind::Strangers {
+    if block.kind() == BlockKind::AuthenticationFailures {
         trim_failure_blocks(db, block.node)?;
     }
     Ok(true)
@@ -73,7 +75,8 @@ fn insert(archive: &Archive, db: &Connection, decoded: &DecodedBlock, now: u64) 
 
 /// Caps the number of failed-authentication blocks by deleting the oldest.
 fn trim_failure_blocks(db: &Connection, node: u64) -> Result<()> {
-    let sql = "SELECT row, epoch FROM blocks WHERE kind = 2 AND node = ? ORDER BY newest DESC LIMIT 1 OFFSET ?";
+    let sql = "SELECT row, epoch FROM blocks WHERE kind = 2 AND node = ? ORDER BY newest DESC \
+         LIMIT 1 OFFSET ?";
     for (row, segment) in rows::<(u64, u64)>(db, sql, (node, FAILURE_BLOCKS_MAX))? {
         // A damaged block's terms remain until their segment expires.
         let decoded = load_block(db, row).ok().flatten().and_then(|block| block.open().ok());

@@ -6,9 +6,9 @@
 //!
 //! | module | role |
 //! |--|--|
-//! | `record` | accepts the events of requests |
+//! | `record` | records an event for each request |
 //! | `backlog` | bounds the events in memory and enforces quotas |
-//! | `outbox` | keeps events that must not be lost in the store until they are in the log |
+//! | `outbox` | persists critical events until they have been written to the log |
 //! | [`writer`], `blocks` | sign events into blocks; expire old ones |
 //! | [`pull`] | replicates blocks between nodes |
 //! | [`search`] | authorizes and runs queries |
@@ -16,7 +16,7 @@
 //!
 //! # Invariants
 //!
-//! - The event of a change or of issued credentials is durable before the response is sent, unless
+//! - An event for a change or issued credentials is durable before the response is sent, unless
 //!   the disk fails, in which case an alarm is raised.
 //! - A node never reuses a sequence number. Dropped events leave a gap and raise an alarm.
 //! - A peer's block is stored only after it has passed peer authorization.

@@ -49,8 +49,8 @@ const FOLLOWERS_MAX: usize = 8;
 pub enum OpenError {
     /// The archive cannot be created or read.
     #[error(
-        "`{}`: {reason}. If it is damaged, move it and the files `-wal` and `-shm` away: the node \
-         then fetches the trail from the others",
+        "`{}`: {reason}. If the file is corrupt, move it and its `-wal` and `-shm` files away; \
+         the node then fetches the audit log from its peers",
         path.display()
     )]
     Archive {
@@ -189,7 +189,7 @@ impl AuditLog {
             self.damaged.fetch_add(1, Ordering::AcqRel);
             self.problems
                 .lock()
-                .insert("a damaged block was set aside, and is fetched from the other nodes");
+                .insert("a corrupt block was set aside and is being fetched from other nodes");
         }
         result.map_err(internal)
     }
@@ -238,7 +238,7 @@ impl AuditLog {
             return Ok(());
         }
         let node = self.cluster.me;
-        let message = format!("{node} can't write the audit trail to its disk: ask another node");
+        let message = format!("{node} cannot write the audit log to disk: use another node");
         Err(ServiceError::new(Reason::DiskFull, message))
     }
 
@@ -260,9 +260,9 @@ impl AuditLog {
         cluster.metrics.audit_alarms.get_or_create(&RuleLabel { rule: rule.clone() }).inc();
         // Root logins and denials are routine in development mode.
         if !cause.is_empty() && Cluster::is_development(&cluster.views.load()) {
-            tracing::info!(rule, account, cause, what = message, "an alarm of the audit trail");
+            tracing::info!(rule, account, cause, detail = message, "audit alarm raised");
         } else {
-            tracing::warn!(rule, account, cause, what = message, "an alarm of the audit trail");
+            tracing::warn!(rule, account, cause, detail = message, "audit alarm raised");
         }
         let facts = [
             ("rule", rule),

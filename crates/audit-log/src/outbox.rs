@@ -93,11 +93,11 @@ impl Destination for AuditLog {
         let signers = archive.signers(events.iter().map(|(event, _)| event)).map_err(internal)?;
         let (mut missing, mut changes) = (Vec::new(), Vec::new());
         for ((mut event, outbox_event), signers) in events.into_iter().zip(signers) {
-            if signers.contains(&(outbox_event.node, BlockKind::Calls)) {
+            if signers.contains(&(outbox_event.node, BlockKind::Requests)) {
                 continue;
             }
             if outbox_event.log_position.is_empty() {
-                missing.push((BlockKind::Calls, event));
+                missing.push((BlockKind::Requests, event));
             } else {
                 outbox_event.complete(&mut event);
                 changes.push(event);
@@ -130,7 +130,7 @@ impl Destination for AuditLog {
     }
 
     fn append(&self, mut events: Vec<(BlockKind, Event)>) -> Result<(), ServiceError> {
-        for kind in [BlockKind::Calls, BlockKind::Recovered] {
+        for kind in [BlockKind::Requests, BlockKind::Recovered] {
             let events = events
                 .extract_if(.., |(event_kind, _)| *event_kind == kind)
                 .map(|(_, event)| event);

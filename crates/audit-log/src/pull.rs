@@ -14,7 +14,7 @@ use prost::Message as _;
 use tidegate_archive::ArchiveError;
 use tidegate_audit::{Block, BlockContents, BlockKind, DecodedBlock};
 use tidegate_cluster::peer_authz::{self, PULL_BLOCKS_MAX};
-use tidegate_proto::peer::v1::{BlockPlace, PullTrailRequest, PullTrailResponse};
+use tidegate_proto::peer::v1::{BlockRef, PullAuditLogRequest, PullAuditLogResponse};
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
 
@@ -66,18 +66,19 @@ pub fn gaps(log: &AuditLog) -> Vec<(NodeId, String, Option<u64>)> {
 pub async fn handle(
     log: &AuditLog,
     peer: NodeId,
-    request: PullTrailRequest,
-) -> Result<PullTrailResponse, ServiceError> {
+    request: PullAuditLogRequest,
+) -> Result<PullAuditLogResponse, ServiceError> {
     let permit = log.pulls.try_acquire(peer.0);
-    let permit = permit
-        .ok_or_else(|| ServiceError::new(Reason::Overloaded, "this node pulls too much at once"))?;
+    let permit = permit.ok_or_else(|| {
+        ServiceError::new(Reason::Overloaded, "too many concurrent audit log pulls from this peer")
+    })?;
     let work = log.with_archive(move |archive| {
-        let (_permit, mut response, mut bytes) = (permit, PullTrailResponse::default(), 0);
+        let (_permit, mut response, mut bytes) = (permit, PullAuditLogResponse::default(), 0);
         if request.wanted.is_empty() {
-            let BlockPlace { row, name } = request.after.unwrap_or_default();
+            let BlockRef { row, name } = request.after.unwrap_or_default();
             let names = archive.block_ids_after(row, &name, PULL_BLOCKS_MAX)?.into_iter();
-            response.places =
-                names.map(|(row, name)| BlockPlace { row, name: name.to_vec().into() }).collect();
+            response.refs =
+                names.map(|(row, name)| BlockRef { row, name: name.to_vec().into() }).collect();
         }
         for name in &request.wanted {
             let block = archive.encoded_block(name)?.unwrap_or_default();
@@ -128,7 +129,7 @@ fn store(log: &AuditLog, from: NodeId, received: Vec<(Bytes, Bytes)>) -> Result<
         let Some(mut opened) =
             block.and_then(|block| block.open().ok()).filter(|b| b.id[..] == name)
         else {
-            tracing::debug!(%from, "a block of the audit trail was refused");
+            tracing::debug!(%from, "rejected an audit log block");
             continue;
         };
         // Each block and event also takes room in the index.
@@ -137,7 +138,7 @@ fn store(log: &AuditLog, from: NodeId, received: Vec<(Bytes, Bytes)>) -> Result<
         // The archive only needs the index, so free the decoded events early.
         opened.contents.events = Vec::new();
         log.pull_budget.lock().spend(from.0, bytes, log.now());
-        if opened.block.sealed >= log.days_ago(log.cluster.config.audit.keep_days) {
+        if opened.block.sealed >= log.days_ago(log.cluster.config.audit.retention_days) {
             events += opened.index.ids.len().max(unpacked >> 10);
             accepted.push(opened);
         }
@@ -152,13 +153,13 @@ fn store(log: &AuditLog, from: NodeId, received: Vec<(Bytes, Bytes)>) -> Result<
 async fn send(
     log: &AuditLog,
     peer: NodeId,
-    request: PullTrailRequest,
-) -> Result<PullTrailResponse, ServiceError> {
+    request: PullAuditLogRequest,
+) -> Result<PullAuditLogResponse, ServiceError> {
     let timeout = if request.wanted.is_empty() { LIST_TIMEOUT } else { FETCH_TIMEOUT };
     let response = log
         .cluster
         .peers
-        .call(peer, timeout, |mut client| async move { client.pull_trail(request).await });
+        .call(peer, timeout, |mut client| async move { client.pull_audit_log(request).await });
     response.await.map_err(internal)
 }
 
@@ -178,12 +179,13 @@ async fn fetch(
         let has_room = is_voter || log.pull_budget.lock().has_room(peer.0, log.now());
         let is_low = log.backlog.lock().is_disk_low;
         if is_low || !has_room {
-            return Err(internal("there is no room for its blocks"));
+            return Err(internal("out of disk space or quota for the peer's blocks"));
         }
-        let blocks =
-            send(log, peer, PullTrailRequest { after: None, wanted: wanted.clone() }).await?.blocks;
+        let blocks = send(log, peer, PullAuditLogRequest { after: None, wanted: wanted.clone() })
+            .await?
+            .blocks;
         if !(1..=wanted.len()).contains(&blocks.len()) {
-            return Err(internal("it gives other blocks than it has listed"));
+            return Err(internal("the peer returned an unexpected number of blocks"));
         }
         let (received, shared) =
             (wanted.drain(..blocks.len()).zip(blocks).collect(), Arc::clone(log));
@@ -196,16 +198,16 @@ async fn fetch(
 async fn pull_page(
     log: &Arc<AuditLog>,
     peer: NodeId,
-    cursor: &mut BlockPlace,
+    cursor: &mut BlockRef,
 ) -> Result<bool, ServiceError> {
-    let request = PullTrailRequest { after: Some(cursor.clone()), wanted: Vec::new() };
-    let mut positions = send(log, peer, request).await?.places;
+    let request = PullAuditLogRequest { after: Some(cursor.clone()), wanted: Vec::new() };
+    let mut positions = send(log, peer, request).await?.refs;
     if positions.len() > PULL_BLOCKS_MAX
         || positions
             .iter()
             .any(|position| position.name.len() != size_of::<tidegate_audit::BlockId>())
     {
-        return Err(internal("its list is beyond the bounds"));
+        return Err(internal("the peer returned an invalid block list"));
     }
     let is_full = positions.len() == PULL_BLOCKS_MAX;
     fetch(log, peer, positions.iter().map(|position| position.name.clone()).collect()).await?;
@@ -229,23 +231,20 @@ fn is_trusted_peer(log: &AuditLog, node: u64) -> bool {
 
 async fn follow(log: &Arc<AuditLog>, peer: NodeId) {
     let known = log.with_archive(move |archive| archive.fact(&format!("peer/{peer}"))).await;
-    let mut cursor = known
-        .ok()
-        .flatten()
-        .and_then(|fact| BlockPlace::decode(&fact[..]).ok())
-        .unwrap_or_default();
+    let mut cursor =
+        known.ok().flatten().and_then(|fact| BlockRef::decode(&fact[..]).ok()).unwrap_or_default();
     let (mut progress, mut damaged) = (PeerProgress::default(), 0);
     while is_trusted_peer(log, peer.0) {
         let started = log.now();
         if core::mem::replace(&mut damaged, log.damaged.load(Ordering::Acquire)) != damaged {
-            cursor = BlockPlace::default();
+            cursor = BlockRef::default();
         }
         let result = pull_page(log, peer, &mut cursor).await;
         progress.is_behind = matches!(result, Ok(true));
         match result {
             Ok(false) => progress.complete_at = Some(started),
             Ok(true) => {}
-            Err(error) => tracing::debug!(%peer, %error, "its audit trail was not pulled"),
+            Err(error) => tracing::debug!(%peer, %error, "failed to pull the peer's audit log"),
         }
         log.peers.lock().insert(peer.0, progress);
         tokio::time::sleep(if progress.is_behind { CATCH_UP_INTERVAL } else { POLL_INTERVAL })

@@ -88,7 +88,9 @@ impl AuditLog {
         if outbox::persist(self, event).await.is_ok() {
             return Ok(());
         }
-        self.problems.lock().insert("its store has not taken records that must be durable");
+        self.problems
+            .lock()
+            .insert("the store failed to persist audit records that must be durable");
         if can_reject { self.apply_failure_policy() } else { Ok(()) }
     }
 

@@ -44,7 +44,7 @@ pub fn invalid(exception: &str, message: impl Into<String>) -> ServiceError {
 
 impl AuditReader {
     /// Authorizes `action` on `resource` in the caller's own account. If `requested_account` is
-    /// another account, the caller must be an operator with `tidegate:ReadTrail` on it.
+    /// another account, the caller must be an operator with `tidegate:ReadAuditLog` on it.
     pub fn authorize(
         log: &AuditLog,
         caller: &Caller,
@@ -60,8 +60,9 @@ impl AuditReader {
         } else {
             requested_account.parse()
         };
-        let account = account
-            .map_err(|_| ServiceError::new(Reason::ValidationError, "an account has 12 digits"))?;
+        let account = account.map_err(|_| {
+            ServiceError::new(Reason::ValidationError, "an account id must have 12 digits")
+        })?;
         if account == caller.account {
             check(caller, action, resource)?;
         } else if is_operator(&view, caller) {
@@ -69,11 +70,11 @@ impl AuditReader {
             let root = view
                 .account(account)
                 .map_or_else(|_| format!("arn:aws:iam::{account}:root"), |state| state.root_arn());
-            check(caller, "tidegate:ReadTrail", &root)?;
+            check(caller, "tidegate:ReadAuditLog", &root)?;
         } else {
             return Err(ServiceError::new(
                 Reason::AccessDenied,
-                "only a cluster operator reads the trail of another account",
+                "only a cluster operator can read another account's audit log",
             ));
         }
         Ok(Self { account, requester: caller.account })
@@ -90,7 +91,7 @@ impl AuditReader {
             |message: String| invalid("InvalidLookupAttributesException", message);
         if search.attributes.len() > ATTRIBUTES_MAX {
             return Err(invalid_attributes(format!(
-                "A search takes at most {ATTRIBUTES_MAX} attributes."
+                "A search can have at most {ATTRIBUTES_MAX} attributes."
             )));
         }
         let read = |(key, value): &(String, String)| match Attribute::from_name(key) {
@@ -98,10 +99,10 @@ impl AuditReader {
                 Ok((attribute, value.clone()))
             }
             Some(_) => Err(invalid_attributes(format!(
-                "The value of {key} needs 1 to {VALUE_BYTES_MAX} bytes."
+                "The value of {key} must be 1 to {VALUE_BYTES_MAX} bytes."
             ))),
             None => Err(invalid_attributes(format!(
-                "An attribute is one of {}.",
+                "The attribute key must be one of {}.",
                 Attribute::NAMES.map(|a| a.0).join(", ")
             ))),
         };
@@ -112,7 +113,7 @@ impl AuditReader {
         if search.start.zip(search.end).is_some_and(|(start, end)| start > end) {
             return Err(invalid(
                 "InvalidTimeRangeException",
-                "The start time lies behind the end time.",
+                "The start time is after the end time.",
             ));
         }
         let start =
@@ -186,7 +187,7 @@ impl AuditReader {
             // The reason may name paths and hosts.
             for (_, status) in all.iter_mut().filter(|(_, s)| s.account == 0 && !s.error.is_empty())
             {
-                "the operator's sink fails".clone_into(&mut status.error);
+                "delivery to the operator's sink is failing".clone_into(&mut status.error);
             }
         }
         Ok(all)

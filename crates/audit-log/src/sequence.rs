@@ -19,7 +19,7 @@ pub(crate) fn resume(archive: &Archive, now: u64) -> Result<(u64, bool), Archive
     let next = if fact.len() > 8 { stored } else { (stored + 1).max(now.saturating_mul(1_000)) };
     // A node with a full disk must still start and serve decisions.
     if let Err(error) = archive.append(&[], &[sequence_fact(next, false)], now) {
-        tracing::warn!(%error, "the start is not noted in the audit trail");
+        tracing::warn!(%error, "failed to record the startup in the audit log");
     }
     Ok((next, fact.len() == 8))
 }

@@ -50,12 +50,12 @@ struct Sink {
 /// resolved address separately.
 pub fn check_allowed(log: &AuditLog, target: &SinkTarget) -> Result<(), String> {
     if !matches!(&*target.kind, "s3" | "webhook") {
-        return Err("an account's sink is of the kind s3 or webhook".to_owned());
+        return Err("an account's sink must be of kind s3 or webhook".to_owned());
     }
     if !target.address.starts_with("https://")
         && !Cluster::is_development(&log.cluster.views.load())
     {
-        return Err("an account's sink needs https".to_owned());
+        return Err("an account's sink must use https".to_owned());
     }
     let host = target.host();
     if !log
@@ -67,7 +67,7 @@ pub fn check_allowed(log: &AuditLog, target: &SinkTarget) -> Result<(), String> 
         .any(|pattern| wildcard_matches(&pattern.to_ascii_lowercase(), &host))
     {
         return Err(format!(
-            "the operator does not allow the host {host}: see the setting audit.account_hosts"
+            "the operator does not allow host {host}: see the audit.account_hosts setting"
         ));
     }
     Ok(())
@@ -116,7 +116,7 @@ pub async fn statuses(
     let (unreachable, mut all) = (unreachable(log), Vec::new());
     for (node, time, mut status) in reported {
         if unreachable.contains(&node) {
-            status.error = format!("n{node} delivers it, and is not heard");
+            status.error = format!("n{node}, which delivers to this sink, is unreachable");
         } else if time < since {
             continue;
         }
@@ -200,7 +200,10 @@ pub async fn run(log: Arc<AuditLog>) {
             log.report(
                 Rule::SinkFailed,
                 log.operator(),
-                format!("nobody delivers to the sink {name}: n{node} is silent or no member"),
+                format!(
+                    "no node is delivering to sink {name}: n{node} is unreachable or not a \
+                     cluster member"
+                ),
             );
         }
         while let Some(result) = tasks.try_join_next() {

@@ -63,7 +63,7 @@ impl State {
     }
 
     fn write_unwritten(&mut self, log: &AuditLog) -> Result<(), ArchiveError> {
-        write(log, BlockKind::Calls, &self.unwritten.0)?;
+        write(log, BlockKind::Requests, &self.unwritten.0)?;
         log.backlog.lock().mark_written(core::mem::take(&mut self.unwritten).1);
         Ok(())
     }
@@ -83,18 +83,19 @@ impl State {
             log.report(Rule::RecordsLost, account, format!("{}: {detail}", log.cluster.me));
         };
         for (account, count) in dropped {
-            report_loss(account, &format!("{count} records got no room"));
+            report_loss(account, &format!("{count} records were dropped for lack of space"));
         }
         for (account, count) in throttled {
             report_loss(
                 account,
                 &format!(
-                    "{count} calls were throttled by audit.daily_bytes_max, and have no record"
+                    "{count} requests were throttled by audit.daily_bytes_max and not recorded"
                 ),
             );
         }
         let problems = core::mem::take(&mut *log.problems.lock());
-        let low = "the disk is below audit.reserve_bytes, so it records no reads and pulls nothing";
+        let low = "free disk space is below audit.reserve_bytes, so reads are not recorded and \
+             replication is paused";
         for problem in problems.into_iter().chain(is_disk_low.then_some(low)) {
             report_loss(log.operator(), problem);
         }
@@ -106,7 +107,7 @@ impl State {
             (event.id, event.region) =
                 (log.random_id().to_vec().into(), log.cluster.region.to_string());
         }
-        write_now(log, BlockKind::Strangers, events.into_iter())
+        write_now(log, BlockKind::AuthenticationFailures, events.into_iter())
     }
 
     fn maintain(&mut self, log: &AuditLog) -> Result<(), ArchiveError> {
@@ -127,7 +128,7 @@ impl State {
                 self.retention_clock.min(log.now()).saturating_sub(u64::from(days) * DAY_MILLIS)
             };
             self.has_expired =
-                archive.expire(ago(settings.search_days), ago(settings.keep_days))?;
+                archive.expire(ago(settings.search_days), ago(settings.retention_days))?;
             archive.append(
                 &[],
                 &[(RETENTION_CLOCK_FACT.to_owned(), self.retention_clock.to_be_bytes().to_vec())],
@@ -148,7 +149,7 @@ impl State {
     }
 
     fn pass(&mut self, log: &AuditLog) {
-        let free = log.folder.as_ref().and_then(|folder| fs4::available_space(folder).ok());
+        let free = log.folder.as_ref().and_then(|dir| fs4::available_space(dir).ok());
         log.backlog.lock().is_disk_low =
             free.is_some_and(|free| free < log.cluster.config.audit.reserve_bytes);
         let result = self.flush(log);
@@ -166,7 +167,7 @@ impl State {
         }
         self.outbox.run_once(log);
         if let Err(error) = self.maintain(log) {
-            tracing::warn!(%error, "the audit trail was not tended");
+            tracing::warn!(%error, "audit log maintenance failed");
         }
     }
 }
@@ -179,7 +180,7 @@ pub async fn run(log: Arc<AuditLog>, writer: Writer) {
     }
     if log.had_unclean_shutdown {
         let message = format!(
-            "{} did not stop in order: the records of its last reads may be lost",
+            "{} did not shut down cleanly: records of its most recent reads may be lost",
             log.cluster.me
         );
         log.report(Rule::RecordsLost, log.operator(), message);
@@ -213,6 +214,6 @@ pub async fn shutdown(log: &Arc<AuditLog>, writer: Writer) {
         archive.append(&[], &[sequence_fact(*log.sequence.lock(), true)], log.now())
     });
     if let Err(error) = result.await {
-        tracing::warn!(%error, "the last records were not written");
+        tracing::warn!(%error, "failed to write the remaining audit records at shutdown");
     }
 }

@@ -11,7 +11,7 @@ pub const EVENT_NAME: &str = "Alarm";
 pub const ADMINISTRATOR: &str = "administrator";
 /// The fact set when an access key was unused for [`DORMANT_DAYS`]. Its value is the number of
 /// days.
-pub const DORMANT: &str = "quietDays";
+pub const DORMANT: &str = "dormantDays";
 /// The fact set when a dormant key is used from a new network.
 pub const NEW_NETWORK: &str = "newNetwork";
 /// The fact set on a failed sign-in. Its value is a keyed hash of the user name, because users
@@ -44,9 +44,9 @@ pub enum Rule {
     /// The policies of a principal that can grant permissions changed.
     AdministratorChanged,
     /// One principal was denied many times.
-    ManyRefusals,
+    ManyAccessDenials,
     /// One network failed to authenticate with many different names.
-    ManyNamesTried,
+    CredentialSpraying,
     /// A long-unused access key was used from a new network.
     DormantKeyUsed,
     /// A quarantine was created or lifted.
@@ -64,8 +64,8 @@ impl Rule {
         Self::SinkFailed,
         Self::RecordsLost,
         Self::AdministratorChanged,
-        Self::ManyRefusals,
-        Self::ManyNamesTried,
+        Self::ManyAccessDenials,
+        Self::CredentialSpraying,
         Self::DormantKeyUsed,
         Self::Quarantine,
         Self::TokenReused,
@@ -116,16 +116,14 @@ fn hash(account: u64, text: &str) -> i64 {
 fn alarm_for_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
     let recovery = |status: &str| {
         let Event { account, address, .. } = event;
-        let message =
-            format!("the root user of {account:012} {status}, by an order from {address}");
+        let message = format!(
+            "the root user of {account:012} {status} (signed admin command from {address})"
+        );
         Some((Rule::RootRecovery, message))
     };
     let (rule, target) = match event.name.as_str() {
         "PasswordRecoveryRequested" => {
-            return recovery(&format!(
-                "can be recovered from {} on",
-                event.facts.get(RECOVERY_DUE)?
-            ));
+            return recovery(&format!("can be recovered after {}", event.facts.get(RECOVERY_DUE)?));
         }
         "PasswordRecoveryCompleted" => return recovery("was recovered"),
         "Quarantine" | "LiftQuarantine" => (Rule::Quarantine, event.resources.join(", ")),
@@ -183,31 +181,29 @@ impl AlarmDetector {
             && !event.is_data
             && !event.is_report
             && should_raise(
-                Rule::ManyRefusals,
+                Rule::ManyAccessDenials,
                 hash(account, identity.principal()),
                 &uuid(&event.id),
                 DENIALS_THRESHOLD,
             )
         {
             triggered.push((
-                Rule::ManyRefusals,
+                Rule::ManyAccessDenials,
                 format!("{caller} was denied {DENIALS_THRESHOLD} times within ten minutes"),
             ));
         }
         if (name == AuthenticationFailure::EVENT_NAME || name_hash.is_some())
             && should_raise(
-                Rule::ManyNamesTried,
+                Rule::CredentialSpraying,
                 hash(0, &network(address)),
                 name_hash.unwrap_or(&identity.access_key),
                 NAMES_THRESHOLD,
             )
         {
+            let network = network(address);
             triggered.push((
-                Rule::ManyNamesTried,
-                format!(
-                    "{} failed to authenticate under {NAMES_THRESHOLD} names",
-                    network(address)
-                ),
+                Rule::CredentialSpraying,
+                format!("{network} failed to authenticate with {NAMES_THRESHOLD} different names"),
             ));
         }
         if let Some(network) = event.facts.get(NEW_NETWORK)
@@ -216,7 +212,10 @@ impl AlarmDetector {
             let key = &identity.access_key;
             triggered.push((
                 Rule::DormantKeyUsed,
-                format!("{key} of {caller} is used from {network} after {DORMANT_DAYS} quiet days"),
+                format!(
+                    "{key} of {caller} was used from {network} after {DORMANT_DAYS} days of \
+                     inactivity"
+                ),
             ));
         }
         if is_own && event.error_code.is_empty() {
@@ -233,7 +232,7 @@ impl AlarmDetector {
 mod tests {
     use super::*;
 
-    /// Feeds 30 events, `every_ms` apart, and returns the indices of those that raise an alarm.
+    /// Feeds 30 events, `interval_ms` apart, and returns the indices of those that raise an alarm.
     fn alarm_indices(rule: Rule, interval_ms: u64, change: impl Fn(u8, &mut Event)) -> Vec<u8> {
         let mut detector = AlarmDetector::default();
         let raises = |n: &u8| {
@@ -263,17 +262,23 @@ mod tests {
 
     #[test]
     fn counts_denials_across_nodes() {
-        assert_eq!(alarm_indices(Rule::ManyRefusals, 1, |_, e| e.fail("AccessDenied", "")), [19]);
-        assert!(
-            alarm_indices(Rule::ManyRefusals, 60_000, |_, e| e.fail("AccessDenied", "")).is_empty()
+        assert_eq!(
+            alarm_indices(Rule::ManyAccessDenials, 1, |_, e| e.fail("AccessDenied", "")),
+            [19]
         );
-        assert!(alarm_indices(Rule::ManyRefusals, 1, |_, e| e.fail("NoSuchEntity", "")).is_empty());
+        assert!(
+            alarm_indices(Rule::ManyAccessDenials, 60_000, |_, e| e.fail("AccessDenied", ""))
+                .is_empty()
+        );
+        assert!(
+            alarm_indices(Rule::ManyAccessDenials, 1, |_, e| e.fail("NoSuchEntity", "")).is_empty()
+        );
     }
 
     #[test]
     fn counts_distinct_names_per_network() {
         let attempts = |names: u8| {
-            alarm_indices(Rule::ManyNamesTried, 1, |n, e| {
+            alarm_indices(Rule::CredentialSpraying, 1, |n, e| {
                 (e.name, e.address) =
                     (AuthenticationFailure::EVENT_NAME.into(), format!("10.0.0.{n}"));
                 e.identity.access_key = (n % names).to_string();

@@ -27,11 +27,11 @@ pub type BlockId = merkle::Hash;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum BlockKind {
     /// Requests that the node served, and its service events.
-    Calls = 0,
+    Requests = 0,
     /// Changes recovered from a Raft log because the serving node wrote no event.
     Recovered = 1,
     /// Counts of failed authentications.
-    Strangers = 2,
+    AuthenticationFailures = 2,
     /// Digests and sink statuses.
     Delivery = 3,
     /// Countersignatures.

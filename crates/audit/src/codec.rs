@@ -5,7 +5,7 @@ use prost::Message;
 
 /// Malformed input, which a correct node never produces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a block of the audit trail can't be read")]
+#[error("invalid audit log block")]
 pub struct InvalidBlock;
 
 /// Encodes and compresses a message. The first four bytes are its uncompressed size.

@@ -170,7 +170,8 @@ impl Layout<'_> {
         let day: String = UnixMillis(time).to_string().replace('-', "/").chars().take(10).collect();
         let slash = if prefix.is_empty() { "" } else { "/" };
         format!(
-            "{prefix}{slash}AWSLogs/{account:012}/{kind}/{region}/{day}/{account:012}_{kind}_{region}_{rest}.json.gz"
+            "{prefix}{slash}AWSLogs/{account:012}/{kind}/{region}/{day}/\
+             {account:012}_{kind}_{region}_{rest}.json.gz"
         )
     }
 }

@@ -45,7 +45,10 @@ pub use record::LoggedEvent;
 
 /// Defines the protobuf messages that are stored.
 macro_rules! messages {
-    ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt;)* })*) => {
+    ($(
+        $(#[$doc:meta])*
+        $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt;)* }
+    )*) => {
         $($(#[$doc])* #[derive(Clone, PartialEq, Eq, prost::Message)]
         pub struct $name { $($(#[$field_doc])* #[prost $attr] pub $field: $type,)* })*
     };

@@ -107,7 +107,7 @@ impl OutboxEvent {
             return;
         }
         event.set_fact("position", &self.log_position);
-        event.set_fact("calledNode", format!("n{}", self.node));
+        event.set_fact("receivingNode", format!("n{}", self.node));
         if self.is_replay {
             event.set_fact("replayed", "true");
         }

@@ -164,7 +164,11 @@ impl LoggedEvent {
     pub fn record(&self) -> Value {
         let event = &self.event;
         let tls = event.tls.split_once(' ').map(|(version, suite)| {
-            json!({ "tlsVersion": version, "cipherSuite": suite, "clientProvidedHostHeader": event.host })
+            json!({
+                "tlsVersion": version,
+                "cipherSuite": suite,
+                "clientProvidedHostHeader": event.host,
+            })
         });
         let mut record = without_empty(json!({
             "eventVersion": "1.11",
@@ -179,7 +183,11 @@ impl LoggedEvent {
             "errorCode": event.error_code,
             "errorMessage": event.error_message,
             "additionalEventData": self.additional_data(),
-            "requestID": if event.request_id.is_empty() { uuid(&event.id) } else { event.request_id.clone() },
+            "requestID": if event.request_id.is_empty() {
+                uuid(&event.id)
+            } else {
+                event.request_id.clone()
+            },
             "eventID": uuid(&event.id),
             "readOnly": event.read_only,
             "resources": event.resources.iter().map(resource).collect::<Value>(),
@@ -207,7 +215,10 @@ impl LoggedEvent {
         let resource = |arn: &String| {
             let kind = resource_type(arn);
             let has_name = matches!(kind, "AWS::IAM::User" | "AWS::IAM::Group" | "AWS::IAM::Role");
-            json!({ "ResourceType": kind, "ResourceName": if has_name { short_name(arn) } else { arn } })
+            json!({
+                "ResourceType": kind,
+                "ResourceName": if has_name { short_name(arn) } else { arn },
+            })
         };
         let mut entry = without_empty(json!({
             "EventId": uuid(&event.id),

@@ -23,7 +23,7 @@ const REDACTED_MAX: usize = 64;
 const HIDDEN: &str = "HIDDEN_DUE_TO_SECURITY_REASONS";
 
 static ALLOWLIST: LazyLock<BTreeSet<&str>> =
-    LazyLock::new(|| include_str!("harmless.txt").split_whitespace().collect());
+    LazyLock::new(|| include_str!("allowlist.txt").split_whitespace().collect());
 
 /// Converts an API member name to its name in a record, with a lowercase first letter.
 pub fn member_name(member: &str) -> String {
@@ -58,7 +58,7 @@ pub struct Redactor {
 
 impl core::fmt::Debug for Redactor {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("Sieve").finish_non_exhaustive()
+        f.debug_struct("Redactor").finish_non_exhaustive()
     }
 }
 

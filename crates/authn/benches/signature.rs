@@ -35,13 +35,13 @@ fn signed_headers() -> Vec<(String, String)> {
         .time(SystemTime::UNIX_EPOCH + Duration::from_millis(NOW.0))
         .settings(SigningSettings::default())
         .build()
-        .expect("all parameters are there")
+        .expect("all signing parameters are set")
         .into();
     let body = SignableBody::Bytes(BODY);
     let request =
         SignableRequest::new("POST", "https://127.0.0.1:7701/", HEADERS.into_iter(), body)
             .expect("the request can be signed");
-    let (instructions, _) = sign(request, &params).expect("it is signed").into_parts();
+    let (instructions, _) = sign(request, &params).expect("signing succeeds").into_parts();
     let added = instructions.headers().map(|(n, v)| (n.to_owned(), v.to_owned()));
     let own = HEADERS.into_iter().map(|(n, v)| (n.to_owned(), v.to_owned()));
     own.chain(added).collect()
@@ -56,11 +56,11 @@ fn sign_with_aws_sigv4() -> usize {
 fn verify(headers: &[(String, String)], key: Option<&SigningKey>) {
     let header = |name: &str| headers.iter().find(|(n, _)| n == name).map(|(_, v)| v.clone());
     let request = HttpRequest { method: "POST", path: "/", query: "", header: &header, body: BODY };
-    let presented = RequestSignature::parse_http(&request).expect("it is read");
+    let presented = RequestSignature::parse_http(&request).expect("the signature parses");
     let derive = || SigningKey::derive(&Secret::new(SECRET.to_owned()), &presented);
     let derived = key.is_none().then(derive);
-    let key = key.or(derived.as_ref()).expect("one of them");
-    presented.verify_http(key, &request, NOW).expect("it fits");
+    let key = key.or(derived.as_ref()).expect("the key is cached or derived");
+    presented.verify_http(key, &request, NOW).expect("the signature is valid");
 }
 
 /// The first request of the day with an access key.

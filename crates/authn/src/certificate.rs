@@ -29,7 +29,9 @@ pub enum CertificateError {
     KeyMismatch,
     /// The chain certificate at this index did not sign its predecessor.
     #[error(
-        "Unable to validate certificate chain. The certificate chain must start with the immediate signing certificate, followed by any intermediaries in order. The index within the chain of the invalid certificate is: {0}"
+        "Unable to validate certificate chain. The certificate chain must start with the \
+         immediate signing certificate, followed by any intermediaries in order. The index \
+         within the chain of the invalid certificate is: {0}"
     )]
     BrokenChain(usize),
 }

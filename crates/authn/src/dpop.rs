@@ -37,7 +37,12 @@ pub fn verify_dpop(proof: &str, url: &str, now: u64) -> Option<merkle::Hash> {
 pub fn sign_dpop(pkcs8: &[u8], url: &str, id: &str, now: u64) -> Option<String> {
     let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, pkcs8).ok()?;
     let (x, y) = pair.public_key().as_ref().get(1..)?.split_at_checked(32)?;
-    let key = json!({ "kty": "EC", "crv": "P-256", "x": URL_SAFE_NO_PAD.encode(x), "y": URL_SAFE_NO_PAD.encode(y) });
+    let key = json!({
+        "kty": "EC",
+        "crv": "P-256",
+        "x": URL_SAFE_NO_PAD.encode(x),
+        "y": URL_SAFE_NO_PAD.encode(y),
+    });
     let header = json!({ "typ": "dpop+jwt", "alg": "ES256", "jwk": key });
     let claims = json!({ "htm": "POST", "htu": url, "iat": now, "jti": id });
     let signed = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");

@@ -27,7 +27,7 @@ impl Claims {
         Self { verified: keys.len(), keys }
     }
 
-    /// Adds an additional claim. A verified key is never overwritten.
+    /// Adds a claim beyond the verified ones. A verified key is never overwritten.
     ///
     /// # Errors
     ///
@@ -90,7 +90,7 @@ impl FederatedIdentity {
             }
             let earlier = self.tags.iter().take(n);
             if earlier.into_iter().any(|(other, _)| other.eq_ignore_ascii_case(key)) {
-                return Some(format!("Session tag key `{key}` is there twice"));
+                return Some(format!("Session tag key `{key}` is duplicated"));
             }
         }
         let known = |key: &String| self.tags.iter().any(|(k, _)| k == key);

@@ -34,7 +34,7 @@ fn opens_golden_sessions_and_secrets() {
         Format::message::<FederationKey>(),
         Format::bytes("Sealed", sealed.map(Result::unwrap), rewrite),
     ];
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(unlisted_messages(&folder.join("src"), &forms), [""; 0]);
-    assert_eq!(check(&folder.join("testdata/golden/sessions.txt"), &forms), [""; 0]);
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    assert_eq!(unlisted_messages(&dir.join("src"), &forms), [""; 0]);
+    assert_eq!(check(&dir.join("testdata/golden/sessions.txt"), &forms), [""; 0]);
 }

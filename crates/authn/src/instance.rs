@@ -13,7 +13,7 @@ const SECRET_BYTES: usize = 32;
 
 /// A string that is not a valid instance secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the secret of an instance has the form `tgi_ACCOUNT_INSTANCE_SECRET`")]
+#[error("an instance secret must have the form `tgi_ACCOUNT_INSTANCE_SECRET`")]
 pub struct InstanceSecretError;
 
 /// An instance's identity and secret.

@@ -113,10 +113,10 @@ pub enum JwsError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JwkError {
     /// No key matches the token's key id and type. The key set may be out of date.
-    #[error("none of the keys is that of the token")]
+    #[error("no key matches the token")]
     Unknown,
     /// No matching key verifies the signature.
-    #[error("the token is not signed by its key")]
+    #[error("the token's signature is invalid")]
     Signature,
 }
 

@@ -12,7 +12,7 @@ const TOKEN_BYTES_MAX: usize = 4_096;
 
 /// A token that this cluster did not issue for this purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the token is malformed, or was not made by this cluster for this purpose")]
+#[error("the token is malformed or was not issued by this cluster for this purpose")]
 pub struct MacError;
 
 /// Encodes and verifies authenticated tokens for one purpose.

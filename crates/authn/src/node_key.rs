@@ -24,7 +24,7 @@ impl core::fmt::Debug for NodeKey {
 
 /// An invalid key seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a signing key is made from 32 bytes")]
+#[error("a signing key seed must be 32 bytes")]
 pub struct NodeKeyError;
 
 impl NodeKey {
@@ -87,7 +87,7 @@ mod tests {
         let key = NodeKey::from_seed(&[7; 32]).unwrap();
         let other = NodeKey::from_seed(&[8; 32]).unwrap();
         let signature = key.sign("test", &[b"ab", b"c"]);
-        assert_eq!(signature, key.sign("test", &[b"ab", b"c"]), "the same every time");
+        assert_eq!(signature, key.sign("test", &[b"ab", b"c"]), "signatures are deterministic");
         assert!(verify_signature(&key.public(), "test", &[b"ab", b"c"], &signature));
         assert!(!verify_signature(&other.public(), "test", &[b"ab", b"c"], &signature));
         assert!(!verify_signature(&key.public(), "toast", &[b"ab", b"c"], &signature));

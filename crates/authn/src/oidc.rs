@@ -35,7 +35,8 @@ const TOKEN_METADATA_CLAIMS: [&str; 9] =
 pub enum OidcError {
     /// The input is not a JWT.
     #[error(
-        "The ID Token provided is not a valid JWT. (You may see this error if you sent an Access Token)"
+        "The ID Token provided is not a valid JWT. (You may see this error if you sent an Access \
+         Token)"
     )]
     Malformed,
     /// The signature algorithm is not supported.
@@ -62,7 +63,7 @@ pub enum OidcError {
     },
     /// The token is not valid yet.
     #[error("Token is not valid yet: current date/time {now} must be after {from}")]
-    NotYet {
+    NotYetValid {
         /// The current time, in seconds since the Unix epoch.
         now: u64,
         /// The start of validity, in seconds since the Unix epoch.
@@ -73,7 +74,8 @@ pub enum OidcError {
     Claim(String),
     /// The issuer has no matching key.
     #[error(
-        "Couldn't retrieve verification key from your identity provider, please reference AssumeRoleWithWebIdentity documentation for requirements"
+        "Couldn't retrieve verification key from your identity provider, please reference \
+         AssumeRoleWithWebIdentity documentation for requirements"
     )]
     UnknownKey,
     /// The signature is invalid.
@@ -222,7 +224,7 @@ impl IdentityToken {
             None => self.seconds("iat")?,
         };
         if now.saturating_add(CLOCK_SKEW_SECONDS) < not_before {
-            return Err(OidcError::NotYet { now, from: not_before });
+            return Err(OidcError::NotYetValid { now, from: not_before });
         }
         let mut identity = FederatedIdentity {
             subject,

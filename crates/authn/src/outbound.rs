@@ -21,7 +21,7 @@ pub const SIGNING_ALGORITHMS: [JwsAlgorithm; 2] = [JwsAlgorithm::Es384, JwsAlgor
 
 /// An error generating, parsing or using a signing key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a signing key can't be made, read or used")]
+#[error("failed to generate, parse or use a signing key")]
 pub struct SigningError;
 
 /// A key that signs tokens.
@@ -167,7 +167,7 @@ mod tests {
             let forged = Jws::parse(&other.sign("k1", &json!({})).unwrap()).unwrap();
             assert_eq!(set.verify(&forged), Err(JwkError::Signature));
             let published = published.to_lowercase();
-            assert!(!published.contains("\"d\""), "no private part is published");
+            assert!(!published.contains("\"d\""), "the private key must not be published");
         }
     }
 

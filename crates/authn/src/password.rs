@@ -20,11 +20,11 @@ const VERSION: Version = Version::V0x13;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PasswordError {
     /// Hashing failed, or the stored hash is invalid.
-    #[error("the password can't be hashed: {0}")]
+    #[error("failed to hash the password: {0}")]
     Hash(String),
     /// The password does not match.
-    #[error("the password is not the right one")]
-    Wrong,
+    #[error("incorrect password")]
+    Incorrect,
 }
 
 fn hash_error(error: impl Display) -> PasswordError {
@@ -85,7 +85,7 @@ pub fn verify_password(password: &Secret, hash: &str) -> Result<(), PasswordErro
     let mut buffer = [0; Salt::MAX_LENGTH];
     let salt = salt.decode_b64(&mut buffer).map_err(hash_error)?;
     // `Output` compares in constant time.
-    if derive(password, salt, params)? == expected { Ok(()) } else { Err(PasswordError::Wrong) }
+    if derive(password, salt, params)? == expected { Ok(()) } else { Err(PasswordError::Incorrect) }
 }
 
 #[cfg(test)]
@@ -138,7 +138,7 @@ mod tests {
         let hash = hash_password(&right, &[7; 16]).unwrap();
         assert!(hash.starts_with("$argon2id$v=19$m=19456,t=2,p=1$"), "{hash}");
         assert_eq!(verify_password(&right, &hash), Ok(()));
-        assert_eq!(verify_password(&wrong, &hash), Err(PasswordError::Wrong));
+        assert_eq!(verify_password(&wrong, &hash), Err(PasswordError::Incorrect));
         assert_ne!(hash_password(&right, &[8; 16]).unwrap(), hash);
         assert!(matches!(verify_password(&right, "x"), Err(PasswordError::Hash(_))));
     }

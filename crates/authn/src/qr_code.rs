@@ -15,8 +15,8 @@ pub enum QrCodeError {
     #[error("the text does not fit into a QR code")]
     Text(#[source] QrError),
     /// PNG encoding failed.
-    #[error("the picture of a QR code can't be written")]
-    Picture(#[from] EncodingError),
+    #[error("failed to encode the QR code as PNG")]
+    Png(#[from] EncodingError),
 }
 
 /// Packs a row at one bit per pixel; a set bit is white.

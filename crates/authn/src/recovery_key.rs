@@ -7,7 +7,7 @@ use x509_parser::pem::Pem;
 
 use crate::node_key::{PUBLIC_KEY_BYTES, SIGNATURE_BYTES, signing_input};
 
-/// The signature purpose for a cluster `RecoveryOrder`.
+/// The signature purpose for a cluster `RecoveryPlan`.
 pub const RECOVERY_PURPOSE: &str = "recovery";
 /// The signature purpose for recovering a root user. The signature covers four strings: the
 /// console's host name, the account, the time in milliseconds since the Unix epoch, and the
@@ -23,11 +23,12 @@ const PUBLIC_KEY_DER_PREFIX: [u8; 12] = *b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\
 pub enum RecoveryKeyError {
     /// The private key is invalid.
     #[error(
-        "it is no private Ed25519 key in PEM, as `openssl genpkey -algorithm ed25519` writes it"
+        "not an Ed25519 private key in PEM format; generate one with `openssl genpkey -algorithm \
+         ed25519`"
     )]
     Private,
     /// The public key is invalid.
-    #[error("it is no public Ed25519 key in PEM, as `openssl pkey -pubout` writes it")]
+    #[error("not an Ed25519 public key in PEM format; export one with `openssl pkey -pubout`")]
     Public,
 }
 
@@ -84,8 +85,11 @@ mod tests {
     use crate::verify_signature;
 
     // RFC 8410, sections 10.1 and 10.3.
-    const PRIVATE: &str = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\n-----END PRIVATE KEY-----\n";
-    const PUBLIC: &str = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----\n";
+    const PRIVATE: &str = "-----BEGIN PRIVATE KEY-----\n\
+         MC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\n-----END PRIVATE \
+         KEY-----\n";
+    const PUBLIC: &str = "-----BEGIN PUBLIC KEY-----\n\
+         MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----\n";
 
     #[test]
     fn signs_and_verifies_with_openssl_keys() {
@@ -95,7 +99,7 @@ mod tests {
         assert!(verify_signature(&public, "recovery", &[b"an order"], &signature));
         assert!(!verify_signature(&public, "recovery", &[b"another"], &signature));
         assert!(!verify_signature(&public, "batch", &[b"an order"], &signature));
-        assert!(!format!("{key:?}").contains("d4ee"), "the private half is not shown");
+        assert!(!format!("{key:?}").contains("d4ee"), "Debug must not reveal the private key");
     }
 
     #[test]

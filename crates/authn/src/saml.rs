@@ -42,7 +42,7 @@ pub enum SamlError {
     Expired,
     /// The response is not valid yet.
     #[error("Response is not valid yet")]
-    NotYet,
+    NotYetValid,
     /// A required attribute is missing, or an attribute is invalid.
     #[error("{0}")]
     Attribute(String),

@@ -39,19 +39,19 @@ impl core::fmt::Debug for ClusterKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
     /// The key file is invalid.
-    #[error("a cluster key is 64 hexadecimal digits")]
-    Key,
+    #[error("a cluster key must be 64 hexadecimal digits")]
+    InvalidKey,
     /// The data was sealed with a key that this node does not have.
-    #[error("sealed under the unknown key {0}")]
+    #[error("sealed with unknown key {0}")]
     UnknownKey(u8),
     /// The data was sealed with a sealing key that this node does not have.
-    #[error("sealed under the sealing key {0:08x}, which is not here")]
+    #[error("sealed with unknown sealing key {0:08x}")]
     UnknownSealingKey(u32),
     /// The sealing key file has no keys, too many, or a duplicate.
-    #[error("a file of sealing keys has from 1 to {SEALING_KEYS_MAX} different keys, a line each")]
-    SealingKeys,
+    #[error("a sealing key file must contain 1 to {SEALING_KEYS_MAX} distinct keys, one per line")]
+    InvalidSealingKeys,
     /// The data was modified or sealed for another owner.
-    #[error("the sealed data was altered or belongs to something else")]
+    #[error("the sealed data was modified or belongs to another owner")]
     Altered,
 }
 
@@ -92,7 +92,7 @@ impl ClusterKey {
     /// Creates a key from its id and 32 bytes of key material.
     pub fn new(id: u8, master: &[u8; 32]) -> Result<Self, SealError> {
         let sealing = UnboundKey::new(&AES_256_GCM, &derive(master, "tidegate seal v1"))
-            .map_err(|_| SealError::Key)?;
+            .map_err(|_| SealError::InvalidKey)?;
         let mac = hmac::Key::new(hmac::HMAC_SHA256, &derive(master, "tidegate mac v1"));
         let digest = derive(master, "tidegate digest v1");
         Ok(Self {
@@ -108,7 +108,7 @@ impl ClusterKey {
     /// Parses a key file of 64 hexadecimal digits. The key's id is 1.
     pub fn from_hex(text: &str) -> Result<Self, SealError> {
         let mut master = [0; 32];
-        hex::decode_to_slice(text.trim(), &mut master).map_err(|_| SealError::Key)?;
+        hex::decode_to_slice(text.trim(), &mut master).map_err(|_| SealError::InvalidKey)?;
         Self::new(1, &master)
     }
 
@@ -118,20 +118,20 @@ impl ClusterKey {
         let mut secrets: Vec<SealingKey> = Vec::new();
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let mut master = [0; 32];
-            hex::decode_to_slice(line, &mut master).map_err(|_| SealError::Key)?;
+            hex::decode_to_slice(line, &mut master).map_err(|_| SealError::InvalidKey)?;
             let key = UnboundKey::new(&AES_256_GCM, &derive(&master, "tidegate secrets v1"))
-                .map_err(|_| SealError::Key)?;
+                .map_err(|_| SealError::InvalidKey)?;
             let [a, b, c, d, ..] = derive(&master, "tidegate secrets id v1");
             let id = u32::from_be_bytes([a, b, c, d]);
             if secrets.iter().any(|known| known.id == id) {
-                return Err(SealError::SealingKeys);
+                return Err(SealError::InvalidSealingKeys);
             }
             let derivation =
                 hmac::Key::new(hmac::HMAC_SHA256, &derive(&master, "tidegate derive v1"));
             secrets.push(SealingKey { id, key: LessSafeKey::new(key), derivation });
         }
         if !(1..=SEALING_KEYS_MAX).contains(&secrets.len()) {
-            return Err(SealError::SealingKeys);
+            return Err(SealError::InvalidSealingKeys);
         }
         Ok(Self { secrets, ..self })
     }
@@ -312,7 +312,7 @@ mod tests {
             ClusterKey::new(2, &[7; 32]).unwrap().open("AKIA1", &sealed),
             Err(SealError::UnknownKey(1))
         );
-        assert_eq!(ClusterKey::from_hex("zz").unwrap_err(), SealError::Key);
+        assert_eq!(ClusterKey::from_hex("zz").unwrap_err(), SealError::InvalidKey);
     }
 
     fn cluster_key() -> ClusterKey {
@@ -332,9 +332,9 @@ mod tests {
         let old = cluster_key().seal_secret("AKIA1", b"old", [4; 12], None).unwrap();
         assert_eq!(voter.open_secret("AKIA1", &old).unwrap(), b"old");
         for (text, expected) in [
-            ("zz", SealError::Key),
-            (" \n", SealError::SealingKeys),
-            (&["ab".repeat(32), "ab".repeat(32)].join("\n"), SealError::SealingKeys),
+            ("zz", SealError::InvalidKey),
+            (" \n", SealError::InvalidSealingKeys),
+            (&["ab".repeat(32), "ab".repeat(32)].join("\n"), SealError::InvalidSealingKeys),
         ] {
             assert_eq!(cluster_key().with_sealing_keys(text).unwrap_err(), expected, "{text:?}");
         }

@@ -180,7 +180,7 @@ pub enum SessionError {
     #[error("the session token is not valid")]
     Invalid,
     /// The token was sealed with a key that this node does not have.
-    #[error("the session token was sealed under the unknown key {0}")]
+    #[error("the session token was sealed with unknown key {0}")]
     UnknownKey(u8),
     /// The session has expired.
     #[error("the session has expired")]

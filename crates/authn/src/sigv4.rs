@@ -31,7 +31,7 @@ const GRANT_DAYS_MAX: usize = 4;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthnError {
     /// The request is not signed.
-    #[error("the call is not signed: it has no `authorization`")]
+    #[error("the request is not signed: the `authorization` header is missing")]
     MissingAuthenticationToken,
     /// A header is malformed or missing.
     #[error("the signature is incomplete: {0}")]
@@ -41,7 +41,8 @@ pub enum AuthnError {
     SignatureDoesNotMatch,
     /// The client's clock is too far from this node's.
     #[error(
-        "the request was signed at {signed}, {off_seconds} s from this node's clock; at most 300 s are accepted"
+        "the request was signed at {signed}, {off_seconds} s from this node's clock; at most 300 \
+         s are accepted"
     )]
     RequestTimeTooSkewed {
         /// The request's `x-amz-date`.
@@ -344,7 +345,8 @@ pub fn sign_request(
         signed.as_bytes(),
     ));
     format!(
-        "{ALGORITHM} Credential={access_key_id}/{date}/{region}/{service}/aws4_request, SignedHeaders={names}, Signature={signature}"
+        "{ALGORITHM} Credential={access_key_id}/{date}/{region}/{service}/aws4_request, \
+         SignedHeaders={names}, Signature={signature}"
     )
 }
 
@@ -364,7 +366,8 @@ pub fn sign(
     let names: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
     let date = amz_date.get(..8).unwrap_or_default();
     format!(
-        "{ALGORITHM} Credential={access_key_id}/{date}/{region}/{SERVICE}/aws4_request, SignedHeaders={}, Signature={signature}",
+        "{ALGORITHM} Credential={access_key_id}/{date}/{region}/{SERVICE}/aws4_request, \
+         SignedHeaders={}, Signature={signature}",
         names.join(";")
     )
 }
@@ -384,7 +387,7 @@ impl RequestSignature {
                 Some(("Credential", value)) => credential = Some(value),
                 Some(("SignedHeaders", value)) => signed_headers = Some(value),
                 Some(("Signature", value)) => signature = Some(value),
-                _ => return Err(incomplete("an unknown part of `authorization`")),
+                _ => return Err(incomplete("`authorization` has an unknown parameter")),
             }
         }
         let credential = credential.ok_or(incomplete("`Credential` is missing"))?;
@@ -399,7 +402,7 @@ impl RequestSignature {
             .map_err(|_| incomplete("`Signature` must be 64 hexadecimal digits"))?;
         let amz_date = header("x-amz-date").ok_or(incomplete("`x-amz-date` is missing"))?;
         if amz_date.get(..8) != Some(date) {
-            return Err(incomplete("the credential's date must be that of `x-amz-date`"));
+            return Err(incomplete("the credential's date must match `x-amz-date`"));
         }
         Ok(Self {
             access_key_id: id.to_owned(),
@@ -446,7 +449,7 @@ impl RequestSignature {
     ) -> Result<(), AuthnError> {
         let incomplete = AuthnError::IncompleteSignature;
         let signed_at = parse_amz_date(&self.amz_date)
-            .ok_or(incomplete("`x-amz-date` must be like 20261123T210000Z"))?;
+            .ok_or(incomplete("`x-amz-date` must have the form 20261123T210000Z"))?;
         let skew = signed_at.abs_diff(now.0);
         if skew > SKEW_MAX_MILLIS {
             return Err(AuthnError::RequestTimeTooSkewed {

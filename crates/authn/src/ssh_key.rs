@@ -24,7 +24,8 @@ pub enum SshKeyError {
     UnknownEncoding,
     /// The key is malformed or is not an RSA key of a supported size.
     #[error(
-        "the public key is malformed or otherwise invalid: an RSA key of 2048 to 8192 bits is needed"
+        "the public key is malformed or otherwise invalid: an RSA key of 2048 to 8192 bits is \
+         required"
     )]
     Invalid,
 }

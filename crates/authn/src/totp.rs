@@ -28,7 +28,7 @@ pub struct Seed {
 
 /// A seed that is too short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a seed has 128 bits or more")]
+#[error("a seed must have at least 128 bits")]
 pub struct SeedError;
 
 impl core::fmt::Debug for Seed {

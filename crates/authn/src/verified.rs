@@ -48,7 +48,7 @@ mod tests {
         }
         assert!(
             verified.contains(&digest(3 * GENERATION_MAX - GENERATION_MAX)),
-            "a generation back"
+            "the previous generation is retained"
         );
         assert!(!verified.contains(&digest(0)));
         assert!(verified.current.len() + verified.previous.len() <= 2 * GENERATION_MAX);

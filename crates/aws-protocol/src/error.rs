@@ -11,7 +11,10 @@ macro_rules! codes {
     ($($code:ident $name:literal $status:literal $sender:literal;)*) => {
         /// An AWS error code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[expect(missing_docs, reason = "the variants are AWS error codes, documented in the AWS API references")]
+        #[expect(
+            missing_docs,
+            reason = "the variants are AWS error codes, documented in the AWS API references"
+        )]
         pub enum Code { $($code,)* }
 
         impl Code {
@@ -28,7 +31,8 @@ macro_rules! codes {
 
 codes! {
     AccessDenied "AccessDenied" 403 true;
-    AccountNotManagementOrDelegatedAdministrator "AccountNotManagementOrDelegatedAdministratorException" 400 true;
+    AccountNotManagementOrDelegatedAdministrator
+        "AccountNotManagementOrDelegatedAdministratorException" 400 true;
     CallerIsNotManagementAccount "CallerIsNotManagementAccountException" 400 true;
     ConcurrentModification "ConcurrentModification" 409 true;
     DeleteConflict "DeleteConflict" 409 true;
@@ -107,7 +111,9 @@ impl AwsError {
 }
 
 /// AWS's exact message for a signature mismatch. Clients match on it.
-const SIGNATURE_MISMATCH_MESSAGE: &str = "The request signature we calculated does not match the signature you provided. Check your AWS Secret Access Key and signing method. Consult the service documentation for details.";
+const SIGNATURE_MISMATCH_MESSAGE: &str = "The request signature we calculated does not match the \
+     signature you provided. Check your AWS Secret Access Key and signing method. Consult the \
+     service documentation for details.";
 
 fn code(reason: Reason) -> Code {
     match reason {
@@ -116,7 +122,7 @@ fn code(reason: Reason) -> Code {
         Reason::SignatureDoesNotMatch | Reason::RequestTimeTooSkewed => Code::SignatureDoesNotMatch,
         Reason::InvalidClientTokenId | Reason::AccountNotFound => Code::InvalidClientTokenId,
         // This code makes clients refresh their credentials.
-        Reason::ExpiredToken | Reason::SessionVoid => Code::ExpiredToken,
+        Reason::ExpiredToken | Reason::SessionRevoked => Code::ExpiredToken,
         Reason::AccessDenied | Reason::Quarantined => Code::AccessDenied,
         Reason::NoSuchEntity => Code::NoSuchEntity,
         Reason::EntityAlreadyExists => Code::EntityAlreadyExists,

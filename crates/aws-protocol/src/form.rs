@@ -28,8 +28,8 @@ pub enum FormError {
     #[error("a parameter is not percent-encoded UTF-8")]
     Encoding,
     /// A parameter occurs more than once.
-    #[error("a parameter is given twice")]
-    Twice,
+    #[error("a parameter is specified more than once")]
+    Duplicate,
 }
 
 /// A node in the parameter tree: an optional value and the parameters nested under it.
@@ -71,7 +71,7 @@ impl Form {
             node = node.children.entry(part.to_owned()).or_default();
         }
         if node.value.replace(value).is_some() {
-            return Err(FormError::Twice);
+            return Err(FormError::Duplicate);
         }
         Ok(())
     }
@@ -149,7 +149,7 @@ mod tests {
         check("a=%4ü", FormError::Encoding);
         check("%zz=a", FormError::Encoding);
         check("a=%ff", FormError::Encoding);
-        check("a=1&a=2", FormError::Twice);
+        check("a=1&a=2", FormError::Duplicate);
         check(&"a.".repeat(40), FormError::TooDeep);
         check(&"a".repeat(FORM_BYTES_MAX + 1), FormError::TooLong);
         let many: Vec<String> = (0..=PARAMETERS_MAX).map(|n| format!("p{n}=")).collect();

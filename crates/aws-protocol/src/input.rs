@@ -152,7 +152,7 @@ fn list(
     };
     // Silently ignoring a misnumbered member could drop a session policy.
     if let Some(name) = members.first_invalid_index() {
-        return Err(malformed(format!("a list has no member `{name}`: members count from 1")));
+        return Err(malformed(format!("invalid list index `{name}`: members are numbered from 1")));
     }
     let mut items = Vec::new();
     for (n, parameter) in members.numbered() {
@@ -174,7 +174,7 @@ fn map(
     };
     let mut map = BTreeMap::new();
     for (n, entry) in entries.numbered() {
-        let key = entry.text("key").ok_or_else(|| malformed("an entry of a map has no key"))?;
+        let key = entry.text("key").ok_or_else(|| malformed("a map entry has no key"))?;
         let parameter = entry.get("value").unwrap_or(entry);
         if let Some(value) = value(api, shape, parameter, &format!("{path}.{n}.value"), violations)?
         {

@@ -86,10 +86,10 @@ mod tests {
         let check = |pattern: &str, good: &[&str], bad: &[&str]| {
             let pattern = Pattern::new(pattern);
             for text in good {
-                assert!(pattern.is_match(text), "{pattern:?} refuses {text}");
+                assert!(pattern.is_match(text), "{pattern:?} should match {text}");
             }
             for text in bad {
-                assert!(!pattern.is_match(text), "{pattern:?} takes {text:?}");
+                assert!(!pattern.is_match(text), "{pattern:?} should not match {text:?}");
             }
         };
         check(r"[\w+=,.@-]+", &["ada", "a.b@c-d_1"], &["", "a b", "ä", "a\n", "٣"]);

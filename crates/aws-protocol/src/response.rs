@@ -20,7 +20,7 @@ const POLICY_DOCUMENT_SHAPE: &str = "policyDocumentType";
 
 /// A handler's output does not match the operation's published shape. This is a server bug.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the answer to {operation} does not have the published shape at `{path}`")]
+#[error("the {operation} response does not match the published shape at `{path}`")]
 pub struct ResponseShapeError {
     operation: String,
     path: String,
@@ -31,7 +31,7 @@ type Xml = Writer<Vec<u8>>;
 /// Writes an XML event. Writing to an in-memory buffer cannot fail.
 fn event(xml: &mut Xml, event: Event<'_>) {
     let result = xml.write_event(event);
-    debug_assert!(result.is_ok(), "a buffer in memory takes everything");
+    debug_assert!(result.is_ok(), "writing to memory cannot fail");
 }
 
 fn element(xml: &mut Xml, name: &str, write_children: impl FnOnce(&mut Xml)) {
@@ -161,7 +161,7 @@ fn scalar(kind: &Kind, shape: &Shape, value: &Value) -> Option<String> {
 }
 
 fn root(xml: &mut Xml, name: &str, namespace: &str, request_id: &str) {
-    debug_assert!(!request_id.is_empty(), "every answer has an id");
+    debug_assert!(!request_id.is_empty(), "every response has a request id");
     event(xml, Event::Start(BytesStart::new(name).with_attributes([("xmlns", namespace)])));
 }
 

@@ -46,7 +46,7 @@ impl Client {
     /// # Errors
     ///
     /// Returns the first non-retryable error, or the most informative one if all attempts fail.
-    pub async fn send<O: Operation>(&self, request: &O) -> Result<O::Answer, CallError> {
+    pub async fn send<O: Operation>(&self, request: &O) -> Result<O::Response, CallError> {
         let mut request = request.clone();
         if let Some(id) = request.request_id()
             && id.is_empty()
@@ -54,7 +54,7 @@ impl Client {
             *id = request_id();
         }
         let response = self.call_bytes(O::PATH, request.encode_to_vec().into()).await?;
-        let response = O::Answer::decode(response)?;
+        let response = O::Response::decode(response)?;
         self.observe_token(O::token(&response).unwrap_or_default());
         Ok(response)
     }
@@ -147,7 +147,7 @@ impl Client {
         let response = tokio::time::timeout(timeout, call).await;
         let response: Result<Response<Bytes>, Status> = response.unwrap_or_else(|_| {
             let timeout = timeout.as_secs_f32().ceil();
-            Err(Status::deadline_exceeded(format!("no answer within {timeout} s")))
+            Err(Status::deadline_exceeded(format!("no response within {timeout} s")))
         });
         Ok(match response {
             Ok(response) => {

@@ -1,10 +1,10 @@
 //! Batch and streaming authorization, where each request succeeds or fails independently.
 
 use tidegate_proto::{
-    common::v1::{Consistency, ErrorReason, Evidence},
+    common::v1::{Consistency, ConsistencyMetadata, ErrorReason},
     decision::v1::{
-        Answer, AuthorizeStreamRequest, AuthorizeStreamResponse, BatchAuthorizeRequest, Question,
-        decision_service_client::DecisionServiceClient,
+        AuthorizationRequest, AuthorizeStreamRequest, AuthorizeStreamResponse,
+        BatchAuthorizeRequest, Decision, decision_service_client::DecisionServiceClient,
     },
 };
 use tokio_stream::Stream;
@@ -31,7 +31,7 @@ pub struct EvaluationError {
 /// # Errors
 ///
 /// Returns the error that the node reported for this request.
-pub fn into_result(decision: Answer) -> Result<Answer, EvaluationError> {
+pub fn into_result(decision: Decision) -> Result<Decision, EvaluationError> {
     match decision.error {
         None => Ok(decision),
         Some(error) => Err(EvaluationError {
@@ -52,12 +52,12 @@ impl Client {
     /// caller lacks permission.
     pub async fn authorize_all(
         &self,
-        requests: Vec<Question>,
+        requests: Vec<AuthorizationRequest>,
         consistency: Option<Consistency>,
-    ) -> Result<(Vec<Result<Answer, EvaluationError>>, Evidence), CallError> {
-        let batch = self.send(&BatchAuthorizeRequest { questions: requests, consistency }).await?;
-        let decisions = batch.answers.into_iter().map(into_result).collect();
-        Ok((decisions, batch.evidence.unwrap_or_default()))
+    ) -> Result<(Vec<Result<Decision, EvaluationError>>, ConsistencyMetadata), CallError> {
+        let batch = self.send(&BatchAuthorizeRequest { requests, consistency }).await?;
+        let decisions = batch.decisions.into_iter().map(into_result).collect();
+        Ok((decisions, batch.consistency_metadata.unwrap_or_default()))
     }
 
     /// Evaluates a stream of requests, returning each decision as soon as it is ready. See
@@ -82,22 +82,22 @@ impl Client {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_proto::decision::v1::{Effect, QuestionError};
+    use tidegate_proto::decision::v1::{DecisionError, Effect};
 
     use super::*;
 
     #[test]
     fn failed_evaluation_is_not_an_allow() {
-        let error = QuestionError {
+        let error = DecisionError {
             reason: ErrorReason::NoSuchEntity.into(),
-            message: "nobody".to_owned(),
+            message: "not found".to_owned(),
             retryable: true,
         };
-        let failed = Answer { error: Some(error), ..Answer::default() };
+        let failed = Decision { error: Some(error), ..Decision::default() };
         assert_eq!(failed.effect(), Effect::Unspecified);
         let rejection = into_result(failed).unwrap_err();
         assert!(rejection.reason == ErrorReason::NoSuchEntity && rejection.retryable);
-        let allowed = Answer { effect: Effect::Allow.into(), ..Answer::default() };
+        let allowed = Decision { effect: Effect::Allow.into(), ..Decision::default() };
         assert_eq!(into_result(allowed.clone()), Ok(allowed));
     }
 }

@@ -10,7 +10,7 @@ use tonic_types::StatusExt;
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The address is invalid or unreachable.
-    #[error("`{address}` can't be reached")]
+    #[error("failed to reach `{address}`")]
     Connect {
         /// The address that was tried.
         address: String,
@@ -18,10 +18,10 @@ pub enum ClientError {
         source: tonic::transport::Error,
     },
     /// The list of addresses was empty.
-    #[error("no endpoint was given")]
+    #[error("no endpoint was specified")]
     NoEndpoint,
     /// The request could not be signed.
-    #[error("the request can't be signed: {0}")]
+    #[error("failed to sign the request: {0}")]
     Sign(String),
 }
 
@@ -63,7 +63,7 @@ pub enum CallError {
     Client(#[from] ClientError),
     /// The server rejected the request or could not be reached.
     #[error("{}", format_status(status, reason))]
-    Refused {
+    Rpc {
         /// The `ErrorReason` name, or the name of the gRPC code for a transport failure.
         reason: String,
         /// True if a later retry may succeed.
@@ -76,8 +76,8 @@ pub enum CallError {
         status: Box<Status>,
     },
     /// The response is not of the expected type.
-    #[error("the answer can't be read: {0}")]
-    Answer(#[from] prost::DecodeError),
+    #[error("failed to decode the response: {0}")]
+    Decode(#[from] prost::DecodeError),
 }
 
 fn format_status(status: &Status, reason: &str) -> String {
@@ -91,7 +91,7 @@ impl CallError {
     /// Returns the reason of an RPC error, or an empty string for other errors.
     pub fn reason(&self) -> &str {
         match self {
-            Self::Refused { reason, .. } => reason,
+            Self::Rpc { reason, .. } => reason,
             _ => "",
         }
     }
@@ -103,13 +103,13 @@ impl CallError {
 
     /// Returns whether the same call may succeed later.
     pub fn retryable(&self) -> bool {
-        matches!(self, Self::Refused { retryable: true, .. })
+        matches!(self, Self::Rpc { retryable: true, .. })
     }
 
     /// Returns whether the call may have taken effect despite the error.
     pub fn outcome_unknown(&self) -> bool {
         match self {
-            Self::Refused { status, .. } => {
+            Self::Rpc { status, .. } => {
                 let is_transport =
                     self.kind() == ErrorReason::Unspecified && is_transport_error(status);
                 is_transport || self.kind() == ErrorReason::UnknownOutcome
@@ -122,7 +122,7 @@ impl CallError {
     /// rules it out; an unreachable node ranks lowest.
     pub(crate) fn priority(&self) -> u8 {
         match self {
-            Self::Refused { status, .. } => match self.kind() {
+            Self::Rpc { status, .. } => match self.kind() {
                 ErrorReason::UnknownOutcome => 2,
                 ErrorReason::Unspecified if status.code() == Code::DeadlineExceeded => 2,
                 ErrorReason::Unspecified => 0,
@@ -134,7 +134,7 @@ impl CallError {
 
     /// Sets the number of attempts.
     pub(crate) fn with_attempts(mut self, total: u32) -> Self {
-        if let Self::Refused { attempts, .. } = &mut self {
+        if let Self::Rpc { attempts, .. } = &mut self {
             *attempts = total;
         }
         self
@@ -156,7 +156,7 @@ impl CallError {
                 .map(|(key, value)| (key.clone(), value.clone()))
                 .collect()
         });
-        Self::Refused { reason, retryable, attempts, details, status: Box::new(status) }
+        Self::Rpc { reason, retryable, attempts, details, status: Box::new(status) }
     }
 }
 
@@ -170,7 +170,7 @@ mod tests {
         let metadata = [("retryable", retryable), ("node", "n5")];
         let metadata = metadata.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let details = ErrorDetails::with_error_info(reason, "tidegate.dev", metadata);
-        Status::with_error_details(code, "it is so", details)
+        Status::with_error_details(code, "test error", details)
     }
 
     #[test]
@@ -182,8 +182,8 @@ mod tests {
         ));
         assert_eq!(error.kind(), ErrorReason::NotYetPropagated);
         assert!(error.retryable() && !error.outcome_unknown());
-        assert_eq!(error.to_string(), "it is so (NOT_YET_PROPAGATED)");
-        let CallError::Refused { details, .. } = error else { panic!("a refusal") };
+        assert_eq!(error.to_string(), "test error (NOT_YET_PROPAGATED)");
+        let CallError::Rpc { details, .. } = error else { panic!("expected an RPC error") };
         assert_eq!(details, BTreeMap::from([("node".to_owned(), "n5".to_owned())]));
     }
 

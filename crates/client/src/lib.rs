@@ -15,7 +15,7 @@
 //! let mut wait = client.propagation(&token, None, std::time::Duration::from_secs(10));
 //! while let Some(progress) = wait.next().await? {
 //!     match progress {
-//!         Progress::Arrived(event) => println!("visible on {}", event.node),
+//!         Progress::Reached(event) => println!("visible on {}", event.node),
 //!         Progress::Finished(end) => println!("fully propagated: {}", end.covered),
 //!     }
 //! }
@@ -95,7 +95,7 @@ impl Node {
         while let Some(inner) = source.source() {
             source = inner;
         }
-        Status::unavailable(format!("`{}` can't be reached: {source}", self.address))
+        Status::unavailable(format!("failed to reach `{}`: {source}", self.address))
     }
 }
 

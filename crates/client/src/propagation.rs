@@ -6,9 +6,9 @@ use std::{
 };
 
 use tidegate_proto::propagation::v1::{
-    Arrival, Scope, WaitForPropagationRequest, WaitForPropagationResponse, WatchPropagationRequest,
-    WatchPropagationResponse, propagation_service_client::PropagationServiceClient,
-    wait_for_propagation_response::Event,
+    NodeArrival, Scope, WaitForPropagationRequest, WaitForPropagationResponse,
+    WatchPropagationRequest, WatchPropagationResponse,
+    propagation_service_client::PropagationServiceClient, wait_for_propagation_response::Event,
 };
 use tonic::{Status, Streaming};
 
@@ -46,7 +46,7 @@ pub struct PropagationResult {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// The change has taken effect on another node.
-    Arrived(PropagationEvent),
+    Reached(PropagationEvent),
     /// The wait has ended. This is the last update.
     Finished(PropagationResult),
 }
@@ -55,8 +55,8 @@ fn duration(d: Option<&prost_types::Duration>) -> Option<Duration> {
     d.map(|d| Duration::new(d.seconds.unsigned_abs(), d.nanos.unsigned_abs()))
 }
 
-impl From<Arrival> for PropagationEvent {
-    fn from(a: Arrival) -> Self {
+impl From<NodeArrival> for PropagationEvent {
+    fn from(a: NodeArrival) -> Self {
         let (upper_bound, estimate) =
             (duration(a.upper_bound.as_ref()), duration(a.estimate.as_ref()));
         Self { node: a.node, region: a.region, upper_bound, estimate }
@@ -120,12 +120,12 @@ impl PropagationWait {
         &mut self,
         mut events: Streaming<WaitForPropagationResponse>,
     ) -> Result<Option<Progress>, CallError> {
-        let ended = || Status::unavailable("the node ended the answer before the wait was over");
+        let ended = || Status::unavailable("the node closed the stream before the wait finished");
         let event = events.message().await.map_err(CallError::from_status)?;
         self.failures = 0;
         let progress = match event.ok_or_else(|| CallError::from_status(ended()))?.event {
             Some(Event::Arrival(a)) if self.reported.insert(a.node.clone()) => {
-                Some(Progress::Arrived(a.into()))
+                Some(Progress::Reached(a.into()))
             }
             Some(Event::Finished(f)) if !f.covered && Instant::now() < self.deadline => {
                 // The server's wait limit is shorter than our timeout, so start another wait.
@@ -197,11 +197,11 @@ impl Client {
         let mut wait = self.propagation(token, scope, timeout);
         while let Some(progress) = wait.next().await? {
             match progress {
-                Progress::Arrived(arrival) => on_arrival(arrival),
+                Progress::Reached(arrival) => on_arrival(arrival),
                 Progress::Finished(end) => return Ok(end),
             }
         }
-        Err(CallError::from_status(Status::internal("the wait ended without a word")))
+        Err(CallError::from_status(Status::internal("the wait ended without a result")))
     }
 
     /// Streams the arrival of changes until the caller drops the stream or loses permission.

@@ -94,8 +94,9 @@ impl Client {
             // down.
             let call = service.quarantine(signed);
             let response = tokio::time::timeout(self.retries.attempt_timeout, call).await;
-            let response =
-                response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
+            let response = response.unwrap_or_else(|_| {
+                Err(Status::deadline_exceeded("timed out waiting for a response"))
+            });
             let error = match response {
                 Ok(events) => return Ok(QuarantineStream(events.into_inner())),
                 Err(status) => CallError::from_attempts(node.add_context(status), attempts),

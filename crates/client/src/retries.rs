@@ -67,7 +67,7 @@ mod tests {
         assert_eq!(
             retries.backoff(0, 7.0),
             retries.backoff(1, 1.0),
-            "what is out of range is clamped"
+            "out-of-range arguments are clamped"
         );
     }
 }

@@ -155,11 +155,11 @@ mod tests {
         assert_eq!(sent, "a,b");
         set.observe("c");
         set.apply_join(&sent, "ab");
-        assert_eq!(set.all(), ["ab", "c"], "what came meanwhile stays");
+        assert_eq!(set.all(), ["ab", "c"], "tokens observed in the meantime are kept");
         set.apply_join("ab,c", "");
-        assert_eq!(set.all(), ["ab", "c"], "no join, no change");
+        assert_eq!(set.all(), ["ab", "c"], "an empty join changes nothing");
         set.apply_join(&sent, "ba");
-        assert_eq!(set.all(), ["ab", "c"], "another call carried the same");
+        assert_eq!(set.all(), ["ab", "c"], "a duplicate join is ignored");
     }
 
     fn token(salt: u32, positions: &[(u32, u32, u64)]) -> String {

@@ -35,16 +35,16 @@ async fn retried_write_keeps_request_id() {
     let server = Server::start();
     let client = client(&[&server]).await;
     server.script_replies([
-        Reply::Refuse("UNKNOWN_OUTCOME", true),
-        Reply::Refuse("OVERLOADED", true),
-        Reply::Done,
+        Reply::Error("UNKNOWN_OUTCOME", true),
+        Reply::Error("OVERLOADED", true),
+        Reply::Ok,
     ]);
     client.send(&RemoveNodeRequest { id: 6, request_id: String::new() }).await.unwrap();
     let ids = server.request_ids();
     assert_eq!(ids.len(), 3);
     assert!(!ids[0].is_empty() && ids.iter().all(|n| *n == ids[0]), "{ids:?}");
 
-    server.script_replies([Reply::Refuse("NO_QUORUM", true), Reply::Done]);
+    server.script_replies([Reply::Error("NO_QUORUM", true), Reply::Ok]);
     client.send(&RemoveNodeRequest { id: 6, request_id: "mine".to_owned() }).await.unwrap();
     assert_eq!(server.request_ids().split_off(3), ["mine", "mine"]);
 }
@@ -53,16 +53,16 @@ async fn retried_write_keeps_request_id() {
 async fn retries_only_retryable_errors() {
     let server = Server::start();
     let client = client(&[&server]).await;
-    server.script_replies([Reply::Refuse("ACCESS_DENIED", false)]);
+    server.script_replies([Reply::Error("ACCESS_DENIED", false)]);
     let error = client.send(&GetCallerIdentityRequest {}).await.unwrap_err();
     assert_eq!(error.kind(), ErrorReason::AccessDenied);
     assert!(!error.retryable() && !error.outcome_unknown());
     assert_eq!(server.calls.load(Ordering::Relaxed), 1);
 
-    server.script_replies([Reply::Refuse("NO_QUORUM", true); 4]);
+    server.script_replies([Reply::Error("NO_QUORUM", true); 4]);
     let error = client.send(&GetCallerIdentityRequest {}).await.unwrap_err();
-    let CallError::Refused { attempts, ref details, .. } = error else { panic!("{error}") };
-    assert_eq!(attempts, 4, "as often as was said, and no more");
+    let CallError::Rpc { attempts, ref details, .. } = error else { panic!("{error}") };
+    assert_eq!(attempts, 4, "stops at the maximum number of attempts");
     assert_eq!(details.get("node").map(String::as_str), Some("n1"));
 }
 
@@ -70,12 +70,12 @@ async fn retries_only_retryable_errors() {
 async fn fails_over_from_unreachable_or_lagging_node() {
     let (first, second) = (Server::start(), Server::start());
     let client = client(&[&first, &second]).await;
-    first.script_replies([Reply::Refuse("NOT_YET_PROPAGATED", true)]);
+    first.script_replies([Reply::Error("NOT_YET_PROPAGATED", true)]);
     client.send(&GetCallerIdentityRequest {}).await.unwrap();
     assert_eq!(first.calls.load(Ordering::Relaxed), 1);
     assert_eq!(second.calls.load(Ordering::Relaxed), 1);
     client.send(&GetCallerIdentityRequest {}).await.unwrap();
-    assert_eq!(second.calls.load(Ordering::Relaxed), 2, "who answered is asked again");
+    assert_eq!(second.calls.load(Ordering::Relaxed), 2, "stays on the node that responded");
 
     second.stop();
     client.send(&GetCallerIdentityRequest {}).await.unwrap();
@@ -83,7 +83,7 @@ async fn fails_over_from_unreachable_or_lagging_node() {
     first.stop();
     let error = client.send(&GetCallerIdentityRequest {}).await.unwrap_err();
     assert!(error.retryable() && error.outcome_unknown());
-    assert!(error.to_string().contains("can't be reached"), "{error}");
+    assert!(error.to_string().contains("failed to reach"), "{error}");
 }
 
 #[tokio::test]
@@ -114,13 +114,13 @@ async fn wait_reports_each_node_once_across_failover() {
     let mut reported = Vec::new();
     let end = loop {
         match wait.next().await.unwrap().unwrap() {
-            Progress::Arrived(arrival) => reported.push(arrival.node),
+            Progress::Reached(arrival) => reported.push(arrival.node),
             Progress::Finished(end) => break end,
         }
     };
     assert_eq!(reported, ["n1", "n2"]);
     assert!(end.covered && end.missing.is_empty());
-    assert_eq!(wait.next().await.unwrap(), None, "nothing follows the end");
+    assert_eq!(wait.next().await.unwrap(), None, "no updates follow the final one");
 }
 
 #[tokio::test]
@@ -128,15 +128,10 @@ async fn unknown_outcome_outranks_later_errors() {
     let server = Server::start();
     let client = client(&[&server]).await;
     let remove = RemoveNodeRequest { id: 6, request_id: String::new() };
-    let no_quorum = Reply::Refuse("NO_QUORUM", true);
-    server.script_replies([
-        no_quorum,
-        Reply::Refuse("UNKNOWN_OUTCOME", true),
-        no_quorum,
-        no_quorum,
-    ]);
+    let no_quorum = Reply::Error("NO_QUORUM", true);
+    server.script_replies([no_quorum, Reply::Error("UNKNOWN_OUTCOME", true), no_quorum, no_quorum]);
     let error = client.send(&remove).await.unwrap_err();
     assert!(error.outcome_unknown(), "{error}");
-    let CallError::Refused { attempts, .. } = error else { panic!("{error}") };
+    let CallError::Rpc { attempts, .. } = error else { panic!("{error}") };
     assert_eq!(attempts, 4);
 }

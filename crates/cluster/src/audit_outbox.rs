@@ -95,7 +95,7 @@ fn failure(entry: &Envelope, outcome: &Outcome) -> Option<ServiceError> {
         OutcomeResult::Reply(reply) => {
             let is_sign_in = matches!(entry.command, Some(Command::SignIn(_)));
             (is_sign_in && reply.reply == Some(Reply::Done(false)))
-                .then(|| ServiceError::new(Reason::AccessDenied, "The sign-in was refused."))
+                .then(|| ServiceError::new(Reason::AccessDenied, "The sign-in was rejected."))
         }
     }
 }
@@ -113,7 +113,7 @@ mod tests {
         changes.add(GroupId(1), 1, &Envelope::default(), &Outcome::default());
         let event = Event { id: vec![7; 16].into(), name: "a".to_owned(), ..Event::default() };
         let audit = OutboxEvent::to_entry(&event, 2, ENTRY_MAX).unwrap();
-        let rejection = Rejection::new(RejectionKind::AccountElsewhere, "migrating");
+        let rejection = Rejection::new(RejectionKind::AccountMigrated, "migrating");
         let migrating = Outcome::new(Err(rejection));
         changes.add(GroupId(1), 2, &Envelope { audit, ..Envelope::default() }, &migrating);
         changes.write(&mut batch, 1);

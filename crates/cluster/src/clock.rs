@@ -29,7 +29,7 @@ impl ClusterClock {
     pub fn follow(&self, cluster: Option<&Cluster>) {
         let configured = cluster.filter(|c| c.development).and_then(|c| c.clock);
         if self.virtual_clock.load().as_deref() != configured.as_ref() {
-            tracing::warn!(clock = ?configured, "the clock of this development cluster was set");
+            tracing::warn!(clock = ?configured, "virtual clock changed");
             self.virtual_clock.store(configured.map(Arc::new));
         }
     }
@@ -101,7 +101,7 @@ mod tests {
         let development = Cluster { development: true, ..cluster };
         clock.follow(Some(&development));
         assert_eq!(clock.wall(), UnixMillis(42));
-        assert!(clock.real_wall().0 > 42, "signatures go by the machine's own clock");
+        assert!(clock.real_wall().0 > 42, "signatures use the system clock");
         let before = clock.monotonic();
         assert!(clock.monotonic() >= before);
         let ahead = VirtualClock { ahead: 3_600_000, frozen: 0 };

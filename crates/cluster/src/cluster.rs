@@ -96,7 +96,7 @@ pub enum NodeStatus {
     /// Evicted; its state is too old to serve requests from.
     Evicted,
     /// The node must restart, usually because its store is about to be wiped.
-    Void,
+    RestartRequired,
 }
 
 /// Health information about the local node.
@@ -133,18 +133,18 @@ impl Cluster {
             // The node knows no access keys yet, so clients would conclude that theirs were
             // revoked.
             NodeStatus::Serving if self.views.load().directory.cluster().is_none() => {
-                "does not know its cluster yet"
+                "has not joined its cluster yet"
             }
             NodeStatus::Serving if self.store_incomplete.load(Ordering::Acquire) => {
                 STORE_CATCHING_UP
             }
             NodeStatus::Serving => return Ok(()),
-            NodeStatus::Leaving => "leaves the cluster",
-            NodeStatus::Evicted | NodeStatus::Void => {
-                "was evicted while it was away, and has to begin anew"
+            NodeStatus::Leaving => "is leaving the cluster",
+            NodeStatus::Evicted | NodeStatus::RestartRequired => {
+                "was evicted while offline and must resync"
             }
         };
-        let message = format!("{} {reason}: ask another node", self.me);
+        let message = format!("{} {reason}; try another node", self.me);
         Err(ServiceError::new(Reason::NotReady, message).with_detail("node", self.me))
     }
 

@@ -57,7 +57,7 @@ pub struct NodeConfig {
     /// Settings for bootstrapping a new cluster. Set only on the initial voters, and ignored once
     /// the directory exists.
     #[serde(default)]
-    pub founding: Option<BootstrapConfig>,
+    pub bootstrap: Option<BootstrapConfig>,
     /// Memory and disk settings of the store.
     #[serde(default)]
     pub store: StoreConfig,
@@ -88,13 +88,13 @@ pub struct NodeConfig {
     pub links: Vec<LinkConfig>,
     /// Fetches the directory from the configured peers, as a new node does, until it is fresh.
     ///
-    /// For a single start of a node that was offline while all directory voters it knew were
-    /// replaced, and that therefore trusts no current node.
+    /// Set it for one start if the node was offline while all directory voters it knew were
+    /// replaced, so that it trusts no current node.
     #[serde(skip)]
-    pub relearn: bool,
-    /// A node to revoke without an operator's key. For a single start of a directory voter.
+    pub resync: bool,
+    /// A node to revoke without an operator's key. Set it for one start of a directory voter.
     #[serde(skip)]
-    pub distrust: Option<u64>,
+    pub revoke_node: Option<u64>,
 }
 
 /// Listen addresses, as `host:port`.
@@ -142,7 +142,7 @@ pub struct PeerConfig {
     pub grpc: String,
 }
 
-/// The `[founding]` section: properties of a new cluster that cannot be changed later.
+/// The `[bootstrap]` section: properties of a new cluster that cannot be changed later.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields)]
 pub struct BootstrapConfig {
@@ -211,9 +211,9 @@ pub struct RaftConfig {
     pub election_max_ms: u64,
     /// The number of log entries between snapshots. The log is purged after each snapshot.
     pub snapshot_every: u64,
-    /// The highest apply version that this node announces and applies. The default is the highest
-    /// of its build, and a lower value holds back a raise. In development mode, the next higher
-    /// value enables the test-only version.
+    /// The highest apply version that this node announces and applies. Defaults to the highest
+    /// that the build supports; a lower value blocks version upgrades. In development mode, the
+    /// next higher value enables the test-only version.
     pub apply_version_max: u32,
 }
 
@@ -267,10 +267,10 @@ pub struct LimitsConfig {
     /// limit, which the store shares.
     pub connections_max: usize,
     /// The maximum concurrent AWS API requests. Further requests fail with `Throttling`.
-    pub calls_max: usize,
+    pub requests_max: usize,
     /// The maximum bytes kept per node for each of quarantines, session revocations and last-used
     /// records. Must be the same on every node.
-    pub written_bytes_max: usize,
+    pub local_log_bytes_max: usize,
 }
 
 impl Default for LimitsConfig {
@@ -281,8 +281,8 @@ impl Default for LimitsConfig {
             staleness_soft_ms: 30_000,
             staleness_hard_ms: 6 * 3_600_000,
             connections_max: 4_096,
-            calls_max: 1_024,
-            written_bytes_max: 256 << 20,
+            requests_max: 1_024,
+            local_log_bytes_max: 256 << 20,
         }
     }
 }
@@ -326,7 +326,7 @@ impl LinkConfig {
             (Some(max), None) => Delay::Uniform(delay, Duration::from_millis(max)),
             (None, Some(sigma)) => Delay::LogNormal { median: delay, sigma },
             (Some(_), Some(_)) => {
-                return Err(invalid("a delay is uniform or log-normal, not both".to_owned()));
+                return Err(invalid("set either delay_max_ms or sigma, not both".to_owned()));
             }
         };
         let link = fault_injection::Link {
@@ -400,18 +400,18 @@ impl FederationConfig {
             if host.is_empty() || host.ends_with('/') || host.contains(['?', '#', '@']) {
                 return invalid(
                     "federation.issuer_url",
-                    "a URL of https without a slash at its end is needed",
+                    "must be an https URL without a trailing slash",
                 );
             }
         }
         if self.saml_recipients.iter().any(String::is_empty) {
-            return invalid("federation.saml_recipients", "a recipient has a name");
+            return invalid("federation.saml_recipients", "recipients must not be empty");
         }
         if self.keys_age_ms_max <= self.keys_fresh_ms {
-            return invalid("federation.keys_age_ms_max", "more than keys_fresh_ms is needed");
+            return invalid("federation.keys_age_ms_max", "must be greater than keys_fresh_ms");
         }
         if self.keys_retry_ms < 100 {
-            return invalid("federation.keys_retry_ms", "at least 100 are needed");
+            return invalid("federation.keys_retry_ms", "must be at least 100");
         }
         Ok(())
     }
@@ -421,10 +421,10 @@ impl FederationConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// Malformed TOML or an unknown key.
-    #[error("the configuration can't be read: {0}")]
+    #[error("failed to parse the configuration: {0}")]
     Syntax(#[from] toml::de::Error),
     /// A value that is out of range or conflicts with another setting.
-    #[error("`{key}` can't be used: {reason}")]
+    #[error("invalid `{key}`: {reason}")]
     Value {
         /// The setting.
         key: &'static str,
@@ -438,8 +438,8 @@ pub enum ConfigError {
 fn check_operator_key(bootstrap: &BootstrapConfig) -> Result<(), ConfigError> {
     let id = &bootstrap.operator_access_key_id;
     let Ok(account) = bootstrap.operator_account.parse::<AccountId>() else {
-        let reason = "an account has 12 digits".to_owned();
-        return Err(ConfigError::Value { key: "founding.operator_account", reason });
+        let reason = "must be a 12-digit account ID".to_owned();
+        return Err(ConfigError::Value { key: "bootstrap.operator_account", reason });
     };
     if account_of_key(id) == Some(account) {
         return Ok(());
@@ -447,10 +447,10 @@ fn check_operator_key(bootstrap: &BootstrapConfig) -> Result<(), ConfigError> {
     let mut letters = [0; 16];
     letters.iter_mut().zip(id.bytes()).for_each(|(letter, byte)| *letter = byte);
     let reason = format!(
-        "`{id}` does not name the account {account}: take an id such as {}",
+        "`{id}` does not encode the account {account}; use an ID such as {}",
         access_key_id(account.as_u64(), &letters)
     );
-    Err(ConfigError::Value { key: "founding.operator_access_key_id", reason })
+    Err(ConfigError::Value { key: "bootstrap.operator_access_key_id", reason })
 }
 
 impl NodeConfig {
@@ -479,58 +479,61 @@ impl NodeConfig {
             return invalid("raft.apply_version_max", &reason);
         }
         if self.node == 0 {
-            return invalid("node", "nodes are numbered from 1");
+            return invalid("node", "must be at least 1");
         }
         if self.cluster.is_empty()
             || !self.cluster.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
         {
-            return invalid("cluster", "a name of letters, digits and hyphens is needed");
+            return invalid("cluster", "must consist of letters, digits and hyphens");
         }
         if self.peers.iter().any(|p| p.node == self.node) {
-            return invalid("peers", "a node is not its own peer");
+            return invalid("peers", "must not include this node");
         }
         if self.raft.election_min_ms < 4 * self.raft.heartbeat_ms {
-            return invalid("raft.election_min_ms", "at least four heartbeats are needed");
+            return invalid(
+                "raft.election_min_ms",
+                "must be at least four times raft.heartbeat_ms",
+            );
         }
         if self.raft.election_max_ms <= self.raft.election_min_ms {
-            return invalid(
-                "raft.election_max_ms",
-                "it must be longer than the shortest election timeout",
-            );
+            return invalid("raft.election_max_ms", "must be greater than raft.election_min_ms");
         }
         for link in &self.links {
             link.to_rule()?;
         }
         if self.limits.connections_max == 0 {
-            return invalid("limits.connections_max", "at least one connection is needed");
+            return invalid("limits.connections_max", "must be at least 1");
         }
-        if self.limits.written_bytes_max < 1 << 16 {
-            return invalid("limits.written_bytes_max", "quarantines need at least 65536 bytes");
+        if self.limits.local_log_bytes_max < 1 << 16 {
+            return invalid("limits.local_log_bytes_max", "must be at least 65536");
         }
-        if self.limits.calls_max == 0 {
-            return invalid("limits.calls_max", "at least one call is needed");
+        if self.limits.requests_max == 0 {
+            return invalid("limits.requests_max", "must be at least 1");
         }
         if let Err(value) = TrustedProxies::parse(&self.listen.proxies) {
-            let reason = format!("{value:?} is neither an IP address nor a block of them");
+            let reason = format!("{value:?} is not an IP address or CIDR block");
             return invalid("listen.proxies", &reason);
         }
         self.federation.check()?;
         self.audit.check()?;
         self.console.check(&self.listen.console)?;
-        if !self.links.is_empty() && self.founding.as_ref().is_some_and(|f| !f.development) {
-            return invalid("links", "only a cluster in development mode has them");
+        if !self.links.is_empty() && self.bootstrap.as_ref().is_some_and(|f| !f.development) {
+            return invalid("links", "requires development mode");
         }
-        if let Some(bootstrap) = &self.founding {
+        if let Some(bootstrap) = &self.bootstrap {
             if version == TEST_VERSION && !bootstrap.development {
                 let reason = "the test-only version requires development mode: remove the setting";
                 return invalid("raft.apply_version_max", reason);
             }
             if !bootstrap.groups.is_power_of_two() || bootstrap.groups > 1_024 {
-                return invalid("founding.groups", "a power of two up to 1024 is needed");
+                return invalid("bootstrap.groups", "must be a power of two up to 1024");
             }
             check_operator_key(bootstrap)?;
             if !bootstrap.voters.contains(&self.node) {
-                return invalid("founding.voters", "only a founding voter may carry this section");
+                return invalid(
+                    "bootstrap.voters",
+                    "must include this node; only initial voters may have a [bootstrap] section",
+                );
             }
         }
         Ok(())

@@ -60,7 +60,11 @@ pub fn record_histories(cluster: &Cluster, histories: &[SignedHistory]) {
         let Some(row) = next(&rows) else { continue };
         if row.fork > 0 {
             cluster.metrics.alarms.inc();
-            tracing::error!(%group, position = row.fork, "the group has two histories, and stops: `tidegate doctor` shows both");
+            tracing::error!(
+                %group,
+                position = row.fork,
+                "Raft group has forked and is halted; run `tidegate doctor` to see both histories"
+            );
         }
         rows.insert(group, row);
         cluster.forks.unsaved.lock().insert(group);
@@ -128,7 +132,8 @@ pub fn check(cluster: &Cluster, group: GroupId) -> Result<(), ServiceError> {
         return Ok(());
     }
     let message = format!(
-        "group {group} has two histories, and has stopped; nothing was changed. `tidegate doctor` shows both"
+        "Raft group {group} has forked and is halted; nothing was changed. Run `tidegate doctor` \
+         to see both histories"
     );
     Err(ServiceError::new(Reason::NoQuorum, message))
 }

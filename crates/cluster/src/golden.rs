@@ -19,9 +19,9 @@ fn golden_rows_and_proofs_round_trip() {
         Format::message::<RecordProof>(),
         Format::message::<GroupHistories>(),
     ];
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(unlisted_messages(&folder.join("src"), &forms), [""; 0]);
-    assert_eq!(check(&folder.join("testdata/golden/cluster.txt"), &forms), [""; 0]);
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    assert_eq!(unlisted_messages(&dir.join("src"), &forms), [""; 0]);
+    assert_eq!(check(&dir.join("testdata/golden/cluster.txt"), &forms), [""; 0]);
 }
 
 #[test]
@@ -34,18 +34,18 @@ fn golden_peer_messages_round_trip() {
         Format::message::<peer::RaftResponse>(),
         Format::message::<peer::ForwardRequest>(),
         Format::message::<peer::Header>(),
-        Format::message::<peer::CarriedCall>(),
-        Format::message::<peer::CarryRequest>(),
-        Format::message::<peer::CarryResponse>(),
+        Format::message::<peer::ForwardedCall>(),
+        Format::message::<peer::ForwardCallRequest>(),
+        Format::message::<peer::ForwardCallResponse>(),
         Format::message::<peer::GrantRequest>(),
         Format::message::<peer::GrantResponse>(),
         Format::message::<peer::DayKey>(),
         Format::message::<peer::IntroduceRequest>(),
         Format::message::<peer::IntroduceResponse>(),
-        Format::message::<peer::StoreMark>(),
+        Format::message::<peer::SignedStoreCounter>(),
         Format::message::<peer::SignedHistory>(),
-        Format::message::<peer::RememberRequest>(),
-        Format::message::<peer::RememberResponse>(),
+        Format::message::<peer::ReportStoreCounterRequest>(),
+        Format::message::<peer::ReportStoreCounterResponse>(),
         Format::message::<peer::ForwardResponse>(),
         Format::message::<peer::Applied>(),
         Format::message::<peer::ReadIndexRequest>(),
@@ -53,8 +53,8 @@ fn golden_peer_messages_round_trip() {
         Format::message::<peer::GroupPosition>(),
         Format::message::<peer::TransferLeaderRequest>(),
         Format::message::<peer::TransferLeaderResponse>(),
-        Format::message::<peer::ComeBackRequest>(),
-        Format::message::<peer::ComeBackResponse>(),
+        Format::message::<peer::RejoinRequest>(),
+        Format::message::<peer::RejoinResponse>(),
         Format::message::<peer::OriginPosition>(),
         Format::message::<peer::RecoverRequest>(),
         Format::message::<peer::RecoverGroup>(),
@@ -63,16 +63,16 @@ fn golden_peer_messages_round_trip() {
         Format::message::<peer::AccountDigestsRequest>(),
         Format::message::<peer::AccountDigestsResponse>(),
         Format::message::<peer::AccountDigest>(),
-        Format::message::<peer::Arrival>(),
-        Format::message::<peer::BlockPlace>(),
-        Format::message::<peer::PullTrailRequest>(),
-        Format::message::<peer::PullTrailResponse>(),
+        Format::message::<peer::IngressInfo>(),
+        Format::message::<peer::BlockRef>(),
+        Format::message::<peer::PullAuditLogRequest>(),
+        Format::message::<peer::PullAuditLogResponse>(),
     ];
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let protocol = folder.join("../../proto/tidegate/peer/v1/peer.proto");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let protocol = dir.join("../../proto/tidegate/peer/v1/peer.proto");
     let protocol = std::fs::read_to_string(protocol).unwrap();
     let mut names = protocol.lines().filter_map(|line| line.strip_prefix("message "));
     let name = |line: &str| line.split(' ').next().unwrap_or_default().to_owned();
     assert!(names.all(|line| forms.iter().any(|form| form.name() == name(line))));
-    assert_eq!(check(&folder.join("testdata/golden/peers.txt"), &forms), [""; 0]);
+    assert_eq!(check(&dir.join("testdata/golden/peers.txt"), &forms), [""; 0]);
 }

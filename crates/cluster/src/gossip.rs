@@ -44,14 +44,14 @@ pub enum GossipInput {
         message: Bytes,
     },
     /// A decoded and verified message from a peer.
-    Said {
+    Verified {
         /// The sender.
         from: NodeId,
         /// The message.
         message: Message,
     },
     /// A peer's message failed verification.
-    Refused {
+    Rejected {
         /// The sender.
         from: NodeId,
         /// The rejected position, and the reason.
@@ -92,9 +92,9 @@ pub enum GossipInput {
         position: u64,
     },
     /// This node's copy of a group in which it does not vote is wrong, and must be resynced.
-    FetchAnew(GroupId),
+    Resync(GroupId),
     /// The last positions of each group's past generations.
-    Ended(BTreeMap<GroupId, Vec<u64>>),
+    GenerationsEnded(BTreeMap<GroupId, Vec<u64>>),
     /// A `ReadIndex` that the replica requested has completed.
     Confirmed {
         /// Identifies the request.
@@ -103,7 +103,7 @@ pub enum GossipInput {
         positions: Vec<(Origin, u64)>,
     },
     /// Node-local records transferred by an evicted node.
-    HandedOver(Frame),
+    Transferred(Frame),
     /// Queries which nodes have published a set of positions.
     Coverage {
         /// The positions.
@@ -114,15 +114,15 @@ pub enum GossipInput {
         reply: oneshot::Sender<Coverage>,
     },
     /// Queries the replication status.
-    Status(oneshot::Sender<GossipStatus>),
+    GossipStatus(oneshot::Sender<GossipStatus>),
 }
 
 impl GossipInput {
     /// Returns true for a peer's message about node-local records.
     pub fn is_urgent(&self) -> bool {
         match self {
-            Self::Said { message, .. } => message.is_urgent(),
-            Self::Refused { rejection, .. } => rejection.dot.origin.node().is_some(),
+            Self::Verified { message, .. } => message.is_urgent(),
+            Self::Rejected { rejection, .. } => rejection.dot.origin.node().is_some(),
             _ => false,
         }
     }
@@ -227,7 +227,7 @@ impl Gossip {
     /// Sends an input to the driver, waiting while the queue is full. Does nothing after shutdown.
     pub async fn send(&self, input: GossipInput) {
         if self.inputs.send(input).await.is_err() {
-            tracing::trace!("the gossip has stopped");
+            tracing::trace!("gossip driver has stopped");
         }
     }
 
@@ -243,14 +243,14 @@ impl Gossip {
     /// Sends an input to the driver, or drops it if the queue is full.
     pub fn try_send(&self, input: GossipInput) {
         if self.inputs.try_send(input).is_err() {
-            tracing::debug!("the gossip's queue is full; one message was lost");
+            tracing::debug!("gossip queue is full; dropped a message");
         }
     }
 
     /// Like [`send`](Self::send), but takes priority over all other inputs.
     pub async fn send_urgent(&self, input: GossipInput) {
         if self.urgent.send(input).await.is_err() {
-            tracing::trace!("the gossip has stopped");
+            tracing::trace!("gossip driver has stopped");
         }
     }
 

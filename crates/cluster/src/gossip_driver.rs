@@ -154,7 +154,7 @@ impl GossipDriver {
                 self.replica.tick(now, &records);
                 self.publish_due(now);
                 if let Err(error) = self.collect_tombstones(now) {
-                    tracing::warn!(%error, "tombstones were not collected");
+                    tracing::warn!(%error, "failed to collect tombstones");
                     self.collecting = Clock::default();
                 }
                 self.self_check_all(now);
@@ -173,7 +173,7 @@ impl GossipDriver {
         queues.turns.finish_batch();
         self.send_next_page();
         if let Err(error) = self.process_outputs().await {
-            tracing::error!(%error, "the store failed; this node merges no more");
+            tracing::error!(%error, "store failed; stopping gossip");
             self.metrics.alarms.inc();
             self.store.committer().fail(&error);
             return false;
@@ -216,12 +216,12 @@ impl GossipDriver {
             GossipInput::Received { from, message } => match Message::decode(message) {
                 Ok(message) => self.handle_message(now, from, message),
                 Err(error) => {
-                    tracing::warn!(%from, %error, "a message was set aside");
+                    tracing::warn!(%from, %error, "dropped malformed gossip message");
                     self.metrics.alarms.inc();
                 }
             },
-            GossipInput::Said { from, message } => self.handle_message(now, from, message),
-            GossipInput::Refused { from, rejection: RejectedFrame { dot, reason } } => {
+            GossipInput::Verified { from, message } => self.handle_message(now, from, message),
+            GossipInput::Rejected { from, rejection: RejectedFrame { dot, reason } } => {
                 self.replica.rejected(now, from, dot, reason);
             }
             GossipInput::Appended { frame, started_at: at } => {
@@ -232,14 +232,19 @@ impl GossipDriver {
             GossipInput::Committed { frames, started_at: at, push, digest } => {
                 let reached: Clock = frames.iter().map(|f| (f.origin, f.upto)).collect();
                 for frame in frames {
-                    let span = tracing::info_span!("push", node = %self.me, origin = %frame.origin, upto = frame.upto);
+                    let span = tracing::info_span!(
+                        "push",
+                        node = %self.me,
+                        origin = %frame.origin,
+                        upto = frame.upto
+                    );
                     trace::set_remote_parent(&span, frame.trace.as_deref());
                     let _in_span = span.enter();
                     self.replica.committed(at, frame, push);
                 }
                 self.replica.published(&reached, &digest);
             }
-            GossipInput::HandedOver(frame) => self.replica.merge_transferred(frame, &self.store),
+            GossipInput::Transferred(frame) => self.replica.merge_transferred(frame, &self.store),
             GossipInput::Members(members) => self.replica.set_members(members),
             GossipInput::OwnGroups { groups, done } => {
                 self.replica.set_own_groups(groups);
@@ -249,13 +254,13 @@ impl GossipDriver {
                 self.replica.rewind(origin, position);
                 self.pending.incomplete.extend(origin.group());
             }
-            GossipInput::FetchAnew(group) => self.pending.needs_resync.extend([group]),
-            GossipInput::Ended(ended) => self.replica.set_ended(ended),
+            GossipInput::Resync(group) => self.pending.needs_resync.extend([group]),
+            GossipInput::GenerationsEnded(ended) => self.replica.set_ended(ended),
             GossipInput::Confirmed { id, positions } => self.replica.confirmed(now, id, positions),
             GossipInput::Coverage { positions, scope, reply } => {
                 drop(reply.send(self.replica.coverage(&positions, &scope)));
             }
-            GossipInput::Status(reply) => drop(reply.send(self.status())),
+            GossipInput::GossipStatus(reply) => drop(reply.send(self.status())),
         }
     }
 
@@ -283,7 +288,7 @@ impl GossipDriver {
                         }
                         Output::Merge(batch) => merges.push(batch),
                         Output::Check(state) => checks.push_back(state),
-                        Output::Answer(response) => self.enqueue_response(response),
+                        Output::ContinueResponse(response) => self.enqueue_response(response),
                         Output::Confirm { id, groups } => self.confirm(id, groups),
                         Output::Propagated(event) => self.record_propagation(event),
                         Output::Alarm(alarm) => self.raise_alarm(&alarm),
@@ -332,12 +337,12 @@ impl GossipDriver {
 
     fn raise_alarm(&mut self, alarm: &Alarm) {
         self.metrics.alarms.inc();
-        self.has_lost_writes |= matches!(alarm, Alarm::Forgotten { .. });
+        self.has_lost_writes |= matches!(alarm, Alarm::LostWrite { .. });
         if let Alarm::DigestMismatch { peer, group } = alarm {
             self.metrics.digest_mismatches.inc();
             self.suspect(*peer, *group);
         }
-        tracing::error!(%alarm, "something is wrong that a person must look at");
+        tracing::error!(%alarm, "replication alarm requires operator attention");
     }
 
     /// Publishes each group's freshness, so that requests can read it without querying this task.
@@ -380,7 +385,7 @@ impl GossipDriver {
         let at = UnixMillis(self.platform.real_wall().0.saturating_sub(age));
         match write_freshness(&self.store, at) {
             Ok(()) => self.freshness_persisted_at = now,
-            Err(error) => tracing::warn!(%error, "the freshness was not written down"),
+            Err(error) => tracing::warn!(%error, "failed to persist freshness"),
         }
     }
 }

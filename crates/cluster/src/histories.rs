@@ -72,7 +72,7 @@ impl Forks {
         for (key, row) in store.engine().scan(Tree::Meta, all, all, usize::MAX)? {
             let Some((group, KEY_SUFFIX)) = key.split_first_chunk::<4>() else { continue };
             let row = GroupHistories::decode(row);
-            let row = row.map_err(|e| StoreError::Corrupt(format!("a history: {e}")))?;
+            let row = row.map_err(|e| StoreError::Corrupt(format!("invalid log history: {e}")))?;
             forks.rows.write().insert(GroupId(u32::from_be_bytes(*group)), row);
         }
         Ok(forks)

@@ -35,7 +35,8 @@ impl fmt::Debug for JoinToken {
 /// The error for a malformed join token.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "this is no join token: `tidegate cluster create-join-token` makes one, and it begins with `{PREFIX}`"
+    "invalid join token: it must start with `{PREFIX}`; create one with `tidegate cluster \
+     create-join-token`"
 )]
 pub struct InvalidJoinToken;
 
@@ -67,8 +68,16 @@ pub fn new_node_arn(id: u64, region: &str) -> String {
 /// Returns the session policy of a join token.
 pub fn policy(id: u64, region: &str) -> String {
     let resource = new_node_arn(id, region);
-    let register = serde_json::json!({"Effect": "Allow", "Action": "tidegate:RegisterNode", "Resource": resource});
-    let describe = serde_json::json!({"Effect": "Allow", "Action": "tidegate:DescribeCluster", "Resource": "*"});
+    let register = serde_json::json!({
+        "Effect": "Allow",
+        "Action": "tidegate:RegisterNode",
+        "Resource": resource,
+    });
+    let describe = serde_json::json!({
+        "Effect": "Allow",
+        "Action": "tidegate:DescribeCluster",
+        "Resource": "*",
+    });
     serde_json::json!({"Version": "2012-10-17", "Statement": [register, describe]}).to_string()
 }
 

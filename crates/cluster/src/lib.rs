@@ -1,8 +1,8 @@
 //! One node's replicated state, and the routing of writes to Raft group leaders.
 //!
-//! Writes are ordered by Raft groups: one directory and many account groups. Gossip spreads what
-//! they commit to every node, and each node serves reads from one immutable view. [`Cluster`] holds
-//! these components; [`Storage::open`] and [`Cluster::open`] build it.
+//! Raft groups order all writes: one for the cluster directory and many for accounts. Gossip sends
+//! committed records to every node, which serves reads from an immutable snapshot (the *view*).
+//! [`Cluster`] owns these components; [`Storage::open`] and [`Cluster::open`] build it.
 //!
 //! | area | modules |
 //! |---|---|

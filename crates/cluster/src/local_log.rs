@@ -86,7 +86,7 @@ fn store_error(error: &StoreError) -> ServiceError {
         StoreError::Full { .. } => ServiceError::new(Reason::DiskFull, error.to_string()),
         _ => ServiceError::new(
             Reason::UnknownOutcome,
-            format!("the store failed, and it may yet take effect: {error}"),
+            format!("the store failed and the write may still take effect: {error}"),
         ),
     }
 }
@@ -184,7 +184,7 @@ impl LocalLog {
         if self.enforce_quota(&mut records).map_err(|e| store_error(&e))?.is_some()
             && records.is_empty()
         {
-            let message = "this node has written all that `limits.written_bytes_max` allows: ask another node";
+            let message = "this node has reached `limits.local_log_bytes_max`; try another node";
             return Err(ServiceError::new(Reason::LimitExceeded, message));
         }
         let clock = Clock::from_iter([(origin, sequence)]);
@@ -210,7 +210,7 @@ impl LocalLog {
         self.views.publish(|view| {
             for record in &records {
                 if let Err(error) = view.region.apply_record(record) {
-                    tracing::error!(%error, dot = %record.dot, "a record of this node was set aside");
+                    tracing::error!(%error, dot = %record.dot, "skipped invalid node-local record");
                 }
             }
             view.positions.advance(origin, sequence);
@@ -309,7 +309,7 @@ impl LocalLog {
         tracing::info!(
             rows = batch.ops().len(),
             origins = obsolete.len(),
-            "what nodes wrote and is over was forgotten"
+            "swept expired node-local records"
         );
         apply(&batch)?;
         self.views.publish(|view| {

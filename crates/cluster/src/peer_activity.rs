@@ -13,13 +13,13 @@ use tidegate_replica::NodeId;
 pub struct PeerAuthz {
     /// Monotonic time of each peer's last gossip message.
     pub(crate) last_seen: Mutex<BTreeMap<NodeId, Duration>>,
-    /// Monotonic time up to which each peer has used its rate limit.
+    /// Monotonic time up to which each peer's rate limit budget is spent.
     pub(crate) rate_limit_used: Mutex<BTreeMap<NodeId, Duration>>,
     /// Set while a wiped store resyncs.
     pub resync: Mutex<Option<ResyncState>>,
 }
 
-/// The resync of a wiped store, which must not copy from a node that the same recovery left behind.
+/// Resync state of a wiped store. It must not copy from a peer still on a pre-recovery generation.
 #[derive(Debug, Default)]
 pub struct ResyncState {
     /// The directory's generation, once a quorum has confirmed it.

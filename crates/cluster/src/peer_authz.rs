@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use prost::Message as _;
 use tidegate_audit::{Block, BlockKind};
-use tidegate_proto::membership::v1::RecoveryOrder;
+use tidegate_proto::membership::v1::RecoveryPlan;
 use tidegate_proto::peer::v1::{
-    AccountDigestsRequest, CarryRequest, ComeBackRequest, Door, ForwardRequest, GossipRequest,
-    GrantRequest, IntroduceRequest, PullTrailRequest, RaftRequest, ReadIndexRequest,
-    RecoverRequest, RememberRequest, TransferLeaderRequest,
+    AccountDigestsRequest, Endpoint, ForwardCallRequest, ForwardRequest, GossipRequest,
+    GrantRequest, IntroduceRequest, PullAuditLogRequest, RaftRequest, ReadIndexRequest,
+    RecoverRequest, RejoinRequest, ReportStoreCounterRequest, TransferLeaderRequest,
 };
 use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::View;
@@ -54,7 +54,7 @@ fn rate_limit(cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
     let (now, mut budgets) =
         (cluster.platform.monotonic(), cluster.peer_authz.rate_limit_used.lock());
     let used = budgets.entry(peer).or_default();
-    require(*used < now + RATE_LIMIT_BURST, "this node asks too often")?;
+    require(*used < now + RATE_LIMIT_BURST, "peer rate limit exceeded")?;
     *used = now.max(*used) + RATE_LIMIT_INTERVAL;
     Ok(())
 }
@@ -73,7 +73,7 @@ fn membership(cluster: &Cluster, view: &View, peer: NodeId) -> Membership {
     let is_configured = cluster.config.peers.iter().any(|p| p.node == peer.0);
     if view.directory.cluster().is_none() {
         let is_initial_voter =
-            cluster.config.founding.as_ref().is_some_and(|f| f.voters.contains(&peer.0));
+            cluster.config.bootstrap.as_ref().is_some_and(|f| f.voters.contains(&peer.0));
         return Membership { is_member: is_configured || is_initial_voter, is_initial_voter };
     }
     let is_listed = view.directory.node(peer.0).is_some();
@@ -101,7 +101,7 @@ fn is_future_directory_voter(cluster: &Cluster, peer: NodeId) -> bool {
 }
 
 fn check_trusted(view: &View, peer: NodeId) -> Result<(), Status> {
-    require(!view.directory.is_revoked(peer.0), "an operator has distrusted this node")
+    require(!view.directory.is_revoked(peer.0), "an operator has revoked this node")
 }
 
 fn check_member(cluster: &Cluster, view: &View, peer: NodeId) -> Result<(), Status> {
@@ -112,7 +112,7 @@ fn check_member(cluster: &Cluster, view: &View, peer: NodeId) -> Result<(), Stat
 }
 
 fn check_is_self(peer: NodeId, claimed: u64) -> Result<(), Status> {
-    require(peer.0 == claimed, "a node speaks for itself alone")
+    require(peer.0 == claimed, "a node may only act on its own behalf")
 }
 
 /// The authorization rule for one type of peer message.
@@ -128,7 +128,7 @@ pub trait PeerRule {
 /// Authorizes a request and returns the node named by its client certificate.
 pub fn admit<T: PeerRule>(cluster: &Cluster, request: &Request<T>) -> Result<NodeId, Status> {
     let peer = request.extensions().get::<PeerIdentity>().and_then(|i| i.node);
-    let peer = peer.ok_or_else(|| Status::unauthenticated("only nodes come in here"))?;
+    let peer = peer.ok_or_else(|| Status::unauthenticated("a node certificate is required"))?;
     let view = cluster.views.load();
     check_trusted(&view, peer)?;
     if T::MEMBERS_ONLY {
@@ -165,12 +165,12 @@ impl PeerRule for RaftRequest {
         let (group, generation) = (GroupId(self.group), self.generation);
         let is_allowed = is_voter(cluster, peer, group)
             || group == GroupId::DIRECTORY && is_future_directory_voter(cluster, peer);
-        require(is_allowed, "only voters of a group speak in it")?;
+        require(is_allowed, "only a Raft group's voters may send it Raft messages")?;
         require(
             cluster.origin(group) == Origin::Group { group, generation },
-            "the group is in another generation here",
+            "the Raft group is in a different generation on this node",
         )?;
-        require(forks::check(cluster, group).is_ok(), "the group has two histories")
+        require(forks::check(cluster, group).is_ok(), "the Raft group has forked")
     }
 }
 
@@ -182,7 +182,7 @@ impl PeerRule for ForwardRequest {
 
 fn check_group_count(cluster: &Cluster, count: usize) -> Result<(), Status> {
     let known = cluster.views.load().directory.placements().count();
-    require(count <= known + gossip::MAX_UNKNOWN, "it names more groups than there are")
+    require(count <= known + gossip::MAX_UNKNOWN, "the request lists more Raft groups than exist")
 }
 
 impl PeerRule for ReadIndexRequest {
@@ -196,7 +196,7 @@ impl PeerRule for TransferLeaderRequest {
         // A directory voter has already authorized the operator's request.
         let is_allowed = is_voter(cluster, peer, GroupId(self.group))
             || is_voter(cluster, peer, GroupId::DIRECTORY);
-        require(is_allowed, "only voters say who leads a group")
+        require(is_allowed, "only voters may transfer leadership")
     }
 }
 
@@ -209,22 +209,22 @@ impl PeerRule for AccountDigestsRequest {
 /// Each step verifies the operator's signed plan for its group.
 impl PeerRule for RecoverRequest {
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
-        let coordinator = RecoveryOrder::decode(self.order.clone()).unwrap_or_default().conductor;
+        let coordinator = RecoveryPlan::decode(self.plan.clone()).unwrap_or_default().coordinator;
         require(
             coordinator == 0 || coordinator == peer.0,
-            "the order is for another node: ask again",
+            "the recovery plan names a different coordinator; retry",
         )?;
         check_group_count(cluster, self.groups.len())
     }
 }
 
 /// Each frame is checked by [`gossip::check_frame`].
-impl PeerRule for ComeBackRequest {
+impl PeerRule for RejoinRequest {
     const MEMBERS_ONLY: bool = false;
 
     fn check(&self, _: &Cluster, peer: NodeId) -> Result<(), Status> {
         check_is_self(peer, self.node)?;
-        require(self.frames.len() <= REJOIN_FRAMES_MAX, "it hands over too much at once")
+        require(self.frames.len() <= REJOIN_FRAMES_MAX, "too many frames in one request")
     }
 }
 
@@ -234,7 +234,7 @@ impl PeerRule for IntroduceRequest {
     }
 }
 
-impl PeerRule for RememberRequest {
+impl PeerRule for ReportStoreCounterRequest {
     fn check(&self, _: &Cluster, peer: NodeId) -> Result<(), Status> {
         check_is_self(peer, self.node)
     }
@@ -242,19 +242,19 @@ impl PeerRule for RememberRequest {
 
 fn check_is_voter(cluster: &Cluster) -> Result<(), Status> {
     if cluster.is_read_replica() {
-        return Err(Status::failed_precondition("this node votes in nothing itself"));
+        return Err(Status::failed_precondition("this node is not a voter"));
     }
     Ok(())
 }
 
 /// The forwarded request then goes through the client endpoint, which authenticates the client.
-impl PeerRule for CarryRequest {
+impl PeerRule for ForwardCallRequest {
     fn check(&self, cluster: &Cluster, _: NodeId) -> Result<(), Status> {
         // In development mode, the console injects faults and delays changes on every node.
         let is_about_node = |uri: &str| {
             uri.starts_with("/tidegate.cluster.v1.") || uri.ends_with("/GetReplicationStatus")
         };
-        let call = self.call.as_ref().filter(|call| call.door() == Door::Grpc);
+        let call = self.call.as_ref().filter(|call| call.endpoint() == Endpoint::Grpc);
         if Cluster::is_development(&cluster.views.load())
             && call.is_some_and(|c| is_about_node(&c.uri))
         {
@@ -272,9 +272,9 @@ impl PeerRule for GrantRequest {
 }
 
 /// Each block of a response is checked by [`accepts_audit_block`].
-impl PeerRule for PullTrailRequest {
+impl PeerRule for PullAuditLogRequest {
     fn check(&self, _: &Cluster, _: NodeId) -> Result<(), Status> {
-        require(self.wanted.len() <= PULL_BLOCKS_MAX, "it wants too many blocks at once")
+        require(self.wanted.len() <= PULL_BLOCKS_MAX, "too many blocks in one request")
     }
 }
 

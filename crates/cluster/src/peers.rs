@@ -11,8 +11,8 @@ use futures::FutureExt as _;
 use parking_lot::{Mutex, RwLock};
 use tidegate_consensus::RaftMessage;
 use tidegate_proto::peer::v1::{
-    CarryRequest, CarryResponse, GossipRequest, Hello, Lane as WireLane, gossip_request::Frame,
-    peer_service_client::PeerServiceClient,
+    Channel as WireChannel, ForwardCallRequest, ForwardCallResponse, GossipRequest, Hello,
+    gossip_request::Frame, peer_service_client::PeerServiceClient,
 };
 use tidegate_replica::{Channel, NodeId, RegionName};
 use tidegate_service::View;
@@ -98,23 +98,23 @@ pub struct Peers {
 #[derive(Debug, thiserror::Error)]
 pub enum PeerCallError {
     /// The node is not a known peer. Nothing was sent.
-    #[error("node {0} is not known here")]
+    #[error("unknown node {0}")]
     Unknown(NodeId),
     /// No connection could be established. Nothing was sent.
-    #[error("no connection to node {0}")]
+    #[error("failed to connect to node {0}")]
     Connect(NodeId, #[source] transport::Error),
     /// The peer responded with a gRPC error.
-    #[error("the peer refused the call")]
+    #[error("peer returned an error")]
     Status(#[from] tonic::Status),
     /// The peer rejected a Raft message.
-    #[error("the peer refused: {0}")]
-    Refused(String),
+    #[error("peer rejected the request: {0}")]
+    Rejected(String),
     /// The connection broke before the response arrived.
-    #[error("the connection broke")]
-    Broken,
+    #[error("connection lost")]
+    ConnectionLost,
     /// No response arrived in time.
-    #[error("no answer in time")]
-    Deadline,
+    #[error("request timed out")]
+    Timeout,
 }
 
 impl Peers {
@@ -172,14 +172,14 @@ impl Peers {
             Channel::Bulk => &peer.bulk,
         };
         if queue.try_send(message).is_err() {
-            tracing::debug!(%to, ?channel, "a lane is full; one message was lost");
+            tracing::debug!(%to, ?channel, "peer queue is full; dropped a gossip message");
         }
     }
 
     fn start(&self, node: NodeId, address: PeerAddress) -> Peer {
         let ends = LinkEnds { from: self.me.region.clone(), to: address.region.clone() };
         let mut tasks = Vec::new();
-        let mut open_channel = |open_channel: WireLane, capacity: usize| {
+        let mut open_channel = |kind: WireChannel, capacity: usize| {
             let (input, queued) = mpsc::channel(capacity);
             let (shaped, output) = mpsc::channel(capacity);
             tasks.push(self.spawn(shape(Arc::clone(&self.link), ends.clone(), queued, shaped)));
@@ -188,13 +188,13 @@ impl Peers {
                 dialer: self.dialer.clone(),
                 node,
                 address: address.address.clone(),
-                channel: open_channel,
+                channel: kind,
             };
             tasks.push(self.spawn(sender.run(output)));
             input
         };
-        let urgent = open_channel(WireLane::Urgent, URGENT_MAX);
-        let bulk = open_channel(WireLane::Bulk, BULK_MAX);
+        let urgent = open_channel(WireChannel::Urgent, URGENT_MAX);
+        let bulk = open_channel(WireChannel::Bulk, BULK_MAX);
         let (raft, requests) = RaftChannel::new();
         let raft_sender =
             RaftSender { dialer: self.dialer.clone(), node, address: address.address.clone() };
@@ -233,7 +233,7 @@ impl Peers {
             }
             response
         };
-        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(PeerCallError::Deadline))
+        tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(PeerCallError::Timeout))
     }
 
     /// Runs an RPC on a peer within `timeout`, subject to fault injection.
@@ -266,14 +266,14 @@ impl Peers {
         &self,
         to: NodeId,
         timeout: Duration,
-        request: CarryRequest,
-    ) -> Result<CarryResponse, PeerCallError> {
+        request: ForwardCallRequest,
+    ) -> Result<ForwardCallResponse, PeerCallError> {
         let peer = self.known.read().get(&to).cloned().ok_or(PeerCallError::Unknown(to))?;
         let exchange =
-            async { Ok(self.client(to, &peer).await?.carry(request).await?.into_inner()) };
+            async { Ok(self.client(to, &peer).await?.forward_call(request).await?.into_inner()) };
         let response = tokio::time::timeout(timeout, exchange).await;
         response
-            .unwrap_or(Err(PeerCallError::Deadline))
+            .unwrap_or(Err(PeerCallError::Timeout))
             .inspect_err(|_| *peer.rpc_channel.lock() = None)
     }
 
@@ -308,14 +308,19 @@ struct GossipSender {
     dialer: Dialer,
     node: NodeId,
     address: String,
-    channel: WireLane,
+    channel: WireChannel,
 }
 
 impl GossipSender {
     async fn run(self, mut messages: mpsc::Receiver<Bytes>) {
         loop {
             if let Err(error) = self.run_stream(&mut messages).await {
-                tracing::debug!(node = %self.node, lane = ?self.channel, %error, "a lane broke");
+                tracing::debug!(
+                    node = %self.node,
+                    channel = ?self.channel,
+                    %error,
+                    "gossip stream failed"
+                );
             }
             if messages.is_closed() {
                 return;
@@ -348,7 +353,7 @@ impl GossipSender {
             cluster: self.me.cluster.clone(),
             node: self.me.node.0,
             region: self.me.region.as_str().to_owned(),
-            lane: self.channel.into(),
+            channel: self.channel.into(),
             development: mode_code(&self.me.views.load()),
         };
         tx.send(GossipRequest { frame: Some(Frame::Hello(hello)) }).await?;
@@ -357,7 +362,9 @@ impl GossipSender {
         loop {
             tokio::select! {
                 biased;
-                response = responses.message() => match response.map_err(|status| self.check_eviction(status))? {
+                response = responses.message() => match response
+                    .map_err(|status| self.check_eviction(status))?
+                {
                     Some(_) => {}
                     None => return Ok(()),
                 },

@@ -58,8 +58,8 @@ const NAMED_MODELS: [(PropagationModel, &str); 5] = [
 /// The error for an unknown model name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is no propagation model: there are none, instant, fixed:500ms (any time up to 10m), \
-     aws-like, google-like and worst-legal-order"
+    "unknown propagation model `{0}`; expected none, instant, fixed:500ms (any duration up to \
+     10m), aws-like, google-like or worst-legal-order"
 )]
 pub struct UnknownPropagationModel(pub String);
 
@@ -199,7 +199,7 @@ impl State {
 
 /// The error for holding a change that is already visible. Nothing was held.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the change at {position} of {origin} decides here already")]
+#[error("the change at position {position} of {origin} is already visible on this node")]
 pub struct AlreadyVisible {
     /// The change's origin.
     pub origin: Origin,

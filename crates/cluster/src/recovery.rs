@@ -17,7 +17,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use prost::Message;
 use tidegate_model::recovery::{RecoverGroups, RecoveredGroup};
-use tidegate_proto::membership::v1::RecoveryOrder;
+use tidegate_proto::membership::v1::RecoveryPlan;
 use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::View;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
@@ -93,7 +93,8 @@ impl Recoveries {
         for (key, row) in store.engine().scan(Tree::Meta, all, none, usize::MAX)? {
             let Some((group, KEY_SUFFIX)) = key.split_first_chunk::<4>() else { continue };
             let row = RecoveryRecord::decode(row);
-            let row = row.map_err(|e| StoreError::Corrupt(format!("a recovery: {e}")))?;
+            let row =
+                row.map_err(|e| StoreError::Corrupt(format!("invalid recovery record: {e}")))?;
             rows.insert(GroupId(u32::from_be_bytes(*group)), row);
         }
         Ok(Self { rows: RwLock::new(rows) })
@@ -156,7 +157,7 @@ impl Recoveries {
     /// because they could still evict nodes.
     pub(crate) fn has_closed(&self, view: &View, command: &RecoverGroups) -> bool {
         let voters_match = |plan: Bytes| {
-            plan.is_empty() || RecoveryOrder::decode(plan).is_ok_and(|o| o.voters == command.voters)
+            plan.is_empty() || RecoveryPlan::decode(plan).is_ok_and(|o| o.voters == command.voters)
         };
         let is_closed = |group: &RecoveredGroup| {
             self.in_progress(view, GroupId(group.group)).is_some_and(|row| {
@@ -184,7 +185,7 @@ mod tests {
     fn has_closed_matches_only_local_records() {
         let group = RecoveredGroup { group: 1, generation: 0, base: 40, seed: 3 };
         let plan =
-            RecoveryOrder { voters: vec![3], ..RecoveryOrder::default() }.encode_to_vec().into();
+            RecoveryPlan { voters: vec![3], ..RecoveryPlan::default() }.encode_to_vec().into();
         let row = RecoveryRecord {
             phase: phase::CLOSED,
             seed: 3,
@@ -203,11 +204,11 @@ mod tests {
             recoveries.has_closed(&View::default(), &command)
         };
         assert!(has_closed(&[group], 3));
-        assert!(!has_closed(&[group], 5), "the order names the voters");
+        assert!(!has_closed(&[group], 5), "the voters must match the plan");
         assert!(!has_closed(&[], 3), "a command without a group could still evict nodes");
         assert!(
             !has_closed(&[RecoveredGroup { group: 5, generation: 2, ..group }], 3),
-            "it is not under way"
+            "the recovery is not in progress"
         );
         for other in [
             RecoveredGroup { group: 2, ..group },

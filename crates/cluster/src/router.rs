@@ -61,14 +61,15 @@ pub enum ProposeFailure {
 pub fn no_quorum(group: GroupId) -> ServiceError {
     ServiceError::new(
         Reason::NoQuorum,
-        format!("group {group} has no leader, or its leader no quorum; nothing was changed"),
+        format!("Raft group {group} has no leader or no quorum; nothing was changed"),
     )
 }
 
 /// Returns the error for a proposal that may still take effect.
 pub fn unknown_outcome(group: GroupId) -> ServiceError {
     let message = format!(
-        "no outcome from group {group} in time: the change may yet take effect; retry under the same request id"
+        "timed out waiting for Raft group {group}; the change may still take effect, so retry \
+         with the same request ID"
     );
     ServiceError::new(Reason::UnknownOutcome, message)
 }
@@ -81,7 +82,7 @@ impl Cluster {
             Some(placement) => placement.members().map(NodeId).collect(),
             None => self
                 .config
-                .founding
+                .bootstrap
                 .iter()
                 .flat_map(|f| f.voters.iter().map(|v| NodeId(*v)))
                 .collect(),
@@ -206,8 +207,8 @@ impl Cluster {
         if node == self.me {
             return self.propose_locally(group, envelope, timeout).await;
         }
-        let patience_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-        let request = ForwardRequest { group: group.0, envelope, patience_ms };
+        let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+        let request = ForwardRequest { group: group.0, envelope, timeout_ms };
         let response = self
             .peers
             .call(node, timeout, |mut client| async move { client.forward(request).await })
@@ -223,7 +224,7 @@ impl Cluster {
                 None => Err(ProposeFailure::NotLeader(None)),
                 Some(reason) => Err(ProposeFailure::Rejected(ServiceError::new(
                     reason,
-                    format!("{node} refused the change: {}", reason.row().0),
+                    format!("{node} rejected the change: {}", reason.row().0),
                 ))),
             },
             Ok(None) | Err(PeerCallError::Unknown(_) | PeerCallError::Connect(..)) => {
@@ -234,10 +235,10 @@ impl Cluster {
                 Err(ProposeFailure::NotLeader(None))
             }
             Err(
-                PeerCallError::Deadline
+                PeerCallError::Timeout
                 | PeerCallError::Status(_)
-                | PeerCallError::Refused(_)
-                | PeerCallError::Broken,
+                | PeerCallError::Rejected(_)
+                | PeerCallError::ConnectionLost,
             ) => Err(ProposeFailure::Unknown),
         }
     }
@@ -268,7 +269,7 @@ impl Cluster {
             Err(e @ ProposeError::DiskFull) => reject(Reason::DiskFull, e.to_string()),
             Err(e @ ProposeError::TooLarge(_)) => reject(Reason::TooLarge, e.to_string()),
             Err(ProposeError::Stopped(reason)) => {
-                tracing::error!(%group, reason, "the group has stopped");
+                tracing::error!(%group, reason, "Raft group stopped");
                 // The entry may already have been appended and replicated.
                 Err(ProposeFailure::Unknown)
             }

@@ -57,12 +57,12 @@ mod tests {
         assert_eq!(
             first_common_key(&[2, 1], &[&[2, 1], &[1]]),
             Some(1),
-            "not before each holds it"
+            "not until every voter has it"
         );
         assert_eq!(
             first_common_key(&[2, 1], &[&[2, 1], &[]]),
             None,
-            "somebody holds none, or has not said so"
+            "a voter has not announced any key"
         );
         assert_eq!(first_common_key(&[2], &[&[1]]), None);
         assert_eq!(first_common_key(&[], &[&[]]), None);

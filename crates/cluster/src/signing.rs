@@ -60,7 +60,7 @@ pub async fn signing_key(
     store: &NodeStore,
     platform: &dyn Platform,
 ) -> Result<NodeKey, StoreError> {
-    let corrupt = |_| StoreError::Corrupt("the seed of the signing key".to_owned());
+    let corrupt = |_| StoreError::Corrupt("invalid signing key seed".to_owned());
     if let Some(seed) = store.metadata(SEED_KEY)? {
         return NodeKey::from_seed(&seed).map_err(corrupt);
     }
@@ -84,7 +84,7 @@ pub struct Attestation {
     states: Mutex<BTreeMap<GroupId, BTreeMap<u64, Hash>>>,
     verified: Mutex<VerifiedSignatures>,
     /// Configured peers that are trusted to send the directory without a verifiable signature. Only
-    /// set while the node has no directory or was started with `--relearn`.
+    /// set while the node has no directory or was started with `--resync`.
     bootstrap_peers: Mutex<BTreeSet<u64>>,
     /// When an unknown signer of the directory was first seen, and whether that was logged. Cleared
     /// once the directory is fresh.
@@ -150,7 +150,7 @@ impl Attestation {
     pub fn is_learning_directory(&self) -> bool {
         let mut bootstrap_peers = self.bootstrap_peers.lock();
         if !bootstrap_peers.is_empty() && self.is_directory_fresh() {
-            tracing::info!("this node has learned the directory");
+            tracing::info!("directory is up to date");
             bootstrap_peers.clear();
         }
         !bootstrap_peers.is_empty()
@@ -175,7 +175,9 @@ impl Attestation {
             tracing::error!(
                 %from,
                 signer,
-                "what vouches for the directory is signed by a node that does not vote in it as far as this one knows: if all voters were replaced while this node was away, name present nodes in its settings and start it with --relearn"
+                "the directory is signed by a node that is not a known voter; if all voters were \
+                 replaced while this node was offline, list current nodes in `peers` and start \
+                 it with --resync"
             );
         }
     }
@@ -208,7 +210,7 @@ impl Attestation {
     /// Creates an instance whose key is not in the directory.
     #[cfg(test)]
     pub(crate) fn unregistered(views: Arc<Views>, platform: Arc<dyn Platform>) -> Self {
-        let key = Arc::new(NodeKey::from_seed(&[7; 32]).expect("a seed"));
+        let key = Arc::new(NodeKey::from_seed(&[7; 32]).expect("valid seed"));
         Self::new(NodeId(1), key, views, platform, Arc::default())
     }
 
@@ -301,7 +303,7 @@ impl Attestation {
             return if Self::requires_signatures(&view, group) {
                 Proof::Missing
             } else {
-                Proof::Unneeded
+                Proof::NotRequired
             };
         }
         let Some(state) = self.state(group, position) else { return Proof::Missing };
@@ -311,7 +313,7 @@ impl Attestation {
         proof.state = Bytes::copy_from_slice(&state);
         proof.after = position;
         proof.records = Bytes::copy_from_slice(&records);
-        Proof::There(proof.encode_to_vec().into())
+        Proof::Present(proof.encode_to_vec().into())
     }
 
     /// Signs, as a voter, the live records of an ended generation. They are hashed separately,
@@ -323,7 +325,7 @@ impl Attestation {
             return if Self::requires_signatures(&view, group) {
                 Proof::Missing
             } else {
-                Proof::Unneeded
+                Proof::NotRequired
             };
         }
         let (Some(context), Ok(page)) = (self.context.get(), store.page(origin, 0, usize::MAX))
@@ -338,7 +340,7 @@ impl Attestation {
         proof.state = Bytes::copy_from_slice(&live_hash.to_bytes());
         proof.after = end;
         proof.records = Bytes::copy_from_slice(&records);
-        Proof::There(proof.encode_to_vec().into())
+        Proof::Present(proof.encode_to_vec().into())
     }
 
     /// Signs node-local records with a single signature. Does nothing until this node's key is

@@ -10,8 +10,8 @@ use crate::{cluster::Cluster, gossip::max_staleness};
 impl Cluster {
     /// Rejects a view whose state of `groups` is older than `limits.staleness_hard_ms`.
     ///
-    /// `freshness` must have been loaded before the view. Until a group's home region is first
-    /// heard from, the age is the wall-clock time since the previous run last knew it was fresh.
+    /// `freshness` must have been loaded before the view. Until a group's home region first
+    /// responds, the age is the wall-clock time since the previous run last knew it was fresh.
     pub fn check_staleness_ceiling(
         &self,
         freshness: &BTreeMap<GroupId, Duration>,
@@ -25,8 +25,7 @@ impl Cluster {
         let staleness = max_staleness(freshness, self.platform.monotonic(), groups);
         if staleness.or_else(since_previous_run).is_some_and(|age| age > hard) {
             let (node, seconds) = (self.me, hard.as_secs());
-            let message =
-                format!("the view of {node} is older than its hard ceiling of {seconds} s");
+            let message = format!("the view of {node} exceeds the staleness limit of {seconds} s");
             return Err(ServiceError::new(Reason::TooStale, message).with_detail("node", node));
         }
         Ok(())

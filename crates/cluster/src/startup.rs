@@ -63,7 +63,7 @@ impl Cluster {
             Arc::clone(&views),
             gossip.clone(),
             Arc::clone(&platform),
-            config.limits.written_bytes_max,
+            config.limits.local_log_bytes_max,
         );
         let local_log = Arc::new(local_log.await?);
         let node_key = Arc::new(signing::signing_key(&store, platform.as_ref()).await?);
@@ -158,11 +158,11 @@ fn new_attestation(
         Arc::clone(platform),
         Arc::clone(&gossip.freshness),
     );
-    if config.relearn {
-        tracing::warn!("this node believes of the directory what the nodes of its settings say");
+    if config.resync {
+        tracing::warn!("trusting the configured peers to send the directory");
     }
     // A node without a directory has no keys to verify it with, so it trusts its configured peers.
-    if config.relearn || is_new {
+    if config.resync || is_new {
         attestation.trust_bootstrap_peers(config.peers.iter().map(|p| p.node));
     }
     Arc::new(attestation)

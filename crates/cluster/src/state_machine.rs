@@ -178,8 +178,9 @@ fn stored_position(
     }
     if applied > 0 && applied < position {
         // Continuing would apply entries to a state that already includes them.
-        let message =
-            format!("{group} is stored up to {position}, and its log applied up to {applied}");
+        let message = format!(
+            "{group} is stored up to {position}, but its log is only applied up to {applied}"
+        );
         return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
     Ok(position)
@@ -209,7 +210,12 @@ impl GroupMachine {
         // The node may have stopped before an earlier rebuild caught up.
         let gossip_position = position.max(joining::read(&store, group).map_err(io_error)?);
         let mut state = if applied < position {
-            tracing::info!(%group, applied, gossip_position, "a group that gossip brought is made anew from its log");
+            tracing::info!(
+                %group,
+                applied,
+                gossip_position,
+                "rebuilding gossiped Raft group from its log"
+            );
             let mut batch = store.remove_origin(origin).map_err(io_error)?;
             for (origin, _) in &past {
                 batch.append(store.remove_origin(*origin).map_err(io_error)?);
@@ -233,7 +239,7 @@ impl GroupMachine {
         for (key, value) in
             store.engine().scan(Tree::Local, range.0, range.1, usize::MAX).map_err(io_error)?
         {
-            state.absorb_local(key.get(4..).unwrap_or_default(), Some(&value)).map_err(io_error)?;
+            state.apply_local(key.get(4..).unwrap_or_default(), Some(&value)).map_err(io_error)?;
         }
         let inner = Mutex::new(Inner { state, step: None, collected: Clock::default() });
         attestation.clear_state_hashes(group);
@@ -309,7 +315,7 @@ impl GroupMachine {
         if version > self.apply_version_max {
             // The result could differ from that of the other voters.
             let message = format!(
-                "{} is applied by version {version}, which this node does not know",
+                "{} uses apply version {version}, which this node does not support",
                 self.group
             );
             return Err(io::Error::other(message));
@@ -405,7 +411,11 @@ impl StateMachine for GroupMachine {
             && let Err(error) = joining::delete(&self.store, self.group)
         {
             // The only effect is that the node takes longer to become ready after a restart.
-            tracing::warn!(%error, group = %self.group, "it was not written down that the group is here");
+            tracing::warn!(
+                %error,
+                group = %self.group,
+                "failed to record that the rebuild is complete"
+            );
         }
         self.views.publish(|view| {
             match state {
@@ -438,7 +448,10 @@ impl StateMachine for GroupMachine {
         }
         let input = GossipInput::Committed { frames, started_at, push: is_leader, digest };
         if !self.gossip.try_send_committed(input) {
-            tracing::debug!(group = %self.group, "the gossip is behind: it looks for itself, and peers pull");
+            tracing::debug!(
+                group = %self.group,
+                "gossip queue is full; peers will pull the commit"
+            );
         }
     }
 
@@ -454,10 +467,10 @@ impl StateMachine for GroupMachine {
         let mut state = AnyGroupState::new(self.group);
         let (records, local) = read_chunks(chunks)?;
         for record in &records {
-            state.absorb(record).map_err(io_error)?;
+            state.apply_record(record).map_err(io_error)?;
         }
         for row in &local {
-            state.absorb_local(&row.key, row.value.as_deref()).map_err(io_error)?;
+            state.apply_local(&row.key, row.value.as_deref()).map_err(io_error)?;
         }
         // Keep the keys of all generations, because each is merged separately.
         let kept: BTreeSet<Bytes> = records.iter().map(|r| r.key.clone()).collect();
@@ -496,7 +509,7 @@ const CHUNK_BYTES: usize = 40 << 10;
 pub fn read_chunks(chunks: Vec<Bytes>) -> io::Result<(Vec<Record>, Vec<LocalRow>)> {
     let (mut records, mut local) = (Vec::new(), Vec::new());
     for chunk in chunks {
-        let malformed = || io::Error::other("a chunk of a snapshot can't be read");
+        let malformed = || io::Error::other("malformed snapshot chunk");
         let kind = chunk.first().copied().ok_or_else(malformed)?;
         let Message::Push { frame, .. } = Message::decode(chunk.slice(1..)).map_err(io_error)?
         else {

@@ -34,7 +34,7 @@ pub enum OpenError {
     #[error(transparent)]
     Region(#[from] RegionNameError),
     /// The cluster key or the sealing key is unusable.
-    #[error("the cluster key in `{path}` can't be used: {reason}")]
+    #[error("invalid cluster key in `{path}`: {reason}")]
     ClusterKey {
         /// The key file.
         path: PathBuf,
@@ -42,7 +42,7 @@ pub enum OpenError {
         reason: String,
     },
     /// The recovery key is unusable.
-    #[error("the recovery key in `{path}` can't be used: {reason}")]
+    #[error("invalid recovery key in `{path}`: {reason}")]
     RecoveryKey {
         /// The key file.
         path: PathBuf,
@@ -50,14 +50,14 @@ pub enum OpenError {
         reason: String,
     },
     /// The store failed.
-    #[error("the store can't be opened")]
+    #[error("failed to open the store")]
     Store(#[from] StoreError),
     /// The store belongs to another node.
     #[error(
-        "the store in `{path}` is that of {owner}, and this node is {me}: give each node its own \
-         disk, or an empty one"
+        "the store in `{path}` belongs to {owner}, but this node is {me}; give each node its own \
+         data directory, or an empty one"
     )]
-    Foreign {
+    WrongOwner {
         /// The data directory.
         path: PathBuf,
         /// The node that wrote the store.
@@ -98,7 +98,7 @@ impl Storage {
         claim(&config, &cluster_key, &store).await?;
         if store.was_wiped()? {
             // The node already belongs to a cluster and must never bootstrap another.
-            config.founding = None;
+            config.bootstrap = None;
         }
         let (view, digests) = load(&store, cluster_key.digest_key())?;
         Ok(Self { config, store, view, region, digests, cluster_key, recovery_key })
@@ -142,7 +142,10 @@ fn open_store(config: &NodeConfig, platform: &dyn Platform) -> Result<NodeStore,
     back_up_before_wipe(engine.as_ref(), platform.wall().0, |time| {
         let name = tidegate_policy::UnixMillis(time).to_string().replace(':', "-");
         let directory = config.data.join("set-aside").join(name);
-        tracing::warn!(directory = %directory.display(), "the old store is set aside: delete it once nobody needs it");
+        tracing::warn!(
+            directory = %directory.display(),
+            "saved a copy of the old store; delete it when it is no longer needed"
+        );
         SledEngine::open(&directory, options)
     })?;
     let committer = Committer::threaded(Arc::clone(&engine))?;
@@ -159,14 +162,14 @@ async fn claim(config: &NodeConfig, key: &ClusterKey, store: &NodeStore) -> Resu
     }
     if !store.clock()?.is_empty() {
         if stored_check.is_some_and(|stored_check| *stored_check != check) {
-            let reason = "the store in `data` was written with another one".to_owned();
+            let reason = "the store in `data` was written with a different key".to_owned();
             return Err(OpenError::ClusterKey { path: config.cluster_key.clone(), reason });
         }
         if let Some(owner) =
             owner.and_then(|row| row.first_chunk().copied()).filter(|owner| *owner != me)
         {
             let (owner, me) = (NodeId(u64::from_be_bytes(owner)), NodeId(config.node));
-            return Err(OpenError::Foreign { path: config.data.clone(), owner, me });
+            return Err(OpenError::WrongOwner { path: config.data.clone(), owner, me });
         }
     }
     let mut batch = Batch::default();
@@ -186,7 +189,7 @@ fn drop_unfinished(store: &NodeStore) -> Result<(), StoreError> {
         }
     })?;
     for origin in unfinished {
-        tracing::warn!(%origin, "a catch-up was broken off; it begins anew");
+        tracing::warn!(%origin, "restarting interrupted catch-up");
         store.engine().apply(&store.remove_origin(origin)?)?;
     }
     Ok(())
@@ -201,13 +204,13 @@ fn load(store: &NodeStore, secret: [u8; 32]) -> Result<(View, StateHashes), Stor
     store.for_each_record(|record| {
         let Some(group) = record.dot.origin.group() else {
             if let Err(error) = region.apply_record(&record) {
-                tracing::error!(%error, dot = %record.dot, "a stored record was set aside");
+                tracing::error!(%error, dot = %record.dot, "skipped invalid stored record");
             }
             return;
         };
         let state = states.entry(group).or_insert_with(|| AnyGroupState::new(group));
-        if let Err(error) = state.absorb(&record) {
-            tracing::error!(%error, dot = %record.dot, "a stored record was set aside");
+        if let Err(error) = state.apply_record(&record) {
+            tracing::error!(%error, dot = %record.dot, "skipped invalid stored record");
         }
         digests.apply_changes(&[tidegate_store::RecordChange { old: None, new: record }]);
     })?;

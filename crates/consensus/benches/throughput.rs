@@ -78,16 +78,16 @@ impl Transport for LocalTransport {
         Box::pin(async move {
             let group =
                 target.ok_or_else(|| TransportError::Unreachable("not started".to_owned()))?;
-            group.handle(message.kind, message.body).await.map_err(TransportError::Refused)
+            group.handle(message.kind, message.body).await.map_err(TransportError::Rejected)
         })
     }
 }
 
-async fn start(folders: &[tempfile::TempDir]) -> (Group, Vec<Arc<CountingMachine>>) {
+async fn start(dirs: &[tempfile::TempDir]) -> (Group, Vec<Arc<CountingMachine>>) {
     let (transport, mut machines) = (LocalTransport::default(), Vec::new());
-    let voters: Vec<NodeId> = (1..=folders.len() as u64).map(NodeId).collect();
-    for (me, folder) in voters.iter().zip(folders) {
-        let engine = Arc::new(SledEngine::open(folder.path(), SledOptions::default()).unwrap());
+    let voters: Vec<NodeId> = (1..=dirs.len() as u64).map(NodeId).collect();
+    for (me, dir) in voters.iter().zip(dirs) {
+        let engine = Arc::new(SledEngine::open(dir.path(), SledOptions::default()).unwrap());
         let store = NodeStore::open(engine.clone(), Committer::threaded(engine).unwrap()).unwrap();
         let machine = Arc::new(CountingMachine::default());
         machines.push(Arc::clone(&machine));
@@ -150,8 +150,8 @@ async fn measure(leader: &Group, clients: usize, duration: Duration) -> (f64, Du
 async fn main() {
     let seconds =
         std::env::var("TIDEGATE_THROUGHPUT_SECONDS").ok().and_then(|s| s.parse().ok()).unwrap_or(1);
-    let folders: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
-    let (leader, machines) = start(&folders).await;
+    let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let (leader, machines) = start(&dirs).await;
     let mut proposed = 0.0;
     for clients in [1, 64] {
         let (rate, p50, max) = measure(&leader, clients, Duration::from_secs(seconds)).await;
@@ -163,5 +163,5 @@ async fn main() {
     }
     #[expect(clippy::cast_precision_loss, reason = "approximate count")]
     let max = machines.iter().map(|m| m.0.load(Ordering::Relaxed) as f64).fold(0.0, f64::max);
-    assert!(max >= proposed - 0.5, "{proposed} were answered, {max} applied");
+    assert!(max >= proposed - 0.5, "{proposed} proposals succeeded, but {max} were applied");
 }

@@ -33,7 +33,7 @@ fn golden_messages_and_rows_round_trip() {
         Format::message::<history::History>(),
         Format::bytes("Row", [row.into()], rewrite),
     ];
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(unlisted_messages(&folder.join("src"), &forms), [""; 0]);
-    assert_eq!(check(&folder.join("testdata/golden/raft.txt"), &forms), [""; 0]);
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    assert_eq!(unlisted_messages(&dir.join("src"), &forms), [""; 0]);
+    assert_eq!(check(&dir.join("testdata/golden/raft.txt"), &forms), [""; 0]);
 }

@@ -74,13 +74,13 @@ impl core::fmt::Debug for GroupConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The timing parameters are inconsistent.
-    #[error("the Raft timing can't be used: {0}")]
+    #[error("invalid Raft timing: {0}")]
     Timing(String),
     /// The stored state cannot be read.
-    #[error("the group's stored state can't be read")]
+    #[error("failed to read the Raft group's stored state")]
     Store(#[from] std::io::Error),
     /// openraft returned an error.
-    #[error("the group can't be started: {0}")]
+    #[error("failed to start the Raft group: {0}")]
     Raft(String),
 }
 
@@ -88,19 +88,19 @@ pub enum StartError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This node is not the leader. Nothing was changed.
-    #[error("this node does not lead the group")]
+    #[error("this node is not the leader of the Raft group")]
     NotLeader {
         /// The last known leader.
         leader: Option<NodeId>,
     },
     /// This node was the leader but lost its quorum. Nothing was changed.
-    #[error("no quorum of the group answers")]
+    #[error("the Raft group has no reachable quorum")]
     NoQuorum,
     /// The deadline passed, and the entry may still be committed. Retry with the same request ID.
-    #[error("no outcome in time: it may yet take effect")]
+    #[error("timed out; the change may still take effect")]
     Unknown,
     /// Too many proposals are in flight. Nothing was changed.
-    #[error("the group has too much under way")]
+    #[error("too many proposals are in flight")]
     Overloaded,
     /// The payload exceeds the entry size limit. Nothing was changed.
     #[error("{0} bytes are too large for one entry")]
@@ -109,7 +109,7 @@ pub enum ProposeError {
     #[error("the disk is nearly full")]
     DiskFull,
     /// The Raft group was shut down or stopped after a disk failure.
-    #[error("the group has stopped: {0}")]
+    #[error("the Raft group has stopped: {0}")]
     Stopped(String),
 }
 
@@ -134,16 +134,16 @@ impl From<RaftError<Types, ClientWriteError<Types>>> for ProposeError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// This node is not the leader.
-    #[error("this node does not lead the group")]
+    #[error("this node is not the leader of the Raft group")]
     NotLeader {
         /// The last known leader.
         leader: Option<NodeId>,
     },
     /// A quorum did not respond.
-    #[error("no quorum of the group answered")]
+    #[error("the Raft group has no reachable quorum")]
     NoQuorum,
     /// The Raft group has stopped.
-    #[error("the group has stopped: {0}")]
+    #[error("the Raft group has stopped: {0}")]
     Stopped(String),
 }
 
@@ -445,7 +445,7 @@ impl Group {
     /// Stops the Raft group on this node.
     pub async fn shutdown(&self) {
         if let Err(error) = self.0.raft.shutdown().await {
-            tracing::debug!(%error, group = %self.0.group, "a group did not stop cleanly");
+            tracing::debug!(%error, group = %self.0.group, "Raft group did not stop cleanly");
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::{
     wire::{self, AppliedProto},
 };
 
-/// Maximum entries applied in one step. A proposer waits for the whole step.
+/// Maximum entries applied in one step (write batch). A proposer waits for the whole step.
 const STEP_ENTRIES: usize = 256;
 /// Size in bytes at which a step stops accepting entries.
 const STEP_BYTES: usize = 512 << 10;
@@ -88,7 +88,7 @@ pub trait StateMachine: Send + Sync + 'static {
 /// The source of a snapshot's chunks: local state that is not yet serialized, or a peer.
 #[derive(Clone)]
 enum SnapshotSource {
-    Frozen(Arc<dyn FrozenState>),
+    Local(Arc<dyn FrozenState>),
     Received(Vec<Bytes>),
 }
 
@@ -119,7 +119,7 @@ impl SnapshotData {
 
     pub(crate) fn chunks(&self) -> Vec<Bytes> {
         match &self.source {
-            SnapshotSource::Frozen(frozen) => frozen.chunks(),
+            SnapshotSource::Local(frozen) => frozen.chunks(),
             SnapshotSource::Received(chunks) => chunks.clone(),
         }
     }
@@ -131,7 +131,7 @@ pub(crate) fn read_applied(group: GroupId, store: &NodeStore) -> io::Result<Appl
     Ok(row.map(|row| row::decode(&row)).transpose()?.unwrap_or_default())
 }
 
-/// Returns the last log index that this node applied, or 0 if it never voted in the Raft group.
+/// Returns the last log index that this node applied, or 0 if it was never a voter in the group.
 ///
 /// # Errors
 ///
@@ -230,7 +230,7 @@ impl StateMachineDriver {
 
     fn freeze(&self) -> io::Result<GroupSnapshot> {
         let snapshot = SnapshotData {
-            source: SnapshotSource::Frozen(self.machine.freeze()?),
+            source: SnapshotSource::Local(self.machine.freeze()?),
             history: self.history.lock().clone(),
             time: self.time,
         };

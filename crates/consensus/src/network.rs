@@ -35,14 +35,14 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
     /// The peer is unreachable.
-    #[error("the peer can't be reached: {0}")]
+    #[error("peer is unreachable: {0}")]
     Unreachable(String),
     /// The request timed out.
-    #[error("the peer did not answer in time")]
-    Deadline,
+    #[error("request to peer timed out")]
+    Timeout,
     /// The peer rejected the request.
-    #[error("the peer refused: {0}")]
-    Refused(String),
+    #[error("peer rejected the request: {0}")]
+    Rejected(String),
 }
 
 /// Delivers Raft messages between voters.
@@ -118,7 +118,7 @@ impl From<TransportError> for RPCError<Types> {
         match error {
             // openraft backs off from unreachable nodes and retries other failures immediately.
             TransportError::Unreachable(_) => Self::Unreachable(Unreachable::new(&error)),
-            TransportError::Deadline | TransportError::Refused(_) => {
+            TransportError::Timeout | TransportError::Rejected(_) => {
                 Self::Network(NetworkError::new(&error))
             }
         }
@@ -143,7 +143,7 @@ impl Connection {
         // The transport also enforces the timeout, but a request that hangs would stall replication
         // to this peer forever.
         let call = self.transport.call(self.target, message, timeout);
-        tokio::time::timeout(timeout, call).await.unwrap_or(Err(TransportError::Deadline))
+        tokio::time::timeout(timeout, call).await.unwrap_or(Err(TransportError::Timeout))
     }
 
     async fn rpc<R: Message + Default>(
@@ -164,7 +164,12 @@ impl Connection {
                 Ok(reply) => return Ok(wire::read_vote(reply.vote)?),
                 Err(error) if attempts == PART_MAX_ATTEMPTS => return Err(error),
                 Err(error) => {
-                    tracing::debug!(%error, part = part.part, to = %self.target, "a part of a snapshot is sent again");
+                    tracing::debug!(
+                        %error,
+                        part = part.part,
+                        to = %self.target,
+                        "retrying snapshot part"
+                    );
                 }
             }
             attempts += 1;
@@ -229,7 +234,7 @@ impl RaftNetworkV2<Types> for Connection {
             // openraft would treat this as fatal. The voter learns from its peers that its store
             // was rolled back.
             2 if acked.is_some() && prev <= acked => {
-                let reason = "it has forgotten entries that it had confirmed".to_owned();
+                let reason = "voter lost entries that it had acknowledged".to_owned();
                 return Err(TransportError::Unreachable(reason).into());
             }
             2 => AppendEntriesResponse::Conflict,
@@ -360,7 +365,7 @@ mod tests {
             let mut receiver = SnapshotReceiver::default();
             let mut assembled = None;
             for part in parts(&vote, &snapshot) {
-                assert!(assembled.is_none(), "nothing comes behind the last part");
+                assert!(assembled.is_none(), "received a part after the last one");
                 assert_eq!(part.time, 77);
                 assert!(part.chunks.len() <= 1 || part.encoded_len() < PART_BYTES + 1_024);
                 assembled = receiver.push_part(part).unwrap();

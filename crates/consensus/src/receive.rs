@@ -19,9 +19,9 @@ pub(crate) struct SnapshotReceiver {
 /// The reason a part was rejected. The sender restarts the transfer.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PartError {
-    #[error("part {got} of a snapshot came where {expected} was expected")]
-    Order { got: u64, expected: u64 },
-    #[error("a snapshot of more than {BYTES_MAX} bytes")]
+    #[error("received snapshot part {got}, expected part {expected}")]
+    OutOfOrder { got: u64, expected: u64 },
+    #[error("snapshot exceeds {BYTES_MAX} bytes")]
     TooLarge,
 }
 
@@ -42,7 +42,7 @@ impl SnapshotReceiver {
             *self = Self { head: Some(head), ..Self::default() };
         } else if !is_same_snapshot || number != self.next {
             let expected = if is_same_snapshot { self.next } else { 0 };
-            return Err(PartError::Order { got: number, expected });
+            return Err(PartError::OutOfOrder { got: number, expected });
         }
         self.next += 1;
         self.bytes += chunks.iter().map(Bytes::len).sum::<usize>();
@@ -83,7 +83,7 @@ mod tests {
         assert_eq!(
             receiver.push_part(part(1, 1, false, "b")),
             Ok(None),
-            "a repeated part counts once"
+            "duplicate parts are ignored"
         );
         assert_eq!(
             receiver.push_part(part(1, 2, true, "c")),
@@ -97,11 +97,11 @@ mod tests {
         assert_eq!(receiver.push_part(part(1, 0, false, "a")), Ok(None));
         assert_eq!(
             receiver.push_part(part(2, 1, true, "b")),
-            Err(PartError::Order { got: 1, expected: 0 })
+            Err(PartError::OutOfOrder { got: 1, expected: 0 })
         );
         assert_eq!(
             receiver.push_part(part(1, 2, true, "c")),
-            Err(PartError::Order { got: 2, expected: 1 })
+            Err(PartError::OutOfOrder { got: 2, expected: 1 })
         );
         assert_eq!(receiver.push_part(part(2, 0, true, "x")), Ok(Some(vec!["x".into()])));
     }

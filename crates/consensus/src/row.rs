@@ -29,19 +29,16 @@ pub(crate) fn encode(message: &impl Message) -> Bytes {
 /// Decodes a row. Returns an `InvalidData` error if it is corrupt.
 pub(crate) fn decode<M: Message + Default>(row: &Bytes) -> io::Result<M> {
     let corrupt = |what: String| {
-        io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("a row of the Raft log is damaged: {what}"),
-        )
+        io::Error::new(io::ErrorKind::InvalidData, format!("corrupt Raft log row: {what}"))
     };
     let (checksum, body) =
         row.split_first_chunk::<4>().ok_or_else(|| corrupt("too short".to_owned()))?;
     if u32::from_be_bytes(*checksum) != crc32fast::hash(body) {
-        return Err(corrupt("its checksum differs".to_owned()));
+        return Err(corrupt("checksum mismatch".to_owned()));
     }
     match body.first() {
         Some(&VERSION) => M::decode(row.slice(HEADER_LEN..)).map_err(|e| corrupt(e.to_string())),
-        other => Err(corrupt(format!("version {other:?} is not known"))),
+        other => Err(corrupt(format!("unknown version {other:?}"))),
     }
 }
 

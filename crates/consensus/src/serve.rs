@@ -28,19 +28,19 @@ use crate::{
 /// An error from handling a Raft message. The sender retries.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ServeError {
-    #[error("message kind {0} is not known")]
-    Kind(u32),
+    #[error("unknown message kind {0}")]
+    UnknownKind(u32),
     #[error(transparent)]
     Wire(#[from] WireError),
     #[error(transparent)]
     Part(#[from] PartError),
-    #[error("entry {got} does not follow the one before it")]
+    #[error("entry {got} does not follow the previous entry")]
     Gap { got: u64 },
-    #[error("this voter has committed another entry at {0}")]
+    #[error("this voter committed a different entry at index {0}")]
     Fork(u64),
     #[error("the disk is nearly full")]
     DiskFull,
-    #[error("the group does not answer: {0}")]
+    #[error("Raft group is unavailable: {0}")]
     Raft(String),
 }
 
@@ -103,7 +103,7 @@ impl Server {
             wire::VOTE | wire::PRE_VOTE => self.vote(kind, VoteRequestProto::decode(body)?).await,
             wire::SNAPSHOT => self.snapshot(SnapshotProto::decode(body)?).await,
             wire::TRANSFER => self.transfer(TransferProto::decode(body)?).await,
-            other => Err(ServeError::Kind(other)),
+            other => Err(ServeError::UnknownKind(other)),
         }
     }
 

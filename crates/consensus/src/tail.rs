@@ -123,7 +123,7 @@ mod tests {
         assert_eq!(indexes(tail.range(6, 8, 9_999)), Some(vec![6, 7]));
         assert_eq!(indexes(tail.range(7, 9, 9_999)), None);
         tail.push(entry(20, 10));
-        assert_eq!(indexes(tail.range(6, 8, 9_999)), None, "a gap empties it");
+        assert_eq!(indexes(tail.range(6, 8, 9_999)), None, "a gap clears the cache");
         assert_eq!(indexes(tail.range(20, 21, 9_999)), Some(vec![20]));
     }
 

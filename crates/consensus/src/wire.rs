@@ -34,7 +34,7 @@ pub(crate) const TRANSFER: u32 = 5;
 
 /// A malformed message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a Raft message can't be read: {0}")]
+#[error("malformed Raft message: {0}")]
 pub(crate) struct WireError(String);
 
 impl From<prost::DecodeError> for WireError {
@@ -218,7 +218,7 @@ pub(crate) fn vote(vote: &Vote) -> VoteProto {
 }
 
 pub(crate) fn read_vote(proto: Option<VoteProto>) -> Result<Vote, WireError> {
-    let proto = proto.ok_or_else(|| WireError("no vote".to_owned()))?;
+    let proto = proto.ok_or_else(|| WireError("missing vote".to_owned()))?;
     let mut vote = Vote::new(proto.term, proto.node);
     vote.committed = proto.committed;
     Ok(vote)
@@ -277,7 +277,7 @@ pub(crate) fn entry(entry: &Entry) -> EntryProto {
 
 pub(crate) fn read_entry(proto: EntryProto) -> Result<Entry, WireError> {
     let log_id =
-        read_log_id(proto.log_id.ok_or_else(|| WireError("an entry without a place".to_owned()))?);
+        read_log_id(proto.log_id.ok_or_else(|| WireError("entry has no log ID".to_owned()))?);
     let payload = match (proto.payload, proto.membership) {
         (Some(bytes), _) => EntryPayload::Normal(Payload { time: proto.time, bytes }),
         (None, Some(m)) => EntryPayload::Membership(read_membership(&m)?),

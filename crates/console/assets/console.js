@@ -1,20 +1,20 @@
-// Makes the pages live. Every page works without this file.
+// Adds live updates. Every page also works without this script.
 //
-// The server draws all markup. This script fetches a page again and swaps the parts that are marked:
+// The server renders all markup. This script refetches pages and swaps in the marked elements:
 //   data-live     every second or two, from /live
-//   data-follows  after a node has got a change
-//   data-result   while the person types
+//   data-follows  after a node receives a change
+//   data-result   while the user types
 
 const TYPING_PAUSE_MS = 150;
 const EDITING_PAUSE_MS = 700;
-const ANSWER_WAIT_MS = 30000;
-const TRAVEL_MS = 2500;
-const TRAY_MS = 7000;
-// A change reaches the audit trail later than the view, so a page looks again some times.
-const LOOKS_AFTER_CHANGE = 3;
-// Each look is a read in the audit trail. A cluster that never rests gets one in this time.
+const REQUEST_TIMEOUT_MS = 30000;
+const ANIMATION_MS = 2500;
+const TOAST_MS = 7000;
+// The audit log lags behind the view, so refresh several times after a change.
+const REFRESHES_AFTER_CHANGE = 3;
+// Each refresh queries the audit log, so a busy cluster is refreshed at most this often.
 const BUSY_PAUSE_MS = 5000;
-const QUICK_LOOKS = 6;
+const MAX_QUICK_REFRESHES = 6;
 
 const one = (selector, root = document) => root.querySelector(selector);
 const all = (selector, root = document) => [...root.querySelectorAll(selector)];
@@ -22,18 +22,18 @@ const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 class SignedOut extends Error {}
 
-// XMLHttpRequest parses a document itself, so no string becomes markup here and Trusted Types can
-// forbid that altogether. A passive request does not keep the session alive.
+// XMLHttpRequest parses the document, so no markup is built from strings and Trusted Types can
+// forbid that entirely. A passive request does not keep the session alive.
 function load(address, { form, passive, signal } = {}) {
   return new Promise((resolve, reject) => {
     const request = new XMLHttpRequest();
     request.open(form ? 'POST' : 'GET', address);
     request.responseType = 'document';
-    request.timeout = passive ? BUSY_PAUSE_MS : ANSWER_WAIT_MS;
+    request.timeout = passive ? BUSY_PAUSE_MS : REQUEST_TIMEOUT_MS;
     if (passive) request.setRequestHeader('x-tidegate-passive', '1');
     request.onloadend = () => {
       if (request.status !== 200) reject(new Error(`status ${request.status}`));
-      else if (!one('#seen', request.response)) reject(new SignedOut());
+      else if (!one('#staleness', request.response)) reject(new SignedOut());
       else resolve(request.response);
     };
     signal?.addEventListener('abort', () => request.abort());
@@ -41,7 +41,7 @@ function load(address, { form, passive, signal } = {}) {
   });
 }
 
-// Touches only the parts that differ, so that the focus and a screen reader keep their places.
+// Replaces only the elements that changed, to preserve focus and screen reader position.
 function swap(page, selector) {
   for (const part of all(selector)) {
     const fresh = page.getElementById(part.id);
@@ -54,18 +54,18 @@ function swap(page, selector) {
 
 function warn(error) {
   const warning = document.createElement('p');
-  warning.className = 'hatched';
+  warning.className = 'banner-warning';
   warning.textContent = error instanceof SignedOut
-    ? 'You are signed out. Copy what you have typed, and load the page again.'
-    : 'The node does not answer. This page may be old.';
+    ? 'You have been signed out. Copy any unsaved text, then reload the page.'
+    : 'The node is not responding. This page may be stale.';
   if (one('#warning').textContent === warning.textContent) return;
   one('#warning').replaceChildren(warning);
-  one('#seen').textContent = `Age unknown since ${new Date().toLocaleTimeString()}`;
-  for (const age of all('[data-age]')) age.textContent = 'age unknown';
+  one('#staleness').textContent = `Staleness unknown since ${new Date().toLocaleTimeString()}`;
+  for (const age of all('[data-age]')) age.textContent = 'staleness unknown';
 }
 
-// Asks after each pause in typing. Later typing gives the question up.
-function whileTyping(element, pause, ask, show) {
+// Sends a request after each pause in typing. Further input cancels it.
+function whileTyping(element, pause, request, show) {
   let latest;
   element.addEventListener('input', async () => {
     latest?.abort();
@@ -74,7 +74,7 @@ function whileTyping(element, pause, ask, show) {
     element.ariaBusy = 'true';
     await sleep(pause);
     if (signal.aborted) return;
-    const page = await ask(signal).catch((error) => signal.aborted || warn(error));
+    const page = await request(signal).catch((error) => signal.aborted || warn(error));
     if (!page || signal.aborted) return;
     show(page);
     element.ariaBusy = null;
@@ -86,7 +86,7 @@ const fieldsOf = (form, button) => new URLSearchParams(new FormData(form, button
 // Commands
 
 function quoted(text) {
-  // No quotes make these safe: see WITHHELD in command.rs.
+  // Quoting cannot make these safe. See UNSAFE_VALUE_PLACEHOLDER in command.rs.
   if (/^-|fileb?:\/\/|[\p{Cc}\\]/u.test(text)) return '"${VALUE:?type it yourself}"';
   return /^[\w@%+=:,./-]*$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
@@ -104,9 +104,9 @@ function updateCommands(form) {
 }
 
 async function copy(button) {
-  const words = [...button.previousElementSibling.childNodes].filter((word) => !word.hidden);
-  const written = navigator.clipboard.writeText(words.map((word) => word.textContent).join(''));
-  button.textContent = await written.then(() => 'Copied', () => 'Not copied');
+  const parts = [...button.previousElementSibling.childNodes].filter((word) => !word.hidden);
+  const written = navigator.clipboard.writeText(parts.map((word) => word.textContent).join(''));
+  button.textContent = await written.then(() => 'Copied', () => 'Copy failed');
   await sleep(1500);
   button.textContent = 'Copy';
 }
@@ -118,7 +118,7 @@ function startForms() {
     updateCommands(form);
     form.addEventListener('input', () => updateCommands(form));
   }
-  // Without script a dialog opens as a popover. A modal one keeps the focus inside, too.
+  // Without JavaScript, dialogs open as popovers. Opening them as modals also traps focus.
   document.addEventListener('click', (event) => {
     if (event.target.matches('.copy')) copy(event.target);
     const dialog = event.target.popoverTargetElement;
@@ -142,9 +142,9 @@ function startForms() {
   }
 }
 
-// The editor
+// Policy editor
 
-// Numbers the lines, and moves each finding beside its line as far as the one above leaves room.
+// Numbers the lines, and aligns each finding with its line where there is room.
 function layOutEditor() {
   const [draft, gutter] = [one('#draft'), one('#gutter')];
   const lines = draft.value.split('\n');
@@ -164,7 +164,7 @@ function startEditor(form) {
     swap(page, '[data-result]');
     layOutEditor();
   };
-  // Findings are quick, and must not wait for the comparison.
+  // Linting is fast and must not wait for the impact analysis.
   const lint = (signal) => load(location.href, { form: `${fieldsOf(form)}&findings_only=1`, signal });
   whileTyping(one('#draft'), TYPING_PAUSE_MS, lint, (page) => {
     swap(page, '#findings');
@@ -172,7 +172,7 @@ function startEditor(form) {
   });
   whileTyping(form, EDITING_PAUSE_MS, check, show);
   form.addEventListener('input', layOutEditor);
-  // The answer for an earlier text must not stand beside "Save".
+  // Never show results for an earlier draft next to the Save button.
   form.addEventListener('input', () => {
     one('#notes').replaceChildren();
     for (const list of all('#gains ul, #losses ul')) {
@@ -194,71 +194,71 @@ function startEditor(form) {
   layOutEditor();
 }
 
-// The map
+// Propagation diagram
 
-let travelStart = -Infinity;
+let animationStart = -Infinity;
 
-// Lets the water spread from the shore. A region lights up when the edge reaches it.
-function drawTravel() {
-  const share = Math.min(1, (performance.now() - travelStart) / TRAVEL_MS);
-  for (const sea of all('.sea')) {
-    const water = one('.water', sea);
-    const shore = one('.shore', sea).r.baseVal.value;
-    water.dataset.full ??= water.r.baseVal.value;
-    const edge = shore + (water.dataset.full - shore) * share;
-    water.setAttribute('r', edge);
-    for (const spot of all('[data-radius]', sea)) {
-      spot.classList.toggle('ahead', spot.dataset.radius > edge);
+// Expands the wavefront from the home circle. A region lights up when the wavefront reaches it.
+function drawFrame() {
+  const progress = Math.min(1, (performance.now() - animationStart) / ANIMATION_MS);
+  for (const diagram of all('.diagram')) {
+    const wavefront = one('.wavefront', diagram);
+    const homeRadius = one('.home-circle', diagram).r.baseVal.value;
+    wavefront.dataset.full ??= wavefront.r.baseVal.value;
+    const edge = homeRadius + (wavefront.dataset.full - homeRadius) * progress;
+    wavefront.setAttribute('r', edge);
+    for (const marker of all('[data-radius]', diagram)) {
+      marker.classList.toggle('ahead', marker.dataset.radius > edge);
     }
   }
-  if (share < 1) requestAnimationFrame(drawTravel);
+  if (progress < 1) requestAnimationFrame(drawFrame);
 }
 
-function travel() {
+function animate() {
   if (matchMedia('(prefers-reduced-motion: reduce)').matches) return;
-  travelStart = performance.now();
-  drawTravel();
+  animationStart = performance.now();
+  drawFrame();
 }
 
-// Staying fresh
+// Live updates
 
 const following = {
   stamp: document.body.dataset.stamp,
-  looksLeft: one('#tray p, #map, .reach .stale') ? LOOKS_AFTER_CHANGE : 0,
-  looksInRow: 0,
-  lastLook: 0,
+  refreshesLeft: one('#toast p, #map, .node-status .status-warning') ? REFRESHES_AFTER_CHANGE : 0,
+  consecutiveRefreshes: 0,
+  lastRefresh: 0,
 };
 
 async function follow(stamp) {
-  if (stamp !== following.stamp) Object.assign(following, { stamp, looksLeft: LOOKS_AFTER_CHANGE });
-  if (following.looksLeft === 0) {
-    following.looksInRow = 0;
+  if (stamp !== following.stamp) Object.assign(following, { stamp, refreshesLeft: REFRESHES_AFTER_CHANGE });
+  if (following.refreshesLeft === 0) {
+    following.consecutiveRefreshes = 0;
     return;
   }
-  const isBusy = following.looksInRow >= QUICK_LOOKS;
-  if (isBusy && performance.now() - following.lastLook < BUSY_PAUSE_MS) return;
-  following.looksLeft -= 1;
-  following.looksInRow += 1;
-  following.lastLook = performance.now();
+  const isBusy = following.consecutiveRefreshes >= MAX_QUICK_REFRESHES;
+  if (isBusy && performance.now() - following.lastRefresh < BUSY_PAUSE_MS) return;
+  following.refreshesLeft -= 1;
+  following.consecutiveRefreshes += 1;
+  following.lastRefresh = performance.now();
   const shown = () => one('[data-change]')?.dataset.change;
   const before = shown();
   swap(await load(location.href, { passive: true }), '[data-follows]');
-  if (shown() !== before) travel();
+  if (shown() !== before) animate();
 }
 
-async function stayFresh() {
+async function pollForUpdates() {
   const address = new URL(location.href);
   let saved = address.searchParams.get('saved') ?? '';
-  // Loading the page again must neither say "Saved" nor post a form a second time.
+  // A reload must not show "Saved" again or resubmit a form.
   address.searchParams.delete('saved');
   history.replaceState(null, '', address);
   const isMap = Boolean(one('#map'));
-  const followsAlways = isMap || one('.reach');
+  const followsAlways = isMap || one('.node-status');
   for (;;) {
     await sleep(isMap || saved ? 1000 : 2000);
     if (document.hidden) continue;
-    const isTrayOver = one('#tray .done') && !one('#tray').matches(':hover, :focus-within');
-    if (isTrayOver && performance.now() > TRAY_MS) saved = '';
+    const isToastDone = one('#toast .done') && !one('#toast').matches(':hover, :focus-within');
+    if (isToastDone && performance.now() > TOAST_MS) saved = '';
     try {
       const page = await load(`/live?${new URLSearchParams({ saved })}`, { passive: true });
       swap(page, '[data-live]');
@@ -276,7 +276,7 @@ async function stayFresh() {
 startForms();
 if (one('#editor')) startEditor(one('#editor'));
 if (one('#map')) {
-  one('#replay').addEventListener('click', travel);
-  travel();
+  one('#replay').addEventListener('click', animate);
+  animate();
 }
-stayFresh();
+pollForUpdates();

@@ -1,15 +1,15 @@
-// Asks the browser for a passkey, and posts its answer with the form.
+// Runs a WebAuthn ceremony and submits the resulting credential with the form.
 "use strict";
 
-function askForPasskey(kind, options) {
+function requestPasskey(kind, options) {
   return kind === "create"
     ? navigator.credentials.create({ publicKey: PublicKeyCredential.parseCreationOptionsFromJSON(options) })
     : navigator.credentials.get({ publicKey: PublicKeyCredential.parseRequestOptionsFromJSON(options) });
 }
 
-const PROBLEMS = {
-  NotAllowedError: "No passkey was given. Try again, or choose another way.",
-  InvalidStateError: "This device has a passkey for you already.",
+const ERROR_MESSAGES = {
+  NotAllowedError: "No passkey was provided. Try again or use another method.",
+  InvalidStateError: "This device already has a passkey for this user.",
 };
 
 for (const form of document.querySelectorAll("form[data-passkey]")) {
@@ -17,11 +17,11 @@ for (const form of document.querySelectorAll("form[data-passkey]")) {
     event.preventDefault();
     const field = form.elements.credential;
     try {
-      field.value = JSON.stringify(await askForPasskey(form.dataset.passkey, JSON.parse(field.dataset.options)));
+      field.value = JSON.stringify(await requestPasskey(form.dataset.passkey, JSON.parse(field.dataset.options)));
       form.submit();
     } catch (error) {
       const alert = form.querySelector("[role=alert]");
-      alert.textContent = PROBLEMS[error.name] ?? "This browser can’t use passkeys here. It may be too old.";
+      alert.textContent = ERROR_MESSAGES[error.name] ?? "This browser can’t use passkeys here. Try updating it.";
       alert.hidden = false;
     }
   });

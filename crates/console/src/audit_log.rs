@@ -6,12 +6,12 @@ use tidegate_policy::UnixMillis;
 use tidegate_proto::audit::v1::{LookupAttribute, LookupEventsRequest, LookupEventsResponse};
 
 use crate::{
+    context::PageContext,
     html::Html,
+    humanize::{self, short_name},
     kind::Kind,
     node::ConsoleError,
     request::link,
-    visit::PageContext,
-    words::{self, short},
 };
 
 /// Maximum number of changes in a timeline.
@@ -20,37 +20,37 @@ const TIMELINE_MAX: usize = 8;
 /// Summary templates by event name. `*` is an entity kind, `{it}` is the affected entity, and any
 /// other name in braces is a request parameter.
 const SUMMARY_TEMPLATES: &[(&str, &str)] = &[
-    ("Create*", "made the {kind} {it}"),
-    ("Delete*", "deleted the {kind} {it}"),
-    ("Update*", "changed the {kind} {it}"),
+    ("Create*", "created {kind} {it}"),
+    ("Delete*", "deleted {kind} {it}"),
+    ("Update*", "updated {kind} {it}"),
     ("Tag*", "tagged {it}"),
-    ("Untag*", "took a tag off {it}"),
+    ("Untag*", "removed a tag from {it}"),
     ("Attach*Policy", "attached {policyArn} to {it}"),
     ("Detach*Policy", "detached {policyArn} from {it}"),
-    ("Put*Policy", "wrote the policy {policyName} of {it}"),
-    ("Delete*Policy", "deleted the policy {policyName} of {it}"),
-    ("Put*PermissionsBoundary", "limited {it} to {permissionsBoundary}"),
-    ("Delete*PermissionsBoundary", "removed the boundary of {it}"),
+    ("Put*Policy", "saved inline policy {policyName} on {it}"),
+    ("Delete*Policy", "deleted inline policy {policyName} from {it}"),
+    ("Put*PermissionsBoundary", "set the permissions boundary of {it} to {permissionsBoundary}"),
+    ("Delete*PermissionsBoundary", "removed the permissions boundary of {it}"),
     ("AddUserToGroup", "added {userName} to {groupName}"),
-    ("RemoveUserFromGroup", "took {userName} out of {groupName}"),
-    ("CreateAccessKey", "gave {it} an access key"),
-    ("UpdateAccessKey", "changed an access key of {it}"),
+    ("RemoveUserFromGroup", "removed {userName} from {groupName}"),
+    ("CreateAccessKey", "created an access key for {it}"),
+    ("UpdateAccessKey", "updated an access key of {it}"),
     ("DeleteAccessKey", "deleted an access key of {it}"),
-    ("CreateLoginProfile", "gave {it} a password"),
+    ("CreateLoginProfile", "set a password for {it}"),
     ("UpdateLoginProfile", "reset the password of {it}"),
     ("DeleteLoginProfile", "removed the password of {it}"),
-    ("CreatePolicyVersion", "saved a new version of {policyArn}"),
-    ("SetDefaultPolicyVersion", "put {versionId} of {policyArn} in force"),
+    ("CreatePolicyVersion", "created a new version of {policyArn}"),
+    ("SetDefaultPolicyVersion", "set {versionId} as the default version of {policyArn}"),
     ("DeletePolicyVersion", "deleted {versionId} of {policyArn}"),
-    ("UpdateAssumeRolePolicy", "changed who may use {roleName}"),
+    ("UpdateAssumeRolePolicy", "updated the trust policy of {roleName}"),
     ("Quarantine", "quarantined {it}"),
-    ("LiftQuarantine", "lifted the quarantine of {it}"),
-    ("RevokeSessions", "ended sessions of {it}"),
-    ("EnableMFADevice", "added a second factor for {it}"),
-    ("DeactivateMFADevice", "removed a second factor of {it}"),
-    ("ChangePassword", "chose a new password"),
+    ("LiftQuarantine", "lifted the quarantine on {it}"),
+    ("RevokeSessions", "revoked sign-in sessions of {it}"),
+    ("EnableMFADevice", "added an MFA device for {it}"),
+    ("DeactivateMFADevice", "removed an MFA device from {it}"),
+    ("ChangePassword", "changed their password"),
     ("UnlockUser", "unlocked {it}"),
-    ("VoidSessions", "ended the sessions of {it}"),
+    ("RevokeSessionsBefore", "revoked the sessions of {it}"),
 ];
 
 /// An audit record in `CloudTrail` format.
@@ -58,7 +58,7 @@ const SUMMARY_TEMPLATES: &[(&str, &str)] = &[
 pub(crate) struct Event {
     pub(crate) record: Value,
     /// True if an operator has revoked the node that signed the record.
-    pub(crate) is_distrusted: bool,
+    pub(crate) is_from_revoked_node: bool,
 }
 
 /// A page of events, newest first.
@@ -97,20 +97,20 @@ impl Event {
     }
 
     pub(crate) fn time(&self) -> UnixMillis {
-        words::parse_time(self.get("/eventTime")).unwrap_or(UnixMillis(0))
+        humanize::parse_time(self.get("/eventTime")).unwrap_or(UnixMillis(0))
     }
 
     pub(crate) fn date(&self) -> String {
-        words::date(self.time())
+        humanize::date(self.time())
     }
 
     /// Returns the event's age by the system clock, which the audit log uses even if the
     /// development clock is set.
     pub(crate) fn ago(&self, ctx: &PageContext<'_>) -> String {
-        words::ago(self.time(), ctx.node.system_time())
+        humanize::ago(self.time(), ctx.node.system_time())
     }
 
-    pub(crate) fn page(&self) -> String {
+    pub(crate) fn page_url(&self) -> String {
         link("/event", &[("id", self.get("/eventID"))])
     }
 
@@ -121,8 +121,8 @@ impl Event {
         if is_change { self.get("/additionalEventData/token") } else { "" }
     }
 
-    pub(crate) fn map(&self) -> String {
-        link("/map", &[("change", self.token()), ("event", self.get("/eventID"))])
+    pub(crate) fn propagation_url(&self) -> String {
+        link("/propagation", &[("change", self.token()), ("event", self.get("/eventID"))])
     }
 
     /// Returns the ARN of the caller or, for a role session, of its role.
@@ -144,28 +144,28 @@ impl Event {
         }
     }
 
-    pub(crate) fn who(&self) -> &str {
+    pub(crate) fn caller_name(&self) -> &str {
         let arn = self.get("/userIdentity/arn");
         let name = match arn.split_once(":assumed-role/") {
             Some((_, session)) => session,
             // An IAM user can be named `root` and must not be mistaken for the root user.
             None if arn.ends_with("/root") => arn,
-            None => short(arn),
+            None => short_name(arn),
         };
         let others = ["userName", "invokedBy", "accountId"]
             .map(|key| self.get(&format!("/userIdentity/{key}")));
-        [name].into_iter().chain(others).find(|name| !name.is_empty()).unwrap_or("Somebody")
+        [name].into_iter().chain(others).find(|name| !name.is_empty()).unwrap_or("Unknown")
     }
 
     /// Returns the name of the first resource.
     pub(crate) fn target(&self) -> &str {
-        short(self.get("/resources/0/ARN")).trim_end_matches('*')
+        short_name(self.get("/resources/0/ARN")).trim_end_matches('*')
     }
 
-    pub(crate) fn sentence(&self) -> String {
-        let (caller, name) = (self.who(), self.name());
+    pub(crate) fn summary(&self) -> String {
+        let (caller, name) = (self.caller_name(), self.name());
         if !self.error().is_empty() {
-            return format!("{caller} tried {name}, and was refused");
+            return format!("{caller} called {name}, which failed");
         }
         let mut all = SUMMARY_TEMPLATES.iter().flat_map(|row| Kind::ALL.map(|kind| (row, kind)));
         let Some(((_, pattern), kind)) =
@@ -176,10 +176,10 @@ impl Event {
         let filled = pattern.split(' ').map(|word| {
             match word.strip_prefix('{').and_then(|w| w.strip_suffix('}')) {
                 None => word,
-                Some("kind") => kind.word(),
+                Some("kind") => kind.as_str(),
                 Some("it") if self.target().is_empty() => caller,
                 Some("it") => self.target(),
-                Some(parameter) => short(self.get(&format!("/requestParameters/{parameter}"))),
+                Some(parameter) => short_name(self.get(&format!("/requestParameters/{parameter}"))),
             }
         });
         format!("{caller} {}", filled.collect::<Vec<_>>().join(" "))
@@ -207,7 +207,7 @@ pub(crate) async fn search(
         ctx.grpc("/tidegate.audit.v1.AuditService/LookupEvents", &request).await?;
     let events = response.events.iter().map(|event| Event {
         record: serde_json::from_str(&event.record).unwrap_or_default(),
-        is_distrusted: event.distrusted,
+        is_from_revoked_node: event.node_revoked,
     });
     Ok(EventPage {
         events: events.collect(),
@@ -219,7 +219,10 @@ pub(crate) async fn search(
 pub(crate) async fn by_id(ctx: &PageContext<'_>, id: &str) -> Result<Event, ConsoleError> {
     let found = search(ctx, lookup_request(&[("EventId", id)], 1)).await?.events.pop();
     found.filter(|_| !id.is_empty()).ok_or_else(|| {
-        ConsoleError::new("NoSuchEntity", "This node’s copy of the trail has no such event.")
+        ConsoleError::new(
+            "NoSuchEntity",
+            "The event was not found in this node’s copy of the audit log.",
+        )
     })
 }
 
@@ -251,9 +254,9 @@ pub(crate) async fn changes(ctx: &PageContext<'_>, arn: &str) -> Result<Vec<Even
 #[derive(Template)]
 #[template(path = "parts/timeline.html")]
 struct Timeline<'a> {
-    visit: &'a PageContext<'a>,
+    ctx: &'a PageContext<'a>,
     changes: &'a Result<Vec<Event>, ConsoleError>,
-    all: String,
+    all_changes_url: String,
 }
 
 /// Renders the result of [`changes`].
@@ -262,5 +265,5 @@ pub(crate) fn timeline(
     arn: &str,
     changes: &Result<Vec<Event>, ConsoleError>,
 ) -> Html {
-    Html::render(&Timeline { visit: ctx, changes, all: link("/audit", &[("on", arn)]) })
+    Html::render(&Timeline { ctx, changes, all_changes_url: link("/audit", &[("resource", arn)]) })
 }

@@ -2,7 +2,7 @@
 
 use askama::{Template, filters::HtmlSafe};
 
-use crate::words::kebab_case;
+use crate::humanize::kebab_case;
 
 /// A shell command. The browser script updates the arguments that come from form fields.
 #[derive(Clone, Debug, Template)]
@@ -25,14 +25,14 @@ impl HtmlSafe for Command {}
 impl Command {
     /// Creates a command from literal text, which is not quoted.
     pub(crate) fn new(text: &str) -> Self {
-        Self { parts: Vec::new(), condition: "" }.words(text)
+        Self { parts: Vec::new(), condition: "" }.literal(text)
     }
 
     pub(crate) fn iam(operation: &str) -> Self {
         Self::new(&format!("aws iam {}", kebab_case(operation)))
     }
 
-    pub(crate) fn words(mut self, text: &str) -> Self {
+    pub(crate) fn literal(mut self, text: &str) -> Self {
         self.parts.push(Part { prefix: String::new(), field: "", value: text.to_owned() });
         self
     }

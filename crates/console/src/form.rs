@@ -4,9 +4,9 @@ use askama::Template;
 
 use crate::{
     command::{Command, option},
+    context::PageContext,
     html::Html,
     node::PermissionHint,
-    visit::PageContext,
 };
 
 /// The input control of a field.
@@ -17,7 +17,7 @@ pub(crate) enum Input {
     Password,
     Checkbox,
     /// A text input that suggests names of the given kind.
-    Suggested(&'static str),
+    Autocomplete(&'static str),
     /// A drop-down list.
     Choice(Vec<String>),
 }
@@ -67,8 +67,8 @@ pub(crate) struct Form {
     resource: Option<String>,
     label: String,
     /// If set, the form opens in a dialog with this title. Otherwise it is rendered inline.
-    question: String,
-    consequence: String,
+    dialog_title: String,
+    dialog_text: String,
     fields: Vec<Field>,
     commands: Vec<Command>,
 }
@@ -78,7 +78,7 @@ pub(crate) struct Form {
 struct FormView<'a> {
     form: Form,
     id: usize,
-    is_offered: bool,
+    is_permitted: bool,
     failure: Option<&'a str>,
 }
 
@@ -100,16 +100,16 @@ impl Form {
     }
 
     /// Sets the resource for the permission check. Omit it if a field selects the resource.
-    pub(crate) fn on(self, arn: &str) -> Self {
+    pub(crate) fn resource(self, arn: &str) -> Self {
         Self { resource: Some(arn.to_owned()), ..self }
     }
 
     pub(crate) fn dialog(self, title: impl Into<String>, text: &str) -> Self {
-        Self { question: title.into(), consequence: text.to_owned(), ..self }
+        Self { dialog_title: title.into(), dialog_text: text.to_owned(), ..self }
     }
 
     /// Adds a hidden field, unless `value` is empty.
-    pub(crate) fn with(self, name: &'static str, value: &str) -> Self {
+    pub(crate) fn hidden(self, name: &'static str, value: &str) -> Self {
         if value.is_empty() {
             self
         } else {
@@ -127,12 +127,19 @@ impl Form {
         self
     }
 
+    /// Returns whether the button should be styled as destructive.
+    fn is_destructive(&self) -> bool {
+        ["Deactivate", "Delete", "Detach", "Quarantine", "Remove", "Revoke"]
+            .iter()
+            .any(|verb| self.label.starts_with(verb))
+    }
+
     fn aws_command(&self) -> Command {
         let parameters = self.fields.iter().filter(|field| is_parameter(field.name));
         parameters.fold(Command::iam(&self.operation), |command, field| {
             let prefix = option(field.name);
             match field.input {
-                Input::Password => command.words(&format!("{prefix}\"$PASSWORD\"")),
+                Input::Password => command.literal(&format!("{prefix}\"$PASSWORD\"")),
                 Input::Checkbox => command.field("", field.name, prefix.trim_end()),
                 _ => command.field(&prefix, field.name, &field.value),
             }
@@ -157,11 +164,11 @@ impl Form {
         }
         let is_permitted = self.permission.is_empty()
             || ctx.node.permission_hint(&self.permission, self.resource.as_deref())
-                != PermissionHint::Refused;
+                != PermissionHint::Denied;
         Html::render(&FormView {
             form: self,
             id: ctx.next_id(),
-            is_offered: is_permitted,
+            is_permitted,
             failure: failure.map(|f| f.message.as_str()),
         })
     }

@@ -10,7 +10,7 @@ pub(crate) struct Html(String);
 
 impl Html {
     pub(crate) fn render(template: &impl Template) -> Self {
-        Self(template.render().unwrap_or_else(|_| "This part can’t be drawn.".to_owned()))
+        Self(template.render().unwrap_or_else(|_| "Failed to render this section.".to_owned()))
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use tidegate_model::Collection;
 
-use crate::{request::link, words::short};
+use crate::{humanize::short_name, request::link};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -13,7 +13,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// Returns the resource on which listing this kind is authorized.
+    /// Returns the resource that a request to list this kind is authorized against.
     pub(crate) fn collection(self) -> Collection {
         match self {
             Self::User => Collection::Users,
@@ -26,11 +26,11 @@ impl Kind {
     pub(crate) const ALL: [Self; 4] = [Self::User, Self::Group, Self::Role, Self::Policy];
 
     pub(crate) fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.word() == name)
+        Self::ALL.into_iter().find(|kind| kind.as_str() == name)
     }
 
     /// Returns the lowercase name used in ARNs and text.
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::User => "user",
             Self::Group => "group",
@@ -81,8 +81,8 @@ impl Kind {
     ///
     /// The name goes in the query string because `..` is a valid name, and browsers would resolve
     /// it in a path.
-    pub(crate) fn page(self, name: &str) -> String {
-        link(&format!("/{}", self.word()), &[("name", name)])
+    pub(crate) fn page_url(self, name: &str) -> String {
+        link(&format!("/{}", self.as_str()), &[("name", name)])
     }
 }
 
@@ -92,8 +92,8 @@ pub(crate) fn page_url_for_arn(arn: &str, account: &str) -> String {
     let ["arn", _, "iam", "", owner, resource] = parts[..] else { return String::new() };
     let kind = resource.split_once('/').and_then(|(name, _)| Kind::parse(name));
     match kind.filter(|_| [account, "aws"].contains(&owner) && !arn.ends_with('*')) {
-        Some(Kind::Policy) => Kind::Policy.page(arn),
-        Some(kind) => kind.page(short(arn)),
+        Some(Kind::Policy) => Kind::Policy.page_url(arn),
+        Some(kind) => kind.page_url(short_name(arn)),
         None => String::new(),
     }
 }

@@ -4,7 +4,7 @@
 //! acts with the permissions of the signed-in user. Every page is rendered on the server; the
 //! browser script only refetches pages and swaps in the parts that changed.
 //!
-//! The entry point turns a [`Request`] into a [`Reply`]. The sign-in pages are in [`sign_in`].
+//! `handle` routes a [`Request`] to its page and returns a [`Reply`]. Sign-in is in [`sign_in`].
 //!
 //! # Invariants
 //!
@@ -14,10 +14,10 @@
 
 // Request handling and access to the node.
 mod assets;
+mod context;
 pub mod node;
 mod request;
 mod routes;
-mod visit;
 mod xml;
 
 // Shared page components.
@@ -25,20 +25,20 @@ mod audit_log;
 mod code;
 mod command;
 mod form;
-mod frame;
 mod html;
+mod humanize;
 mod kind;
+mod layout;
 mod managed_policies;
 mod outcome;
-mod pulse;
+mod replication;
 mod section;
-mod words;
 
 // Pages and form submission.
-mod changes;
 mod pages;
 pub mod sign_in;
+mod submit;
 
 pub use assets::{Asset, CONTENT_SECURITY_POLICY, asset, asset_path};
 pub use request::{Reply, Request};
-pub use routes::answer;
+pub use routes::handle;

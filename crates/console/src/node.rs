@@ -48,7 +48,7 @@ pub trait Node: Sync {
     ) -> BoxFuture<'a, Result<ExplainedDecision, ConsoleError>>;
 
     /// Waits briefly for the change that `token` covers, then returns the replication state.
-    fn pulse<'a>(&'a self, token: &'a str) -> BoxFuture<'a, ReplicationState>;
+    fn replication_state<'a>(&'a self, token: &'a str) -> BoxFuture<'a, ReplicationState>;
 
     /// Runs CPU-bound work off the request threads, subject to the account's fair share.
     fn compute(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, ()>;
@@ -81,7 +81,7 @@ pub struct Viewer {
 #[derive(Clone, Copy, Debug)]
 pub enum TargetNode {
     /// The node that serves the page.
-    Here,
+    Local,
     /// A voter of the account's Raft group. In development mode, any node can be queried about
     /// itself.
     Node(u64),
@@ -116,18 +116,19 @@ impl ConsoleError {
     }
 
     pub(crate) fn missing_permission(action: &str) -> Self {
-        Self::new("AccessDenied", format!("To see this you need {action}."))
+        Self::new("AccessDenied", format!("You need the {action} permission to view this."))
     }
 
     /// Rewords the unknown-outcome error, whose message is aimed at programs. IAM has no dedicated
     /// code for it, so it is recognized by its text.
     pub(crate) fn into_user_facing(self) -> Self {
-        if !self.message.starts_with("no outcome from group") {
+        if !self.message.starts_with("timed out waiting for Raft group") {
             return self;
         }
         Self::new(
             &self.code,
-            "Home has not answered in time. The change may still take effect, so look before you try again.",
+            "The home region did not respond in time. The change may still take effect, so check \
+             before you retry.",
         )
     }
 
@@ -156,7 +157,7 @@ pub enum PermissionHint {
     /// The result depends on the field values.
     Depends,
     /// The action is denied.
-    Refused,
+    Denied,
 }
 
 /// A point-in-time snapshot of an account.
@@ -203,7 +204,7 @@ pub struct ReplicationState {
     pub region: String,
     /// Upper bound on the view's staleness, or `None` if the node has not synced with the home
     /// region since startup.
-    pub age: Option<Duration>,
+    pub staleness: Option<Duration>,
     /// Whether the view includes the change that the user saved, or `None` if the request has no
     /// valid token.
     pub has_saved_change: Option<bool>,
@@ -231,7 +232,7 @@ pub struct Member {
     /// True if the node votes in the account's Raft group.
     pub is_voter: bool,
     /// Time since the last contact, if the node is considered unreachable.
-    pub silent: Option<Duration>,
+    pub unreachable_for: Option<Duration>,
     /// How long the node has been missing a change that the serving node has.
     pub lag: Option<Duration>,
     /// The node's position in the account's Raft group.

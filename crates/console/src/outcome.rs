@@ -1,6 +1,6 @@
 //! The response to a form that was submitted successfully.
 
-use crate::{frame::Page, visit::PageContext};
+use crate::{context::PageContext, layout::Page};
 
 /// The result of a successful form submission.
 pub(crate) enum Outcome {
@@ -12,6 +12,6 @@ pub(crate) enum Outcome {
 impl Outcome {
     /// Redirects to the form's page, which waits until the change covered by `token` is visible.
     pub(crate) fn back(ctx: &PageContext<'_>, token: &str) -> Self {
-        Self::Redirect(ctx.request.with("saved", token))
+        Self::Redirect(ctx.request.url_with("saved", token))
     }
 }

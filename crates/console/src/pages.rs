@@ -2,7 +2,7 @@
 
 pub(crate) mod home;
 
-pub(crate) mod map;
+pub(crate) mod propagation;
 
 pub(crate) mod credentials;
 pub(crate) mod entity;
@@ -13,7 +13,7 @@ pub(crate) mod user_security;
 
 pub(crate) mod editor;
 pub(crate) mod policy;
-pub(crate) mod why;
+pub(crate) mod simulator;
 
 pub(crate) mod audit;
 pub(crate) mod cluster;

@@ -39,7 +39,7 @@ impl Request {
     }
 
     /// Returns this page's URL with one query field replaced.
-    pub(crate) fn with(&self, name: &str, value: &str) -> String {
+    pub(crate) fn url_with(&self, name: &str, value: &str) -> String {
         let retained = self.query.iter().filter(|(key, _)| ![name, "saved"].contains(key));
         link(&self.path, &retained.chain([(name, value)]).collect::<Vec<_>>())
     }

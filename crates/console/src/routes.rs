@@ -3,15 +3,17 @@
 use futures::future::BoxFuture;
 
 use crate::{
-    Reply, Request, changes,
-    frame::{self, Page},
+    Reply, Request,
+    context::PageContext,
     kind::Kind,
+    layout::{self, Page},
     node::{ConsoleError, Node},
     outcome::Outcome,
     pages::{
-        audit, cluster, development, editor, entity, home, list, map, policy, suggestions, why,
+        audit, cluster, development, editor, entity, home, list, policy, propagation, simulator,
+        suggestions,
     },
-    visit::PageContext,
+    submit,
 };
 
 type PageHandler = for<'a> fn(&'a PageContext<'a>) -> BoxFuture<'a, Result<Page, ConsoleError>>;
@@ -19,7 +21,7 @@ type PageHandler = for<'a> fn(&'a PageContext<'a>) -> BoxFuture<'a, Result<Page,
 /// Each page's path, menu entry and handler.
 const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/", "/", |v| Box::pin(home::page(v))),
-    ("/map", "/map", |v| Box::pin(map::page(v))),
+    ("/propagation", "/propagation", |v| Box::pin(propagation::page(v))),
     ("/users", "/users", |v| Box::pin(list::page(v, Kind::User))),
     ("/groups", "/groups", |v| Box::pin(list::page(v, Kind::Group))),
     ("/roles", "/roles", |v| Box::pin(list::page(v, Kind::Role))),
@@ -30,37 +32,37 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/policy", "/policies", |v| Box::pin(policy::page(v))),
     ("/versions", "/policies", |v| Box::pin(policy::versions(v))),
     ("/edit", "/policies", |v| Box::pin(editor::page(v))),
-    ("/why", "/why", |v| Box::pin(why::page(v))),
+    ("/simulator", "/simulator", |v| Box::pin(simulator::page(v))),
     ("/audit", "/audit", |v| Box::pin(audit::search(v))),
     ("/event", "/audit", |v| Box::pin(audit::event(v))),
     ("/cluster", "/cluster", |v| Box::pin(cluster::page(v))),
     ("/development", "", |v| Box::pin(development::page(v))),
     ("/suggestions", "", |v| Box::pin(suggestions::page(v))),
-    ("/live", "", |v| Box::pin(async { Ok(frame::live(v)) })),
+    ("/live", "", |v| Box::pin(async { Ok(layout::live(v)) })),
 ];
 
 /// Handles a request on behalf of the user that `node` acts for.
 ///
 /// Forms post to the page that contains them. A successful submission redirects. A failed one
 /// renders the page again with the error and the submitted values.
-pub fn answer<'a>(node: &'a dyn Node, request: &'a Request) -> BoxFuture<'a, Reply> {
+pub fn handle<'a>(node: &'a dyn Node, request: &'a Request) -> BoxFuture<'a, Reply> {
     Box::pin(async move {
         let mut ctx = PageContext::new(node, request).await;
         let Some((_, menu, handler)) = ROUTES.iter().find(|(path, ..)| *path == request.path)
         else {
-            return frame::render_page(
+            return layout::render_page(
                 &ctx,
                 "",
-                Err(ConsoleError::new("NoSuchEntity", "The console has no page at this address.")),
+                Err(ConsoleError::new("NoSuchEntity", "There is no page at this URL.")),
             );
         };
         if request.form.has("Action") {
-            match changes::handle_form(&ctx).await {
+            match submit::handle_form(&ctx).await {
                 Ok(Outcome::Redirect(url)) => return Reply::SeeOther(url),
-                Ok(Outcome::Show(page)) => return frame::render_page(&ctx, menu, Ok(page)),
+                Ok(Outcome::Show(page)) => return layout::render_page(&ctx, menu, Ok(page)),
                 Err(error) => ctx.failure = Some(error.into_user_facing()),
             }
         }
-        frame::render_page(&ctx, menu, handler(&ctx).await)
+        layout::render_page(&ctx, menu, handler(&ctx).await)
     })
 }

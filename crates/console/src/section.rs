@@ -3,9 +3,9 @@
 use askama::Template;
 
 use crate::{
+    context::PageContext,
     html::Html,
     node::{ConsoleError, PermissionHint},
-    visit::PageContext,
 };
 
 #[derive(Default, Template)]
@@ -22,8 +22,10 @@ pub(crate) struct Section {
 #[derive(Default)]
 pub(crate) struct Row {
     label: String,
-    address: String,
-    warning: String,
+    url: String,
+    status: String,
+    /// CSS class that sets the color and icon of the status.
+    status_class: &'static str,
     text: String,
     actions: Vec<Html>,
 }
@@ -60,11 +62,23 @@ impl Row {
     }
 
     pub(crate) fn linked(self, url: String) -> Self {
-        Self { address: url, ..self }
+        Self { url, ..self }
     }
 
     pub(crate) fn warning_if(self, applies: bool, warning: &str) -> Self {
-        if applies { Self { warning: warning.to_owned(), ..self } } else { self }
+        self.status_if(applies, "status-warning", warning)
+    }
+
+    pub(crate) fn success_if(self, applies: bool, label: &str) -> Self {
+        self.status_if(applies, "status-ok", label)
+    }
+
+    pub(crate) fn error_if(self, applies: bool, label: &str) -> Self {
+        self.status_if(applies, "status-error", label)
+    }
+
+    fn status_if(self, applies: bool, status_class: &'static str, label: &str) -> Self {
+        if applies { Self { status: label.to_owned(), status_class, ..self } } else { self }
     }
 
     pub(crate) fn action(mut self, action: Html) -> Self {
@@ -78,13 +92,13 @@ impl Row {
 #[template(path = "parts/link.html")]
 pub(crate) struct Link<'a> {
     label: &'a str,
-    address: String,
-    lacks: Option<&'a str>,
+    url: String,
+    missing_permission: Option<&'a str>,
 }
 
 impl<'a> Link<'a> {
     pub(crate) fn new(label: &'a str, url: String) -> Self {
-        Self { label, address: url, lacks: None }
+        Self { label, url, missing_permission: None }
     }
 
     /// Enables the link only if the user may be allowed to perform `action`.
@@ -95,7 +109,7 @@ impl<'a> Link<'a> {
         arn: Option<&str>,
     ) -> Self {
         Self {
-            lacks: (ctx.node.permission_hint(action, arn) == PermissionHint::Refused)
+            missing_permission: (ctx.node.permission_hint(action, arn) == PermissionHint::Denied)
                 .then_some(action),
             ..self
         }

@@ -33,7 +33,7 @@ pub struct PasswordStep<'a> {
     /// Explains why sign-in is required. May be empty.
     pub lead: &'a str,
     /// Error from the previous attempt, or empty.
-    pub problem: &'a str,
+    pub error: &'a str,
     /// The passkey authentication ceremony.
     pub ceremony: Ceremony,
 }
@@ -59,7 +59,7 @@ pub struct NewPassword<'a> {
     /// Binds the next step to this one.
     pub ticket: &'a str,
     /// Error from the previous attempt, or empty.
-    pub problem: &'a str,
+    pub error: &'a str,
 }
 
 /// The password change page for a signed-in user.
@@ -67,7 +67,7 @@ pub struct NewPassword<'a> {
 #[template(path = "sign_in/own_password.html")]
 pub struct ChangePasswordPage<'a> {
     /// Error from the previous attempt, or empty.
-    pub problem: &'a str,
+    pub error: &'a str,
 }
 
 /// The passkey registration page.
@@ -75,7 +75,7 @@ pub struct ChangePasswordPage<'a> {
 #[template(path = "sign_in/add_passkey.html")]
 pub struct AddPasskey<'a> {
     /// Error from the previous attempt, or empty.
-    pub problem: &'a str,
+    pub error: &'a str,
     /// The passkey registration ceremony.
     pub ceremony: Ceremony,
 }
@@ -85,7 +85,7 @@ pub struct AddPasskey<'a> {
 #[template(path = "sign_in/add_app.html")]
 pub struct AddAuthenticatorApp<'a> {
     /// Error from the previous attempt, or empty.
-    pub problem: &'a str,
+    pub error: &'a str,
     /// The Base32-encoded TOTP seed.
     pub secret: &'a str,
     /// The encrypted seed, which the form posts back.
@@ -103,9 +103,9 @@ pub struct Confirm<'a> {
     /// Describes the consequences.
     pub text: &'a str,
     /// Label of the confirm button.
-    pub verb: &'a str,
+    pub button_label: &'a str,
     /// Error from the previous attempt, or empty.
-    pub problem: &'a str,
+    pub error: &'a str,
 }
 
 /// An informational page.
@@ -137,9 +137,9 @@ pub struct Consent<'a> {
     /// The sign-in session ID.
     pub session: &'a str,
     /// URL for signing in as a different user.
-    pub other: &'a str,
+    pub switch_user_url: &'a str,
     /// The reason that the user cannot grant access, or empty.
-    pub problem: &'a str,
+    pub error: &'a str,
 }
 
 /// The list of an account's identity providers.
@@ -181,5 +181,5 @@ pub struct RecoverRoot<'a> {
     /// The account that was entered.
     pub account: &'a str,
     /// Error from the previous attempt, or empty.
-    pub problem: &'a str,
+    pub error: &'a str,
 }

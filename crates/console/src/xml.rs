@@ -2,7 +2,7 @@
 
 use tidegate_policy::{UnixMillis, percent_decode};
 
-use crate::{node::ConsoleError, words};
+use crate::{humanize, node::ConsoleError};
 
 /// An XML element. Missing children read as empty elements.
 #[derive(Clone, Debug, Default)]
@@ -52,7 +52,7 @@ impl Xml {
     }
 
     pub(crate) fn time(&self, name: &str) -> Option<UnixMillis> {
-        words::parse_time(self.get(name))
+        humanize::parse_time(self.get(name))
     }
 
     /// Returns a policy document, decoding IAM's percent-encoding.

@@ -62,11 +62,14 @@ struct Migrator<'a> {
 }
 
 fn read_error(error: &StoreError) -> ServiceError {
-    ServiceError::new(Reason::Internal, format!("rows of the account can't be read: {error}"))
+    ServiceError::new(Reason::Internal, format!("failed to read account rows: {error}"))
 }
 
 fn account_not_found(account: AccountId) -> ServiceError {
-    ServiceError::new(Reason::AccountNotFound, format!("the account {account} is not here yet"))
+    ServiceError::new(
+        Reason::AccountNotFound,
+        format!("account {account} has not been replicated to this node yet"),
+    )
 }
 
 /// A batch of an account's rows and idempotency records.
@@ -136,7 +139,7 @@ impl Migration<'_> {
                     }
                     let (_, key) = Key::decode_at(&record.key).ok_or_else(|| {
                         let message =
-                            "a row of the account is of a kind that this build does not know";
+                            "account has a row of a kind that this build does not support";
                         ServiceError::new(Reason::Internal, message)
                     })?;
                     found.push((key.encode().to_vec(), record));
@@ -205,7 +208,13 @@ impl Migrator<'_> {
                 self.transfer(&migration).await
             };
             if let Err(error) = result {
-                tracing::info!(%account, from = %old, to = %new, %error, "a move of an account goes on");
+                tracing::info!(
+                    %account,
+                    from = %old,
+                    to = %new,
+                    %error,
+                    "account migration step failed; will retry"
+                );
             }
         }
     }
@@ -228,8 +237,8 @@ impl Migrator<'_> {
     }
 
     async fn wait_for_view(&self, positions: &Clock) -> Result<(), ServiceError> {
-        let wait_for_view = self.cluster.views.wait_for(positions, STEP_TIMEOUT).await;
-        wait_for_view.map(drop).ok_or_else(|| {
+        let view = self.cluster.views.wait_for(positions, STEP_TIMEOUT).await;
+        view.map(drop).ok_or_else(|| {
             ServiceError::new(Reason::NotReady, "timed out waiting for the local view to catch up")
         })
     }
@@ -275,7 +284,7 @@ impl Migrator<'_> {
             };
             self.propose(*new, *account, MigrationStep::Adopt(adopt)).await?;
         }
-        tracing::info!(%account, from = %old, to = %new, "an account was moved");
+        tracing::info!(%account, from = %old, to = %new, "account migrated");
         let moved = AccountMoved { account: account.as_u64(), epoch: placement.epoch };
         self.propose(GroupId::DIRECTORY, *account, MembershipChange::Moved(moved)).await
     }
@@ -298,7 +307,7 @@ impl Migrator<'_> {
         let now = || view.positions_of(&[GroupId::DIRECTORY, *new]);
         let completed_at = self.completed_at.entry(key).or_insert_with(now).clone();
         let (reply, status) = oneshot::channel();
-        self.cluster.gossip.send(GossipInput::Status(reply)).await;
+        self.cluster.gossip.send(GossipInput::GossipStatus(reply)).await;
         let Ok(status) = status.await else { return Ok(()) };
         // This node's own view already covered these positions when they were recorded.
         let mut others = status.peers.iter().filter(|peer| peer.node != self.cluster.me);

@@ -63,7 +63,8 @@ impl Admissions {
     pub(crate) async fn open(cluster: &Cluster) -> Result<Self, StoreError> {
         let (store, view) = (&cluster.store, cluster.views.load());
         let stored = store.metadata(STORE_KEY)?.map(Admission::decode).transpose();
-        let stored = stored.map_err(|e| StoreError::Corrupt(format!("the admission: {e}")))?;
+        let stored =
+            stored.map_err(|e| StoreError::Corrupt(format!("invalid admission state: {e}")))?;
         let admissions = Self {
             store: store.clone(),
             row: RwLock::default(),

@@ -119,7 +119,8 @@ fn account_placements(cluster: &Cluster) -> Result<BTreeMap<u64, (u32, u64)>, Se
     let view = cluster.views.load();
     if let Some(account) = view.directory.migrating().next() {
         let message = format!(
-            "account {:012} is being moved between groups: try again once it has arrived",
+            "account {:012} is being migrated between Raft groups; retry when the migration has \
+             finished",
             account.account
         );
         return Err(ServiceError::new(Reason::NotReady, message));
@@ -149,15 +150,18 @@ pub fn write(
         for group in groups {
             let number = group.id().0;
             let to_error = |reason: String| {
-                ServiceError::new(Reason::NotReady, format!("g{number} can't be read now: {reason}"))
+                ServiceError::new(
+                    Reason::NotReady,
+                    format!("cannot snapshot g{number} right now: {reason}"),
+                )
             };
-            // A new voter's state machine may lag behind its view, which gossip filled. The view is
+            // A new voter's state machine may lag behind its view, which gossip feeds. The view is
             // read first because writes continue.
             let view_index = cluster.views.load().positions.get(cluster.origin(group.id()));
             let image = group.snapshot().await.map_err(|e| to_error(e.to_string()))?;
             let (index, time) = (image.index, image.time);
             if index < view_index {
-                Err(to_error(format!("{} is still learning it", cluster.me)))?;
+                Err(to_error(format!("{} is still catching up", cluster.me)))?;
             }
             let chunks = tokio::task::spawn_blocking(move || image.chunks()).await;
             let mut chunks = chunks.map_err(|e| to_error(e.to_string()))?;
@@ -170,8 +174,10 @@ pub fn write(
             }
         }
         let after = account_placements(&cluster)?;
-        if before.iter().any(|(account, placement)| after.get(account).is_some_and(|current| current != placement)) {
-            let message = "an account was moved between groups meanwhile: try again";
+        if before.iter().any(|(account, placement)| {
+            after.get(account).is_some_and(|current| current != placement)
+        }) {
+            let message = "an account was migrated between Raft groups during the backup; retry";
             Err(ServiceError::new(Reason::NotReady, message))?;
         }
         yield writer.frame(&Frame { end: Some(End {}), ..Frame::default() })?;
@@ -204,11 +210,11 @@ pub fn load_last_backup_time(cluster: &Cluster) -> Result<(), StoreError> {
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// The file cannot be read.
-    #[error("the backup can't be read")]
+    #[error("failed to read the backup")]
     Io(#[from] io::Error),
     /// The file is not a backup.
-    #[error("this is no backup of Tidegate")]
-    Foreign,
+    #[error("not a Tidegate backup file")]
+    NotABackup,
     /// The format of builds from before the first release.
     #[error(
         "the backup was written by an unreleased build whose format is no longer supported: \
@@ -219,20 +225,20 @@ pub enum BackupError {
     #[error("the backup was written in a newer format: use a newer build")]
     NewerFormat,
     /// The file is truncated.
-    #[error("the backup is not whole: it was cut off")]
-    Cut,
+    #[error("the backup is truncated")]
+    Truncated,
     /// The cluster key is wrong, or the file was modified.
-    #[error("the backup can't be opened: the cluster key is another one, or the file was altered")]
-    Sealed(#[source] SealError),
+    #[error("failed to decrypt the backup: the cluster key is wrong, or the file was modified")]
+    Decrypt(#[source] SealError),
     /// The backup contains a frame or record that this build cannot decode.
-    #[error("the backup holds what this build does not know: {0}")]
-    Unknown(String),
+    #[error("the backup contains data that this build does not support: {0}")]
+    Unsupported(String),
     /// The parts come from different backups, or contain a Raft group twice.
     #[error("the backup has parts that do not belong together: {0}")]
-    Mixed(String),
+    MismatchedParts(String),
     /// A Raft group listed in the directory is missing.
-    #[error("the backup is not whole: g{0} is missing")]
-    Missing(u32),
+    #[error("the backup is incomplete: g{0} is missing")]
+    MissingGroup(u32),
 }
 
 /// The snapshot of a Raft group.
@@ -267,7 +273,7 @@ fn read_exact_or_eof(reader: &mut impl Read, buffer: &mut [u8]) -> Result<bool, 
     while let Some(rest) = buffer.get_mut(read..).filter(|rest| !rest.is_empty()) {
         match reader.read(rest) {
             Ok(0) if read == 0 => return Ok(false),
-            Ok(0) => return Err(BackupError::Cut),
+            Ok(0) => return Err(BackupError::Truncated),
             Ok(count) => read += count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error.into()),
@@ -296,8 +302,10 @@ impl Backup {
                     });
                 }
                 Ok(false) if backup.is_some() => break,
-                Err(BackupError::Cut) if backup.is_some() => return Err(BackupError::Cut),
-                Ok(_) | Err(BackupError::Cut) => return Err(BackupError::Foreign),
+                Err(BackupError::Truncated) if backup.is_some() => {
+                    return Err(BackupError::Truncated);
+                }
+                Ok(_) | Err(BackupError::Truncated) => return Err(BackupError::NotABackup),
                 Err(error) => return Err(error),
             }
             let part = Self::read_part(&mut reader, key)?;
@@ -306,14 +314,14 @@ impl Backup {
                 Some(merged) => merged.merge(part)?,
             }
         }
-        let backup = backup.ok_or(BackupError::Foreign)?;
+        let backup = backup.ok_or(BackupError::NotABackup)?;
         let directory = backup.directory()?;
         if directory.cluster().is_none() {
-            return Err(BackupError::Missing(GroupId::DIRECTORY.0));
+            return Err(BackupError::MissingGroup(GroupId::DIRECTORY.0));
         }
         let missing = directory.placements().find(|p| !backup.images.contains_key(&p.group));
         match missing {
-            Some(placement) => Err(BackupError::Missing(placement.group)),
+            Some(placement) => Err(BackupError::MissingGroup(placement.group)),
             None => Ok(backup),
         }
     }
@@ -322,7 +330,7 @@ impl Backup {
         let mut id = [0; ID_BYTES];
         let mut read_exact = |buffer: &mut [u8]| {
             read_exact_or_eof(reader, buffer)
-                .and_then(|filled| if filled { Ok(()) } else { Err(BackupError::Cut) })
+                .and_then(|filled| if filled { Ok(()) } else { Err(BackupError::Truncated) })
         };
         read_exact(&mut id)?;
         let mut part = Self { header: BackupHeader::default(), images: BTreeMap::new() };
@@ -331,13 +339,13 @@ impl Backup {
             read_exact(&mut length)?;
             let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
             if length > FRAME_BYTES_MAX {
-                return Err(BackupError::Unknown(format!("a frame of {length} bytes")));
+                return Err(BackupError::Unsupported(format!("a frame of {length} bytes")));
             }
             let mut sealed = vec![0; length];
             read_exact(&mut sealed)?;
-            let plain = key.open(&frame_aad(&id, number), &sealed).map_err(BackupError::Sealed)?;
+            let plain = key.open(&frame_aad(&id, number), &sealed).map_err(BackupError::Decrypt)?;
             let frame = Frame::decode(Bytes::from(plain));
-            match frame.map_err(|e| BackupError::Unknown(e.to_string()))? {
+            match frame.map_err(|e| BackupError::Unsupported(e.to_string()))? {
                 Frame { header: Some(head), .. } => part.header = head,
                 Frame { chunk: Some(chunk), .. } => {
                     let image = part.images.entry(chunk.group).or_default();
@@ -347,7 +355,7 @@ impl Backup {
                     }
                 }
                 Frame { end: Some(End {}), .. } => break,
-                _ => return Err(BackupError::Unknown("a frame of another kind".to_owned())),
+                _ => return Err(BackupError::Unsupported("unknown frame type".to_owned())),
             }
         }
         Ok(part)
@@ -357,14 +365,16 @@ impl Backup {
     fn merge(&mut self, part: Self) -> Result<(), BackupError> {
         if part.header.cluster_id != self.header.cluster_id {
             let (one, other) = (&self.header.cluster_id, part.header.cluster_id);
-            return Err(BackupError::Mixed(format!("clusters {one} and {other}")));
+            return Err(BackupError::MismatchedParts(format!("clusters {one} and {other}")));
         }
         if part.header.backup_id != self.header.backup_id {
-            return Err(BackupError::Mixed("they are of two backups".to_owned()));
+            return Err(BackupError::MismatchedParts(
+                "they come from different backups".to_owned(),
+            ));
         }
         for (group, image) in part.images {
             if self.images.insert(group, image).is_some() {
-                return Err(BackupError::Mixed(format!("g{group} twice")));
+                return Err(BackupError::MismatchedParts(format!("g{group} appears twice")));
             }
         }
         Ok(())
@@ -391,8 +401,9 @@ impl Backup {
             let mut state = tidegate_cluster::state_machine::AnyGroupState::new(GroupId(*group));
             let (records, _) = read_chunks(image.chunks.clone())?;
             for record in records {
-                let unknown = |e: tidegate_model::BadRecord| BackupError::Unknown(e.to_string());
-                state.absorb(&record).map_err(unknown)?;
+                let unknown =
+                    |e: tidegate_model::BadRecord| BackupError::Unsupported(e.to_string());
+                state.apply_record(&record).map_err(unknown)?;
                 if record.value.is_none() {
                     continue;
                 }

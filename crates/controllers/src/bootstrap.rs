@@ -48,13 +48,13 @@ impl Controller for Bootstrap {
 async fn step(cluster: &Cluster) {
     let view = cluster.views.load();
     if view.directory.cluster().is_none() {
-        if let Some(bootstrap) = &cluster.config.founding {
+        if let Some(bootstrap) = &cluster.config.bootstrap {
             match create_cluster(cluster, bootstrap) {
                 Ok(envelope) => log_failure(
-                    "the cluster can't be founded",
+                    "failed to bootstrap the cluster",
                     cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await,
                 ),
-                Err(reason) => tracing::error!(reason, "the cluster can't be founded"),
+                Err(reason) => tracing::error!(reason, "failed to bootstrap the cluster"),
             }
         }
         return;
@@ -92,7 +92,11 @@ async fn complete_account(cluster: &Cluster, account: &AccountPlacement) {
         ..Envelope::default()
     };
     if let Err(error) = cluster.propose(GroupId(account.group), &envelope, STEP_TIMEOUT).await {
-        tracing::debug!(%error, account = account.account, "an account is not complete yet");
+        tracing::debug!(
+            %error,
+            account = account.account,
+            "failed to initialize account; will retry"
+        );
         return;
     }
     let activate = Envelope {
@@ -103,7 +107,7 @@ async fn complete_account(cluster: &Cluster, account: &AccountPlacement) {
         ..Envelope::default()
     };
     log_failure(
-        "an account can't be activated",
+        "failed to activate account",
         cluster.propose(GroupId::DIRECTORY, &activate, STEP_TIMEOUT).await,
     );
 }
@@ -135,9 +139,9 @@ fn create_cluster(cluster: &Cluster, bootstrap: &BootstrapConfig) -> Result<Enve
     let mut id = [0; 16];
     cluster.platform.entropy(&mut id);
     let operator: AccountId =
-        bootstrap.operator_account.parse().map_err(|e| format!("operator_account: {e}"))?;
+        bootstrap.operator_account.parse().map_err(|e| format!("invalid operator_account: {e}"))?;
     let secret = fs::read_to_string(&bootstrap.operator_secret_file)
-        .map_err(|e| format!("operator_secret_file: {e}"))?;
+        .map_err(|e| format!("failed to read operator_secret_file: {e}"))?;
     let mut nonce = [0; 12];
     cluster.platform.entropy(&mut nonce);
     let key_id = &bootstrap.operator_access_key_id;
@@ -178,7 +182,8 @@ fn create_cluster(cluster: &Cluster, bootstrap: &BootstrapConfig) -> Result<Enve
     };
     if bootstrap.development {
         tracing::warn!(
-            "this cluster is created in DEVELOPMENT MODE: links can be broken on purpose. It must guard nothing."
+            "creating the cluster in DEVELOPMENT MODE: fault injection is enabled, do not use it \
+             in production"
         );
     }
     let command =

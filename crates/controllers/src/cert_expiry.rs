@@ -27,7 +27,7 @@ impl Controller for CertExpiry {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let (node, ca) = cluster.health.certificate_expiry;
-        let all = [("node", node), ("authority", ca), ("console", self.console)];
+        let all = [("node", node), ("ca", ca), ("console", self.console)];
         for (certificate, expiry) in all {
             let Some(expiry) = expiry else { continue };
             let seconds = i64::try_from(expiry.0 / 1_000).unwrap_or(i64::MAX);
@@ -43,12 +43,16 @@ impl Controller for CertExpiry {
 
 fn warning(expiry: UnixMillis, now: UnixMillis) -> Option<String> {
     let Some(remaining) = expiry.0.checked_sub(now.0) else {
-        return Some("the certificate has ended: others refuse this node; issue a new one and start the node with it".into());
+        return Some(
+            "certificate has expired and peers reject this node; issue a new one and \
+             restart the node"
+                .into(),
+        );
     };
     let remaining = Duration::from_millis(remaining);
     let days = remaining.as_secs() / (24 * 3_600);
     (remaining < WARN_BEFORE).then(|| {
-        format!("the certificate ends in {days} days: issue a new one and start the node with it")
+        format!("certificate expires in {days} days; issue a new one and restart the node")
     })
 }
 
@@ -63,6 +67,6 @@ mod tests {
         let warning_at = |expiry| warning(UnixMillis(expiry), now);
         assert_eq!(warning_at(1_030 * DAY), None);
         assert!(warning_at(1_030 * DAY - 1).unwrap().contains("in 29 days"));
-        assert!(warning_at(1_000 * DAY - 1).unwrap().contains("has ended"));
+        assert!(warning_at(1_000 * DAY - 1).unwrap().contains("has expired"));
     }
 }

@@ -43,8 +43,8 @@ const KEY_SUFFIX: &[u8] = b"fenced";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay between passes while a group is under investigation.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Passes after which a group without fences is dropped: the mismatch was transient, or the group
-/// is never idle.
+/// Passes after which an investigation that fenced nothing ends: the mismatch was transient, or
+/// the group is never idle.
 const PASSES_MAX: u32 = 40;
 /// Passes after which a resync is restarted.
 const RESYNC_PASSES: u32 = 20;
@@ -56,11 +56,11 @@ const DIGEST_ATTEMPTS: u32 = 5;
 /// The reason why two states could not be compared.
 #[derive(Debug, thiserror::Error)]
 enum CompareError {
-    #[error("the voter does not answer")]
+    #[error("request to the voter failed")]
     Call(#[from] PeerCallError),
-    #[error("the store can't be read or written")]
+    #[error("store operation failed")]
     Store(#[from] StoreError),
-    #[error("they are at different positions")]
+    #[error("the nodes are at different positions")]
     PositionMismatch,
 }
 
@@ -98,9 +98,9 @@ fn key(group: GroupId) -> Bytes {
 
 /// Reads the persisted fences of each group.
 fn read_fences(store: &NodeStore) -> Result<BTreeMap<GroupId, BTreeSet<u64>>, StoreError> {
-    let (all, none) = (core::ops::Bound::Unbounded, core::ops::Bound::Unbounded);
+    let (start, end) = (core::ops::Bound::Unbounded, core::ops::Bound::Unbounded);
     let mut fenced = BTreeMap::new();
-    for (key, row) in store.engine().scan(Tree::Meta, all, none, usize::MAX)? {
+    for (key, row) in store.engine().scan(Tree::Meta, start, end, usize::MAX)? {
         let Some((group, KEY_SUFFIX)) = key.split_first_chunk::<4>() else { continue };
         let accounts = row.chunks_exact(8).filter_map(|n| n.try_into().ok());
         let accounts: BTreeSet<u64> = accounts.map(u64::from_be_bytes).collect();
@@ -145,7 +145,7 @@ fn digests(
         let mut accounts: BTreeMap<u64, SetHash> = BTreeMap::new();
         for origin in &origins {
             for record in cluster.store.page(*origin, 0, usize::MAX)?.records {
-                // Tombstones alone do not make an account.
+                // Skip tombstones, so that a deleted account has no digest.
                 if record.value.is_some() {
                     let account = Key::account(&record.key).unwrap_or_default();
                     accounts.entry(account).or_insert_with(|| cluster.digests.empty()).add(&record);
@@ -252,7 +252,12 @@ impl Controller for ConsistencyCheck {
                 Ok(true) => finished.push(*group),
                 Ok(false) => {}
                 Err(error) => {
-                    tracing::info!(%group, peer = %investigation.peer, %error, "states could not be compared");
+                    tracing::info!(
+                        %group,
+                        peer = %investigation.peer,
+                        %error,
+                        "failed to compare state with voter"
+                    );
                 }
             }
             let is_fenced = self.fences.by_group.lock().contains_key(group);
@@ -292,7 +297,7 @@ impl Investigation {
         let one_generation = cluster.recoveries.ended(&cluster.views.load(), group).is_empty();
         if cluster.group(group).is_none() && !is_resyncing && one_generation {
             (self.resync_started, self.busy_passes) = (Some(self.passes), 0);
-            cluster.gossip.send(GossipInput::FetchAnew(group)).await;
+            cluster.gossip.send(GossipInput::Resync(group)).await;
         }
     }
 }
@@ -319,7 +324,7 @@ async fn differing(
             return Ok(BTreeSet::new());
         }
         // A node without a directory trusts its configured peers, so only a comparison may drop it.
-        Some(SelfCheck { verdict: SelfCheckVerdict::Damaged, .. })
+        Some(SelfCheck { verdict: SelfCheckVerdict::Corrupt, .. })
             if group != GroupId::DIRECTORY =>
         {
             // A partitioned node does not advance, and keeps its data.
@@ -369,10 +374,16 @@ async fn check_group(
         fence(cluster, fences, group, investigation.peer, &differing, !is_voter);
         for account in differing.difference(&before) {
             cluster.metrics.alarms.inc();
-            tracing::error!(%group, account = format!("{account:012}"), with = %investigation.peer, is_voter, "this node's state of the account differs from a voter's: it decides nothing about the account");
+            tracing::error!(
+                %group,
+                account = format!("{account:012}"),
+                peer = %investigation.peer,
+                is_voter,
+                "account state differs from a voter's; not serving decisions for this account"
+            );
         }
         if repaired > 0 {
-            tracing::warn!(%group, repaired, "accounts that differed are as the voters have them");
+            tracing::warn!(%group, repaired, "repaired diverged accounts");
         }
     }
     if !differing.is_empty() {
@@ -382,7 +393,7 @@ async fn check_group(
     if before.is_empty() && investigation.resync_started.is_some() {
         // The number of accounts that differed is unknown, but at least one did.
         *fences.repaired.lock() += 1;
-        tracing::warn!(%group, "the group was fetched anew, and is as the voters have it");
+        tracing::warn!(%group, "resynced Raft group; state matches the voters");
     }
     Ok(true)
 }

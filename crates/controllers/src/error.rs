@@ -13,10 +13,10 @@ pub enum ControllerError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// A Raft group failed to start.
-    #[error("a Raft group did not start")]
+    #[error("failed to start a Raft group")]
     Group(#[from] GroupStartError),
     /// The stored state of a Raft group is unreadable.
-    #[error("the state of a group can't be read")]
+    #[error("failed to read the state of a Raft group")]
     State(#[from] io::Error),
     /// A proposal or a read failed.
     #[error(transparent)]

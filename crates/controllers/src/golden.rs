@@ -21,7 +21,7 @@ fn golden_rows_and_backups_round_trip() {
         Format::message::<backup::Chunk>(),
         Format::message::<backup::End>(),
     ];
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(unlisted_messages(&folder.join("src"), &forms), [""; 0]);
-    assert_eq!(check(&folder.join("testdata/golden/controllers.txt"), &forms), [""; 0]);
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    assert_eq!(unlisted_messages(&dir.join("src"), &forms), [""; 0]);
+    assert_eq!(check(&dir.join("testdata/golden/controllers.txt"), &forms), [""; 0]);
 }

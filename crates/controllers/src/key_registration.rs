@@ -28,7 +28,7 @@ impl Controller for KeyRegistration {
         let view = cluster.views.load();
         if cluster.attestation.is_registered(&view) {
             cluster.attestation.key().mark_registered();
-            tracing::info!("the signing key of this node is known");
+            tracing::info!("signing key is registered");
             return Ok(Requeue::Done);
         }
         if view.directory.nodes().all(|node| node.id != cluster.me.0) {
@@ -53,7 +53,7 @@ async fn propose_and_wait(cluster: &Cluster) {
         ..Envelope::default()
     };
     if let Err(error) = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await {
-        tracing::debug!(%error, "the signing key is not known yet");
+        tracing::debug!(%error, "failed to register signing key; will retry");
     }
     tokio::time::sleep(PROPOSE_INTERVAL).await;
 }

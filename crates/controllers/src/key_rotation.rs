@@ -49,13 +49,13 @@ fn complete_accounts(state: &GroupState) -> impl Iterator<Item = &Arc<AccountSta
 /// Counts the secrets by sealing key. `None` counts those that name no key: they were sealed while
 /// the voters had none in common.
 pub fn count_secrets_by_key(view: &View) -> BTreeMap<Option<u32>, u64> {
-    let mut count_secrets_by_key = BTreeMap::new();
+    let mut counts = BTreeMap::new();
     for account in view.groups.values().flat_map(complete_accounts) {
         for secret in account.sealed_secrets() {
-            *count_secrets_by_key.entry(sealing_key_id(secret.sealed)).or_default() += 1;
+            *counts.entry(sealing_key_id(secret.sealed)).or_default() += 1;
         }
     }
-    count_secrets_by_key
+    counts
 }
 
 /// The progress of a scan of one group's secrets.
@@ -105,7 +105,7 @@ impl Controller for KeyRotation {
                 };
             }
             if let Err(error) = scan(cluster, group, state, progress).await {
-                tracing::debug!(%error, %group, "secrets are sealed anew later");
+                tracing::debug!(%error, %group, "failed to re-encrypt secrets; will retry");
             }
         }
         Ok(Requeue::After(POLL_INTERVAL))
@@ -124,7 +124,8 @@ fn warn_about_missing_keys(cluster: &Cluster, view: &View, reported: &mut BTreeS
         let has_key = cluster.cluster_key.sealing_keys().any(|local_key| local_key == key);
         if !has_key && reported.insert(key) {
             let key = format!("{key:08x}");
-            tracing::warn!(%key, at = node.id, "this node votes and does not hold the sealing key of another voter: it counts once every voter holds it");
+            tracing::warn!(%key, voter = node.id, "this voter lacks another voter's sealing key; \
+                 the key is not used until every voter has it");
         }
     }
 }
@@ -153,10 +154,16 @@ async fn scan(
     }
     let key = format!("{:08x}", progress.key);
     if progress.undecryptable > 0 {
-        tracing::error!(%group, %key, lost = progress.undecryptable, "secrets of the group are sealed under a key that this node does not hold: give it back to every voter");
+        tracing::error!(%group, %key, undecryptable = progress.undecryptable, "secrets are \
+             encrypted with a sealing key that this node lacks; restore the key on every voter");
     }
     if progress.resealed > 0 {
-        tracing::info!(%group, %key, secrets = progress.resealed, "secrets are sealed under the newest key that every voter holds");
+        tracing::info!(
+            %group,
+            %key,
+            secrets = progress.resealed,
+            "re-encrypted secrets with the newest sealing key shared by all voters"
+        );
     }
     let ScanProgress { key, key_since, .. } = *progress;
     let is_settling = now < key_since + SETTLING_PERIOD;
@@ -212,7 +219,11 @@ async fn reseal(
             }
             // The account is being migrated or erased, which must not block the others.
             Err(error) => {
-                tracing::debug!(%error, account = %account.id(), "its secrets are sealed anew later");
+                tracing::debug!(
+                    %error,
+                    account = %account.id(),
+                    "failed to re-encrypt the account's secrets; will retry"
+                );
                 progress.deferred += 1;
             }
         }

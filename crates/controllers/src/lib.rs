@@ -1,4 +1,4 @@
-//! Background reconcilers that keep a node and its Raft groups in line with the directory.
+//! Background tasks that reconcile a node and its Raft groups with the cluster directory.
 //!
 //! Each one implements [`Controller`]: a single pass that compares the desired state with the
 //! actual state, acts, and returns when to run again. [`runner::run`] schedules the passes, backs

@@ -66,7 +66,7 @@ fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Envelope> {
         if missing == ImportLocalRecords::default() {
             return None;
         }
-        let command = Command::ImportRegion(missing);
+        let command = Command::ImportLocalRecords(missing);
         let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
         Some(Envelope {
             account: number,
@@ -93,7 +93,7 @@ async fn propose(cluster: &Cluster, envelope: &Envelope) {
         cluster.views.wait_for(&positions, STEP_TIMEOUT).await
     };
     if imported.await.is_none() {
-        tracing::debug!(account = envelope.account, "an import has to be tried again");
+        tracing::debug!(account = envelope.account, "quarantine import failed; will retry");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

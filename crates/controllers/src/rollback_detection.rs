@@ -22,7 +22,9 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use prost::Message;
 use tidegate_cluster::{Cluster, NodeStatus, forks};
-use tidegate_proto::peer::v1::{RememberRequest, RememberResponse, SignedHistory, StoreMark};
+use tidegate_proto::peer::v1::{
+    ReportStoreCounterRequest, ReportStoreCounterResponse, SignedHistory, SignedStoreCounter,
+};
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 use tokio::task::JoinSet;
@@ -60,18 +62,18 @@ pub(crate) struct StoredCounters {
     count: u64,
     /// The latest counter of each other node.
     #[prost(message, repeated, tag = "2")]
-    others: Vec<StoreMark>,
+    others: Vec<SignedStoreCounter>,
 }
 
 /// Orders counters from oldest to newest.
-fn sort_key(counter: &StoreMark) -> (u64, u64) {
+fn sort_key(counter: &SignedStoreCounter) -> (u64, u64) {
     (counter.count, counter.time)
 }
 
 /// Returns true if the store of `counter` never wrote `known`. The count alone is not enough: a
 /// copy that runs long enough overtakes the original.
-fn has_forgotten(counter: &StoreMark, known: &StoreMark) -> bool {
-    known.run != counter.run && known.count > counter.began
+fn has_forgotten(counter: &SignedStoreCounter, known: &SignedStoreCounter) -> bool {
+    known.run != counter.run && known.count > counter.initial_count
 }
 
 /// The store counters of this node and its peers.
@@ -88,7 +90,7 @@ pub struct StoreCounters {
     initial_count: AtomicU64,
     /// The monotonic time at which each node last announced its counter.
     last_announced: Mutex<BTreeMap<u64, Duration>>,
-    others: Mutex<BTreeMap<u64, StoreMark>>,
+    others: Mutex<BTreeMap<u64, SignedStoreCounter>>,
 }
 
 impl StoreCounters {
@@ -96,7 +98,8 @@ impl StoreCounters {
     pub(crate) fn open(cluster: &Cluster, admissions: Arc<Admissions>) -> Result<Self, StoreError> {
         let (store, platform) = (&cluster.store, &cluster.platform);
         let stored = store.metadata(STORE_KEY)?.map(StoredCounters::decode).transpose();
-        let stored = stored.map_err(|e| StoreError::Corrupt(format!("the marks: {e}")))?;
+        let stored =
+            stored.map_err(|e| StoreError::Corrupt(format!("invalid store counters: {e}")))?;
         let StoredCounters { count, others } = stored.unwrap_or_default();
         let mut run = [0; 8];
         platform.entropy(&mut run);
@@ -123,7 +126,7 @@ impl StoreCounters {
         count: u64,
         is_member: impl Fn(u64) -> bool,
     ) -> Result<(), StoreError> {
-        let others: Vec<StoreMark> = {
+        let others: Vec<SignedStoreCounter> = {
             let mut others = self.others.lock();
             others.retain(|node, _| is_member(*node));
             others.values().cloned().collect()
@@ -139,10 +142,10 @@ impl StoreCounters {
 pub fn handle(
     cluster: &Cluster,
     counters: &StoreCounters,
-    request: RememberRequest,
-) -> RememberResponse {
+    request: ReportStoreCounterRequest,
+) -> ReportStoreCounterResponse {
     let announced =
-        request.mark.filter(|m| m.node == request.node && cluster.attestation.verify_counter(m));
+        request.counter.filter(|m| m.node == request.node && cluster.attestation.verify_counter(m));
     let now = cluster.platform.monotonic();
     let (mut others, mut last_announced) = (counters.others.lock(), counters.last_announced.lock());
     let known = others.get(&request.node).cloned();
@@ -150,11 +153,11 @@ pub fn handle(
     let is_running = last_announced
         .get(&request.node)
         .is_some_and(|at| now.saturating_sub(*at) < LIVENESS_WINDOW);
-    let is_duplicate = |counter: &StoreMark| {
-        is_running && known.as_ref().is_some_and(|k| k.run != counter.run && !k.ends)
+    let is_duplicate = |counter: &SignedStoreCounter| {
+        is_running && known.as_ref().is_some_and(|k| k.run != counter.run && !k.is_final)
     };
     let announced = announced.filter(|counter| !is_duplicate(counter));
-    let is_newer = |counter: &&StoreMark| match &known {
+    let is_newer = |counter: &&SignedStoreCounter| match &known {
         Some(known) => sort_key(known) < sort_key(counter) && !has_forgotten(counter, known),
         None => others.len() < NODES_MAX,
     };
@@ -171,13 +174,16 @@ pub fn handle(
     if announced.is_some() {
         forks::record_histories(cluster, &request.histories);
     }
-    RememberResponse { newest: known, histories: forks::known_histories(cluster, next.is_none()) }
+    ReportStoreCounterResponse {
+        newest: known,
+        histories: forks::known_histories(cluster, next.is_none()),
+    }
 }
 
 /// The combined responses of all peers.
 struct Responses {
     /// The latest counter of an earlier run of this node, or of another node with its ID.
-    newest: Option<StoreMark>,
+    newest: Option<SignedStoreCounter>,
     /// True if at least half of the responding peers remember this run.
     is_connected: bool,
     histories: Vec<Vec<SignedHistory>>,
@@ -195,7 +201,7 @@ impl Responses {
 async fn exchange(
     cluster: &Cluster,
     counters: &StoreCounters,
-    counter: Option<StoreMark>,
+    counter: Option<SignedStoreCounter>,
     timeout: Duration,
 ) -> Responses {
     let mut histories = Vec::new();
@@ -203,12 +209,15 @@ async fn exchange(
         histories = forks::sign_local_histories(cluster);
         histories.extend(forks::known_histories(cluster, false));
     }
-    let request = RememberRequest { node: cluster.me.0, mark: counter, histories };
+    let request = ReportStoreCounterRequest { node: cluster.me.0, counter, histories };
     let peers = cluster.peers.known();
-    let requests = peers.iter().map(|peer| {
-        let request = request.clone();
-        cluster.peers.call(*peer, timeout, |mut c| async move { c.remember(request).await })
-    });
+    let requests =
+        peers.iter().map(|peer| {
+            let request = request.clone();
+            cluster
+                .peers
+                .call(*peer, timeout, |mut c| async move { c.report_store_counter(request).await })
+        });
     let responses =
         peers.iter().zip(join_all(requests).await).filter_map(|(peer, a)| Some((*peer, a.ok()?)));
     let (reported, histories): (Vec<_>, Vec<_>) = responses
@@ -227,7 +236,7 @@ async fn exchange(
 
 /// Returns true if a store with this node's ID produced the counter that `peer` reports. An old
 /// copy does not know the keys of later stores; directory voters do, and attest all keys anyway.
-fn is_own(cluster: &Cluster, peer: NodeId, counter: &StoreMark) -> bool {
+fn is_own(cluster: &Cluster, peer: NodeId, counter: &SignedStoreCounter) -> bool {
     let view = cluster.views.load();
     let is_directory_voter =
         view.directory.placement(GroupId::DIRECTORY).is_some_and(|p| p.voters.contains(&peer.0));
@@ -255,8 +264,8 @@ pub(crate) enum StoreCheck {
 async fn next_counter(
     cluster: &Cluster,
     counters: &StoreCounters,
-    last: &StoreMark,
-) -> Option<StoreMark> {
+    last: &SignedStoreCounter,
+) -> Option<SignedStoreCounter> {
     tokio::time::sleep(LIVENESS_WINDOW).await;
     let newest = exchange(cluster, counters, None, RESPONSE_TIMEOUT).await.newest?;
     (newest.run == last.run && newest.time > last.time).then_some(newest)
@@ -265,7 +274,7 @@ async fn next_counter(
 /// Checks this node's store against the counters and histories that its peers remember.
 pub(crate) async fn check_store(cluster: &Cluster, counters: &StoreCounters) -> StoreCheck {
     let responses = exchange(cluster, counters, None, RESPONSE_TIMEOUT).await;
-    if let Some(first) = responses.newest.as_ref().filter(|first| !first.ends)
+    if let Some(first) = responses.newest.as_ref().filter(|first| !first.is_final)
         && cluster.platform.real_wall().0.abs_diff(first.time) < RECENT_MS
         && let Some(second) = next_counter(cluster, counters, first).await
         // An announcement from this store's previous run may have been in flight when it crashed.
@@ -296,15 +305,19 @@ pub(crate) async fn skip_ahead(
     Ok(())
 }
 
-fn own_counter(cluster: &Cluster, counters: &StoreCounters, is_final: bool) -> Option<StoreMark> {
-    cluster.attestation.sign_counter(&StoreMark {
+fn own_counter(
+    cluster: &Cluster,
+    counters: &StoreCounters,
+    is_final: bool,
+) -> Option<SignedStoreCounter> {
+    cluster.attestation.sign_counter(&SignedStoreCounter {
         node: cluster.me.0,
         count: counters.count(),
         run: counters.run,
         time: cluster.platform.real_wall().0,
-        began: counters.initial_count.load(Ordering::Acquire),
-        ends: is_final,
-        ..StoreMark::default()
+        initial_count: counters.initial_count.load(Ordering::Acquire),
+        is_final,
+        ..SignedStoreCounter::default()
     })
 }
 
@@ -315,7 +328,7 @@ async fn announce(cluster: &Cluster, counters: &StoreCounters) {
     responses.record_histories(cluster);
     forks::probe_leaders(cluster).await;
     let initial_count = counters.initial_count.load(Ordering::Acquire);
-    let counter = StoreMark { began: initial_count, ..counter };
+    let counter = SignedStoreCounter { initial_count, ..counter };
     let Some(known) = responses.newest.filter(|known| has_forgotten(&counter, known)) else {
         return;
     };
@@ -323,7 +336,7 @@ async fn announce(cluster: &Cluster, counters: &StoreCounters) {
         // Two nodes have run with this ID concurrently. The one that the peers do not know
         // restarts, and fails to start if the other is still running.
         if !responses.is_connected {
-            cluster.status.send_replace(NodeStatus::Void);
+            cluster.status.send_replace(NodeStatus::RestartRequired);
         }
         return;
     }
@@ -332,10 +345,12 @@ async fn announce(cluster: &Cluster, counters: &StoreCounters) {
         let _retried_on_next_announcement = skip_ahead(cluster, counters).await;
         return;
     }
-    tracing::error!("this node's store is an older copy, and nobody could say so when it started");
+    tracing::error!(
+        "this node's store was restored from an old copy, which no peer could report at startup"
+    );
     match counters.admissions.mark_rolled_back().await {
-        Ok(()) => drop(cluster.status.send_replace(NodeStatus::Void)),
-        Err(error) => tracing::error!(%error, "an older copy of a store can't be written to"),
+        Ok(()) => drop(cluster.status.send_replace(NodeStatus::RestartRequired)),
+        Err(error) => tracing::error!(%error, "failed to mark the store as rolled back"),
     }
 }
 

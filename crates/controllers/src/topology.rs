@@ -55,7 +55,7 @@ impl Transport for PeerTransport {
             .fork_index(Origin::Group { group: message.group, generation: self.generation })
             .is_some()
         {
-            let error = TransportError::Unreachable("the group has two histories".to_owned());
+            let error = TransportError::Unreachable("the Raft group has forked".to_owned());
             return Box::pin(core::future::ready(Err(error)));
         }
         let peers = Arc::clone(&self.peers);
@@ -63,8 +63,8 @@ impl Transport for PeerTransport {
         Box::pin(async move {
             match peers.raft(to, timeout, message).await {
                 Ok(body) => Ok(body),
-                Err(PeerCallError::Deadline) => Err(TransportError::Deadline),
-                Err(PeerCallError::Refused(reason)) => Err(TransportError::Refused(reason)),
+                Err(PeerCallError::Timeout) => Err(TransportError::Timeout),
+                Err(PeerCallError::Rejected(reason)) => Err(TransportError::Rejected(reason)),
                 Err(e) => Err(TransportError::Unreachable(e.to_string())),
             }
         })
@@ -125,7 +125,8 @@ impl Controller for TopologyController {
             biased;
             Ok(()) = self.changes.changed() => {}
             () = cluster.reconcile_now.notified() => {}
-            () = tokio::time::sleep(POLL_INTERVAL), if cluster.attestation.is_learning_directory() => {}
+            () = tokio::time::sleep(POLL_INTERVAL),
+                if cluster.attestation.is_learning_directory() => {}
         }
     }
 
@@ -139,7 +140,7 @@ impl Controller for TopologyController {
     }
 
     fn log_error(&self, error: &ControllerError) {
-        tracing::error!(%error, "the directory's word could not be followed");
+        tracing::error!(%error, "failed to apply the directory's topology");
     }
 }
 
@@ -165,7 +166,7 @@ impl TopologyController {
         addresses: &BTreeMap<NodeId, PeerAddress>,
         unconfirmed_groups: &BTreeSet<GroupId>,
     ) -> Vec<Member> {
-        let bootstrap = self.cluster.config.founding.as_ref();
+        let bootstrap = self.cluster.config.bootstrap.as_ref();
         let votes = |node: NodeId| -> Vec<GroupId> {
             if view.directory.cluster().is_none() {
                 // Initial voters vote in all groups from the start, and must not take any from
@@ -240,14 +241,14 @@ impl TopologyController {
         let links = &mut self.links;
         if !cluster.development && !links.is_empty() {
             tracing::error!(
-                "the links of the settings are ignored: the cluster is not in development mode"
+                "ignoring `links` in the configuration: the cluster is not in development mode"
             );
             links.clear();
         }
         for (from, to, link) in links.drain(..) {
-            tracing::warn!(%from, %to, ?link, "a link of this development cluster is as the settings say");
+            tracing::warn!(%from, %to, ?link, "applying configured network fault injection");
             if let Err(error) = self.cluster.link.set(from, to, link) {
-                tracing::error!(%error, "a link can't be set");
+                tracing::error!(%error, "failed to apply network fault injection rule");
             }
         }
     }
@@ -270,11 +271,15 @@ impl TopologyController {
         let before = self.last_applied.as_ref().map(|(_, _, ended)| ended.clone());
         let has_ended = before.unwrap_or_default() != ended;
         if has_ended {
-            self.cluster.gossip.send(GossipInput::Ended(ended)).await;
+            self.cluster.gossip.send(GossipInput::GenerationsEnded(ended)).await;
         }
         // Before the handover: a later push must see the gap, or it would be stored across it.
         for (origin, position) in self.stop_left_groups(&view, &local).await? {
-            tracing::warn!(%origin, position, "a group was left before its log had brought what gossip had; it is fetched anew");
+            tracing::warn!(
+                %origin,
+                position,
+                "left Raft group before its log caught up with gossip; resyncing"
+            );
             self.cluster.gossip.send(GossipInput::LeftEarly { origin, position }).await;
         }
         self.cluster.gossip.set_own_groups(local.clone()).await;
@@ -329,7 +334,7 @@ impl TopologyController {
         for group in placements.filter(|g| !local.contains(g) && !is_recovering(g)) {
             let handle = self.cluster.groups.write().remove(&group);
             if let Some(handle) = handle {
-                tracing::info!(%group, "this node votes in a group no more");
+                tracing::info!(%group, "stopped voting in Raft group");
                 handle.shutdown().await;
                 self.cluster.attestation.clear_state_hashes(group);
                 let view_position = joining::read(&self.cluster.store, group)?;
@@ -357,7 +362,7 @@ impl TopologyController {
         tokio::spawn(async move {
             if let Some(reason) = group.stopped().await {
                 committer
-                    .fail(&StoreError::Io(format!("group {} has stopped: {reason}", group.id())));
+                    .fail(&StoreError::Io(format!("Raft group {} stopped: {reason}", group.id())));
             }
         });
     }

@@ -66,7 +66,7 @@ impl Controller for Upgrade {
     }
 
     fn log_error(&self, error: &ControllerError) {
-        tracing::debug!(%error, "apply versions are looked at again");
+        tracing::debug!(%error, "failed to update apply versions; will retry");
     }
 }
 
@@ -109,7 +109,7 @@ async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
         if next <= max && voters_support(&view.directory, placement, next) {
             let raise = Command::RaiseVersion(RaiseVersion { version: next });
             propose(cluster, group, caller_kind::SYSTEM, raise).await?;
-            tracing::info!(%group, version = next, "every voter knows it: the group is applied by it from now on");
+            tracing::info!(%group, version = next, "raised apply version");
         }
     }
     Ok(())

@@ -31,20 +31,22 @@ fn check_quorum(
     if lost_store.len() * 2 >= total {
         let intact = if up.is_empty() { "none".to_owned() } else { up.join(", ") };
         let message = format!(
-            "{} of its {total} voters have lost their stores ({}); who answers and kept its own: \
-             {intact}. No writes, no strong reads",
+            "{} of {total} voters have lost their stores ({}); reachable and intact: {intact}. \
+             Writes and strong reads are unavailable",
             lost_store.len(),
             lost_store.join(", ")
         );
-        let advice = "put the lost disks back, or start the voters that are down; if that can't be, \
-                      `tidegate cluster recover` goes on from what the others have: docs/guides/recovery.md";
-        findings.add(Level::Bad, "quorum", &subject, message, advice);
+        let advice = "restore the lost disks or start the stopped voters; otherwise, run \
+             `tidegate cluster recover` to continue from the remaining nodes; see \
+             docs/guides/recovery.md";
+        findings.add(Level::Fail, "quorum", &subject, message, advice);
         return;
     }
     let level = level(up.len() * 2 <= total, up.len() < total);
-    let consequence = if level == Level::Bad { ": no writes, no strong reads" } else { "" };
-    let message = format!("{} of its {total} voters answer{consequence}", up.len());
-    let advice = "bring voters back: more than half of them must be up";
+    let consequence =
+        if level == Level::Fail { ": writes and strong reads are unavailable" } else { "" };
+    let message = format!("{} of {total} voters are reachable{consequence}", up.len());
+    let advice = "restart the missing voters; a majority must be running";
     findings.add(level, "quorum", &subject, message, advice);
 }
 
@@ -55,13 +57,13 @@ pub(super) fn check_reachability(
     unreachable: &[(String, String)],
     findings: &mut Findings,
 ) {
-    const RESTART: &str = "see whether its process runs and what its log says; start it again";
+    const RESTART: &str = "check whether the process is running, read its log, and restart it";
     const CATCHING_UP: &str =
-        "keep the other nodes up until it answers; its log says what it waits for";
+        "keep the other nodes running until it responds; its log shows what it is waiting for";
     const WRONG_CLUSTER: &str =
-        "another cluster listens there: stop it, or give this one other ports";
+        "another cluster is listening on this address; stop it or use different ports";
     for sample in samples {
-        findings.add(Level::Ok, "answers", &sample.name, "it answers".to_owned(), "");
+        findings.add(Level::Ok, "reachable", &sample.name, "responding".to_owned(), "");
     }
     for (name, error) in unreachable {
         let advice = match error {
@@ -69,14 +71,14 @@ pub(super) fn check_reachability(
             _ if error.contains("invalid peer certificate") => WRONG_CLUSTER,
             _ => RESTART,
         };
-        findings.add(Level::Bad, "answers", name, format!("it does not answer: {error}"), advice);
+        findings.add(Level::Fail, "reachable", name, format!("not responding: {error}"), advice);
     }
     let Some(cluster) = cluster else {
         findings.add(
-            Level::Bad,
+            Level::Fail,
             "directory",
             "cluster",
-            "no node says who belongs to the cluster".to_owned(),
+            "no node returned the cluster's membership".to_owned(),
             RESTART,
         );
         return;
@@ -90,7 +92,7 @@ pub(super) fn check_reachability(
         let name = format!("n{}", node.id);
         if !known.contains(&name) {
             let message = format!(
-                "the directory names it in {} and the profile does not: it was not looked at",
+                "listed in the directory (region {}) but not in the profile, so it was not checked",
                 node.region
             );
             findings.add(
@@ -98,21 +100,22 @@ pub(super) fn check_reachability(
                 "directory",
                 &name,
                 message,
-                "add it to the profile, or take it out with `tidegate cluster remove-node`",
+                "add it to the profile, or remove it with `tidegate cluster remove-node`",
             );
         }
     }
     for group in &cluster.groups {
         check_quorum(group, samples, unreachable, findings);
         if group.changing {
-            let message = "a change of its voters is under way".to_owned();
+            let message = "membership change in progress".to_owned();
             let subject = format!("g{}", group.id);
             findings.add(
                 Level::Warn,
                 "voters",
                 &subject,
                 message,
-                "look again in a minute; it goes on by itself once its voters are up",
+                "check again in a minute; the change continues automatically once its voters are \
+                 running",
             );
         }
     }

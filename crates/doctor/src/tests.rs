@@ -3,7 +3,7 @@
 
 use tidegate_proto::{
     cluster::v1::{FencedAccount, Group, Node, SealedSecrets},
-    propagation::v1::NodeStatus,
+    propagation::v1::{GroupStatus, NodeStatus},
 };
 
 use super::*;
@@ -91,14 +91,14 @@ fn reports_each_problem_at_its_level() {
             let g = group(s);
             with(s, GroupStatus { digest: vec![2].into(), ..g });
         }),
-        [(Level::Bad, "digest")]
+        [(Level::Fail, "digest")]
     );
     assert_eq!(
         problems_after(|s| {
             let g = group(s);
             with(s, GroupStatus { published: 6, ..g });
         }),
-        [(Level::Bad, "position")]
+        [(Level::Fail, "position")]
     );
     assert_eq!(
         problems_after(|s| {
@@ -120,26 +120,23 @@ fn reports_each_problem_at_its_level() {
             let g = group(s);
             with(s, GroupStatus { staleness_bound: old, ..g });
         }),
-        [(Level::Bad, "staleness")]
+        [(Level::Fail, "staleness")]
     );
-    assert_eq!(problems_after(|s| s.status.nodes[0].alive = false), [(Level::Bad, "peer")]);
+    assert_eq!(problems_after(|s| s.status.nodes[0].alive = false), [(Level::Fail, "peer")]);
     assert_eq!(
         problems_after(|s| s.info.certificate_expires_ms = Some(NOW + 20 * DAY)),
         [(Level::Warn, "certificate")]
     );
     assert_eq!(
         problems_after(|s| s.info.certificate_expires_ms = Some(NOW - DAY)),
-        [(Level::Bad, "certificate")]
+        [(Level::Fail, "certificate")]
     );
-    assert_eq!(
-        problems_after(|s| s.info.ca_expires_ms = Some(NOW + DAY)),
-        [(Level::Bad, "authority")]
-    );
+    assert_eq!(problems_after(|s| s.info.ca_expires_ms = Some(NOW + DAY)), [(Level::Fail, "ca")]);
     assert_eq!(problems_after(|s| s.info.offset_ms = Some(-2_000)), [(Level::Warn, "clock")]);
-    assert_eq!(problems_after(|s| s.info.offset_ms = Some(70_000)), [(Level::Bad, "clock")]);
+    assert_eq!(problems_after(|s| s.info.offset_ms = Some(70_000)), [(Level::Fail, "clock")]);
     assert_eq!(
         problems_after(|s| s.info.node.disk_available = Some(1 << 29)),
-        [(Level::Bad, "disk")]
+        [(Level::Fail, "disk")]
     );
     assert_eq!(
         problems_after(|s| s.info.node.disk_available = Some(1 << 31)),
@@ -148,10 +145,10 @@ fn reports_each_problem_at_its_level() {
     assert_eq!(problems_after(|s| s.info.node.alarms = 1), [(Level::Warn, "alarms")]);
     assert_eq!(
         problems_after(|s| s.info.links.push("a to b".to_owned())),
-        [(Level::Bad, "links")],
-        "no development mode"
+        [(Level::Fail, "links")],
+        "outside development mode"
     );
-    assert_eq!(problems_after(|s| s.info.node.learning = vec![1]), [(Level::Bad, "vote")]);
+    assert_eq!(problems_after(|s| s.info.node.learning = vec![1]), [(Level::Fail, "vote")]);
     assert_eq!(
         problems_after(|s| s.info.node.propagation_frozen = true),
         [(Level::Warn, "propagation")]
@@ -177,8 +174,8 @@ fn unreachable_voter_loses_quorum() {
     let unreachable = [("n2".to_owned(), "gone".to_owned())];
     let findings = diagnose(Some(&cluster()), &[sample(1)], &[], &unreachable, NOW);
     let failed: Vec<_> =
-        findings.iter().filter(|f| f.level == Level::Bad).map(|f| f.check).collect();
-    assert_eq!(failed, ["answers", "quorum"]);
+        findings.iter().filter(|f| f.level == Level::Fail).map(|f| f.check).collect();
+    assert_eq!(failed, ["reachable", "quorum"]);
     let findings = diagnose(None, &[], &[], &unreachable, NOW);
     assert!(findings.iter().any(|f| f.check == "directory"));
 }
@@ -188,8 +185,8 @@ fn distinguishes_lost_stores_from_stopped_voters() {
     let unreachable = [("n2".to_owned(), format!("n2 {}", tidegate_service::STORE_CATCHING_UP))];
     let findings = diagnose(Some(&cluster()), &[sample(1)], &[], &unreachable, NOW);
     let quorum = findings.iter().find(|f| f.check == "quorum").unwrap();
-    assert!(quorum.message.contains("1 of its 2 voters have lost their stores (n2)"), "{quorum:?}");
-    assert!(quorum.message.contains("kept its own: n1"), "{quorum:?}");
+    assert!(quorum.message.contains("1 of 2 voters have lost their stores (n2)"), "{quorum:?}");
+    assert!(quorum.message.contains("reachable and intact: n1"), "{quorum:?}");
     assert!(quorum.advice.contains("cluster recover"), "{quorum:?}");
 }
 
@@ -217,15 +214,15 @@ fn reports_diverged_account() {
         differs_from: "n1".to_owned(),
         fetching,
     };
-    for (fetching, advice) in [(true, "look again"), (false, "change-voters")] {
+    for (fetching, advice) in [(true, "check again"), (false, "change-voters")] {
         let mut two = sample(2);
         two.info.node.fenced = vec![fenced(fetching)];
         let findings = diagnose(None, &[sample(1), two], &[], &[], NOW);
         let account = findings.iter().find(|f| f.check == "account").unwrap();
-        assert_eq!((account.level, account.subject.as_str()), (Level::Bad, "123456789012 at n2"));
-        assert!(account.message.contains("not that of n1") && account.advice.contains(advice));
+        assert_eq!((account.level, account.subject.as_str()), (Level::Fail, "123456789012 on n2"));
+        assert!(account.message.contains("differs from n1") && account.advice.contains(advice));
     }
-    let repaired = problems_after(|two| two.info.node.mended = 1);
+    let repaired = problems_after(|two| two.info.node.repaired = 1);
     assert_eq!(repaired, [(Level::Warn, "account")]);
 }
 
@@ -253,13 +250,13 @@ fn sealing_findings(
 #[test]
 fn tracks_sealing_key_rotation() {
     let row = |level, subject: &str, message: &str| (level, subject.to_owned(), message.to_owned());
-    let present = |key| row(Level::Ok, key, "every voter holds it");
+    let present = |key| row(Level::Ok, key, "present on all voters");
     assert_eq!(sealing_findings([&[], &[]], &[("", 3)]), []);
     assert_eq!(
         sealing_findings([&["new"], &[]], &[("", 3)]),
-        [row(Level::Warn, "new", "voters that do not hold it: n2; it counts once each does")]
+        [row(Level::Warn, "new", "missing on voters n2; it takes effect once all voters have it")]
     );
-    let pending = "3 secrets are still sealed under it, and are to be under new";
+    let pending = "3 secrets still need to be re-encrypted with new";
     assert_eq!(
         sealing_findings([&["new"], &["new"]], &[("", 3), ("new", 1)]),
         [row(Level::Warn, "unnamed", pending), present("new")]
@@ -267,7 +264,11 @@ fn tracks_sealing_key_rotation() {
     assert_eq!(
         sealing_findings([&["new", "old"], &["old"]], &[("old", 3)]),
         [
-            row(Level::Warn, "new", "voters that do not hold it: n2; it counts once each does"),
+            row(
+                Level::Warn,
+                "new",
+                "missing on voters n2; it takes effect once all voters have it"
+            ),
             present("old")
         ]
     );
@@ -276,10 +277,10 @@ fn tracks_sealing_key_rotation() {
         [row(Level::Warn, "old", pending), present("new"), present("old")]
     );
     assert_eq!(sealing_findings([&["new"], &["new"]], &[("new", 4)]), [present("new")]);
-    let lost = "3 secrets are sealed under it, and n1 n2 can't open them";
+    let lost = "3 secrets are encrypted with it, and n1 n2 cannot decrypt them";
     assert_eq!(
         sealing_findings([&["new"], &["new"]], &[("old", 3)]),
-        [row(Level::Bad, "old", lost), present("new")]
+        [row(Level::Fail, "old", lost), present("new")]
     );
 }
 

@@ -17,9 +17,11 @@ pub(super) fn check_trust_policies(samples: &[Sample], findings: &mut Findings) 
             Level::Warn,
             "trust policy",
             role,
-            "it trusts users or roles by name: whoever is made under that name next is let in"
+            "trusts users or roles by name, so any new principal created with that name can \
+             assume it"
                 .to_owned(),
-            "write it again as it is, with `tidegate role set-trust`: the ids of whoever it names now are kept then",
+            "save the policy again unchanged with `tidegate role set-trust` to pin the IDs of \
+             the current principals",
         );
     }
 }

@@ -46,7 +46,7 @@ pub async fn serve(
     incoming: impl Stream<Item = io::Result<AcceptedConnection>> + Send,
     stop: watch::Receiver<bool>,
 ) {
-    let permits = Arc::new(Semaphore::new(frontend.api.cluster.config.limits.calls_max));
+    let permits = Arc::new(Semaphore::new(frontend.api.cluster.config.limits.requests_max));
     let handler: http_server::Handler = Arc::new(move |request, peer| {
         let (api, permits) = (Arc::clone(&frontend.api), Arc::clone(&permits));
         Box::pin(async move { receive(&api, permits, request, &peer).await })

@@ -73,7 +73,9 @@ struct Server {
 /// # Errors
 /// The console's certificate or key cannot be used.
 pub fn handshake(settings: &ConsoleConfig, tls: Option<NodeTls>) -> Result<Handshake, TlsError> {
-    let Some(tls) = tls.filter(|_| !settings.is_plain_http()) else { return Ok(Handshake::Plain) };
+    let Some(tls) = tls.filter(|_| !settings.is_plain_http()) else {
+        return Ok(Handshake::PlainClients);
+    };
     match (&settings.certificate, &settings.key) {
         (Some(certificate), Some(key)) => {
             tls.with_console_certificate(certificate, key, &settings.host()).map(Handshake::Aws)
@@ -130,7 +132,7 @@ impl Server {
             Err(error) => {
                 return text_response(
                     body_status(&error),
-                    "The form is too large, or did not arrive.",
+                    "The form is too large or was not received in time.",
                 );
             }
         };
@@ -155,7 +157,12 @@ impl Server {
         let form = match parts.method {
             Method::GET | Method::HEAD => None,
             Method::POST => Some(&body[..]),
-            _ => return text_response(StatusCode::METHOD_NOT_ALLOWED, "Pages take GET and POST."),
+            _ => {
+                return text_response(
+                    StatusCode::METHOD_NOT_ALLOWED,
+                    "Only GET and POST are supported.",
+                );
+            }
         };
         let account = user.caller.account.as_u64();
         if let Some(slot) = &peer.slot {
@@ -170,13 +177,13 @@ impl Server {
         else {
             return text_response(
                 StatusCode::TOO_MANY_REQUESTS,
-                "Too many pages at once. Try again.",
+                "Too many concurrent requests. Try again.",
             );
         };
         let query = parts.uri.query().unwrap_or_default();
         let request = tidegate_console::Request::new(parts.uri.path(), query, form);
         let agent = ConsoleAgent::new(&self.frontend.api, &self.history, browser_request, user);
-        match tidegate_console::answer(&agent, &request).await {
+        match tidegate_console::handle(&agent, &request).await {
             Reply::Page { status, html } => {
                 let status =
                     StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
@@ -202,7 +209,7 @@ fn check_origin(cluster: &Cluster, parts: &Parts, peer: &PeerIdentity) -> Option
     {
         return Some(text_response(
             StatusCode::FORBIDDEN,
-            "Other machines need a console.url with https.",
+            "Remote access requires an https console.url.",
         ));
     }
     let scheme = if settings.is_plain_http() { "http" } else { "https" };
@@ -217,8 +224,9 @@ fn check_origin(cluster: &Cluster, parts: &Parts, peer: &PeerIdentity) -> Option
         parts.headers.get(header::ORIGIN).is_some_and(|origin| *origin == requested_origin);
     let is_accepted = (is_own && is_same_origin)
         || CROSS_ORIGIN_POST_PATHS.iter().any(|path| parts.uri.path().starts_with(path));
-    (!is_accepted)
-        .then(|| text_response(StatusCode::FORBIDDEN, "This form does not come from the console."))
+    (!is_accepted).then(|| {
+        text_response(StatusCode::FORBIDDEN, "Cross-origin form submissions are not allowed.")
+    })
 }
 
 /// Returns the status for a form whose body could not be read.

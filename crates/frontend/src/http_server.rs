@@ -87,7 +87,7 @@ pub(crate) async fn serve(
                 }
             };
             if let Err(error) = result {
-                tracing::debug!(%error, "a connection of an HTTP client ended");
+                tracing::debug!(%error, "HTTP connection failed");
             }
         });
     }

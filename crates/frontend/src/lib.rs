@@ -1,8 +1,8 @@
-//! The listeners of a node, and the codecs between their protocols and the request pipeline.
+//! A node's listeners: the AWS, gRPC, console and peer front ends, which share a `Frontend`.
 //!
-//! A front end finds a request's operation in the registry and passes it to
-//! [`tidegate_api::pipeline::run`] with a codec. It does not authenticate, limit or audit requests
-//! itself. The exception is [`peer`], which serves other nodes and authorizes them by certificate.
+//! A front end only translates its protocol: it looks up the request's operation and calls
+//! [`tidegate_api::pipeline::run`], which authenticates, rate-limits and audits the request. The
+//! exception is [`peer`], which serves other nodes and authorizes them by certificate.
 
 pub mod aws;
 pub mod console;

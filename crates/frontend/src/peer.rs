@@ -31,12 +31,13 @@ use tidegate_net::{
     log_throttle::LogThrottle,
 };
 use tidegate_proto::peer::v1::{
-    AccountDigestsRequest, AccountDigestsResponse, Applied, CarryRequest, CarryResponse,
-    ComeBackRequest, ComeBackResponse, ForwardRequest, ForwardResponse, GossipRequest,
-    GossipResponse, GrantRequest, GrantResponse, GroupPosition, IntroduceRequest,
-    IntroduceResponse, Lane, PullTrailRequest, PullTrailResponse, RaftRequest, RaftResponse,
-    ReadIndexRequest, ReadIndexResponse, RecoverRequest, RecoverResponse, RememberRequest,
-    RememberResponse, TransferLeaderRequest, TransferLeaderResponse,
+    AccountDigestsRequest, AccountDigestsResponse, Applied, Channel, ForwardCallRequest,
+    ForwardCallResponse, ForwardRequest, ForwardResponse, GossipRequest, GossipResponse,
+    GrantRequest, GrantResponse, GroupPosition, IntroduceRequest, IntroduceResponse,
+    PullAuditLogRequest, PullAuditLogResponse, RaftRequest, RaftResponse, ReadIndexRequest,
+    ReadIndexResponse, RecoverRequest, RecoverResponse, RejoinRequest, RejoinResponse,
+    ReportStoreCounterRequest, ReportStoreCounterResponse, TransferLeaderRequest,
+    TransferLeaderResponse,
     forward_response::Result as Forwarded,
     gossip_request::Frame,
     peer_service_server::{PeerService, PeerServiceServer},
@@ -104,9 +105,9 @@ fn same_cluster(
             let peer = request.extensions().get::<PeerIdentity>().map(|peer| peer.address);
             tracing::warn!(
                 ?peer,
-                why = error.message(),
-                "a node of another cluster calls this one, with a certificate of this one's \
-                 authority: its settings name wrong addresses, or a wrong cluster key"
+                reason = error.message(),
+                "rejected a node of another cluster that has a certificate from this cluster's \
+                 CA; check its peer addresses and cluster key"
             );
         }
         Err(error)
@@ -120,9 +121,9 @@ async fn handle_raft(cluster: Arc<Cluster>, from: NodeId, request: RaftRequest) 
             Ok(()) => group.handle(request.kind, request.body).await,
             Err(rejection) => Err(rejection.message().to_owned()),
         },
-        None => Err("this node does not vote in that group yet".to_owned()),
+        None => Err("this node is not yet a voter in that Raft group".to_owned()),
     };
-    let result = Some(result.map_or_else(RaftResult::Refusal, RaftResult::Body));
+    let result = Some(result.map_or_else(RaftResult::Rejection, RaftResult::Body));
     RaftResponse { number: request.number, result }
 }
 
@@ -178,12 +179,12 @@ guarded! {
     transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
     account_digests(AccountDigestsRequest) -> AccountDigestsResponse;
     recover(RecoverRequest) -> RecoverResponse;
-    come_back(ComeBackRequest) -> ComeBackResponse;
-    carry(CarryRequest) -> CarryResponse;
+    rejoin(RejoinRequest) -> RejoinResponse;
+    forward_call(ForwardCallRequest) -> ForwardCallResponse;
     grant(GrantRequest) -> GrantResponse;
     introduce(IntroduceRequest) -> IntroduceResponse;
-    remember(RememberRequest) -> RememberResponse;
-    pull_trail(PullTrailRequest) -> PullTrailResponse;
+    report_store_counter(ReportStoreCounterRequest) -> ReportStoreCounterResponse;
+    pull_audit_log(PullAuditLogRequest) -> PullAuditLogResponse;
 }
 
 #[expect(clippy::unused_async, reason = "the methods of a service are all asynchronous")]
@@ -198,7 +199,7 @@ impl PeerHandler {
         let mut frames = request.into_inner();
         let Some(GossipRequest { frame: Some(Frame::Hello(hello)) }) = frames.message().await?
         else {
-            return Err(Status::invalid_argument("a stream begins with a hello"));
+            return Err(Status::invalid_argument("the first frame of a stream must be a hello"));
         };
         if hello.cluster != cluster.config.cluster {
             return Err(Status::failed_precondition(format!(
@@ -208,24 +209,26 @@ impl PeerHandler {
         }
         if hello.node != from.0 {
             return Err(Status::permission_denied(format!(
-                "the certificate is not that of n{}",
+                "the certificate does not belong to n{}",
                 hello.node
             )));
         }
         let local_mode = mode_code(&cluster.views.load());
         if local_mode != 0 && hello.development != 0 && local_mode != hello.development {
             return Err(Status::failed_precondition(
-                "one of us is in development mode and the other is not",
+                "only one of the two nodes is in development mode",
             ));
         }
-        let is_urgent = hello.lane() == Lane::Urgent;
+        let is_urgent = hello.channel() == Channel::Urgent;
         let responses = async_stream::try_stream! {
             while let Some(frame) = frames.message().await? {
                 let Some(Frame::Message(message)) = frame.frame else { continue };
                 claimed.check(&cluster.peers)?;
                 // Node-local records take priority over Raft group records.
                 match peer_authz::gossip::admit(&cluster, from, message)? {
-                    Some(input) if is_urgent && input.is_urgent() => cluster.gossip.send_urgent(input).await,
+                    Some(input) if is_urgent && input.is_urgent() => {
+                        cluster.gossip.send_urgent(input).await;
+                    }
                     Some(input) if is_urgent => cluster.gossip.try_send(input),
                     Some(input) => cluster.gossip.send(input).await,
                     None => {}
@@ -249,10 +252,11 @@ impl PeerHandler {
             // Concurrently, so that one group's fsync does not delay another group.
             let mut in_flight = FuturesUnordered::new();
             loop {
+                let has_capacity = in_flight.len() < RAFT_CONCURRENCY_MAX;
                 let next = tokio::select! {
                     biased;
                     Some(response) = in_flight.next(), if !in_flight.is_empty() => Ok(response),
-                    request = requests.message(), if in_flight.len() < RAFT_CONCURRENCY_MAX => Err(request),
+                    request = requests.message(), if has_capacity => Err(request),
                 };
                 match next {
                     Ok(response) => yield response,
@@ -275,7 +279,7 @@ impl PeerHandler {
         request: Request<ForwardRequest>,
     ) -> Result<Response<ForwardResponse>, Status> {
         let request = request.into_inner();
-        let timeout = Duration::from_millis(request.patience_ms).min(PROPOSAL_TIMEOUT_MAX);
+        let timeout = Duration::from_millis(request.timeout_ms).min(PROPOSAL_TIMEOUT_MAX);
         let result = match self
             .cluster
             .propose_locally(GroupId(request.group), request.envelope, timeout)
@@ -319,7 +323,7 @@ impl PeerHandler {
             decommission::transfer_leader_here(&self.cluster, GroupId(group), NodeId(to)).await;
         let rejection = result.as_ref().err().cloned().unwrap_or_default();
         let leader = result.ok().flatten().map_or(0, |leader| leader.0);
-        Ok(Response::new(TransferLeaderResponse { leader, refusal: rejection }))
+        Ok(Response::new(TransferLeaderResponse { leader, error: rejection }))
     }
 
     async fn account_digests(
@@ -346,11 +350,11 @@ impl PeerHandler {
         .map(Response::new)
     }
 
-    async fn come_back(
+    async fn rejoin(
         &self,
         _: NodeId,
-        request: Request<ComeBackRequest>,
-    ) -> Result<Response<ComeBackResponse>, Status> {
+        request: Request<RejoinRequest>,
+    ) -> Result<Response<RejoinResponse>, Status> {
         let request = request.into_inner();
         rejoin::handle(&self.cluster, request).await.map(Response::new)
     }
@@ -366,11 +370,11 @@ impl PeerHandler {
             .map(Response::new)
     }
 
-    async fn remember(
+    async fn report_store_counter(
         &self,
         _: NodeId,
-        request: Request<RememberRequest>,
-    ) -> Result<Response<RememberResponse>, Status> {
+        request: Request<ReportStoreCounterRequest>,
+    ) -> Result<Response<ReportStoreCounterResponse>, Status> {
         let request = request.into_inner();
         Ok(Response::new(rollback_detection::handle(
             &self.cluster,
@@ -379,20 +383,20 @@ impl PeerHandler {
         )))
     }
 
-    async fn pull_trail(
+    async fn pull_audit_log(
         &self,
         peer: NodeId,
-        request: Request<PullTrailRequest>,
-    ) -> Result<Response<PullTrailResponse>, Status> {
+        request: Request<PullAuditLogRequest>,
+    ) -> Result<Response<PullAuditLogResponse>, Status> {
         let response = pull::handle(&self.api.audit_log, peer, request.into_inner()).await;
         response.map(Response::new).map_err(|error| Status::resource_exhausted(error.message))
     }
 
-    async fn carry(
+    async fn forward_call(
         &self,
         peer: NodeId,
-        request: Request<CarryRequest>,
-    ) -> Result<Response<CarryResponse>, Status> {
+        request: Request<ForwardCallRequest>,
+    ) -> Result<Response<ForwardCallResponse>, Status> {
         self.forwarded.handle(peer, request.into_inner().call).await.map(Response::new)
     }
 

@@ -6,7 +6,7 @@
 
 mod audit;
 mod candidate;
-mod factors;
+mod credentials;
 mod federation;
 mod login;
 mod oauth;

@@ -97,11 +97,11 @@ fn check_file(file: &Path, formats: &[Format], update: bool) -> Vec<String> {
 /// code.
 pub fn unlisted_messages(sources: &Path, formats: &[Format]) -> Vec<String> {
     let mut missing = Vec::new();
-    let mut folders = vec![sources.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for path in fs::read_dir(folder).into_iter().flatten().flatten().map(|e| e.path()) {
+    let mut dirs = vec![sources.to_owned()];
+    while let Some(dir) = dirs.pop() {
+        for path in fs::read_dir(dir).into_iter().flatten().flatten().map(|e| e.path()) {
             if path.is_dir() {
-                folders.push(path);
+                dirs.push(path);
                 continue;
             }
             let text = fs::read_to_string(&path).unwrap_or_default();

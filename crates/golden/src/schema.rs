@@ -29,7 +29,7 @@ struct Field {
 #[derive(Clone, Debug, PartialEq)]
 enum FieldKind {
     /// A number or string, stored as the complete encoded field.
-    Plain(Vec<u8>),
+    Scalar(Vec<u8>),
     Message(Schema),
 }
 
@@ -118,7 +118,7 @@ impl Schema {
         let mut parts = Vec::new();
         for field in &self.0 {
             parts.push(match &field.kind {
-                FieldKind::Plain(bytes) => vec![bytes.clone()],
+                FieldKind::Scalar(bytes) => vec![bytes.clone()],
                 FieldKind::Message(inner) => {
                     path.push(field.number);
                     let inner = inner.samples_at(round_trip, path);
@@ -152,7 +152,7 @@ fn kind(round_trip: RoundTrip, path: &[u32], number: u32) -> Option<FieldKind> {
     match round_trip_at(round_trip, path, &varints.concat()) {
         // Decoding skips unknown fields.
         Some(bytes) if bytes.is_empty() => return None,
-        Some(bytes) => return Some(FieldKind::Plain(bytes)),
+        Some(bytes) => return Some(FieldKind::Scalar(bytes)),
         // A wire type mismatch is an error.
         None => {}
     }
@@ -162,5 +162,5 @@ fn kind(round_trip: RoundTrip, path: &[u32], number: u32) -> Option<FieldKind> {
     let texts = ["gold", "ore"].map(|t| delimited(number, format!("{t}{number}").as_bytes()));
     let scalar = [short, long, texts];
     let scalar = scalar.iter().find_map(|probe| round_trip_at(round_trip, path, &probe.concat()));
-    Some(scalar.map_or(FieldKind::Message(Schema::default()), FieldKind::Plain))
+    Some(scalar.map_or(FieldKind::Message(Schema::default()), FieldKind::Scalar))
 }

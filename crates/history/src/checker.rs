@@ -46,7 +46,7 @@ impl<'a> Writers<'a> {
     fn new(log: &'a Log) -> Self {
         let mut all: BTreeMap<_, Vec<&Event>> = BTreeMap::new();
         for event in &log.events {
-            if let EventKind::Wrote { register, state, .. } = &event.kind {
+            if let EventKind::Write { register, state, .. } = &event.kind {
                 all.entry((*register, state)).or_default().push(event);
             }
         }
@@ -55,14 +55,14 @@ impl<'a> Writers<'a> {
 
     /// Determines which write `read` observed in `register`.
     fn observed(&self, register: u32, state: &'a State, read: &Event) -> Observed {
-        if let State::Of(id) = state {
+        if let State::WrittenBy(id) = state {
             return Observed::Write { newest: Some(*id), is_unique: true };
         }
         let all = self.0.get(&(register, state)).map_or(&[][..], Vec::as_slice);
         let mut newest: Option<(u64, WriteId)> = None;
         let mut candidates = 0;
         for event in all.iter().filter(|e| e.start < read.end) {
-            let EventKind::Wrote { id, revision, .. } = event.kind else { continue };
+            let EventKind::Write { id, revision, .. } = event.kind else { continue };
             let Some(revision) = revision else { return Observed::Unknown };
             newest = newest.max(Some((revision, id)));
             candidates += 1;
@@ -71,7 +71,7 @@ impl<'a> Writers<'a> {
         candidates += u32::from(*state == State::Absent);
         match (newest, state) {
             // A value that was never written.
-            (None, State::Word(_)) => {
+            (None, State::Literal(_)) => {
                 Observed::Write { newest: Some(WriteId::MAX), is_unique: true }
             }
             (newest, _) => {
@@ -94,7 +94,7 @@ fn translate(log: &Log) -> Translated {
     let mut unknown_at_end = Vec::new();
     for (index, event) in log.events.iter().enumerate() {
         let kind = match &event.kind {
-            EventKind::Wrote { register, id, revision, .. } => {
+            EventKind::Write { register, id, revision, .. } => {
                 OpKind::Write { register: *register, id: *id, revision: *revision }
             }
             EventKind::Read { register, state, consistency, staleness } => {
@@ -120,8 +120,8 @@ fn translate(log: &Log) -> Translated {
                     staleness: *staleness,
                 }
             }
-            EventKind::Arrived { id } => OpKind::Arrived { id: *id },
-            EventKind::Last { register, state } => {
+            EventKind::Propagated { id } => OpKind::Propagated { id: *id },
+            EventKind::FinalRead { register, state } => {
                 let last = finals.entry(event.node).or_default();
                 match writers.observed(*register, state, event) {
                     Observed::Write { newest, .. } => _ = last.registers.insert(*register, newest),
@@ -129,7 +129,7 @@ fn translate(log: &Log) -> Translated {
                 }
                 continue;
             }
-            EventKind::TokenRefused { .. } | EventKind::Looked { .. } => continue,
+            EventKind::TokenRejected { .. } | EventKind::Status { .. } => continue,
         };
         translated.history.ops.push(Op { start: event.start, end: event.end, kind });
         translated.event_indexes.push(index);
@@ -167,8 +167,8 @@ fn guarantee(rule: &str, is_own: bool) -> Guarantee {
         rule::TOKEN if is_own => Guarantee::ReadYourWrites,
         rule::TOKEN => Guarantee::TokenFloor,
         rule::STALENESS => Guarantee::StalenessBound,
-        rule::MONOTONIC => Guarantee::NodesNeverGoBack,
-        rule::PROPAGATED => Guarantee::ArrivedIsVisible,
+        rule::MONOTONIC => Guarantee::MonotonicReads,
+        rule::PROPAGATED => Guarantee::PropagatedIsVisible,
         _ => Guarantee::AcknowledgedWritesSurvive,
     }
 }
@@ -185,7 +185,7 @@ impl<'a> LogIndex<'a> {
     fn new(log: &'a Log, translated: &'a Translated) -> Self {
         let (mut writes, mut by_revision) = (BTreeMap::new(), BTreeMap::new());
         for (index, event) in log.events.iter().enumerate() {
-            if let EventKind::Wrote { register, id, revision, .. } = &event.kind {
+            if let EventKind::Write { register, id, revision, .. } = &event.kind {
                 writes.insert(*id, index);
                 if let Some(revision) = revision {
                     by_revision.insert((*register, *revision), index);
@@ -207,13 +207,16 @@ impl<'a> LogIndex<'a> {
         let ops = &self.translated.history.ops;
         let missed = |op: &Op| {
             op.start == *at
-                && matches!(&op.kind, OpKind::Read { register: r, node: n, .. } if r == register && n == node)
+                && matches!(
+                    &op.kind,
+                    OpKind::Read { register: r, node: n, .. } if r == register && n == node
+                )
         };
         let Some(read) = ops.iter().position(missed) else { return Vec::new() };
         let revision = |id: &WriteId| {
             let event = self.writes.get(id).and_then(|index| self.event(*index));
             match event.map(|e| &e.kind) {
-                Some(EventKind::Wrote { revision: Some(revision), .. }) => *revision,
+                Some(EventKind::Write { revision: Some(revision), .. }) => *revision,
                 _ => 0,
             }
         };
@@ -233,7 +236,10 @@ impl<'a> LogIndex<'a> {
                 }
                 // Keep the observed write, or the read would look like a phantom value.
                 OpKind::Write { id, .. } => {
-                    let seen = matches!(ops.get(read).map(|o| &o.kind), Some(OpKind::Read { seen: Some(s), .. }) if s == id);
+                    let seen = matches!(
+                        ops.get(read).map(|o| &o.kind),
+                        Some(OpKind::Read { seen: Some(s), .. }) if s == id
+                    );
                     if seen {
                         retained.push(index);
                     }
@@ -246,7 +252,7 @@ impl<'a> LogIndex<'a> {
                         && op.end < *at
                         && revision(seen) >= *wanted
                 }
-                OpKind::Arrived { id } => {
+                OpKind::Propagated { id } => {
                     *rule == rule::PROPAGATED && op.end < *at && revision(id) >= *wanted
                 }
                 OpKind::Read { .. } => false,
@@ -257,7 +263,8 @@ impl<'a> LogIndex<'a> {
         }
         retained.extend(witness);
         // Keep the write that the propagation report refers to.
-        if let Some(OpKind::Arrived { id }) = witness.and_then(|p| ops.get(p)).map(|op| &op.kind) {
+        if let Some(OpKind::Propagated { id }) = witness.and_then(|p| ops.get(p)).map(|op| &op.kind)
+        {
             let is_named_write =
                 |op: &Op| matches!(&op.kind, OpKind::Write { id: i, .. } if i == id);
             retained.extend(ops.iter().position(is_named_write));
@@ -299,7 +306,7 @@ impl<'a> LogIndex<'a> {
             .flatten()
             .collect();
         events().any(|e| match &e.kind {
-            EventKind::Wrote { id, .. } => floors.contains(id) && Some(e.session) == reader,
+            EventKind::Write { id, .. } => floors.contains(id) && Some(e.session) == reader,
             _ => false,
         })
     }
@@ -311,7 +318,7 @@ impl<'a> LogIndex<'a> {
         let evidence = if *rule == rule::FINAL_STATE {
             let last = |e: &Event| {
                 e.node == *node
-                    && matches!(e.kind, EventKind::Last { register: r, .. } if r == *register)
+                    && matches!(e.kind, EventKind::FinalRead { register: r, .. } if r == *register)
             };
             let last = self.log.events.iter().position(last);
             self.by_revision.get(&(*register, *wanted)).copied().into_iter().chain(last).collect()
@@ -328,12 +335,12 @@ impl<'a> LogIndex<'a> {
         };
         report(guarantee(rule, self.is_own_write(&evidence)));
         let wanted = self.by_revision.get(&(*register, *wanted)).and_then(|p| self.event(*p));
-        if let Some(EventKind::Wrote { state, denies, .. }) = wanted.map(|e| &e.kind) {
+        if let Some(EventKind::Write { state, denies, .. }) = wanted.map(|e| &e.kind) {
             if *state == State::Absent {
                 report(Guarantee::DeletedStaysDeleted);
             }
             if *denies && *rule == rule::MONOTONIC {
-                report(Guarantee::DenyStays);
+                report(Guarantee::DenyPersists);
             }
         }
     }
@@ -351,14 +358,14 @@ impl<'a> LogIndex<'a> {
                     both.iter().filter_map(|id| self.writes.get(id).copied()).collect(),
                 );
             }
-            Violation::Fabricated { seen } => {
+            Violation::Phantom { seen } => {
                 let read_saw = |e: &Event| match &e.kind {
-                    EventKind::Read { state: State::Of(id), .. } => id == seen,
-                    EventKind::Read { state: State::Word(_), .. } => *seen == WriteId::MAX,
+                    EventKind::Read { state: State::WrittenBy(id), .. } => id == seen,
+                    EventKind::Read { state: State::Literal(_), .. } => *seen == WriteId::MAX,
                     _ => false,
                 };
                 let read_saw = self.log.events.iter().position(read_saw);
-                report(Guarantee::NothingInvented, read_saw.into_iter().collect());
+                report(Guarantee::NoPhantomValues, read_saw.into_iter().collect());
             }
             Violation::Diverged { node, other } => {
                 report(Guarantee::Convergence, self.divergent_events(*node, *other));
@@ -371,7 +378,7 @@ impl<'a> LogIndex<'a> {
     fn divergent_events(&self, node: u64, other: u64) -> Vec<usize> {
         let mut seen: BTreeMap<u32, Vec<(usize, u64, &State)>> = BTreeMap::new();
         for (index, event) in self.log.events.iter().enumerate() {
-            if let EventKind::Last { register, state } = &event.kind
+            if let EventKind::FinalRead { register, state } = &event.kind
                 && [node, other].contains(&event.node)
             {
                 seen.entry(*register).or_default().push((index, event.node, state));
@@ -410,9 +417,9 @@ fn check_nodes(log: &Log, verdict: &mut Verdict) {
     for (index, event) in log.events.iter().enumerate() {
         let node = event.node;
         match &event.kind {
-            EventKind::TokenRefused { issued_at } => report(
-                Guarantee::NodesNeverGoBack,
-                format!("n{node} refused a token that it had given itself"),
+            EventKind::TokenRejected { issued_at } => report(
+                Guarantee::MonotonicReads,
+                format!("n{node} rejected a token that it had issued"),
                 vec![*issued_at, index],
             ),
             EventKind::Read {
@@ -424,22 +431,23 @@ fn check_nodes(log: &Log, verdict: &mut Verdict) {
                 // A not-found error has no staleness bound.
                 if staleness.is_some_and(|s| s > *consistency) {
                     let message = format!(
-                        "n{node} answered beyond the bound of {consistency:?} that was asked for"
+                        "n{node} exceeded the requested staleness bound of {consistency:?}"
                     );
                     report(Guarantee::StalenessBound, message, vec![index]);
                 }
             }
-            EventKind::Looked { groups } => {
+            EventKind::Status { groups } => {
                 for (group, (position, digest)) in groups {
                     if let Some((before, previous)) =
                         last.insert((node, *group), (index, *position))
                     {
-                        record_exercised(Guarantee::NodesNeverGoBack);
+                        record_exercised(Guarantee::MonotonicReads);
                         if previous > *position {
                             let message = format!(
-                                "n{node} went back in g{group} from {previous} to {position}"
+                                "n{node} regressed in g{group} from position {previous} to \
+                                 {position}"
                             );
-                            report(Guarantee::NodesNeverGoBack, message, vec![before, index]);
+                            report(Guarantee::MonotonicReads, message, vec![before, index]);
                         }
                     }
                     let (other, other_digest) =
@@ -449,7 +457,8 @@ fn check_nodes(log: &Log, verdict: &mut Verdict) {
                     }
                     record_exercised(Guarantee::Convergence);
                     if other_digest != digest {
-                        let message = format!("two digests of g{group} at position {position}");
+                        let message =
+                            format!("conflicting digests for g{group} at position {position}");
                         report(Guarantee::Convergence, message, vec![other, index]);
                     }
                 }
@@ -458,11 +467,7 @@ fn check_nodes(log: &Log, verdict: &mut Verdict) {
         }
     }
     if log.converged.is_none() && !log.events.is_empty() {
-        report(
-            Guarantee::Convergence,
-            "the nodes did not become equal in time".to_owned(),
-            Vec::new(),
-        );
+        report(Guarantee::Convergence, "the nodes did not converge in time".to_owned(), Vec::new());
     }
 }
 
@@ -477,12 +482,12 @@ fn count_exercised(log: &Log, index: &LogIndex<'_>, report: &Report, verdict: &m
     let mut last_state: BTreeMap<(u64, u32), (bool, bool)> = BTreeMap::new();
     for event in &log.events {
         let EventKind::Read { register, state, consistency, .. } = &event.kind else {
-            if let EventKind::Wrote { revision: Some(_), .. } = event.kind {
+            if let EventKind::Write { revision: Some(_), .. } = event.kind {
                 *exercised.entry(Guarantee::AccountOrder).or_default() += 1;
             }
             continue;
         };
-        *exercised.entry(Guarantee::NothingInvented).or_default() += 1;
+        *exercised.entry(Guarantee::NoPhantomValues).or_default() += 1;
         if let ReadConsistency::AtLeast(ids) = consistency {
             let is_own = |id: &WriteId| {
                 index
@@ -498,13 +503,13 @@ fn count_exercised(log: &Log, index: &LogIndex<'_>, report: &Report, verdict: &m
                 *exercised.entry(Guarantee::TokenFloor).or_default() += 1;
             }
         }
-        let write = if let State::Of(id) = state { index.writes.get(id) } else { None };
+        let write = if let State::WrittenBy(id) = state { index.writes.get(id) } else { None };
         let denies = write
             .and_then(|p| index.event(*p))
-            .is_some_and(|e| matches!(e.kind, EventKind::Wrote { denies: true, .. }));
+            .is_some_and(|e| matches!(e.kind, EventKind::Write { denies: true, .. }));
         let before = last_state.insert((event.node, *register), (denies, *state == State::Absent));
         if let Some((denied, absent)) = before {
-            *exercised.entry(Guarantee::DenyStays).or_default() += u64::from(denied);
+            *exercised.entry(Guarantee::DenyPersists).or_default() += u64::from(denied);
             *exercised.entry(Guarantee::DeletedStaysDeleted).or_default() += u64::from(absent);
         }
     }

@@ -14,17 +14,17 @@ pub enum Guarantee {
     /// A session that sends its tokens sees its own writes.
     ReadYourWrites,
     /// A node's responses, positions and tokens never regress.
-    NodesNeverGoBack,
+    MonotonicReads,
     /// An explicit deny persists until a later write removes it.
-    DenyStays,
+    DenyPersists,
     /// A deleted entity never reappears.
     DeletedStaysDeleted,
     /// Staleness bounds are never understated, and bounded reads respect their bound.
     StalenessBound,
     /// A change that is reported as propagated is visible.
-    ArrivedIsVisible,
+    PropagatedIsVisible,
     /// Reads return only values that were written.
-    NothingInvented,
+    NoPhantomValues,
     /// Equal positions imply equal states, and all nodes converge once faults stop.
     Convergence,
 }
@@ -37,12 +37,12 @@ impl Guarantee {
         Self::StrongReads,
         Self::TokenFloor,
         Self::ReadYourWrites,
-        Self::NodesNeverGoBack,
-        Self::DenyStays,
+        Self::MonotonicReads,
+        Self::DenyPersists,
         Self::DeletedStaysDeleted,
         Self::StalenessBound,
-        Self::ArrivedIsVisible,
-        Self::NothingInvented,
+        Self::PropagatedIsVisible,
+        Self::NoPhantomValues,
         Self::Convergence,
     ];
 
@@ -54,12 +54,12 @@ impl Guarantee {
             Self::StrongReads => "strong-reads",
             Self::TokenFloor => "token-floor",
             Self::ReadYourWrites => "read-your-writes",
-            Self::NodesNeverGoBack => "nodes-never-go-back",
-            Self::DenyStays => "deny-stays",
+            Self::MonotonicReads => "monotonic-reads",
+            Self::DenyPersists => "deny-persists",
             Self::DeletedStaysDeleted => "deleted-stays-deleted",
             Self::StalenessBound => "staleness-bound",
-            Self::ArrivedIsVisible => "arrived-is-visible",
-            Self::NothingInvented => "nothing-invented",
+            Self::PropagatedIsVisible => "propagated-is-visible",
+            Self::NoPhantomValues => "no-phantom-values",
             Self::Convergence => "convergence",
         }
     }
@@ -68,34 +68,36 @@ impl Guarantee {
     pub const fn description(self) -> &'static str {
         match self {
             Self::AcknowledgedWritesSurvive => {
-                "What was acknowledged is there at the end, at every node."
+                "Every acknowledged write is eventually present on every node."
             }
             Self::AccountOrder => {
-                "No two writes of an account have one revision, and a write that began after another was acknowledged has a higher one."
+                "An account's writes have distinct revisions, and a write that starts after \
+                 another was acknowledged has a higher revision."
             }
             Self::StrongReads => {
                 "A strong read sees every write that was acknowledged before it began."
             }
-            Self::TokenFloor => "An answer at a token uses no older state than the token.",
+            Self::TokenFloor => "A read with a token never uses state older than the token.",
             Self::ReadYourWrites => {
-                "A session that carries its tokens sees its own writes, at every node."
+                "A session that sends its tokens sees its own writes on every node."
             }
-            Self::NodesNeverGoBack => {
-                "No node goes back, over restarts as well: neither its answers, nor its positions, nor the tokens that it gave."
+            Self::MonotonicReads => {
+                "A node's responses, positions and tokens never regress, even across restarts."
             }
-            Self::DenyStays => {
-                "An explicit deny that was seen at a node stays there until a later write takes it away."
+            Self::DenyPersists => {
+                "An explicit deny observed on a node persists there until a later write removes it."
             }
-            Self::DeletedStaysDeleted => "What was deleted does not come back.",
+            Self::DeletedStaysDeleted => "A deleted entity never reappears.",
             Self::StalenessBound => {
-                "A staleness bound is never below the truth, and a bounded answer is within the bound that was asked for."
+                "Staleness bounds are never understated, and a bounded read respects the \
+                 requested bound."
             }
-            Self::ArrivedIsVisible => {
-                "Where a change was said to have arrived, every later answer sees it."
+            Self::PropagatedIsVisible => {
+                "Once a change is reported as propagated to a node, every later read there sees it."
             }
-            Self::NothingInvented => "Nobody sees what nobody wrote.",
+            Self::NoPhantomValues => "Reads return only values that were written.",
             Self::Convergence => {
-                "Equal positions mean equal digests, and once the faults are over all nodes become equal."
+                "Equal positions have equal digests, and all nodes converge once faults stop."
             }
         }
     }

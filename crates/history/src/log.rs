@@ -11,17 +11,17 @@ pub enum State {
     /// The value was never written or has been deleted.
     Absent,
     /// A value that identifies the write that produced it.
-    Of(WriteId),
+    WrittenBy(WriteId),
     /// A value that several writes may have produced.
-    Word(&'static str),
+    Literal(&'static str),
 }
 
 impl fmt::Display for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Absent => f.write_str("nothing"),
-            Self::Of(id) => write!(f, "write {id}"),
-            Self::Word(value) => f.write_str(value),
+            Self::WrittenBy(id) => write!(f, "write {id}"),
+            Self::Literal(value) => f.write_str(value),
         }
     }
 }
@@ -43,7 +43,7 @@ pub enum ReadConsistency {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EventKind {
     /// A write to a register.
-    Wrote {
+    Write {
         /// Register number.
         register: u32,
         /// Unique ID of the write.
@@ -67,22 +67,22 @@ pub enum EventKind {
         staleness: Option<Duration>,
     },
     /// A report that a write has propagated to all nodes.
-    Arrived {
+    Propagated {
         /// ID of the write.
         id: WriteId,
     },
     /// A node rejected a token that it had issued.
-    TokenRefused {
+    TokenRejected {
         /// Log index of the response that contained the token.
         issued_at: usize,
     },
     /// A query of a node's replication status.
-    Looked {
+    Status {
         /// Position and digest by Raft group.
         groups: BTreeMap<u32, (u64, String)>,
     },
     /// A read after all faults and writes have stopped.
-    Last {
+    FinalRead {
         /// Register number.
         register: u32,
         /// The value read.
@@ -125,9 +125,9 @@ impl Log {
             self.registers.get(position).map_or("?", String::as_str)
         };
         let description = match &event.kind {
-            EventKind::Wrote { register, id, state, revision, .. } => {
+            EventKind::Write { register, id, state, revision, .. } => {
                 let position = revision.map_or_else(
-                    || "without an answer".to_owned(),
+                    || "not acknowledged".to_owned(),
                     |r| format!("acknowledged at revision {r}"),
                 );
                 format!("write {id} of {}: {state}, {position}", name(register))
@@ -136,21 +136,23 @@ impl Log {
                 let consistency = match consistency {
                     ReadConsistency::Eventual => "an eventual read".to_owned(),
                     ReadConsistency::AtLeast(ids) if ids.is_empty() => {
-                        "a read at a token that the node gave itself".to_owned()
+                        "a read with a token issued by the same node".to_owned()
                     }
                     ReadConsistency::AtLeast(ids) => {
                         let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-                        format!("a read at tokens of writes {}", ids.join(", "))
+                        format!("a read with the tokens of writes {}", ids.join(", "))
                     }
                     ReadConsistency::Bounded(bound) => format!("a read bounded by {bound:?}"),
                     ReadConsistency::Strong => "a strong read".to_owned(),
                 };
-                let bound = staleness.map_or(String::new(), |s| format!(", no older than {s:?}"));
+                let bound = staleness.map_or(String::new(), |s| format!(", at most {s:?} old"));
                 format!("{consistency} of {} saw {state}{bound}", name(register))
             }
-            EventKind::Arrived { id } => format!("write {id} was said to decide at every node"),
-            EventKind::TokenRefused { .. } => "refused a token that it had given itself".to_owned(),
-            EventKind::Looked { groups } => {
+            EventKind::Propagated { id } => {
+                format!("write {id} was reported as propagated to all nodes")
+            }
+            EventKind::TokenRejected { .. } => "rejected a token that it had issued".to_owned(),
+            EventKind::Status { groups } => {
                 let groups: Vec<String> = groups
                     .iter()
                     .map(|(group, (position, digest))| {
@@ -160,10 +162,10 @@ impl Log {
                         )
                     })
                     .collect();
-                format!("stood at {}", groups.join(", "))
+                format!("reported {}", groups.join(", "))
             }
-            EventKind::Last { register, state } => {
-                format!("at the end {} was {state}", name(register))
+            EventKind::FinalRead { register, state } => {
+                format!("final value of {} was {state}", name(register))
             }
         };
         let node = if event.node == 0 { "any node".to_owned() } else { format!("n{}", event.node) };

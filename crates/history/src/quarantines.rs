@@ -17,7 +17,7 @@ pub type Id = String;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpKind {
     /// A node acknowledged that a quarantine is durable and active.
-    Taken {
+    Issued {
         /// Quarantine ID.
         id: Id,
         /// The quarantined principal.
@@ -26,7 +26,7 @@ pub enum OpKind {
         node: u64,
     },
     /// The quarantine was reported as propagated to all nodes.
-    Arrived {
+    Propagated {
         /// Quarantine ID.
         id: Id,
     },
@@ -38,7 +38,7 @@ pub enum OpKind {
         acknowledged: bool,
     },
     /// An authorization request that the target's policies allow.
-    Asked {
+    Authorize {
         /// The principal.
         target: u32,
         /// The node that evaluated it.
@@ -73,13 +73,13 @@ pub struct History {
 /// Names of the rules.
 pub mod rule {
     /// The issuing node enforces a quarantine from then on, even across crashes.
-    pub const DURABLE: &str = "a quarantine is kept";
+    pub const DURABLE: &str = "quarantine is durable";
     /// A quarantine that is reported as propagated is enforced on every node.
-    pub const PROPAGATED: &str = "a quarantine is everywhere";
+    pub const PROPAGATED: &str = "propagated quarantine is enforced";
     /// A denial cites a quarantine of the denied principal.
-    pub const ATTRIBUTED: &str = "a refusal names its quarantine";
+    pub const ATTRIBUTED: &str = "denial cites the right quarantine";
     /// In the end, all nodes have exactly the quarantines that were issued and not lifted.
-    pub const FINAL_STATE: &str = "quarantines at the end";
+    pub const FINAL_STATE: &str = "quarantines converge";
     /// All rules.
     pub const ALL: [&str; 4] = [DURABLE, PROPAGATED, ATTRIBUTED, FINAL_STATE];
 }
@@ -127,13 +127,13 @@ fn timelines(history: &History) -> BTreeMap<&str, Timeline> {
     let mut all: BTreeMap<&str, Timeline> = BTreeMap::new();
     for op in &history.ops {
         match &op.kind {
-            OpKind::Taken { id, target, node } => {
+            OpKind::Issued { id, target, node } => {
                 let timeline = all.entry(id).or_default();
                 timeline.target = *target;
                 let since = timeline.issued.entry(*node).or_insert(op.end);
                 *since = op.end.min(*since);
             }
-            OpKind::Arrived { id } => {
+            OpKind::Propagated { id } => {
                 let timeline = all.entry(id).or_default();
                 timeline.propagated = Some(timeline.propagated.map_or(op.end, |at| at.min(op.end)));
             }
@@ -142,7 +142,7 @@ fn timelines(history: &History) -> BTreeMap<&str, Timeline> {
                 let (at, before) = timeline.lifted.unwrap_or((op.start, false));
                 timeline.lifted = Some((at.min(op.start), before || *acknowledged));
             }
-            OpKind::Asked { .. } => {}
+            OpKind::Authorize { .. } => {}
         }
     }
     all
@@ -153,7 +153,7 @@ pub fn check(history: &History) -> Report {
     let all = timelines(history);
     let mut report = Report::default();
     for op in &history.ops {
-        if let OpKind::Asked { target, node, denied_by } = &op.kind {
+        if let OpKind::Authorize { target, node, denied_by } = &op.kind {
             check_decision(&all, op, (*target, *node), denied_by.as_deref(), &mut report);
         }
     }

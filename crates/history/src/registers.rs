@@ -42,7 +42,7 @@ pub enum OpKind {
         staleness: Option<Duration>,
     },
     /// A report that a write has propagated to all nodes.
-    Arrived {
+    Propagated {
         /// ID of the write.
         id: WriteId,
     },
@@ -102,11 +102,11 @@ pub mod rule {
     /// A read sees every write that was acknowledged longer ago than its staleness bound.
     pub const STALENESS: &str = "staleness bound";
     /// A node never serves older state than it served before.
-    pub const MONOTONIC: &str = "a node never goes back";
+    pub const MONOTONIC: &str = "monotonic reads";
     /// A write that is reported as propagated is visible on every node.
-    pub const PROPAGATED: &str = "arrived everywhere";
+    pub const PROPAGATED: &str = "propagated write is visible";
     /// The final state contains every acknowledged write.
-    pub const FINAL_STATE: &str = "the end";
+    pub const FINAL_STATE: &str = "final state";
     /// All rules.
     pub const ALL: [&str; 6] = [STRONG, TOKEN, STALENESS, MONOTONIC, PROPAGATED, FINAL_STATE];
 }
@@ -149,7 +149,7 @@ pub enum Violation {
         later: WriteId,
     },
     /// A read observed a write that was never made.
-    Fabricated {
+    Phantom {
         /// The observed write ID.
         seen: WriteId,
     },
@@ -190,19 +190,21 @@ impl fmt::Display for Violation {
             Self::Order { earlier, later } => {
                 write!(
                     f,
-                    "write {later} stands before write {earlier}, which was acknowledged before it began"
+                    "write {later} is ordered before write {earlier}, which was acknowledged \
+                     before it began"
                 )
             }
-            Self::Fabricated { seen } => write!(f, "write {seen} was seen and never made"),
+            Self::Phantom { seen } => write!(f, "write {seen} was observed but never made"),
             Self::Missed { rule, at, node, register, seen, required } => write!(
                 f,
-                "{rule}: at {at:?} node {node} answered for register {register} from revision {seen}, {required} had to be seen"
+                "{rule}: at {at:?}, node {node} served register {register} at revision {seen}, \
+                 expected at least {required}"
             ),
             Self::Lost { node, user } => {
-                write!(f, "user {user} was acknowledged and is missing at node {node}")
+                write!(f, "user {user} was acknowledged but is missing on node {node}")
             }
             Self::Diverged { node, other } => {
-                write!(f, "nodes {node} and {other} differ at the end")
+                write!(f, "nodes {node} and {other} have different final states")
             }
         }
     }
@@ -236,7 +238,7 @@ impl<'a> Writes<'a> {
             }
         }
         let propagated = history.ops.iter().filter_map(|op| match op.kind {
-            OpKind::Arrived { id } => Some((op.end, revisions.get(&id).copied().unwrap_or(0))),
+            OpKind::Propagated { id } => Some((op.end, revisions.get(&id).copied().unwrap_or(0))),
             _ => None,
         });
         let propagated = PrefixMax::new(propagated.collect());
@@ -331,7 +333,7 @@ impl<'a> Writes<'a> {
             if let Some(seen) = seen
                 && !self.issued.contains(seen)
             {
-                violations.push(Violation::Fabricated { seen: *seen });
+                violations.push(Violation::Phantom { seen: *seen });
                 continue;
             }
             // An unacknowledged write has no revision, so its position is unknown.

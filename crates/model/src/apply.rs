@@ -1,4 +1,4 @@
-//! Applies commands: reauthorizes and validates them, converts them to records, and absorbs the
+//! Applies commands: reauthorizes and validates them, converts them to records, and merges the
 //! records.
 
 mod authentication;
@@ -89,7 +89,7 @@ pub(crate) fn records(
     writes.into_iter().map(record).collect()
 }
 
-/// Rejects records that are too large for the store. This runs before anything is absorbed, because
+/// Rejects records that are too large for the store. This runs before anything is merged, because
 /// a committed entry that cannot be stored would permanently halt the Raft group on every voter.
 pub(crate) fn check_sizes(records: &[Record], outcome: &Outcome) -> Result<(), Rejection> {
     let largest = records.iter().filter_map(|r| r.value.as_ref()).map(Bytes::len).max();
@@ -126,7 +126,7 @@ pub(crate) fn raise_version(
         return Err(Rejection::new(RejectionKind::AccessDenied, message));
     }
     if to > from.saturating_add(1) {
-        let message = format!("{group} is at apply version {from}, which {to} does not follow.");
+        let message = format!("{group} is at apply version {from} and cannot skip to {to}.");
         return Err(Rejection::invalid(message));
     }
     let mut changes = Changes::default();
@@ -149,7 +149,7 @@ pub(crate) fn check_etag(etag: &str, revision: u64) -> Result<(), Rejection> {
 fn account_not_found(account_number: u64) -> Rejection {
     Rejection::new(
         RejectionKind::AccountNotFound,
-        format!("The account {account_number:012} is not in this group."),
+        format!("The account {account_number:012} is not in this Raft group."),
     )
 }
 
@@ -182,7 +182,7 @@ fn check_caller(
     time: u64,
 ) -> Result<(), Rejection> {
     let Some(caller) = &envelope.caller else {
-        return Err(Rejection::new(RejectionKind::AccessDenied, "The request names no caller."));
+        return Err(Rejection::new(RejectionKind::AccessDenied, "The request has no caller."));
     };
     let is_sign_in_endpoint =
         caller.kind == caller_kind::SIGN_IN_ENDPOINT && matches!(command, Command::SignIn(_));
@@ -241,7 +241,7 @@ impl GroupState {
     /// Applies a command at a log index, using the entry's time. A rejected command changes
     /// nothing.
     pub fn apply(&mut self, index: u64, time: u64, envelope: &Envelope) -> ApplyOutput {
-        if let Some(Command::Relocate(relocate)) = &envelope.command {
+        if let Some(Command::Migrate(relocate)) = &envelope.command {
             return self.apply_migration(index, envelope, relocate);
         }
         // Check this before the idempotency records, because the account's current Raft group has
@@ -286,7 +286,7 @@ impl GroupState {
         let command = envelope
             .command
             .as_ref()
-            .ok_or_else(|| Rejection::invalid("The request holds no command."))?;
+            .ok_or_else(|| Rejection::invalid("The request contains no command."))?;
         if let Command::RaiseVersion(raise) = command {
             let writes = raise_version(envelope, raise.version, self.version(), self.group)?;
             let placement = LocalPlacement::default();
@@ -426,7 +426,7 @@ impl ApplyContext<'_> {
             Command::DeactivateMfaDevice(c) => self.deactivate_mfa_device(c),
             Command::UseMfaCode(c) => self.use_mfa_code(c),
             Command::ChangePassword(c) => self.change_password(c),
-            Command::ImportRegion(c) => Ok(self.import_local_records(c)),
+            Command::ImportLocalRecords(c) => Ok(self.import_local_records(c)),
             Command::LiftQuarantine(c) => self.lift_quarantine(c, access_key),
             Command::EraseAccount(c) => Ok(self.erase_account(c)),
             Command::Reseal(c) => self.reseal(c),
@@ -443,7 +443,7 @@ impl ApplyContext<'_> {
             | Command::AddSigningKey(_)
             | Command::SetIssuing(_)
             | Command::VotersChanged(_)
-            | Command::Relocate(_)
+            | Command::Migrate(_)
             | Command::ChangeMembership(_)
             | Command::RecoverGroups(_)
             | Command::RaiseVersion(_)

@@ -127,7 +127,8 @@ impl AccountState {
                     ));
                 }
                 if self.is_sign_in_revoked(&caller.lineage, caller.issued, now) {
-                    let message = "The sign-in behind this session has ended, or has not arrived at this node yet.";
+                    let message = "The sign-in for this session has ended or has not propagated \
+                         to this node yet.";
                     return Err(Rejection::new(RejectionKind::InvalidClientTokenId, message));
                 }
                 self.session(caller, now).ok_or_else(|| invalid_token(&caller.access_key))
@@ -220,9 +221,16 @@ impl AccountState {
     /// Returns the implicit policy that `AllowUsersToChangePassword` grants to every user.
     fn own_password_policy(&self) -> Option<Arc<CompiledPolicy>> {
         let policy = self.resource(ResourceKind::PasswordPolicy, &self.id().to_string())?;
-        let allows = matches!(&policy.value.body, Some(ResourceBody::PasswordPolicy(p)) if p.users_can_change);
+        let allows = matches!(
+            &policy.value.body,
+            Some(ResourceBody::PasswordPolicy(p)) if p.users_can_change
+        );
         // `Resource` can be `*` because `check_own_password` limits users to their own password.
-        let text = r#"{"Version":"2012-10-17","Statement":{"Sid":"AllowUsersToChangePassword","Effect":"Allow","Action":["iam:ChangePassword","iam:GetAccountPasswordPolicy"],"Resource":"*"}}"#;
+        let text = concat!(
+            r#"{"Version":"2012-10-17","Statement":{"Sid":"AllowUsersToChangePassword","#,
+            r#""Effect":"Allow","Action":["iam:ChangePassword","iam:GetAccountPasswordPolicy"],"#,
+            r#""Resource":"*"}}"#,
+        );
         let document = allows.then(|| PolicyDocument::parse(text, PolicyKind::Identity).ok())??;
         let name = "AllowUsersToChangePassword".into();
         let source = PolicySource::UserInline { user: "*".into(), name };

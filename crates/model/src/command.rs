@@ -26,7 +26,10 @@ use crate::{
 };
 
 macro_rules! commands {
-    ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? })*) => {
+    ($(
+        $(#[$doc:meta])*
+        $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? }
+    )*) => {
         $($(#[$doc])* #[derive(Clone, PartialEq, Eq, Message)]
         pub struct $name { $($(#[$field_doc])* #[prost $attr] pub $field: $type,)* })*
     };
@@ -332,7 +335,10 @@ commands! {
         request_context: Bytes = (bytes = "bytes", tag = "6");
         /// Encoded audit event for the request. It does not affect the state.
         audit: Bytes = (bytes = "bytes", tag = "7");
-        command: Option<Command> = (oneof = "Command", tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 40, 41, 42, 43, 44, 45, 46, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, 140, 141, 150, 180, 181, 182, 183, 200, 210, 211");
+        command: Option<Command> = (oneof = "Command", tags = "16, 17, 18, 19, 20, 21, 22, 23, \
+             24, 25, 26, 27, 28, 29, 30, 31, 40, 41, 42, 43, 44, 45, 46, 60, 61, 70, 71, 72, 80, \
+             81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, \
+             140, 141, 150, 180, 181, 182, 183, 200, 210, 211");
     }
     /// The result of applying a command.
     Outcome {
@@ -342,7 +348,10 @@ commands! {
     }
     /// A successful reply and its revision.
     VersionedReply {
-        reply: Option<Reply> = (oneof = "Reply", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 20, 45, 140");
+        reply: Option<Reply> = (
+            oneof = "Reply",
+            tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 20, 45, 140"
+        );
         /// Log index at which the entity last changed. Used as its etag.
         revision: u64 = (uint64, tag = "16");
     }
@@ -398,7 +407,7 @@ pub enum Command {
     #[prost(message, tag = "46")]
     VotersChanged(VotersChanged),
     #[prost(message, tag = "60")]
-    ImportRegion(ImportLocalRecords),
+    ImportLocalRecords(ImportLocalRecords),
     #[prost(message, tag = "61")]
     LiftQuarantine(LiftQuarantine),
     #[prost(message, tag = "70")]
@@ -450,7 +459,7 @@ pub enum Command {
     #[prost(message, tag = "140")]
     ChangeMembership(membership::ChangeMembership),
     #[prost(message, tag = "141")]
-    Relocate(membership::Migrate),
+    Migrate(membership::Migrate),
     #[prost(message, tag = "181")]
     RaiseVersion(RaiseVersion),
     #[prost(message, tag = "182")]

@@ -167,7 +167,7 @@ impl DirectoryState {
     ///
     /// Fails if the record cannot be decoded or does not belong to the directory.
     pub fn apply_record(&mut self, record: &Record) -> Result<(), BadRecord> {
-        let key = Key::decode(&record.key).ok_or_else(|| BadRecord("an unknown key".to_owned()))?;
+        let key = Key::decode(&record.key).ok_or_else(|| BadRecord("unknown key".to_owned()))?;
         let value = record.value.as_ref();
         match key {
             Key::Cluster => self.cluster = value.map(decode).transpose()?.map(Arc::new),
@@ -217,7 +217,7 @@ impl DirectoryState {
                 self.version = value.map(decode::<ApplyVersion>).transpose()?.map(|v| v.version);
             }
             Key::Features => self.features = value.map(decode).transpose()?.unwrap_or_default(),
-            Key::ChosenKey(id) => match value.map(decode::<KeyOwner>).transpose()? {
+            Key::CustomKeyId(id) => match value.map(decode::<KeyOwner>).transpose()? {
                 Some(owner) => drop(self.reserved_keys.insert(id.into(), owner.account)),
                 None => drop(self.reserved_keys.remove(id.as_str())),
             },
@@ -225,7 +225,7 @@ impl DirectoryState {
                 Some(key) => drop(self.signing_keys.insert((node, number), Arc::new(key))),
                 None => drop(self.signing_keys.remove(&(node, number))),
             },
-            _ => return Err(BadRecord("a key of an account in the directory".to_owned())),
+            _ => return Err(BadRecord("account key found in the directory".to_owned())),
         }
         Ok(())
     }
@@ -363,7 +363,7 @@ impl DirectoryState {
                 changes.put(Key::Features, &features);
                 Ok(Reply::Done(true))
             }
-            _ => Err(Rejection::invalid("This command does not belong to the directory.")),
+            _ => Err(Rejection::invalid("This command cannot be applied to the directory.")),
         }
     }
 
@@ -379,7 +379,7 @@ impl DirectoryState {
         let cluster = c
             .cluster
             .as_ref()
-            .ok_or_else(|| Rejection::invalid("The cluster is not described."))?;
+            .ok_or_else(|| Rejection::invalid("The cluster definition is missing."))?;
         changes.put(Key::Cluster, &Cluster { created: time, ..cluster.clone() });
         for node in &c.nodes {
             changes.put(Key::Node(node.id), node);
@@ -418,7 +418,7 @@ impl DirectoryState {
     ) -> Result<Reply, Rejection> {
         let voters: BTreeSet<u64> = c.voters.iter().copied().collect();
         if voters.len() != c.voters.len() || !VALID_VOTER_COUNTS.contains(&voters.len()) {
-            let message = "A group has three, five or seven voters, or one, each named once.";
+            let message = "A Raft group must have 1, 3, 5 or 7 distinct voters.";
             return Err(Rejection::invalid(message));
         }
         let mut regions = BTreeSet::new();
@@ -481,7 +481,7 @@ impl DirectoryState {
     /// Sets the cluster's virtual clock, which never moves backward.
     fn set_clock(&self, c: &SetClock, changes: &mut Changes) -> Result<Reply, Rejection> {
         let cluster = self.cluster().filter(|c| c.development).ok_or_else(|| {
-            Rejection::invalid("The clock of a cluster is set in development mode alone.")
+            Rejection::invalid("The cluster clock can be set only in development mode.")
         })?;
         let before = cluster.clock.unwrap_or_default();
         let new_time = before.time_at(c.wall_time).saturating_add(c.advance);
@@ -490,12 +490,12 @@ impl DirectoryState {
             clock_run::FROZEN => true,
             clock_run::RUNNING => false,
             other => {
-                let message = format!("A clock runs or stands still, and can't do {other}.");
+                let message = format!("Unknown clock run state {other}.");
                 return Err(Rejection::invalid(message));
             }
         };
         if new_time.abs_diff(c.wall_time) > CLOCK_OFFSET_MILLIS_MAX || new_time == 0 {
-            let message = "A clock is set at most ten years from the nodes' own.";
+            let message = "The clock must stay within ten years of wall-clock time.";
             return Err(Rejection::invalid(message));
         }
         let clock = if is_frozen {
@@ -518,15 +518,15 @@ impl DirectoryState {
         let requested = c
             .placement
             .as_ref()
-            .ok_or_else(|| Rejection::invalid("The account is not described."))?;
+            .ok_or_else(|| Rejection::invalid("The account definition is missing."))?;
         let well_formed = requested.email.len() <= 254
             && requested.email.split_once('@').is_some_and(|(a, b)| !a.is_empty() && !b.is_empty());
         if !well_formed || requested.email.contains('\0') {
-            return Err(Rejection::invalid("The root user needs an e-mail address."));
+            return Err(Rejection::invalid("A valid email address is required for the root user."));
         }
         let is_name_valid = !requested.name.is_empty() && requested.name.chars().count() <= 50;
         if !is_name_valid {
-            return Err(Rejection::invalid("The account needs a name of 1 to 50 characters."));
+            return Err(Rejection::invalid("The account name must be 1 to 50 characters long."));
         }
         let id = AccountId::from_u64(requested.account)
             .map_err(|e| Rejection::invalid(e.to_string()))?;
@@ -534,29 +534,30 @@ impl DirectoryState {
             return Err(Rejection::exists("Account", &id.to_string()));
         }
         if self.closed.contains(&requested.account) {
-            let message = format!(
-                "The account id {id} was that of an account that is closed: it is never given again."
-            );
+            let message =
+                format!("The account ID {id} belonged to a closed account and cannot be reused.");
             return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
         }
         if self.is_encoded_in_reserved_key(requested.account) {
             let message =
-                format!("The account id {id} is what an access key id of another account says.");
+                format!("The account ID {id} is encoded in an access key ID of another account.");
             return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
         }
         if !PARTITIONS.contains(&requested.partition.as_str()) {
-            let message =
-                format!("`{}` is no partition: aws, aws-cn or aws-us-gov.", requested.partition);
+            let message = format!(
+                "`{}` is not a valid partition. Use aws, aws-cn or aws-us-gov.",
+                requested.partition
+            );
             return Err(Rejection::invalid(message));
         }
         if self.emails.contains_key(requested.email.to_ascii_lowercase().as_str()) {
             let message =
-                format!("The e-mail address {} belongs to another account.", requested.email);
+                format!("The email address {} belongs to another account.", requested.email);
             return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
         }
         let group = self
             .group_for(requested.account)
-            .ok_or_else(|| Rejection::invalid("The cluster has no group of accounts."))?;
+            .ok_or_else(|| Rejection::invalid("The cluster has no Raft group for accounts."))?;
         let placement = AccountPlacement { group: group.0, active: false, ..requested.clone() };
         reserve(time, &placement, changes);
         Ok(Reply::AccountPlacement(AccountPlacement { created: time, ..placement }))

@@ -7,7 +7,10 @@ use tidegate_policy::{SessionContext, Value};
 use crate::{AccountState, command::ContextEntry};
 
 macro_rules! messages {
-    ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? })*) => {
+    ($(
+        $(#[$doc:meta])*
+        $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? }
+    )*) => {
         $($(#[$doc])* #[derive(Clone, PartialEq, Eq, Message)]
         pub struct $name { $($(#[$field_doc])* #[prost $attr] pub $field: $type,)* })*
     };

@@ -38,9 +38,9 @@ fn value_form(key: &Key) -> Format {
         Key::Attachment(..) | Key::Member(..) => Format::message::<record::Edge>(),
         Key::AccessKey(..) => Format::message::<record::AccessKey>(),
         Key::Resource(..) => Format::message::<Resource>(),
-        Key::Imported(..) => Format::message::<node_local::Quarantine>(),
+        Key::ImportedQuarantine(..) => Format::message::<node_local::Quarantine>(),
         Key::Lift(..) => Format::message::<node_local::Lift>(),
-        Key::Void(..) => Format::message::<node_local::SessionRevocation>(),
+        Key::SessionRevocation(..) => Format::message::<node_local::SessionRevocation>(),
         Key::Outbound(_) => Format::message::<Outbound>(),
         Key::Cluster => Format::message::<record::Cluster>(),
         Key::Node(_) => Format::message::<record::Node>(),
@@ -48,10 +48,10 @@ fn value_form(key: &Key) -> Format {
         Key::AccountPlacement(_) => Format::message::<record::AccountPlacement>(),
         Key::Email(_) | Key::Alias(_) => Format::message::<record::EmailOwner>(),
         Key::Features => Format::message::<record::Features>(),
-        Key::ChosenKey(_) => Format::message::<record::KeyOwner>(),
+        Key::CustomKeyId(_) => Format::message::<record::KeyOwner>(),
         Key::Departed(_) => Format::message::<record::DepartedNode>(),
         Key::ApplyVersion(_) => Format::message::<record::ApplyVersion>(),
-        Key::Home(..) => Format::message::<record::MigrationSource>(),
+        Key::MigrationSource(..) => Format::message::<record::MigrationSource>(),
         Key::Fence(..) => Format::message::<record::Fence>(),
         Key::SigningKey(..) => Format::message::<record::SigningKey>(),
     }
@@ -112,7 +112,7 @@ fn golden_keys_round_trip() {
     let name = || "AROAEXAMPLE".to_owned();
     let sample_keys = [
         NodeLocalKey::Quarantine(7, name()),
-        NodeLocalKey::Void(7, name()),
+        NodeLocalKey::SessionRevocation(7, name()),
         NodeLocalKey::LastUsed(7, name()),
     ];
     let sample_keys = sample_keys.iter().filter_map(|key| key.encode(node)).map(Vec::from);

@@ -88,7 +88,7 @@ impl IdempotencyStore {
             return record.outcome.clone().map(|outcome| Outcome { is_replay: true, ..outcome });
         }
         let message = format!(
-            "The request id `{}` was used before with another request.",
+            "The request ID `{}` was already used for a different request.",
             envelope.request_id
         );
         Some(Outcome::new(Err(Rejection::new(RejectionKind::IdempotencyMismatch, message))))
@@ -190,7 +190,7 @@ impl IdempotencyStore {
 
     /// Imports a record of a migrating account from its source Raft group.
     pub(crate) fn import(&mut self, account: u64, row: &[u8]) -> Result<LocalRow, BadRecord> {
-        let bad = || BadRecord("a remembered request".to_owned());
+        let bad = || BadRecord("invalid idempotency record".to_owned());
         let row = IdempotencyRecord::decode(row).map_err(|_| bad())?;
         if row.account != account || row.request_id.is_empty() {
             return Err(bad());
@@ -203,7 +203,7 @@ impl IdempotencyStore {
     }
 
     pub(crate) fn apply_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
-        let bad = || BadRecord("a remembered request".to_owned());
+        let bad = || BadRecord("invalid idempotency record".to_owned());
         if let Some(value) = value {
             let row = IdempotencyRecord::decode(value).map_err(|_| bad())?;
             self.insert((row.account, row.request_id.as_str().into()), row);

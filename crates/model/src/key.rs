@@ -61,11 +61,11 @@ pub enum Key {
     /// An instance profile, identity provider or other resource.
     Resource(u64, ResourceKind, String),
     /// A quarantine imported from a node-local log, by ID.
-    Imported(u64, String),
+    ImportedQuarantine(u64, String),
     /// A lifted quarantine, by ID.
     Lift(u64, String),
     /// A session revocation imported from a node-local log, by the role's unique ID.
-    Void(u64, String),
+    SessionRevocation(u64, String),
     /// An account's outbound federation settings.
     Outbound(u64),
     Cluster,
@@ -81,13 +81,13 @@ pub enum Key {
     /// The enabled organization features.
     Features,
     /// The account that owns a custom access key ID.
-    ChosenKey(String),
+    CustomKeyId(String),
     /// A removed or evicted node.
     Departed(u64),
     /// The apply version of a Raft group.
     ApplyVersion(u32),
     /// The origin of a migrated account, by account ID and placement epoch.
-    Home(u64, u64),
+    MigrationSource(u64, u64),
     /// The fence of an account that migrated away, by account ID and the placement epoch that
     /// ended.
     Fence(u64, u64),
@@ -159,7 +159,7 @@ impl Key {
                 b.put_u8(*kind as u8);
                 put_strings(&mut b, &[n]);
             }
-            Self::Imported(a, id) => {
+            Self::ImportedQuarantine(a, id) => {
                 head(32, *a);
                 put_strings(&mut b, &[id]);
             }
@@ -167,7 +167,7 @@ impl Key {
                 head(33, *a);
                 put_strings(&mut b, &[id]);
             }
-            Self::Void(a, role) => {
+            Self::SessionRevocation(a, role) => {
                 head(34, *a);
                 put_strings(&mut b, &[role]);
             }
@@ -185,13 +185,13 @@ impl Key {
                 put_strings(&mut b, &[alias]);
             }
             Self::Features => head(51, 0),
-            Self::ChosenKey(id) => {
+            Self::CustomKeyId(id) => {
                 head(69, 0);
                 put_strings(&mut b, &[id]);
             }
             Self::Departed(n) => head(75, *n),
             Self::ApplyVersion(g) => head(89, u64::from(*g)),
-            Self::Home(a, epoch) => {
+            Self::MigrationSource(a, epoch) => {
                 head(77, *a);
                 b.put_u64(*epoch);
             }
@@ -246,9 +246,9 @@ impl Key {
                 let kind = ResourceKind::from_number(u32::from(*kind))?;
                 Some(Self::Resource(number, kind, text(name)?))
             }
-            32 => Some(Self::Imported(number, text(rest)?)),
+            32 => Some(Self::ImportedQuarantine(number, text(rest)?)),
             33 => Some(Self::Lift(number, text(rest)?)),
-            34 => Some(Self::Void(number, text(rest)?)),
+            34 => Some(Self::SessionRevocation(number, text(rest)?)),
             50 if number == 0 => Some(Self::Alias(text(rest)?)),
             51 if number == 0 => without_suffix(Self::Features),
             45 => without_suffix(Self::Outbound(number)),
@@ -257,10 +257,10 @@ impl Key {
             66 => without_suffix(Self::Placement(number.try_into().ok()?)),
             67 => without_suffix(Self::AccountPlacement(number)),
             68 if number == 0 => Some(Self::Email(text(rest)?)),
-            69 if number == 0 => Some(Self::ChosenKey(text(rest)?)),
+            69 if number == 0 => Some(Self::CustomKeyId(text(rest)?)),
             75 => without_suffix(Self::Departed(number)),
             89 => without_suffix(Self::ApplyVersion(number.try_into().ok()?)),
-            77 => Some(Self::Home(number, u64::from_be_bytes(rest.try_into().ok()?))),
+            77 => Some(Self::MigrationSource(number, u64::from_be_bytes(rest.try_into().ok()?))),
             78 => Some(Self::Fence(number, u64::from_be_bytes(rest.try_into().ok()?))),
             70 => Some(Self::SigningKey(number, u32::from_be_bytes(rest.try_into().ok()?))),
             _ => None,
@@ -289,9 +289,9 @@ mod tests {
             Key::Attachment(7, EntityKind::User, t("ada"), t("arn:aws:iam::aws:policy/X")),
             Key::Member(7, t("g"), t("ada")),
             Key::AccessKey(7, t("AKIA")),
-            Key::Imported(7, t("q")),
+            Key::ImportedQuarantine(7, t("q")),
             Key::Lift(7, t("q")),
-            Key::Void(7, t("AROA")),
+            Key::SessionRevocation(7, t("AROA")),
             Key::Outbound(7),
             Key::Cluster,
             Key::Node(3),
@@ -300,10 +300,10 @@ mod tests {
             Key::Email(t("a@b")),
             Key::Alias(t("acme")),
             Key::Features,
-            Key::ChosenKey(t("AKIAIOSFODNN7EXAMPLE")),
+            Key::CustomKeyId(t("AKIAIOSFODNN7EXAMPLE")),
             Key::Departed(3),
             Key::ApplyVersion(3),
-            Key::Home(7, 2),
+            Key::MigrationSource(7, 2),
             Key::Fence(7, 1),
             Key::SigningKey(3, 1),
         ] {
@@ -323,7 +323,14 @@ mod tests {
         // Few byte values are valid kinds, so bias the first byte toward them.
         #[test]
         fn arbitrary_bytes_never_panic(
-            kind in prop_oneof![any::<u8>(), 1_u8..=10, 32_u8..=34, 45_u8..=51, 64_u8..=70, 75_u8..=78],
+            kind in prop_oneof![
+                any::<u8>(),
+                1_u8..=10,
+                32_u8..=34,
+                45_u8..=51,
+                64_u8..=70,
+                75_u8..=78,
+            ],
             number in prop_oneof![any::<u64>(), 0_u64..3],
             rest in prop::collection::vec(prop_oneof![any::<u8>(), 0_u8..4, 97_u8..100], 0..40),
             cut in 0_usize..49,

@@ -1,9 +1,9 @@
 //! The replicated data model: IAM entities, commands, and the state machine that applies them.
 //!
-//! A Raft group's state is a persistent (structurally shared) value that changes in only one way:
-//! by absorbing records. Applying a [`Command`] produces records, and absorbing them is its entire
-//! effect. A restarting node absorbs the records in its store, and a read replica absorbs those it
-//! receives by gossip. The view used for decisions is therefore just a clone of the state, and is
+//! A Raft group's state is a persistent (structurally shared) value that changes only by merging
+//! key-value *records*. Applying a [`Command`] produces records and has no other effect. A
+//! restarting node merges the records in its store, and a read replica merges those it receives by
+//! gossip. The view used for authorization decisions is therefore just a clone of the state, and is
 //! identical on every node.
 //!
 //! - [`GroupState`] is the state of one Raft group, with an [`AccountState`] per account.
@@ -13,7 +13,7 @@
 //!
 //! # Invariants
 //!
-//! - The state after applying a command equals the fold of its records.
+//! - Replaying a command's records yields the same state as applying the command.
 //! - A rejected command changes nothing and emits no records.
 //! - Applying is deterministic: it uses no clock, randomness or unordered map. Times, ids and
 //!   secrets are part of the command.

@@ -2,8 +2,8 @@
 //!
 //! A migration has five idempotent steps, driven by the leader of the source Raft group:
 //!
-//! 1. [`MoveAccount`]: the directory records the destination under a new placement epoch and keeps
-//!    the source as the previous group.
+//! 1. [`MigrateAccount`]: the directory records the destination under a new placement epoch and
+//!    keeps the source as the previous group.
 //! 2. [`FenceAccount`]: the source stops accepting writes for the account.
 //! 3. [`AdoptAccount`]: the destination receives all rows and idempotency records in chunks. The
 //!    account becomes active there with the last chunk.
@@ -95,7 +95,7 @@ pub struct AddGroup {
 
 /// Starts migrating an account to another Raft group.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct MoveAccount {
+pub struct MigrateAccount {
     #[prost(uint64, tag = "1")]
     pub account: u64,
     /// The destination Raft group.
@@ -229,7 +229,7 @@ pub enum MembershipChange {
     #[prost(message, tag = "5")]
     AddGroup(AddGroup),
     #[prost(message, tag = "6")]
-    Move(MoveAccount),
+    Move(MigrateAccount),
     #[prost(message, tag = "7")]
     Moved(AccountMoved),
     #[prost(message, tag = "8")]
@@ -244,6 +244,6 @@ impl From<MembershipChange> for crate::Command {
 
 impl From<MigrationStep> for crate::Command {
     fn from(step: MigrationStep) -> Self {
-        Self::Relocate(Migrate { step: Some(step) })
+        Self::Migrate(Migrate { step: Some(step) })
     }
 }

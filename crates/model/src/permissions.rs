@@ -67,7 +67,7 @@ pub fn is_resource_tag(key: &str) -> bool {
 #[derive(Clone, Debug)]
 pub struct RequiredPermission {
     action: String,
-    subject: TargetResource,
+    target: TargetResource,
     keys: Vec<(String, Value)>,
 }
 
@@ -77,7 +77,7 @@ impl RequiredPermission {
     pub fn new(action: &str, target: TargetResource) -> Self {
         let has_boundary = !target.boundary().is_empty() && uses_own_boundary(action);
         let boundary = has_boundary.then(|| (BOUNDARY_KEY.to_owned(), target.boundary().into()));
-        Self { action: action.to_owned(), keys: boundary.into_iter().collect(), subject: target }
+        Self { action: action.to_owned(), keys: boundary.into_iter().collect(), target }
     }
 
     /// Returns `true` if the value of the condition key `key`, or its absence, is derived from the
@@ -119,7 +119,7 @@ impl RequiredPermission {
 
     /// Returns the ARN of the target.
     pub fn resource(&self) -> &str {
-        self.subject.arn()
+        self.target.arn()
     }
 
     /// Returns the condition keys that the operation and its target add to the request context.
@@ -132,9 +132,9 @@ impl RequiredPermission {
     pub fn context(&self, request_context: &Context) -> Context {
         let mut context = request_context.clone();
         context.mark_iam_tag_keys();
-        for tag in self.subject.tags() {
+        for tag in self.target.tags() {
             context.insert(&format!("aws:ResourceTag/{}", tag.key), tag.value.as_str());
-            if self.subject.has_iam_tags() {
+            if self.target.has_iam_tags() {
                 context.insert(&format!("iam:ResourceTag/{}", tag.key), tag.value.as_str());
             }
         }
@@ -153,7 +153,7 @@ impl RequiredPermission {
     ///
     /// Returns AWS's `ValidationError` for any other caller.
     pub fn check_root(&self, caller: &ResolvedCaller) -> Result<(), Rejection> {
-        if !self.subject.is_root() || caller.principal.kind == PrincipalKind::Root {
+        if !self.target.is_root() || caller.principal.kind == PrincipalKind::Root {
             return Ok(());
         }
         Err(Rejection::invalid("Must specify userName when calling with non-User credentials"))

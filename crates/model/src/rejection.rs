@@ -38,7 +38,7 @@ pub enum RejectionKind {
     /// The caller is quarantined.
     Quarantined = 30,
     /// The caller's session was issued before its role's revocation time.
-    SessionVoid = 31,
+    SessionRevoked = 31,
     /// The certificate already exists in the account.
     DuplicateCertificate = 50,
     /// The user already has this SSH public key.
@@ -54,7 +54,7 @@ pub enum RejectionKind {
     /// A password does not satisfy the account's password policy.
     PasswordPolicyViolation = 42,
     /// The account has migrated to another Raft group, or its migration is in progress.
-    AccountElsewhere = 140,
+    AccountMigrated = 140,
 }
 
 /// The error for a rejected command. A rejected command changes nothing.

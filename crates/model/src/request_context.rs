@@ -131,8 +131,8 @@ mod tests {
 
     #[test]
     fn a_malformed_context_is_rejected() {
-        let circumstances = Bytes::from_static(&[0x22, 1, 0xff]);
-        Envelope { request_context: circumstances, ..Envelope::default() }.context().unwrap_err();
+        let request_context = Bytes::from_static(&[0x22, 1, 0xff]);
+        Envelope { request_context, ..Envelope::default() }.context().unwrap_err();
     }
 
     #[test]

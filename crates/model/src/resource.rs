@@ -61,8 +61,8 @@ pub enum ResourceKind {
     MfaDevice = 40,
     /// A destination for the account's audit records.
     AuditSink = 70,
-    /// See [`sign_in::Person`].
-    Person = 80,
+    /// See [`sign_in::SignInState`].
+    SignInState = 80,
     /// See [`sign_in::SignInSession`].
     SignInSession = 81,
     /// See [`sign_in::SignInRules`].
@@ -101,7 +101,7 @@ impl ResourceKind {
         Self::Instance,
         Self::MfaDevice,
         Self::AuditSink,
-        Self::Person,
+        Self::SignInState,
         Self::SignInSession,
         Self::SignInRules,
         Self::SignInProvider,
@@ -161,7 +161,7 @@ impl ResourceKind {
             Self::TokenPreferences => {
                 info("Token Preferences", "", ("TokenPreferencesPerAccount", 1))
             }
-            Self::Person | Self::SignInRules => info("Sign-in", "", ("", usize::MAX)),
+            Self::SignInState | Self::SignInRules => info("Sign-in", "", ("", usize::MAX)),
             Self::SignInSession => info("Session", "", ("SignInSessionsPerAccount", 10_000)),
             Self::SignInProvider => info("Provider", "", ("SignInProvidersPerAccount", 20)),
             Self::UsedAssertion => info("Assertion", "", ("AssertionsPerAccount", 10_000)),
@@ -197,7 +197,7 @@ impl ResourceKind {
             | Self::AccountProperties
             | Self::TokenPreferences
             | Self::AuditSink
-            | Self::Person
+            | Self::SignInState
             | Self::SignInSession
             | Self::SignInRules
             | Self::SignInProvider
@@ -224,7 +224,10 @@ impl ResourceKind {
 }
 
 macro_rules! messages {
-    ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? })*) => {
+    ($(
+        $(#[$doc:meta])*
+        $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? }
+    )*) => {
         $($(#[$doc])* #[derive(Clone, PartialEq, Eq, Message)]
         pub struct $name { $($(#[$field_doc])* #[prost $attr] pub $field: $type,)* })*
     };
@@ -244,7 +247,8 @@ messages! {
         created: u64 = (uint64, tag = "4");
         tags: Vec<Tag> = (message, repeated, tag = "5");
         /// Kind-specific data.
-        body: Option<ResourceBody> = (oneof = "ResourceBody", tags = "16, 17, 18, 19, 20, 21, 40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 80, 81, 82, 83, 84, 120");
+        body: Option<ResourceBody> = (oneof = "ResourceBody", tags = "16, 17, 18, 19, 20, 21, \
+             40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 80, 81, 82, 83, 84, 120");
         /// For resources that grant credentials, the creators of the current secret. See
         /// [`crate::record::AccessKey::creators`].
         creators: Vec<String> = (string, repeated, tag = "190");
@@ -380,7 +384,7 @@ pub enum ResourceBody {
     #[prost(message, tag = "70")]
     AuditSink(AuditSink),
     #[prost(message, tag = "80")]
-    Person(Box<sign_in::SignInState>),
+    SignInState(Box<sign_in::SignInState>),
     #[prost(message, tag = "81")]
     SignInSession(Box<sign_in::SignInSession>),
     #[prost(message, tag = "82")]
@@ -424,7 +428,7 @@ impl ResourceBody {
             Self::CredentialReport(_) => ResourceKind::CredentialReport,
             Self::Instance(_) => ResourceKind::Instance,
             Self::AuditSink(_) => ResourceKind::AuditSink,
-            Self::Person(_) => ResourceKind::Person,
+            Self::SignInState(_) => ResourceKind::SignInState,
             Self::SignInSession(_) => ResourceKind::SignInSession,
             Self::SignInRules(_) => ResourceKind::SignInRules,
             Self::SignInProvider(_) => ResourceKind::SignInProvider,
@@ -484,7 +488,7 @@ pub(crate) fn required_action(kind: ResourceKind, change: &ResourceChange) -> &'
         (ResourceKind::LoginProfile, ResourceChange::Update(_)) => "UpdateLoginProfile",
         (ResourceKind::LoginProfile, _) => "DeleteLoginProfile",
         (ResourceKind::Instance, ResourceChange::Create(_)) => "tidegate:RegisterInstance",
-        (ResourceKind::Instance, _) => "tidegate:EndInstance",
+        (ResourceKind::Instance, _) => "tidegate:DeregisterInstance",
         (ResourceKind::AuditSink, ResourceChange::Create(_)) => "tidegate:CreateSink",
         (ResourceKind::AuditSink, _) => "tidegate:DeleteSink",
         (ResourceKind::MfaDevice, ResourceChange::Create(_)) => "CreateVirtualMFADevice",

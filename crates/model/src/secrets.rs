@@ -123,7 +123,7 @@ impl ApplyContext<'_> {
         let mut outbound_changed = false;
         for secret in &c.secrets {
             if secret.sealed.is_empty() {
-                return Err(Rejection::invalid("A secret can't be sealed into nothing."));
+                return Err(Rejection::invalid("A resealed secret cannot be empty."));
             }
             match secret.kind {
                 secret_kind::ACCESS_KEY => self.reseal_access_key(secret),
@@ -141,7 +141,7 @@ impl ApplyContext<'_> {
                     }
                 }
                 other => {
-                    let message = format!("{other} is no kind of secret that is known here.");
+                    let message = format!("Unknown secret kind {other}.");
                     return Err(Rejection::invalid(message));
                 }
             }

@@ -66,7 +66,11 @@ pub fn role(service: &str, suffix: &str) -> Result<ServiceLinkedRole, Rejection>
         name,
         path: format!("{PATH}{service}/"),
         trust_policy: format!(
-            r#"{{"Version":"2012-10-17","Statement":[{{"Effect":"Allow","Principal":{{"Service":"{service}"}},"Action":"sts:AssumeRole"}}]}}"#
+            concat!(
+                r#"{{"Version":"2012-10-17","Statement":[{{"Effect":"Allow","#,
+                r#""Principal":{{"Service":"{service}"}},"Action":"sts:AssumeRole"}}]}}"#,
+            ),
+            service = service,
         ),
         policies: row
             .policies
@@ -90,8 +94,8 @@ mod tests {
         assert!(all.len() > 50, "{}", all.len());
         let (mut services, mut names) = (BTreeSet::new(), BTreeSet::new());
         for row in &all {
-            assert!(services.insert(row.service), "{} is there twice", row.service);
-            assert!(names.insert(row.role), "{} is there twice", row.role);
+            assert!(services.insert(row.service), "duplicate service {}", row.service);
+            assert!(names.insert(row.role), "duplicate role {}", row.role);
             assert!(row.role.starts_with("AWSServiceRoleFor") && row.role.len() <= 64);
             for arn in role(row.service, "").unwrap().policies {
                 assert!(aws_managed::find(&arn).is_some(), "{arn}");

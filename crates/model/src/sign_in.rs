@@ -107,8 +107,8 @@ impl AccountState {
 
     /// Returns a user's sign-in state. An empty name means the root user.
     pub fn sign_in_state(&self, user: &str) -> Option<&SignInState> {
-        match self.body(ResourceKind::Person, self.user_id(user)?)? {
-            ResourceBody::Person(state) => Some(state),
+        match self.body(ResourceKind::SignInState, self.user_id(user)?)? {
+            ResourceBody::SignInState(state) => Some(state),
             _ => None,
         }
     }
@@ -132,7 +132,10 @@ impl AccountState {
 
     /// Returns `true` if the account uses the `pci` sign-in rules.
     pub fn is_pci(&self) -> bool {
-        matches!(self.body(ResourceKind::SignInRules, self.id().as_str()), Some(ResourceBody::SignInRules(rules)) if rules.is_pci)
+        matches!(
+            self.body(ResourceKind::SignInRules, self.id().as_str()),
+            Some(ResourceBody::SignInRules(rules)) if rules.is_pci
+        )
     }
 
     /// Returns a user's passkeys. An empty name means the root user.

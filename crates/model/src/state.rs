@@ -31,7 +31,7 @@ pub use placement::LocalPlacement;
 
 /// The error for a record that cannot be applied. The state is left unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a record can't be used: {0}")]
+#[error("invalid record: {0}")]
 pub struct BadRecord(pub(crate) String);
 
 /// An entity and the revision at which it last changed.
@@ -370,13 +370,17 @@ impl AccountState {
                 }
                 None => drop(self.resources.remove(&(*kind, arc(n)))),
             },
-            Key::Imported(_, id) => apply_entry(&mut self.imported, arc(id), value)?,
+            Key::ImportedQuarantine(_, id) => apply_entry(&mut self.imported, arc(id), value)?,
             Key::Lift(_, id) => apply_entry(&mut self.lifted, arc(id), value)?,
-            Key::Void(_, role) => apply_entry(&mut self.revocations, arc(role), value)?,
-            Key::Home(..) => self.placement.source = value.map(decode).transpose()?.map(Arc::new),
+            Key::SessionRevocation(_, role) => {
+                apply_entry(&mut self.revocations, arc(role), value)?;
+            }
+            Key::MigrationSource(..) => {
+                self.placement.source = value.map(decode).transpose()?.map(Arc::new);
+            }
             Key::Fence(..) => self.placement.fence = value.map(decode).transpose()?.map(Arc::new),
             Key::Outbound(_) => self.outbound = value.map(decode).transpose()?.map(Arc::new),
-            _ => return Err(BadRecord("a key of the directory in an account".to_owned())),
+            _ => return Err(BadRecord("directory key found in an account".to_owned())),
         }
         self.memo = Memo::default();
         Ok(())

@@ -23,7 +23,8 @@ pub(crate) fn name(parameter: &str, text: &str, max: usize) -> Result<String, Re
     } else {
         let truncated: String = text.chars().take(140).collect();
         Err(Rejection::invalid(format!(
-            "The specified value for {parameter} is invalid: `{truncated}`. It must contain only alphanumeric characters and/or the following: +=,.@_- and have 1 to {max} of them."
+            "The specified value for {parameter} is invalid: `{truncated}`. It must contain only \
+             alphanumeric characters and/or the following: +=,.@_- and have 1 to {max} of them."
         )))
     }
 }
@@ -48,7 +49,8 @@ pub(crate) fn path(text: &str) -> Result<String, Rejection> {
     } else {
         let truncated: String = text.chars().take(140).collect();
         Err(Rejection::invalid(format!(
-            "The specified value for path is invalid: `{truncated}`. It must begin and end with / and contain only alphanumeric characters and/or / characters."
+            "The specified value for path is invalid: `{truncated}`. It must begin and end with \
+             / and contain only alphanumeric characters and/or / characters."
         )))
     }
 }
@@ -67,7 +69,9 @@ pub(crate) fn alias(text: &str) -> Result<(), Rejection> {
     Err(Rejection::new(
         RejectionKind::InvalidInput,
         format!(
-            "The account alias `{truncated}` is not 3 to 63 of lower case letters, digits and single hyphens between them, or is twelve digits."
+            "The account alias `{truncated}` is invalid. It must be 3 to 63 lowercase letters, \
+             digits and non-consecutive hyphens, must not begin or end with a hyphen, and must \
+             not be a 12-digit number."
         ),
     ))
 }
@@ -89,7 +93,11 @@ pub(crate) fn tags(tags: &[Tag]) -> Result<(), Rejection> {
             return Err(Rejection::new(RejectionKind::InvalidInput, DUPLICATE_TAG_KEYS));
         }
         if !is_length_valid {
-            let message = format!("The tag with key `{}` is too long, or has no key.", tag.key);
+            let message = format!(
+                "The tag with key `{}` is invalid. Keys must have 1 to 128 characters, and \
+                 values at most 256.",
+                tag.key
+            );
             return Err(Rejection::new(RejectionKind::InvalidInput, message));
         }
     }
@@ -110,7 +118,7 @@ pub fn check_control_characters(command: &Command) -> Result<(), Rejection> {
     let tags = tags.iter().flat_map(|tag| [tag.key.as_str(), tag.value.as_str()]);
     let is_forbidden = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r');
     if tags.chain([description]).any(|text| text.contains(is_forbidden)) {
-        return Err(Rejection::invalid("Tags and descriptions have no control characters."));
+        return Err(Rejection::invalid("Tags and descriptions cannot contain control characters."));
     }
     Ok(())
 }

@@ -92,9 +92,9 @@ pub fn preserve_unknown_fields(key: &[u8], old: &[u8], new: Bytes) -> Bytes {
         Key::AccessKey(..) => unknown_fields::<record::AccessKey>(old),
         Key::Resource(..) => unknown_fields::<resource::Resource>(old),
         Key::Outbound(_) => unknown_fields::<federation::Outbound>(old),
-        Key::Imported(..) => unknown_fields::<node_local::Quarantine>(old),
+        Key::ImportedQuarantine(..) => unknown_fields::<node_local::Quarantine>(old),
         Key::Lift(..) => unknown_fields::<node_local::Lift>(old),
-        Key::Void(..) => unknown_fields::<node_local::SessionRevocation>(old),
+        Key::SessionRevocation(..) => unknown_fields::<node_local::SessionRevocation>(old),
         Key::Cluster => unknown_fields::<record::Cluster>(old),
         Key::Node(_) => unknown_fields::<record::Node>(old),
         Key::Placement(_) => unknown_fields::<record::Placement>(old),
@@ -142,14 +142,14 @@ mod tests {
         let preserved =
             preserve_unknown_fields(&key, &newer.encode_to_vec(), user.encode_to_vec().into());
         let moved = NewerUser { path: "/moved/".to_owned(), ..newer };
-        assert_eq!(preserved, moved.encode_to_vec(), "as the later build itself writes it");
+        assert_eq!(preserved, moved.encode_to_vec(), "must match the newer build's encoding");
 
         let plain: Bytes = user.encode_to_vec().into();
         assert_eq!(preserve_unknown_fields(&key, &plain, plain.clone()), plain);
         assert_eq!(
             preserve_unknown_fields(&key, b"\xff\xff", plain.clone()),
             plain,
-            "no message carries nothing"
+            "nothing is preserved from a malformed value"
         );
         assert_eq!(preserve_unknown_fields(b"\xfa", &moved.encode_to_vec(), plain.clone()), plain);
     }

@@ -142,9 +142,9 @@ pub enum Handshake {
     /// Server-side TLS for AWS clients, which may use HTTP/1.1.
     Aws(NodeTls),
     /// Plaintext from simulated peers, which the platform identifies by address.
-    KnownPeers(Arc<dyn Platform>),
+    PlainPeers(Arc<dyn Platform>),
     /// Plaintext from clients: in the simulator, or on a console without HTTPS.
-    Plain,
+    PlainClients,
 }
 
 impl Handshake {
@@ -169,8 +169,8 @@ impl Handshake {
             }
             Self::Clients(tls) => (accept_client_tls(&tls.clients, io, &mut details).await?, None),
             Self::Aws(tls) => (accept_client_tls(&tls.aws, io, &mut details).await?, None),
-            Self::KnownPeers(platform) => (io, platform.node_at(address)),
-            Self::Plain => (io, None),
+            Self::PlainPeers(platform) => (io, platform.node_at(address)),
+            Self::PlainClients => (io, None),
         };
         Ok(AcceptedConnection {
             io,
@@ -208,7 +208,7 @@ pub fn incoming(
             match accepted {
                 Ok((io, address)) => {
                     let Some(slot) = limiter.try_acquire(address) else {
-                        tracing::debug!(%address, "a connection found no place");
+                        tracing::debug!(%address, "connection rejected: limit reached");
                         continue;
                     };
                     let (handshake, proxies) = (handshake.clone(), Arc::clone(&proxies));
@@ -217,13 +217,13 @@ pub fn incoming(
                         let established = handshake.perform(io, address, Arc::new(slot), &proxies);
                         match tokio::time::timeout(HANDSHAKE_TIMEOUT, established).await {
                             Ok(Ok(accepted)) => drop(tx.send(Ok(accepted)).await),
-                            Ok(Err(error)) => tracing::debug!(%error, "a connection was refused"),
-                            Err(_) => tracing::debug!("a handshake took too long"),
+                            Ok(Err(error)) => tracing::debug!(%error, "handshake failed"),
+                            Err(_) => tracing::debug!("handshake timed out"),
                         }
                     });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "a connection can't be accepted");
+                    tracing::warn!(%error, "failed to accept connection");
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
             }

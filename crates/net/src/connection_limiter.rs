@@ -1,6 +1,6 @@
 //! Limits concurrent connections or requests without letting unauthenticated clients starve others.
 //!
-//! When all slots are taken, a newcomer evicts an unauthenticated holder: the oldest one from the
+//! When all slots are taken, a new client evicts an unauthenticated holder: the oldest one from the
 //! address that holds the most. A client that floods the listener therefore evicts itself, and a
 //! client that authenticates promptly always finds a slot.
 
@@ -77,8 +77,8 @@ pub struct ConnectionLimiter {
 
 #[derive(Debug)]
 enum Holder {
-    Stranger(u128, u64),
-    Known(u64),
+    Unauthenticated(u128, u64),
+    Authenticated(u64),
 }
 
 /// A slot in a [`ConnectionLimiter`], held until it is dropped or evicted.
@@ -110,7 +110,7 @@ impl ConnectionLimiter {
         drop(state);
         Some(Slot {
             limiter: Arc::clone(self),
-            holder: Mutex::new(Holder::Stranger(source_key, id)),
+            holder: Mutex::new(Holder::Unauthenticated(source_key, id)),
             eviction,
         })
     }
@@ -127,7 +127,7 @@ impl Slot {
     /// eviction, unless the account has already reached its share.
     pub fn assign_to_account(&self, account: u64) {
         let mut holder = self.holder.lock();
-        let Holder::Stranger(source_key, id) = *holder else { return };
+        let Holder::Unauthenticated(source_key, id) = *holder else { return };
         let mut state = self.limiter.state.lock();
         let max_per_account = (self.limiter.capacity / ACCOUNT_SHARE_DIVISOR).max(1);
         if state.authenticated.get(&account).is_some_and(|count| *count >= max_per_account) {
@@ -135,19 +135,19 @@ impl Slot {
         }
         if state.remove(source_key, id).is_some() {
             *state.authenticated.entry(account).or_default() += 1;
-            *holder = Holder::Known(account);
+            *holder = Holder::Authenticated(account);
         }
     }
 
     /// Reassigns the slot to the client address that a proxy reported.
     pub fn set_source(&self, address: IpAddr) {
         let mut holder = self.holder.lock();
-        let Holder::Stranger(old, id) = *holder else { return };
+        let Holder::Unauthenticated(old, id) = *holder else { return };
         let mut state = self.limiter.state.lock();
         if let Some(eviction) = state.remove(old, id) {
             let source_key = source_key(address);
             state.unauthenticated.entry(source_key).or_default().insert(id, eviction);
-            *holder = Holder::Stranger(source_key, id);
+            *holder = Holder::Unauthenticated(source_key, id);
         }
     }
 
@@ -173,11 +173,11 @@ impl Drop for Slot {
     fn drop(&mut self) {
         let mut state = self.limiter.state.lock();
         match *self.holder.get_mut() {
-            Holder::Stranger(source_key, id) => {
+            Holder::Unauthenticated(source_key, id) => {
                 let was_present = state.remove(source_key, id).is_some();
                 state.count -= usize::from(was_present);
             }
-            Holder::Known(account) => {
+            Holder::Authenticated(account) => {
                 state.count -= 1;
                 if let Some(count) = state.authenticated.get_mut(&account) {
                     *count -= 1;
@@ -246,7 +246,9 @@ mod tests {
             for (step, n) in steps {
                 match step {
                     0 | 1 => slots.extend(limiter.try_acquire(from(n))),
-                    2 => slots.get(usize::from(n)).into_iter().for_each(|p| p.assign_to_account(u64::from(n))),
+                    2 => slots.get(usize::from(n))
+                        .into_iter()
+                        .for_each(|p| p.assign_to_account(u64::from(n))),
                     _ if usize::from(n) < slots.len() => drop(slots.remove(usize::from(n))),
                     _ => {}
                 }

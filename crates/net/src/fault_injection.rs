@@ -116,7 +116,7 @@ impl Link {
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum LinkError {
     /// A parameter is out of range.
-    #[error("`{name}` is {value}, outside its range")]
+    #[error("`{name}` is out of range: {value}")]
     Probability {
         /// The parameter's name.
         name: &'static str,
@@ -124,7 +124,7 @@ pub enum LinkError {
         value: f64,
     },
     /// The bounds of a uniform delay are reversed.
-    #[error("a uniform delay from {low:?} to {high:?} has its ends the wrong way round")]
+    #[error("invalid uniform delay: lower bound {low:?} exceeds upper bound {high:?}")]
     Range {
         /// The lower bound.
         low: Duration,

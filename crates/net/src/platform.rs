@@ -48,7 +48,7 @@ pub trait Platform: Send + Sync + fmt::Debug + 'static {
     fn connect(&self, address: &str) -> BoxFuture<io::Result<BoxedIo>>;
     /// Resolves an external host, such as an identity provider. The default implementation fails.
     fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
-        let message = format!("there is no way from here to {host}:{port}");
+        let message = format!("cannot resolve {host}:{port}: not supported on this platform");
         Box::pin(async move { Err(io::Error::new(io::ErrorKind::Unsupported, message)) })
     }
     /// Returns the wall-clock time. Use it for timestamps and credential expiry, never for

@@ -21,20 +21,19 @@ const PAYLOAD_BYTES_MAX: usize = 4_096;
 #[derive(Clone, Debug, Default)]
 pub struct TrustedProxies(Vec<(IpAddr, u32)>);
 
-fn aligned_bits(parse_source_address: IpAddr) -> (u128, u32) {
-    match parse_source_address.to_canonical() {
-        IpAddr::V4(parse_source_address) => (u128::from(u32::from(parse_source_address)) << 96, 32),
-        IpAddr::V6(parse_source_address) => (u128::from(parse_source_address), 128),
+fn aligned_bits(address: IpAddr) -> (u128, u32) {
+    match address.to_canonical() {
+        IpAddr::V4(address) => (u128::from(u32::from(address)) << 96, 32),
+        IpAddr::V6(address) => (u128::from(address), 128),
     }
 }
 
 fn parse_cidr(text: &str) -> Option<(IpAddr, u32)> {
-    let (parse_source_address, length) =
-        text.split_once('/').map_or((text, None), |(a, l)| (a, Some(l)));
-    let parse_source_address: IpAddr = parse_source_address.parse().ok()?;
-    let width = aligned_bits(parse_source_address).1;
+    let (address, length) = text.split_once('/').map_or((text, None), |(a, l)| (a, Some(l)));
+    let address: IpAddr = address.parse().ok()?;
+    let width = aligned_bits(address).1;
     let length = length.map_or(Some(width), |l| l.parse().ok())?;
-    (length <= width).then_some((parse_source_address, length))
+    (length <= width).then_some((address, length))
 }
 
 impl TrustedProxies {
@@ -45,18 +44,21 @@ impl TrustedProxies {
     }
 
     /// Returns whether `address` belongs to a trusted proxy.
-    pub fn contains(&self, parse_source_address: IpAddr) -> bool {
-        let (bits, width) = aligned_bits(parse_source_address);
-        self.0.iter().any(|(parse_cidr, length)| {
-            let (parse_cidr, block_width) = aligned_bits(*parse_cidr);
-            let common_prefix = (bits ^ parse_cidr).leading_zeros();
+    pub fn contains(&self, address: IpAddr) -> bool {
+        let (bits, width) = aligned_bits(address);
+        self.0.iter().any(|(block, length)| {
+            let (block, block_width) = aligned_bits(*block);
+            let common_prefix = (bits ^ block).leading_zeros();
             block_width == width && common_prefix >= *length
         })
     }
 }
 
 fn malformed(reason: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("no PROXY header of version 2: {reason}"))
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("invalid PROXY protocol v2 header: {reason}"),
+    )
 }
 
 /// Returns the client address from an IPv4 or IPv6 header, or `None` for other families.
@@ -79,22 +81,22 @@ pub async fn read_client_address(io: &mut BoxedIo) -> io::Result<Option<IpAddr>>
     io.read_exact(&mut head).await?;
     let [.., version, family, high, low] = head;
     if head.get(..12) != Some(&SIGNATURE) {
-        return Err(malformed("it begins otherwise"));
+        return Err(malformed("wrong signature"));
     }
     let length = usize::from(u16::from_be_bytes([high, low]));
     if length > PAYLOAD_BYTES_MAX {
-        return Err(malformed("it is too long"));
+        return Err(malformed("too long"));
     }
     let mut payload = vec![0; length];
     io.read_exact(&mut payload).await?;
     match version {
         0x20 => Ok(None),
         0x21 => {
-            let found = parse_source_address(family, &payload)
-                .ok_or_else(|| malformed("it has no IP address"))?;
+            let found =
+                parse_source_address(family, &payload).ok_or_else(|| malformed("no IP address"))?;
             Ok(Some(found.to_canonical()))
         }
-        _ => Err(malformed("another version or command")),
+        _ => Err(malformed("unsupported version or command")),
     }
 }
 
@@ -109,18 +111,18 @@ mod tests {
 
     async fn read(bytes: Vec<u8>) -> io::Result<(Option<IpAddr>, Vec<u8>)> {
         let mut io: BoxedIo = Box::new(tokio::io::join(io::Cursor::new(bytes), tokio::io::sink()));
-        let parse_source_address = read_client_address(&mut io).await?;
+        let address = read_client_address(&mut io).await?;
         let mut remaining = Vec::new();
         io.read_to_end(&mut remaining).await?;
-        Ok((parse_source_address, remaining))
+        Ok((address, remaining))
     }
 
     #[tokio::test]
     async fn reads_client_address_and_consumes_only_header() {
         let v4 = [203, 0, 113, 7, 10, 0, 0, 1, 1, 2, 1, 187];
-        let (parse_source_address, remaining) = read(header(0x21, 0x11, &v4)).await.unwrap();
+        let (address, remaining) = read(header(0x21, 0x11, &v4)).await.unwrap();
         assert_eq!(
-            (parse_source_address.unwrap().to_string(), &remaining[..]),
+            (address.unwrap().to_string(), &remaining[..]),
             ("203.0.113.7".into(), &b"then TLS"[..])
         );
         let v6 = [&Ipv6Addr::LOCALHOST.octets()[..], &[0; 20], &[4, 0, 1, 9]].concat();
@@ -140,7 +142,7 @@ mod tests {
     fn matches_addresses_and_cidr_blocks() {
         let texts = ["10.1.0.0/16", "192.0.2.1", "fd00::/8"].map(ToOwned::to_owned);
         let proxies = TrustedProxies::parse(&texts).unwrap();
-        for (parse_source_address, is_proxy) in [
+        for (address, is_proxy) in [
             ("10.1.2.3", true),
             ("10.2.0.1", false),
             ("192.0.2.1", true),
@@ -149,11 +151,7 @@ mod tests {
             ("fd12::1", true),
             ("2001:db8::1", false),
         ] {
-            assert_eq!(
-                proxies.contains(parse_source_address.parse().unwrap()),
-                is_proxy,
-                "{parse_source_address}"
-            );
+            assert_eq!(proxies.contains(address.parse().unwrap()), is_proxy, "{address}");
         }
         assert!(!TrustedProxies::default().contains(IpAddr::from([127, 0, 0, 1])));
         for invalid in ["10.0.0.0/33", "10.0.0", "", "a/8", "::/129"] {

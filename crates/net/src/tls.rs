@@ -58,7 +58,7 @@ impl std::fmt::Debug for NodeTls {
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A PEM file is unreadable or malformed.
-    #[error("`{path}` can't be read as PEM")]
+    #[error("failed to read PEM file `{path}`")]
     Pem {
         /// The file's path.
         path: String,
@@ -66,11 +66,11 @@ pub enum TlsError {
         source: rustls::pki_types::pem::Error,
     },
     /// The console's certificate does not match the named setting.
-    #[error("console.certificate does not go with {0}")]
+    #[error("console.certificate does not match {0}")]
     Console(&'static str, #[source] rustls::Error),
     /// The certificates and key do not form a valid TLS configuration.
-    #[error("the certificates can't be used")]
-    Unusable(#[source] Box<dyn std::error::Error + Send + Sync>),
+    #[error("invalid TLS certificates or key")]
+    Invalid(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
 /// Reads all certificates in a PEM file.
@@ -87,7 +87,7 @@ pub fn node_name(cluster: &str, node: NodeId) -> String {
 impl NodeTls {
     /// Loads a node's certificate, key and CAs. `cluster` is the cluster's name.
     pub fn load(config: &TlsFiles, cluster: &str) -> Result<Self, TlsError> {
-        let invalid = |e: Box<dyn std::error::Error + Send + Sync>| TlsError::Unusable(e);
+        let invalid = |e: Box<dyn std::error::Error + Send + Sync>| TlsError::Invalid(e);
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut roots = RootCertStore::empty();
         let ca_certificates = certificates(&config.ca)?;
@@ -168,13 +168,13 @@ impl NodeTls {
     /// Accepts a peer's connection and returns the node named in its certificate.
     pub async fn accept_peer(&self, io: BoxedIo) -> io::Result<(BoxedIo, NodeId)> {
         let stream = self.peers.accept(io).await;
-        let stream = stream.inspect_err(|e| self.log_rejection("a node that calls", e))?;
+        let stream = stream.inspect_err(|e| self.log_rejection("an inbound peer", e))?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let node =
             certificate.and_then(|c| node_in_certificate(c, &self.cluster)).ok_or_else(|| {
                 io::Error::new(
                     io::ErrorKind::PermissionDenied,
-                    "the certificate names no node of this cluster",
+                    "the certificate does not identify a node of this cluster",
                 )
             })?;
         Ok((Box::new(stream), node))
@@ -194,7 +194,7 @@ impl NodeTls {
     fn log_rejection(&self, peer: &str, error: &io::Error) {
         let Some(reason) = rejection_reason(error) else { return };
         if self.rejection_log.is_due() {
-            tracing::warn!("the certificate of {peer} is refused: {reason}");
+            tracing::warn!("rejected the certificate of {peer}: {reason}");
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::supervisor::TaskFailure;
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum NodeFailure {
     /// The disk failed, or stored data is corrupt.
-    #[error("its store can't be relied on: {0}")]
+    #[error("store failure: {0}")]
     Store(StoreError),
     /// A supervised task failed. This is always a bug.
     #[error(transparent)]
@@ -23,7 +23,7 @@ pub enum NodeFailure {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The configuration is invalid.
-    #[error("the configuration can't be used")]
+    #[error("invalid configuration")]
     Config(#[from] ConfigError),
     /// A certificate or its key is unusable.
     #[error(transparent)]
@@ -32,13 +32,13 @@ pub enum StartError {
     #[error(transparent)]
     Open(OpenError),
     /// The store failed.
-    #[error("the store can't be opened")]
+    #[error("failed to open the store")]
     Store(#[from] StoreError),
     /// The audit log could not be opened.
     #[error(transparent)]
     AuditLog(#[from] tidegate_audit_log::OpenError),
     /// A listener could not be bound.
-    #[error("`{address}` can't be listened on")]
+    #[error("failed to listen on `{address}`")]
     Listen {
         /// The configured address.
         address: String,
@@ -50,7 +50,7 @@ pub enum StartError {
     Topology(ControllerError),
     /// A Raft group uses a newer apply version than this build supports.
     #[error(
-        "{group} is applied by version {version}, and this node knows {max} at most: start a \
+        "{group} uses apply version {version}, but this node supports at most {max}: start a \
          newer build"
     )]
     Version {
@@ -63,13 +63,13 @@ pub enum StartError {
     },
     /// A running node already uses this node's ID.
     #[error(
-        "another node runs as {0}: each needs a number and a store of its own, and a copy of a \
-         store is no new node"
+        "another node is already running as {0}: each node needs its own ID and store, and a \
+         copied store cannot be used as a new node"
     )]
     DuplicateNode(NodeId),
-    /// The directory would reject `--distrust`.
-    #[error("--distrust is refused: {0}")]
-    Distrust(String),
+    /// The directory would reject `--revoke-node`.
+    #[error("--revoke-node rejected: {0}")]
+    RevokeNode(String),
     /// The console's host name differs from the one that its passkeys are bound to.
     #[error("{0}")]
     ConsoleName(String),

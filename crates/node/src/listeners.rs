@@ -44,9 +44,9 @@ impl Listeners {
         let connections_max = cluster.config.limits.connections_max;
         let peer_greeting = tls
             .clone()
-            .map_or_else(|| Handshake::KnownPeers(Arc::clone(&cluster.platform)), Handshake::Peers);
-        let aws_greeting = tls.clone().map_or(Handshake::Plain, Handshake::Aws);
-        let grpc_greeting = tls.map_or(Handshake::Plain, Handshake::Clients);
+            .map_or_else(|| Handshake::PlainPeers(Arc::clone(&cluster.platform)), Handshake::Peers);
+        let aws_greeting = tls.clone().map_or(Handshake::PlainClients, Handshake::Aws);
+        let grpc_greeting = tls.map_or(Handshake::PlainClients, Handshake::Clients);
 
         let socket = bind(platform, &addresses.peer).await?;
         let connections =

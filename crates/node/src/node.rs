@@ -45,7 +45,7 @@ impl Node {
         .await;
     }
 
-    /// Waits until this node has heard from every Raft group and knows the signing keys of `nodes`.
+    /// Waits until this node has contact with every Raft group and has the signing keys of `nodes`.
     /// In a new cluster that happens shortly after [`Node::ready`].
     pub async fn bootstrapped(&self, nodes: &[u64]) {
         self.wait_for_view(|view| {
@@ -68,7 +68,7 @@ impl Node {
     /// must then be shut down, and resyncs on its next start.
     pub async fn evicted(&self) {
         let mut status = self.cluster.status.subscribe();
-        if status.wait_for(|status| *status == NodeStatus::Void).await.is_err() {
+        if status.wait_for(|status| *status == NodeStatus::RestartRequired).await.is_err() {
             core::future::pending::<()>().await;
         }
     }
@@ -157,7 +157,7 @@ impl Node {
         self.listeners.stop_clients();
         let drained = self.supervisor.drain_client_listeners();
         if tokio::time::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
-            tracing::info!("calls that are still under way are broken off");
+            tracing::info!("drain timed out; aborting in-flight requests");
         }
         self.audit_log.before_stop().await;
         self.shutdown().await;

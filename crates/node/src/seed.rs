@@ -127,7 +127,7 @@ pub(crate) async fn accounts(
 ) -> Result<String, ServiceError> {
     let view = cluster.views.load();
     if !view.directory.cluster().is_some_and(|c| c.development) {
-        let message = "accounts are planted only in a cluster that was created in development mode";
+        let message = "accounts can only be seeded in a cluster created in development mode";
         return Err(ServiceError::new(Reason::DevelopmentOnly, message));
     }
     let mut tasks = Vec::new();
@@ -140,7 +140,7 @@ pub(crate) async fn accounts(
             None => view.directory.group_for(number),
         };
         let no_group =
-            || ServiceError::new(Reason::NotReady, "the cluster has no group of accounts");
+            || ServiceError::new(Reason::NotReady, "the cluster has no Raft group for accounts");
         let group = group.ok_or_else(no_group)?;
         let commands = group_commands(cluster, account)?;
         tasks.push(async move { propose(cluster, group, number, &commands).await });

@@ -92,7 +92,7 @@ fn check_stored_state(Storage { config, view, .. }: &Storage) -> Result<(), Star
     if let Some((group, version)) = upgrade::find_unsupported_group(view, max) {
         return Err(StartError::Version { group, version, max });
     }
-    node_revocation::check(config, view).map_err(StartError::Distrust)?;
+    node_revocation::check(config, view).map_err(StartError::RevokeNode)?;
     sign_in::check_console_name(config, view).map_err(StartError::ConsoleName)
 }
 

@@ -27,10 +27,15 @@ fn account() -> Account {
         write!(
             text,
             r#"{comma}{{"Arn": "arn:aws:iam::123456789012:user/u{n}", "UserId": "AIDA{n}",
-            "AttachedManagedPolicies": [{{"PolicyArn": "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"}}, {{"PolicyArn": "arn:aws:iam::aws:policy/PowerUserAccess"}}],
-            "UserPolicyList": [{{"PolicyName": "own", "PolicyDocument": {{"Version": "2012-10-17", "Statement": [
-              {{"Effect": "Allow", "Action": ["s3:PutObject", "s3:DeleteObject"], "Resource": "arn:aws:s3:::home/${{aws:username}}/*"}},
-              {{"Effect": "Deny", "Action": "s3:Delete*", "Resource": "*", "Condition": {{"BoolIfExists": {{"aws:MultiFactorAuthPresent": "false"}}}}}}]}}}}]}}"#
+            "AttachedManagedPolicies":
+              [{{"PolicyArn": "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"}},
+              {{"PolicyArn": "arn:aws:iam::aws:policy/PowerUserAccess"}}],
+            "UserPolicyList": [{{"PolicyName": "own", "PolicyDocument": {{"Version": "2012-10-17",
+              "Statement": [
+              {{"Effect": "Allow", "Action": ["s3:PutObject", "s3:DeleteObject"],
+                "Resource": "arn:aws:s3:::home/${{aws:username}}/*"}},
+              {{"Effect": "Deny", "Action": "s3:Delete*", "Resource": "*", "Condition":
+                {{"BoolIfExists": {{"aws:MultiFactorAuthPresent": "false"}}}}}}]}}}}]}}"#
         )
         .unwrap();
     }
@@ -57,7 +62,9 @@ fn compare_two_versions(bencher: divan::Bencher<'_, '_>) {
     let set = |buckets: usize| -> PolicySet {
         let statement = |n: usize| {
             format!(
-                r#"{{"Effect": "Allow", "Action": ["s3:Get*", "s3:Put*"], "Resource": "arn:aws:s3:::b{n}/*", "Condition": {{"IpAddress": {{"aws:SourceIp": "10.{n}.0.0/16"}}}}}}"#
+                r#"{{"Effect": "Allow",
+                    "Action": ["s3:Get*", "s3:Put*"], "Resource": "arn:aws:s3:::b{n}/*",
+                    "Condition": {{"IpAddress": {{"aws:SourceIp": "10.{n}.0.0/16"}}}}}}"#
             )
         };
         let statements: Vec<String> = (0..buckets).map(statement).collect();

@@ -21,7 +21,8 @@
 //! "#;
 //! let report = cases::run("photos.yaml", text, &|file: &str| Err(format!("`{file}` not found")))?;
 //! assert!(report.passed());
-//! assert!(cases::junit(&[report]).contains(r#"<testcase classname="photos" name="denied by default"/>"#));
+//! let xml = cases::junit(&[report]);
+//! assert!(xml.contains(r#"<testcase classname="photos" name="denied by default"/>"#));
 //! # Ok::<(), tidegate_policy_analysis::cases::CaseFileError>(())
 //! ```
 

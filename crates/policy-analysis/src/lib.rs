@@ -3,7 +3,7 @@
 //! | task | entry point |
 //! |--|--|
 //! | lint a policy and apply suggested fixes | [`lint()`], [`lint_text`], [`apply_fixes`] |
-//! | find the conditions under which a request is allowed | [`reachability::outlook`] |
+//! | find the conditions under which a request is allowed | [`reachability::evaluate_symbolic`] |
 //! | find who can perform an action | [`reachability::who_can`] |
 //! | list what a principal can do | [`reachability::what_can`] |
 //! | find access granted outside an account | [`reachability::external_access`] |

@@ -22,6 +22,7 @@ mod autofix;
 mod conditions;
 mod fix;
 mod key_support;
+mod message;
 mod principals;
 mod redundancy;
 mod resources;
@@ -51,6 +52,8 @@ pub struct Finding {
     pub span: Span,
     /// The offending value as written. May be empty.
     pub subject: Box<str>,
+    /// A description of this mistake. [`LintCode::description`] describes the rule.
+    pub message: Box<str>,
     /// A suggested fix, if there is exactly one obvious choice.
     pub fix: Option<Fix>,
 }
@@ -78,9 +81,11 @@ impl fmt::Display for Finding {
 /// use tidegate_policy::{LintCode, PolicyDocument, PolicyKind};
 /// use tidegate_policy_analysis::lint;
 ///
-/// let text = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "iam:PassRole", "Resource": "*"}}"#;
+/// let text = r#"{"Version": "2012-10-17",
+///     "Statement": {"Effect": "Allow", "Action": "iam:PassRole", "Resource": "*"}}"#;
 /// let findings = lint(&PolicyDocument::parse(text, PolicyKind::Identity)?);
-/// assert_eq!(findings.iter().map(|f| f.code).collect::<Vec<_>>(), [LintCode::PassRoleWithStarInResource]);
+/// let codes: Vec<_> = findings.iter().map(|f| f.code).collect();
+/// assert_eq!(codes, [LintCode::PassRoleWithStarInResource]);
 /// # Ok::<(), tidegate_policy::PolicyError>(())
 /// ```
 pub fn lint(document: &PolicyDocument) -> Vec<Finding> {
@@ -88,10 +93,10 @@ pub fn lint(document: &PolicyDocument) -> Vec<Finding> {
     let Ok(parsed) = json::parse(document.source()) else { return Vec::new() };
     let Some(root) = parsed.root() else { return Vec::new() };
     let located = view::statements(root);
-    let mut into_findings = Vec::new();
+    let mut findings = Vec::new();
     let mut policy_diagnostics = Diagnostics::default();
     check_document(document, root, &mut policy_diagnostics);
-    into_findings.extend(policy_diagnostics.into_findings(document, None));
+    findings.extend(policy_diagnostics.into_findings(document, None));
     for (index, statement) in document.statements().iter().enumerate() {
         let view = StatementView::new(document, statement, located.get(index).copied());
         let mut diagnostics = Diagnostics::default();
@@ -101,9 +106,9 @@ pub fn lint(document: &PolicyDocument) -> Vec<Finding> {
         if let Some(&located) = located.get(index) {
             shape::check(located, &mut diagnostics);
         }
-        into_findings.extend(diagnostics.into_findings(document, Some(index)));
+        findings.extend(diagnostics.into_findings(document, Some(index)));
     }
-    into_findings
+    findings
 }
 
 /// Parses and lints a policy. A parse error is returned as a single finding.
@@ -132,6 +137,7 @@ pub fn lint_text(text: &str, kind: PolicyKind) -> Vec<Finding> {
         column: error.column(),
         span: error.span(),
         subject: name.map_or("", |(name, _)| name).into(),
+        message: message::for_parse_error(text, &error).into(),
         fix,
     }]
 }
@@ -213,7 +219,8 @@ impl Diagnostics {
         let finding = |diagnostic: Diagnostic| {
             let (line, column) = line_and_column(document.source(), diagnostic.span.start);
             let Diagnostic { code, span, subject, fix } = diagnostic;
-            Finding { code, statement, line, column, span, subject, fix }
+            let message = message::for_finding(code, &subject, fix.as_ref()).into();
+            Finding { code, statement, line, column, span, subject, message, fix }
         };
         self.0.into_iter().map(finding).collect()
     }

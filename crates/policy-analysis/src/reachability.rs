@@ -11,9 +11,11 @@
 //! use tidegate_policy::*;
 //!
 //! let text = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "s3:Get*",
-//!     "Resource": "arn:aws:s3:::photos/${aws:username}/*", "Condition": {"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}}}}"#;
+//!     "Resource": "arn:aws:s3:::photos/${aws:username}/*",
+//!     "Condition": {"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}}}}"#;
 //! let source = PolicySource::UserInline { user: "ada".into(), name: "photos".into() };
-//! let policy = CompiledPolicy::compile(source, &PolicyDocument::parse(text, PolicyKind::Identity)?);
+//! let document = PolicyDocument::parse(text, PolicyKind::Identity)?;
+//! let policy = CompiledPolicy::compile(source, &document);
 //! let set = PolicySet { identity: vec![Arc::new(policy)], ..PolicySet::default() };
 //! let ada = Principal::user("123456789012".parse()?, "/", "ada", "AIDAEXAMPLE");
 //!

@@ -111,8 +111,17 @@ fn decide_composed(bencher: Bencher<'_, '_>, k: usize) {
 fn enterprise_policy_set() -> PolicySet {
     let full =
         r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
-    let regions = r#"{"Version":"2012-10-17","Statement":{"Sid":"Regions","Effect":"Deny","NotAction":["iam:*","sts:*","organizations:*","support:*"],"Resource":"*","Condition":{"StringNotEquals":{"aws:RequestedRegion":["eu-west-1","eu-central-1","us-east-1"]},"ArnNotLike":{"aws:PrincipalArn":"arn:aws:iam::*:role/breakglass"}}}}"#;
-    let guard = r#"{"Version":"2012-10-17","Statement":[{"Sid":"Trail","Effect":"Deny","Action":["cloudtrail:StopLogging","cloudtrail:DeleteTrail"],"Resource":"*"},{"Sid":"Public","Effect":"Deny","Action":"s3:PutBucketPublicAccessBlock","Resource":"*"}]}"#;
+    let regions = concat!(
+        r#"{"Version":"2012-10-17","Statement":{"Sid":"Regions","Effect":"Deny","#,
+        r#""NotAction":["iam:*","sts:*","organizations:*","support:*"],"Resource":"*","#,
+        r#""Condition":{"StringNotEquals":{"aws:RequestedRegion":["eu-west-1","eu-central-1","#,
+        r#""us-east-1"]},"ArnNotLike":{"aws:PrincipalArn":"arn:aws:iam::*:role/breakglass"}}}}"#,
+    );
+    let guard = concat!(
+        r#"{"Version":"2012-10-17","Statement":[{"Sid":"Trail","Effect":"Deny","Action":"#,
+        r#"["cloudtrail:StopLogging","cloudtrail:DeleteTrail"],"Resource":"*"},{"Sid":"Public","#,
+        r#""Effect":"Deny","Action":"s3:PutBucketPublicAccessBlock","Resource":"*"}]}"#,
+    );
     let managed = [
         "AmazonS3ReadOnlyAccess",
         "AmazonEC2ReadOnlyAccess",
@@ -157,7 +166,7 @@ fn enterprise_policy_set() -> PolicySet {
 }
 
 fn unknown(name: &str) -> ! {
-    panic!("AWS has no managed policy {name}")
+    panic!("unknown AWS managed policy {name}")
 }
 
 /// Searches each of the enterprise user's policies separately.
@@ -183,7 +192,9 @@ fn large_resource_policy() -> Arc<CompiledPolicy> {
             ""
         };
         format!(
-            r#"{{"Sid":"S{n}","Effect":"Allow","Principal":{{"AWS":"arn:aws:iam::123456789012:role/team-{n}"}},"Action":["s3:GetObject","s3:PutObject"],"Resource":"arn:aws:s3:::shared/team-{n}/*"{condition}}}"#
+            r#"{{"Sid":"S{n}","Effect":"Allow","Principal":
+                {{"AWS":"arn:aws:iam::123456789012:role/team-{n}"}},"Action":["s3:GetObject",
+                "s3:PutObject"],"Resource":"arn:aws:s3:::shared/team-{n}/*"{condition}}}"#
         )
     };
     let statements: Vec<String> = (0..500).map(statement).collect();
@@ -242,7 +253,11 @@ fn parse_and_compile_aws_managed(bencher: Bencher<'_, '_>) {
 fn six_kib() -> String {
     let statement = |n: usize| {
         format!(
-            r#"{{"Sid":"Statement{n}","Effect":"Allow","Action":["s3:GetObject","s3:PutObject","dynamodb:Query"],"Resource":["arn:aws:s3:::bucket-{n}/folder/*","arn:aws:dynamodb:eu-west-1:123456789012:table/t{n}"],"Condition":{{"StringEquals":{{"aws:RequestedRegion":["eu-west-1","eu-central-1"]}},"Bool":{{"aws:SecureTransport":["true"]}}}}}}"#
+            r#"{{"Sid":"Statement{n}","Effect":"Allow","Action":["s3:GetObject",
+                "s3:PutObject","dynamodb:Query"],"Resource":["arn:aws:s3:::bucket-{n}/folder/*",
+                "arn:aws:dynamodb:eu-west-1:123456789012:table/t{n}"],
+                "Condition":{{"StringEquals":{{"aws:RequestedRegion":["eu-west-1","eu-central-1"]}},
+                "Bool":{{"aws:SecureTransport":["true"]}}}}}}"#
         )
     };
     let statements: Vec<String> = (0..19).map(statement).collect();

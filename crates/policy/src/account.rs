@@ -9,7 +9,7 @@ pub struct AccountId([u8; 12]);
 
 /// Error returned for an invalid account ID.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is not an account id: twelve digits are needed")]
+#[error("invalid account ID `{0}`: expected 12 digits")]
 pub struct AccountIdError(Box<str>);
 
 impl AccountId {

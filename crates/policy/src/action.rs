@@ -17,7 +17,8 @@ pub struct Action {
 /// Error returned for an invalid action name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is not an action: expected `service:Name` in letters, digits, hyphens, and no wildcard"
+    "invalid action `{0}`: expected `service:Name` with letters, digits and hyphens, and no \
+     wildcards"
 )]
 pub struct ActionError(String);
 

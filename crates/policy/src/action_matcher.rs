@@ -129,7 +129,9 @@ mod tests {
             name in "(a|b|aaaaaaaaaaaaaaaaaaaaaaaaaaaaa){1,3}",
         ) {
             let action = Action::parse(&format!("a:{name}")).unwrap();
-            for pattern in [&pattern, &format!("a:{pattern}"), &format!("a:{name}"), &format!("a:{name}*")] {
+            for pattern in
+                [&pattern, &format!("a:{pattern}"), &format!("a:{name}"), &format!("a:{name}*")]
+            {
                 let expected = wildcard_matches(pattern, action.lower());
                 let found = ActionMatcher::new(pattern).matches(&action, Budget::UNLIMITED);
                 prop_assert_eq!(found, expected, "{}", pattern);

@@ -11,7 +11,7 @@ pub struct Arn(Arc<str>);
 
 /// Error returned for an invalid ARN.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is not an ARN: {expected}")]
+#[error("invalid ARN `{text}`: {expected}")]
 pub struct ArnError {
     text: String,
     expected: &'static str,
@@ -33,7 +33,7 @@ impl Arn {
     pub fn parse(text: &str) -> Result<Self, ArnError> {
         let invalid = |expected| Err(ArnError { text: text.chars().take(200).collect(), expected });
         if text.len() > ARN_MAX {
-            return invalid("it is longer than 2048 characters");
+            return invalid("longer than 2048 characters");
         }
         let parts: Vec<&str> = text.splitn(6, ':').collect();
         match parts.as_slice() {
@@ -44,7 +44,7 @@ impl Arn {
                 let is_valid_account =
                     account.is_empty() || *account == "aws" || account.parse::<AccountId>().is_ok();
                 if !is_valid_account && !account.contains(['*', '?']) {
-                    return invalid("the account must be twelve digits or empty");
+                    return invalid("the account ID must be 12 digits or empty");
                 }
                 Ok(Self(text.into()))
             }

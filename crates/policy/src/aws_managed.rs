@@ -23,14 +23,14 @@ const COMPROMISED_KEY_EXTRA_DENY: &str = concat!(
     r#""tidegate:ConfigureLinkModel","tidegate:CreateAccount","tidegate:CreateJoinToken","#,
     r#""tidegate:CreateSink","tidegate:DeleteSink","#,
     r#""tidegate:DeleteAccount","tidegate:DeleteHardwareToken","tidegate:DrainNode","#,
-    r#""tidegate:EndInstance","tidegate:EvictNode","tidegate:ImportHardwareToken","#,
-    r#""tidegate:LiftQuarantine","tidegate:MoveAccount","#,
+    r#""tidegate:DeregisterInstance","tidegate:EvictNode","tidegate:ImportHardwareToken","#,
+    r#""tidegate:LiftQuarantine","tidegate:MigrateAccount","#,
     r#""tidegate:Quarantine","tidegate:RecoverCluster","tidegate:RegisterInstance","#,
     r#""tidegate:RegisterNode","tidegate:RemoveNode","tidegate:RetireNode","#,
     r#""tidegate:SetClock","tidegate:SetIssuing","tidegate:SetQuota","#,
     r#""tidegate:PutSignInProvider","tidegate:DeleteSignInProvider","#,
     r#""tidegate:RevokeSessions","tidegate:UnlockUser","#,
-    r#""tidegate:TransferLeader","tidegate:VoidSessions""#,
+    r#""tidegate:TransferLeader","tidegate:RevokeSessionsBefore""#,
     r#"]},"#,
 );
 

@@ -61,7 +61,7 @@ impl<T> ParsedValues<T> {
     fn any(&self, matches: impl Fn(&T) -> bool) -> Truth {
         if self.values.iter().any(matches) {
             Truth::True
-        } else if self.has_invalid && !bug(Bug::UnreadableIsNoMatch) {
+        } else if self.has_invalid && !bug(Bug::InvalidValueIsFalse) {
             Truth::Unknown
         } else {
             Truth::False
@@ -72,7 +72,7 @@ impl<T> ParsedValues<T> {
     fn compare<A>(&self, actual: Option<A>, matches: impl Fn(&A, &T) -> bool) -> Truth {
         match actual {
             Some(actual) => self.any(|expected| matches(&actual, expected)),
-            None if bug(Bug::UnreadableIsNoMatch) => Truth::False,
+            None if bug(Bug::InvalidValueIsFalse) => Truth::False,
             // With no policy values, even an invalid request value cannot match.
             None => self
                 .any(|_| false)
@@ -225,9 +225,7 @@ impl Condition {
                 let present = |v: &&str| !v.is_empty() || bug(Bug::EmptyValueCountsInSets);
                 let set = || values.iter().flat_map(|v| v.iter()).filter(present);
                 match (qualifier, set().next()) {
-                    (Qualifier::ForAllValues, None) => {
-                        (!bug(Bug::ForAllValuesFailsOnNothing)).into()
-                    }
+                    (Qualifier::ForAllValues, None) => (!bug(Bug::ForAllValuesFailsOnEmpty)).into(),
                     (Qualifier::ForAllValues, Some(_)) => Truth::all(set().map(matches)),
                     (_, None) => operator.if_exists.into(),
                     // If any value is not an ARN, no match is certain.
@@ -281,7 +279,7 @@ impl Condition {
             PolicyValues::Like(list) => list.iter().any(|w| w.like(actual, request, rules)).into(),
             PolicyValues::Arn(list) => {
                 let truth = Truth::any(list.iter().map(|w| w.arn_like(actual, request, rules)));
-                if bug(Bug::UnreadableIsNoMatch) {
+                if bug(Bug::InvalidValueIsFalse) {
                     (truth == Truth::True).into()
                 } else if self.operator.negated && rules == Rules::Aws && !is_arn(actual) {
                     Truth::Unknown

@@ -224,7 +224,7 @@ impl Waived {
         match (named, kind) {
             (PrincipalMatch::Account, _) => Self::NOTHING,
             (PrincipalMatch::Anyone, _) if bug(Bug::StarWaivesOnlyIdentity) => Self::IDENTITY,
-            (PrincipalMatch::Identity, _) if bug(Bug::RoleArnWaivesTheBoundary) => Self::EVERYTHING,
+            (PrincipalMatch::Identity, _) if bug(Bug::RoleArnWaivesBoundary) => Self::EVERYTHING,
             (PrincipalMatch::Identity, PrincipalKind::User)
             | (PrincipalMatch::Session | PrincipalMatch::Anyone, _) => Self::EVERYTHING,
             // The session's role, or the user that created the federated session.

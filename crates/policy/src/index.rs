@@ -93,7 +93,7 @@ enum TailKind {
     /// The tail is `*`, which matches anything.
     Star,
     /// The element is not indexed, because it is negated, absent or too large.
-    Whole,
+    Unindexed,
     /// An index into `StatementIndex::tails`.
     Tail(u32),
     /// Match the statement's resource pattern at this index in full. Used for patterns with
@@ -120,7 +120,7 @@ impl PackedTail {
         match self.0 {
             0 => TailKind::End,
             1 => TailKind::Star,
-            2 => TailKind::Whole,
+            2 => TailKind::Unindexed,
             tail if tail % 2 == 1 => TailKind::Tail((tail - 3) / 2),
             pattern => TailKind::Pattern((pattern - 4) / 2),
         }
@@ -266,7 +266,7 @@ impl StatementIndex {
     fn matches_tail(&self, packed: PackedTail, rest: &[u8], budget: Budget<'_>) -> bool {
         match packed.unpack() {
             TailKind::End => rest.is_empty(),
-            TailKind::Star | TailKind::Pattern(_) | TailKind::Whole => true,
+            TailKind::Star | TailKind::Pattern(_) | TailKind::Unindexed => true,
             TailKind::Tail(number) => {
                 self.tails.get(number as usize).is_some_and(|tail| tail.matches(rest, budget))
             }
@@ -299,7 +299,7 @@ impl IndexEntry {
         covers_action
             && match self.resource.unpack() {
                 TailKind::End | TailKind::Star | TailKind::Tail(_) => true,
-                TailKind::Whole => check(CompiledStatement::covers_resource),
+                TailKind::Unindexed => check(CompiledStatement::covers_resource),
                 TailKind::Pattern(number) => candidate
                     .statement()
                     .is_some_and(|statement| statement.covers_by_pattern(number as usize, request)),

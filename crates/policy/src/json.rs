@@ -306,7 +306,7 @@ impl<'a> Parser<'a> {
                 return Err(JsonError {
                     duplicate_key: true,
                     offset: start,
-                    expected: "each key once in an object".to_owned(),
+                    expected: "unique object keys".to_owned(),
                     found: format!("`{key}` again"),
                 });
             }
@@ -371,7 +371,7 @@ impl<'a> Parser<'a> {
         self.offset += 1;
         known.ok_or_else(|| {
             self.offset = start;
-            self.fail("an escape that JSON knows")
+            self.fail("a valid escape sequence")
         })
     }
 

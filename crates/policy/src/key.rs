@@ -138,7 +138,7 @@ impl Key {
         if request.context.is_overriding() {
             return self.simulated(request);
         }
-        if bug(Bug::ContextSpeaksForThePrincipal) {
+        if bug(Bug::ContextOverridesPrincipal) {
             let from_context = request.context.get(&self.to_string());
             return from_context.map(Values::from).or_else(|| self.resolve(request));
         }
@@ -214,13 +214,13 @@ impl Key {
                 let service = principal.kind == PrincipalKind::Service;
                 return service.then_some(Values::Many(&principal.service_names));
             }
-            Self::PrincipalTag(tag) if bug(Bug::TagKeysKeepTheirCase) => {
+            Self::PrincipalTag(tag) if bug(Bug::TagKeysAreCaseSensitive) => {
                 principal.tags.iter().find(|(key, _)| **key == **tag).map(|(_, value)| &**value)
             }
             Self::PrincipalTag(tag) => principal.tag(tag),
             Self::ResourceAccount => request.owner(),
             Self::ResourceTag(name) => match request.resource_facts {
-                Some(facts) if !bug(Bug::ContextSpeaksForTheResource) => facts.tag(tag_key(name)),
+                Some(facts) if !bug(Bug::ContextOverridesResource) => facts.tag(tag_key(name)),
                 _ => return from_context(name),
             },
             Self::ResourceOrgId(name) => match request.resource_organization() {
@@ -264,7 +264,7 @@ fn has_arn(principal: &Principal) -> bool {
 }
 
 fn signed_arn(principal: &Principal) -> Option<&str> {
-    if bug(Bug::PrincipalArnIsTheSessions) {
+    if bug(Bug::PrincipalArnIsSessionArn) {
         return has_arn(principal).then_some(&*principal.arn);
     }
     has_arn(principal).then_some(&*principal.principal_arn)

@@ -210,7 +210,7 @@ fn statements(node: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Statement>,
                 return syntax_error(
                     LintCode::UniqueSidsRequired,
                     item.span(),
-                    "each `Sid` once",
+                    "a unique `Sid`",
                     format!("`{sid}` again"),
                 );
             }
@@ -290,6 +290,7 @@ fn element(
     let misplaced = |code: LintCode, expected: &str| {
         syntax_error(code, member.key_span(), expected, format!("`{key}`"))
     };
+    let principals = || principals::principals(value, grammar);
     match key {
         "Sid" => found.sid = Some(sid(value, kind)?),
         "Effect" => found.effect = Some(effect(value, grammar)?),
@@ -340,18 +341,17 @@ fn element(
             );
         }
         "Principal" => {
-            found.principals =
-                Some(PrincipalBlock::Principal(principals::principals(value, grammar)?));
+            found.principals = Some(PrincipalBlock::Principal(principals()?));
         }
         "NotPrincipal" => {
-            found.principals =
-                Some(PrincipalBlock::NotPrincipal(principals::principals(value, grammar)?));
+            found.principals = Some(PrincipalBlock::NotPrincipal(principals()?));
         }
         "Condition" => found.conditions = conditions(value)?,
         _ => {
             return misplaced(
                 LintCode::InvalidPolicyElement,
-                "one of `Sid`, `Effect`, `Principal`, `Action`, `Resource` (or their `Not` forms) and `Condition`",
+                "one of `Sid`, `Effect`, `Principal`, `Action`, `Resource` (or their `Not` \
+                 forms) and `Condition`",
             );
         }
     }
@@ -433,7 +433,7 @@ fn conditions(node: Located<'_, '_>) -> Result<Vec<ConditionEntry>, SyntaxError>
         if operators.contains(&operator) {
             let code = LintCode::DuplicateKeysWithDifferentCase;
             let found = format!("`{operator}` again");
-            return syntax_error(code, block.key_span(), "each operator once", found);
+            return syntax_error(code, block.key_span(), "unique condition operators", found);
         }
         operators.push(operator);
         let keys = object(block, "an object of condition keys")?;
@@ -452,7 +452,7 @@ fn conditions(node: Located<'_, '_>) -> Result<Vec<ConditionEntry>, SyntaxError>
             };
             if repeated {
                 let code = LintCode::DuplicateKeysWithDifferentCase;
-                let expected = "each key once, whatever its case";
+                let expected = "unique condition keys (ignoring case)";
                 return syntax_error(code, member.key_span(), expected, format!("`{key}` again"));
             }
             let mut values = Vec::with_capacity(member.one_or_many().count());

@@ -68,10 +68,10 @@ impl PrincipalElement {
         }
         let is_exempt = match effect {
             StatementEffect::Allow => matched.max().is_some(),
-            StatementEffect::Deny if bug(Bug::NotPrincipalSparesWhoeverIsListed) => {
+            StatementEffect::Deny if bug(Bug::NotPrincipalExemptsAnyListed) => {
                 matched.max().is_some()
             }
-            StatementEffect::Deny if has_boundary && !bug(Bug::NotPrincipalForgetsTheBoundary) => {
+            StatementEffect::Deny if has_boundary && !bug(Bug::NotPrincipalIgnoresBoundary) => {
                 false
             }
             StatementEffect::Deny => self.lists_every_name(principal),
@@ -135,12 +135,12 @@ impl PrincipalPattern {
             (Self::CanonicalUser(id), PrincipalMatch::Account) => {
                 principal.canonical_user_id.as_ref().is_some_and(|known| **known == **id)
             }
-            (Self::Arn(arn), PrincipalMatch::Identity) if bug(Bug::SessionArnIsTheRoles) => {
+            (Self::Arn(arn), PrincipalMatch::Identity) if bug(Bug::SessionArnMatchesAsRole) => {
                 **arn == *principal.entity_arn || **arn == *principal.arn
             }
             (Self::Arn(arn), PrincipalMatch::Session) => {
                 let matched = kind.is_session() && **arn == *principal.arn;
-                matched && !bug(Bug::SessionArnIsTheRoles)
+                matched && !bug(Bug::SessionArnMatchesAsRole)
             }
             (Self::Arn(arn), PrincipalMatch::Identity) => {
                 principal.account.is_some() && **arn == *principal.entity_arn

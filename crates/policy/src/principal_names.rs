@@ -76,8 +76,10 @@ mod tests {
     use crate::PolicyKind;
 
     const TEXT: &str = r#"{ "Version": "2012-10-17", "Statement": [
-  {"Effect":"Allow", "Principal": {"AWS": ["arn:aws:iam::000000000001:user/\u0061da", "000000000002"], "Service": "ec2.amazonaws.com"},
-   "Action":"sts:AssumeRole", "Condition": {"ArnEquals": {"aws:PrincipalArn": "arn:aws:iam::000000000001:user/ada"}}},
+  {"Effect":"Allow", "Principal": {"AWS": ["arn:aws:iam::000000000001:user/\u0061da",
+    "000000000002"], "Service": "ec2.amazonaws.com"},
+   "Action":"sts:AssumeRole",
+     "Condition": {"ArnEquals": {"aws:PrincipalArn": "arn:aws:iam::000000000001:user/ada"}}},
   {"Effect":"Deny", "Action":"sts:*", "Principal":{"AWS":"arn:aws:iam::000000000001:user/ada"}}]}"#;
 
     #[test]

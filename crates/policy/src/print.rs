@@ -199,21 +199,27 @@ mod tests {
         #[test]
         fn escapes_round_trip(value in any::<String>()) {
             let text = format!(
-                r#"{{"Statement":{{"Effect":"Deny","Action":"*","Resource":"*","Condition":{{"StringLike":{{"a:b":"{}"}}}}}}}}"#,
+                r#"{{"Statement":{{"Effect":"Deny","Action":"*","Resource":"*",
+                    "Condition":{{"StringLike":{{"a:b":"{}"}}}}}}}}"#,
                 escaped(&value),
             );
             let parsed = PolicyDocument::parse(&text, PolicyKind::Identity).unwrap();
             prop_assert_eq!(&*parsed.statements()[0].conditions[0].values[0], value.as_str());
             let printed = parsed.to_json();
             let reparsed = PolicyDocument::parse(&printed, PolicyKind::Identity).unwrap();
-            prop_assert_eq!(&reparsed.statements()[0].conditions, &parsed.statements()[0].conditions);
+            prop_assert_eq!(
+                &reparsed.statements()[0].conditions,
+                &parsed.statements()[0].conditions
+            );
             prop_assert_eq!(reparsed.to_json(), printed);
         }
     }
 
     #[test]
     fn prints_canonical_form() {
-        let text = r#"{"Statement":{"Action":["s3:Get*"],"Effect":"Allow","Resource":["*","arn:aws:s3:::\"b\\"],"Condition":{"Bool":{"aws:SecureTransport":true},"stringlike":{"a:b":[]}}}}"#;
+        let text = r#"{"Statement":{"Action":["s3:Get*"],"Effect":"Allow",
+            "Resource":["*","arn:aws:s3:::\"b\\"],"Condition":{"Bool":{"aws:SecureTransport":true},
+            "stringlike":{"a:b":[]}}}}"#;
         let printed = PolicyDocument::parse(text, PolicyKind::Identity).unwrap().to_json();
         let expected = r#"{
   "Version": "2008-10-17",

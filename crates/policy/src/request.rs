@@ -23,7 +23,7 @@ pub struct Request<'a> {
     pub organization: Option<&'a Organization>,
     /// Condition keys that cannot be derived from the other fields.
     pub context: &'a Context,
-    /// The work that evaluation may do; unlimited by default.
+    /// The limit on evaluation work; unlimited by default.
     pub budget: Budget<'a>,
 }
 

@@ -49,7 +49,7 @@ pub struct Element<P> {
 
 impl CompiledStatement {
     pub(crate) fn new(statement: &Statement, kind: PolicyKind, version: Version) -> Self {
-        let variables = version == Version::V2012 || bug(Bug::OldVersionKnowsVariables);
+        let variables = version == Version::V2012 || bug(Bug::OldVersionExpandsVariables);
         let (no_action, actions) = match &statement.actions {
             ActionBlock::Action(actions) => (false, actions),
             ActionBlock::NotAction(actions) => (true, actions),
@@ -201,5 +201,9 @@ fn implicit_exclusion(statement: &Statement) -> Option<&'static str> {
 }
 
 fn in_lower_case(action: &str) -> Box<str> {
-    if bug(Bug::ActionsKeepTheirCase) { action.into() } else { action.to_ascii_lowercase().into() }
+    if bug(Bug::ActionsAreCaseSensitive) {
+        action.into()
+    } else {
+        action.to_ascii_lowercase().into()
+    }
 }

@@ -76,7 +76,7 @@ impl<'a> TypeResult<'a> {
             has_principals: names,
             ..
         } = candidate;
-        if denies && self.allow.is_some() && bug(Bug::DenyIsForgottenBehindAnAllow) {
+        if denies && self.allow.is_some() && bug(Bug::DenyIgnoredAfterAllow) {
             return ControlFlow::Continue(());
         }
         // Without a principal element, all allows are equivalent.
@@ -165,7 +165,7 @@ impl<'a> LevelResults<'a> {
     /// Returns the combined result.
     pub(crate) fn combine(&self, levels: usize) -> TypeResult<'a> {
         let allowing = self.allowing.count_ones() as usize;
-        let enough = if bug(Bug::AnyLevelOfAnOrganizationSuffices) { 1 } else { levels };
+        let enough = if bug(Bug::AnyOrganizationLevelSuffices) { 1 } else { levels };
         TypeResult { allow: self.result.allow.filter(|_| allowing >= enough), ..self.result }
     }
 }
@@ -234,7 +234,7 @@ impl<'a> TypeResults<'a> {
 
 /// Returns whether the request is denied unless the resource policy allows it.
 pub fn resource_must_allow(resource_type: PolicyType, request: &Request<'_>) -> bool {
-    let trust = resource_type == PolicyType::Trust && !bug(Bug::TrustPolicyMayBeSilent);
+    let trust = resource_type == PolicyType::Trust && !bug(Bug::TrustPolicyNeedNotAllow);
     let must_allow = request.resource_facts.is_some_and(|facts| facts.policy_must_allow);
     trust || must_allow || request.is_cross_account() || request.principal.kind.is_accountless()
 }

@@ -360,8 +360,13 @@ mod tests {
             pattern in "[abé*?]{0,8}|\\*[abx*]{0,8}",
             text in "[abcéx😀]{0,12}|[ab]{0,4}c{300}[abx]{0,6}",
         ) {
-            let step_by_step =
-                matches(pattern.as_bytes(), 0..pattern.len(), text.as_bytes(), Rules::Aws, Budget::UNLIMITED);
+            let step_by_step = matches(
+                pattern.as_bytes(),
+                0..pattern.len(),
+                text.as_bytes(),
+                Rules::Aws,
+                Budget::UNLIMITED,
+            );
             prop_assert_eq!(wildcard_matches(&pattern, &text), step_by_step);
             let cut = TailMatcher::new(&pattern).matches(text.as_bytes(), Budget::UNLIMITED);
             prop_assert_eq!(cut, step_by_step);

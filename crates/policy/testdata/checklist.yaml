@@ -1,23 +1,23 @@
-# AWS's rules, one entry each: every entry is named by the `covers:` of some case in `cases/`, and a test holds it so.
+# AWS's rules, one per entry. A test checks that each appears in `covers:` of a case in `cases/`.
 
 # Policy evaluation logic.
 evaluation:
-  explicit-deny-identity: A deny in a policy of the user or role ends it.
-  explicit-deny-group: A deny in a policy of a group ends it.
-  explicit-deny-boundary: A deny in the boundary ends it, whatever the resource's policy waives.
-  explicit-deny-session: A deny in a session policy ends it.
-  explicit-deny-resource: A deny in the resource's policy ends it.
-  explicit-deny-scp: A deny in a service control policy ends it.
-  explicit-deny-endpoint: A deny in a VPC endpoint's policy ends it.
-  endpoint-limits: A VPC endpoint's policy must allow what passes through it.
-  explicit-deny-rcp: A deny in a resource control policy ends it.
+  explicit-deny-identity: A deny in a policy of the user or role overrides any allow.
+  explicit-deny-group: A deny in a policy of a group overrides any allow.
+  explicit-deny-boundary: A deny in the boundary overrides even a resource policy's allow.
+  explicit-deny-session: A deny in a session policy overrides any allow.
+  explicit-deny-resource: A deny in the resource policy overrides any allow.
+  explicit-deny-scp: A deny in a service control policy overrides any allow.
+  explicit-deny-endpoint: A deny in a VPC endpoint policy overrides any allow.
+  endpoint-limits: A VPC endpoint policy must allow requests through the endpoint.
+  explicit-deny-rcp: A deny in a resource control policy overrides any allow.
   rcp-every-level: Every level of resource control policies must allow.
   rcp-none: Without resource control policies nothing is limited.
   rcp-service-linked: Calls of service-linked roles are exempt from resource control policies.
   scp-every-level: Every level of service control policies must allow.
-  scp-root-user: Service control policies bind a member account's root user.
+  scp-root-user: Service control policies apply to a member account's root user.
   scp-service-linked: Service-linked roles are exempt from service control policies.
-  scp-management-account: The management account has none, so nothing of it is limited.
+  scp-management-account: Service control policies do not apply to the management account.
   named-user-identity: A resource policy that names the user needs no identity policy.
   named-user-boundary: A resource policy that names the user is not limited by the boundary.
   named-role-identity: A resource policy that names the role needs no identity policy.
@@ -35,30 +35,30 @@ evaluation:
   named-account-boundary: A resource policy that names the account is limited by the boundary.
   named-account-session: A resource policy that names the account is limited by the session policy.
   named-everyone-identity: A resource policy that names everyone needs no identity policy.
-  identity-user-and-groups: Policies of the user and of its groups are one.
-  identity-role: Policies of the role decide for its sessions.
+  identity-user-and-groups: User and group policies are combined.
+  identity-role: A role's policies apply to its sessions.
   boundary-limits: The boundary and the identity policy must both allow.
   session-limits: The session policy and the identity policy must both allow.
   session-of-role-without-policy: A role's session without a session policy has the role's permissions.
-  session-by-get-session-token: A session of a user's own acts as the user.
-  evaluation-error: What can't be evaluated never allows.
-  root-user: The root user needs no policy, and a resource's deny still denies.
+  session-by-get-session-token: A GetSessionToken session acts as the user.
+  evaluation-error: An evaluation error never allows.
+  root-user: The root user needs no policy, and a resource policy's deny still applies.
   trust-must-allow: A role's trust policy must allow; an identity's allow alone is not enough.
   key-policy-must-allow: A KMS key's policy must allow; an identity's allow alone is not enough.
   cross-account-both: Both accounts must allow.
-  cross-account-limits: Boundary and session of the caller limit across accounts.
-  cross-account-named-directly: Naming a user or session does not waive the identity policy across accounts.
-  anonymous: An anonymous caller has only resource policies.
+  cross-account-limits: The caller's boundary and session policy apply across accounts.
+  cross-account-named-directly: Naming a user or session still requires an identity policy across accounts.
+  anonymous: An anonymous caller can be allowed only by resource policies.
 
 # Elements of the language.
 language:
-  version-absent: Without `Version` a policy is of 2008-10-17.
-  version-values: Only the two versions are known.
+  version-absent: Without `Version` a policy defaults to 2008-10-17.
+  version-values: Only the two versions are valid.
   single-statement: "`Statement` may be one object."
   single-string: A list may be a single string.
   any-order: Elements in any order.
-  duplicate-key: A key twice in an object is an error.
-  id: "`Id` may stand in any policy."
+  duplicate-key: A duplicate key in an object is an error.
+  id: "`Id` may appear in any policy."
   principal-required: "`Principal` is required in resource and trust policies."
   principal-forbidden: "`Principal` is forbidden in identity policies."
   resource-forbidden-in-trust: "`Resource` is forbidden in trust policies."
@@ -66,12 +66,12 @@ language:
   sid-unique: A `Sid` is unique in its policy.
   value-types: Condition values may be strings, numbers or booleans.
   characters: Only U+0009, U+000A, U+000D and U+0020 to U+00FF.
-  case-of-actions: Actions and service prefixes are compared without regard to case.
-  case-of-keys: Condition keys are compared without regard to case, tag keys too.
-  case-of-values: Condition values are compared as the operator says.
-  case-of-resources: Resource ARNs are compared with regard to case.
-  case-of-principals: Principals in ARNs are compared with regard to case.
-  case-of-names: Names are compared as typed where a policy speaks of them.
+  case-of-actions: Actions and service prefixes are case-insensitive.
+  case-of-keys: Condition keys are case-insensitive, tag keys too.
+  case-of-values: Condition values are compared as the operator specifies.
+  case-of-resources: Resource ARNs are case-sensitive.
+  case-of-principals: Principals in ARNs are case-sensitive.
+  case-of-names: Names are case-sensitive in policies.
   wildcards-action: "`*` and `?` in actions."
   wildcards-resource: "`*` and `?` in resources."
   session-principal: A session principal names one session.
@@ -79,35 +79,35 @@ language:
   not-principal-forbidden: "`NotPrincipal` is forbidden in identity and trust policies."
   not-principal-deny: "`NotPrincipal` with `Deny` must list the account too, and role and session."
   arn-parts: ARN operators compare six parts one by one.
-  arn-equals-is-arn-like: "`ArnEquals` and `ArnLike` are one, as are their negations."
+  arn-equals-is-arn-like: "`ArnEquals` and `ArnLike` are equivalent, as are their negations."
   string-like-crosses: "`StringLike` crosses colons where `ArnLike` must not."
-  unique-id: A stored trust policy names a unique id, which a new user of the name does not have.
+  unique-id: A stored trust policy names a unique ID, which a recreated user does not have.
   principal-arn-role: "`aws:PrincipalArn` is the role's ARN, not the session's."
-  userid-session: "`aws:userid` of a session is the role's id and the session's name."
-  username-users-only: "`aws:username` is known of IAM users only."
+  userid-session: "`aws:userid` of a session is the role's ID and the session's name."
+  username-users-only: "`aws:username` is set for IAM users only."
   groups-are-no-principals: Groups are never principals.
   not-action-allow: "`NotAction` with `Allow` grants everything else."
   not-resource-allow: "`NotResource` with `Allow` grants everything else."
-  not-action-scp: "`NotAction` in a service control policy goes with `Deny`."
+  not-action-scp: "`NotAction` in a service control policy is used with `Deny`."
   analyzer-flags-not: Allowing by exclusion is flagged.
 
 # Conditions.
 condition:
-  and-over-operators: All operators must hold.
-  and-over-keys: All keys of an operator must hold.
+  and-over-operators: All operators must match.
+  and-over-keys: All keys of an operator must match.
   or-over-values: One listed value is enough.
-  nor-of-negated: A negated operator holds when no listed value matches.
+  nor-of-negated: A negated operator matches when no listed value matches.
   missing-positive: A missing key fails a positive operator.
   missing-negated: A missing key satisfies a negated operator.
   missing-if-exists: A missing key satisfies an operator with IfExists.
-  null-true: "`Null: true` holds for a missing key."
-  null-false: "`Null: false` holds for a key that is there."
+  null-true: "`Null: true` matches a missing key."
+  null-false: "`Null: false` matches a key that is present."
   null-if-exists: "`NullIfExists` is an error."
-  for-all-missing: "`ForAllValues` holds for a missing key."
-  for-all-empty: "`ForAllValues` holds for an empty set."
+  for-all-missing: "`ForAllValues` matches a missing key."
+  for-all-empty: "`ForAllValues` matches an empty set."
   for-any-missing: "`ForAnyValue` fails for a missing key."
   set-on-single-valued: A set operator on a single-valued key is flagged.
-  empty-in-set: For the set operators an empty string is no value.
+  empty-in-set: For the set operators an empty string counts as no value.
   empty-elsewhere: Elsewhere an empty string is a value.
   StringEquals: StringEquals
   StringNotEquals: StringNotEquals
@@ -141,47 +141,47 @@ condition:
   ForAllValues: The prefix ForAllValues.
   ForAnyValue: The prefix ForAnyValue.
   date-formats: Dates are ISO 8601 or epoch seconds.
-  date-wildcards: Dates know no wildcards.
-  private-addresses: A private range on aws:SourceIp is as good as any other.
+  date-wildcards: Dates do not support wildcards.
+  private-addresses: A private range on aws:SourceIp matches like any other range.
   token-issue-time-absent: aws:TokenIssueTime is absent with long-term keys.
   source-ip-absent: aws:SourceIp is absent through a VPC endpoint.
-  variables-in-resource: Variables in `Resource`, behind the fifth colon.
+  variables-in-resource: Variables in `Resource`, after the fifth colon.
   variables-in-string: Variables in values of string operators.
   variables-in-arn: Variables in values of ARN operators.
   variables-not-in-bool: No variables in values of Bool, nor of numbers, dates and addresses.
-  variable-escapes: "`${*}`, `${?}` and `${$}` are the characters."
-  variable-default: A default stands where the key is missing.
-  variable-single-valued: Only single-valued keys have variables.
-  variable-unresolved-resource: Unresolved in `Resource` it matches nothing.
-  variable-unresolved-positive: Unresolved in a positive operator it matches nothing.
-  variable-unresolved-negated: Unresolved in a negated operator it matches.
+  variable-escapes: "`${*}`, `${?}` and `${$}` are literal characters."
+  variable-default: The default is used when the key is missing.
+  variable-single-valued: Only single-valued keys can be variables.
+  variable-unresolved-resource: An unresolved variable in `Resource` matches nothing.
+  variable-unresolved-positive: An unresolved variable in a positive operator matches nothing.
+  variable-unresolved-negated: An unresolved variable in a negated operator matches.
 
-# Where most re-implementations fall, and the near miss of each.
+# Common pitfalls in reimplementations, each with a near miss.
 trap:
   star-and-boundary: "`*` in a resource policy is not limited by the boundary."
-  star-and-boundary/near: The account in a resource policy is.
+  star-and-boundary/near: An account in a resource policy is limited by the boundary.
   star-and-session: "`*` in a resource policy is not limited by the session policy."
-  star-and-session/near: The role in a resource policy is.
-  federated-without-policy: A federated session without a session policy may do nothing of its own.
-  federated-without-policy/near: A role's session without one may do what the role may.
+  star-and-session/near: A role in a resource policy is limited by the session policy.
+  federated-without-policy: A federated session without a session policy gets no identity-based permissions.
+  federated-without-policy/near: A role's session without a session policy has the role's permissions.
   version-absent: Without a version a variable is text.
-  version-absent/near: With 2012-10-17 it is a variable.
-  tag-key-case: Tag keys in condition keys are compared without regard to case.
-  tag-key-case/near: Tag values are compared with regard to case.
-  principal-wildcard: A wildcard inside a principal's ARN is refused.
-  principal-wildcard/near: The whole `*` is a principal.
-  recreated-principal: aws:PrincipalArn matches a user who was made again under the same name.
-  recreated-principal/near: A stored principal does not.
+  version-absent/near: With version 2012-10-17 a variable is substituted.
+  tag-key-case: Tag keys in condition keys are case-insensitive.
+  tag-key-case/near: Tag values are case-sensitive.
+  principal-wildcard: A wildcard inside a principal's ARN is rejected.
+  principal-wildcard/near: A lone `*` is a valid principal.
+  recreated-principal: aws:PrincipalArn matches a user recreated with the same name.
+  recreated-principal/near: A stored principal does not match a recreated user.
   mfa-absent: With long-term keys aws:MultiFactorAuthPresent is absent, so that Bool false does not match.
-  mfa-absent/near: With temporary credentials it is there and false.
+  mfa-absent/near: With temporary credentials the key is present and false.
   session-arn-drops-path: A session's ARN has no path.
-  session-arn-drops-path/near: The role's ARN has it.
-  variable-injection: A wildcard in a variable's value is a character.
+  session-arn-drops-path/near: The role's ARN includes the path.
+  variable-injection: A wildcard in a variable's value is a literal character.
   variable-injection/near: A wildcard in the policy is a wildcard.
-  arn-colons: ArnLike crosses no colon.
-  arn-colons/near: A resource pattern does.
-  scp-size: A service control policy's white space counts.
-  scp-size/near: A managed policy's does not.
+  arn-colons: ArnLike wildcards do not match colons.
+  arn-colons/near: Wildcards in a resource pattern match colons.
+  scp-size: A service control policy's whitespace counts toward its size.
+  scp-size/near: A managed policy's whitespace does not count.
 
 # Condition keys.
 key:

@@ -66,7 +66,7 @@ pub(crate) enum PullStep {
     /// Nothing: the page was unexpected, or more are coming.
     Wait,
     /// Request more pages.
-    Ask(PullRequest),
+    Request(PullRequest),
     /// Too much is staged: store these records without advancing the clock.
     Spill(Staged, Option<PullRequest>),
     /// The cut is reached: store these records, then advance the clock to the position.
@@ -283,12 +283,14 @@ impl Pulls {
                     self.active.remove(&origin);
                     return PullStep::Done(staged, upto);
                 }
-                Continuation::Ask => step = PullStep::Ask(pull.next_request(origin, self.nonce)),
+                Continuation::OnRequest => {
+                    step = PullStep::Request(pull.next_request(origin, self.nonce));
+                }
                 Continuation::Follows => {}
             }
         }
         if staged_bytes.max(pull.bytes) > STAGED_MAX {
-            let request = if let PullStep::Ask(request) = step { Some(request) } else { None };
+            let request = if let PullStep::Request(request) = step { Some(request) } else { None };
             return PullStep::Spill(pull.spill(), request);
         }
         step

@@ -1,11 +1,11 @@
-//! Version vectors: the sequence up to which a node has everything from each origin.
+//! Version vectors, which track how much of each origin's writes a node has received.
 
 use core::cmp::{Ordering, Reverse};
 
 use crate::{Dot, GroupId, Origin, lattice::Lattice};
 
-/// The number of incarnations per node that a clock keeps. Writes of a lost store may still be in
-/// flight, so its successor does not displace it immediately.
+/// The number of incarnations per node that a clock keeps. A node that loses its store starts a new
+/// incarnation, but writes from the old one may still be in flight, so it is not dropped at once.
 pub const INCARNATIONS_MAX: usize = 4;
 
 /// A version vector: for each origin, the sequence up to which there are no gaps. Clocks form a
@@ -168,7 +168,7 @@ mod tests {
         assert!(!clock.covers(Dot { origin: origin(1, 0), sequence: 6 }));
         assert!(
             !clock.covers(Dot { origin: origin(1, 1), sequence: 1 }),
-            "another generation is another origin"
+            "each generation is a separate origin"
         );
     }
 

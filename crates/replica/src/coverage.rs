@@ -80,7 +80,10 @@ mod tests {
         assert!(!check(CoverageScope::All).covered);
         assert!(check(CoverageScope::QuorumOfEachRegion).covered);
         assert!(check(CoverageScope::Region(region("b"))).covered);
-        assert!(!check(CoverageScope::Region(region("c"))).covered, "nobody is not everybody");
+        assert!(
+            !check(CoverageScope::Region(region("c"))).covered,
+            "an empty scope is not covered"
+        );
         assert!(check(CoverageScope::Nodes(vec![NodeId(4)])).covered);
         assert!(!check(CoverageScope::Region(region("zz"))).covered);
     }

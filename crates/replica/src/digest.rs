@@ -104,7 +104,10 @@ mod tests {
     proptest! {
         #[test]
         fn is_order_independent_and_invertible(
-            records in prop::collection::vec((any::<u8>(), prop::collection::vec(any::<u8>(), 0..4), 0..9u64), 1..20),
+            records in prop::collection::vec(
+                (any::<u8>(), prop::collection::vec(any::<u8>(), 0..4), 0..9u64),
+                1..20,
+            ),
         ) {
             let records: Vec<_> = records.into_iter().map(|(k, v, r)| record(k, v, r)).collect();
             let (mut forward, mut backward) = (StateDigest::default(), StateDigest::default());
@@ -133,6 +136,6 @@ mod tests {
         assert_ne!(digest(record(1, vec![1], 1)), digest(record(1, vec![1], 2)));
         let mut keyed = StateDigest::keyed([1; 32]);
         keyed.add(&record(1, vec![1], 1));
-        assert_ne!(keyed.to_bytes(), digest(record(1, vec![1], 1)), "another key");
+        assert_ne!(keyed.to_bytes(), digest(record(1, vec![1], 1)), "different key");
     }
 }

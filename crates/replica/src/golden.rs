@@ -59,7 +59,7 @@ fn golden_messages_round_trip() {
         Format::message::<wire::Frame>(),
         Format::message::<wire::Message>(),
     ];
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(unlisted_messages(&folder.join("src"), &forms), [""; 0]);
-    assert_eq!(check(&folder.join("testdata/golden/gossip.txt"), &forms), [""; 0]);
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    assert_eq!(unlisted_messages(&dir.join("src"), &forms), [""; 0]);
+    assert_eq!(check(&dir.join("testdata/golden/gossip.txt"), &forms), [""; 0]);
 }

@@ -34,7 +34,7 @@ pub struct RegionName(Arc<str>);
 
 /// The error for an invalid region name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is not a region: 1 to 64 letters, digits and hyphens are needed")]
+#[error("invalid region name `{0}`: expected 1 to 64 letters, digits and hyphens")]
 pub struct RegionNameError(String);
 
 impl RegionName {

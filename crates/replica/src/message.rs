@@ -108,12 +108,12 @@ pub enum Continuation {
     /// Another page, without a further request.
     Follows,
     /// Another page, once it is requested.
-    Ask,
+    OnRequest,
 }
 
 /// The error for a malformed message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a message of a peer can't be read: {0}")]
+#[error("malformed gossip message: {0}")]
 pub struct DecodeError(pub(crate) String);
 
 impl From<prost::DecodeError> for DecodeError {
@@ -127,7 +127,7 @@ impl Continuation {
         match self {
             Self::Done => 0,
             Self::Follows => 1,
-            Self::Ask => 2,
+            Self::OnRequest => 2,
         }
     }
 
@@ -135,7 +135,7 @@ impl Continuation {
         match number {
             0 => Ok(Self::Done),
             1 => Ok(Self::Follows),
-            2 => Ok(Self::Ask),
+            2 => Ok(Self::OnRequest),
             other => Err(DecodeError(format!("unknown continuation {other}"))),
         }
     }
@@ -220,7 +220,7 @@ impl Message {
                     base: proto.base,
                     nonce: proto.nonce,
                 },
-                _ => return Err(DecodeError("a pull of not one origin".to_owned())),
+                _ => return Err(DecodeError("a pull must name exactly one origin".to_owned())),
             },
             4 => Self::PullReply {
                 nonce: proto.nonce,

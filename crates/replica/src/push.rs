@@ -117,7 +117,7 @@ mod tests {
             .flat_map(|s| home_targets(dot(s), &home, &members(), |_| true))
             .map(|(n, _)| n)
             .collect();
-        assert_eq!(chosen.len(), 7, "everybody is a relay at some time");
+        assert_eq!(chosen.len(), 7, "every non-voter is eventually chosen");
         let alive = |n: NodeId| n.0 >= 8;
         for s in 0..50 {
             let targets = home_targets(dot(s), &home, &members(), alive);

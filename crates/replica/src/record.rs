@@ -87,8 +87,8 @@ impl Frame {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
     /// Attestation is disabled.
-    Unneeded,
-    There(Bytes),
+    NotRequired,
+    Present(Bytes),
     /// An attestation is required but unavailable, so this node cannot serve as a source.
     Missing,
 }
@@ -120,6 +120,6 @@ pub trait Records {
     fn floor(&self, origin: Origin) -> u64;
     /// Returns the attestation of the state of `origin` at exactly this position.
     fn proof(&self, _origin: Origin, _position: u64) -> Proof {
-        Proof::Unneeded
+        Proof::NotRequired
     }
 }

@@ -100,7 +100,7 @@ mod tests {
             merged = f.upto;
         }
         assert_eq!(merged, 6);
-        assert_eq!(buffer.pop_ready(ORIGIN, 10), None, "what says nothing new is dropped");
+        assert_eq!(buffer.pop_ready(ORIGIN, 10), None, "obsolete frames are dropped");
         assert!(!buffer.has_gap(ORIGIN));
         assert_eq!(buffer.bytes, 0);
     }
@@ -110,7 +110,11 @@ mod tests {
         let mut buffer = ReorderBuffer::default();
         let kept = (0..2_000).filter(|n| buffer.insert(NodeId(1), frame(*n, *n + 1))).count();
         assert_eq!(kept, FRAMES_MAX);
-        assert_eq!(buffer.pop_ready(ORIGIN, 0).map(|(_, f)| f.upto), Some(1), "the nearest stay");
+        assert_eq!(
+            buffer.pop_ready(ORIGIN, 0).map(|(_, f)| f.upto),
+            Some(1),
+            "the nearest frames are kept"
+        );
         assert_eq!(buffer.bytes, (FRAMES_MAX - 1) * FRAME_OVERHEAD);
         buffer.retain(|_| false);
         assert_eq!(buffer.bytes, 0);

@@ -20,9 +20,9 @@ pub enum SchedulerStep {
     /// Take an urgent input, one that concerns a node-local log.
     Urgent,
     /// Take a normal input.
-    Rest,
+    Normal,
     /// End the batch and execute its effects.
-    Ends,
+    Flush,
 }
 
 /// How much an input counts toward the batch limits.
@@ -58,15 +58,15 @@ impl BatchScheduler {
         let first = if urgent && !(self.normal_has_priority && normal) {
             SchedulerStep::Urgent
         } else {
-            SchedulerStep::Rest
+            SchedulerStep::Normal
         };
         match self.urgent {
             None if urgent || normal => first,
             Some(true) if urgent && !self.is_full() => SchedulerStep::Urgent,
             Some(false) if normal && !self.is_full() && (self.normal_has_priority || !urgent) => {
-                SchedulerStep::Rest
+                SchedulerStep::Normal
             }
-            _ => SchedulerStep::Ends,
+            _ => SchedulerStep::Flush,
         }
     }
 

@@ -128,7 +128,10 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
         fn is_order_independent_and_invertible(
-            records in prop::collection::vec((any::<u8>(), prop::collection::vec(any::<u8>(), 0..4), 0..9u64), 1..12),
+            records in prop::collection::vec(
+                (any::<u8>(), prop::collection::vec(any::<u8>(), 0..4), 0..9u64),
+                1..12,
+            ),
         ) {
             let records: Vec<_> = records.into_iter().map(|(k, v, r)| record(k, v, r)).collect();
             let (mut forward, mut reversed) = (SetHash::default(), SetHash::default());

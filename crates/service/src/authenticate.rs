@@ -47,7 +47,8 @@ pub struct Caller {
 pub fn unknown_key_error(id: &str) -> ServiceError {
     let truncated: String = id.chars().take(24).collect();
     let message = format!(
-        "the access key `{truncated}` is not known at this node, or not active; it may not have arrived yet"
+        "the access key `{truncated}` is inactive or unknown to this node; it may not have \
+         propagated yet"
     );
     ServiceError::new(Reason::InvalidClientTokenId, message)
 }
@@ -83,23 +84,25 @@ pub(crate) fn check_issuer(
     let key = view.directory.signing_keys_of(issued.node).find(|k| issued.matches_key(&k.public));
     match key {
         None => reject(format!(
-            "the session token names a key of node n{} that is not known at this node; it may not have arrived yet",
+            "the session token refers to an unknown key of node n{}; the key may not have \
+             propagated yet",
             issued.node
         )),
         Some(key) if key.barred => {
-            reject(format!("sessions that node n{} issued are void", issued.node))
+            reject(format!("sessions issued by node n{} have been revoked", issued.node))
         }
         Some(_) if issued_after_removal(view, issued.node, session.issued) => {
-            reject(format!("node n{} was taken out before it issued the session", issued.node))
+            reject(format!("node n{} was removed before it issued the session", issued.node))
         }
         Some(_) if me != Some(issued.node) && !is_valid_everywhere(view, issued.node, session) => {
             reject(format!(
-                "node n{} began the session without a voter, so it counts only there and changes nothing: ask for a new session",
+                "node n{} issued the session without a voter, so it is read-only and valid only \
+                 at that node: request a new session",
                 issued.node
             ))
         }
         Some(key) if !cache.is_issuer_valid(issued, &key.public) => {
-            reject(format!("node n{} has not signed the session token", issued.node))
+            reject(format!("the session token has an invalid signature from node n{}", issued.node))
         }
         Some(_) => Ok(()),
     }
@@ -136,7 +139,8 @@ pub(crate) fn caller_ref_from_session(session: Session) -> CallerRef {
 
 /// Returns the error for a secret that is sealed with a key that only voters have.
 fn secret_unavailable(id: &str) -> ServiceError {
-    let message = format!("this node holds no secrets, and must ask a voter about access key {id}");
+    let message =
+        format!("this node stores no secrets and needs a voter to verify access key {id}");
     ServiceError::new(Reason::NotReady, message)
 }
 

@@ -21,7 +21,7 @@ pub fn claim_validator(view: &View, account: &AccountState) -> impl Fn(Claim<'_>
     move |claim| {
         let writer = match claim {
             Claim::Quarantine(quarantine) | Claim::Imported(quarantine) => quarantine.node,
-            Claim::Void(writer, _) => writer.0,
+            Claim::SessionRevocation(writer, _) => writer.0,
         };
         let is_authoritative = || view.directory.is_authoritative_for(writer, account.id());
         let is_operator_account = account.id().as_u64() == operator_account(view);
@@ -37,7 +37,7 @@ pub fn claim_validator(view: &View, account: &AccountState) -> impl Fn(Claim<'_>
             Claim::Quarantine(quarantine) => {
                 is_authoritative() || is_authorized_quarantine(view, account, quarantine)
             }
-            Claim::Void(_, revocation) => {
+            Claim::SessionRevocation(_, revocation) => {
                 let is_permitted_account = |issuer_account: AccountId| {
                     issuer_account == account.id()
                         || issuer_account.as_u64() == operator_account(view)
@@ -47,7 +47,7 @@ pub fn claim_validator(view: &View, account: &AccountState) -> impl Fn(Claim<'_>
                         || authorized_issuer_account(
                             view,
                             &revocation.issuer,
-                            "tidegate:VoidSessions",
+                            "tidegate:RevokeSessionsBefore",
                         )
                         .is_some_and(is_permitted_account))
             }

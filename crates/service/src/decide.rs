@@ -35,7 +35,7 @@ pub enum DetailLevel {
     /// The deciding statements and the type of policy that denied.
     Reasons,
     /// Only allow or deny, with no information about policies.
-    YesOrNo,
+    EffectOnly,
 }
 
 /// Returns the caller's detail level. Any caller can request decisions about itself unless a policy
@@ -60,7 +60,7 @@ pub fn detail_level(caller: &Caller, budget: Budget<'_>) -> Result<DetailLevel, 
     budget.check()?;
     match decision.effect {
         Effect::Allow => Ok(DetailLevel::Reasons),
-        Effect::ImplicitDeny => Ok(DetailLevel::YesOrNo),
+        Effect::ImplicitDeny => Ok(DetailLevel::EffectOnly),
         Effect::ExplicitDeny => {
             let message = decision.access_denied_message(&request).unwrap_or_default();
             let denial = Denial::new(&request, &decision);
@@ -106,7 +106,7 @@ fn invalid(message: String) -> ServiceError {
 fn principal_not_found(arn: &str) -> ServiceError {
     ServiceError::new(
         Reason::NoSuchEntity,
-        format!("the principal {arn} is not known at this node; it may not have arrived yet"),
+        format!("the principal {arn} is unknown to this node; it may not have propagated yet"),
     )
     .possibly_stale()
 }
@@ -121,13 +121,13 @@ fn check_resource(action: &Action, resource: &str, caller: &Caller) -> Result<()
     let (service, account) = (action.service(), caller.account);
     let truncated: String = resource.chars().take(200).collect();
     let message = if resource.is_empty() {
-        "the question names no resource: write `*` where the action has none".to_owned()
+        "the request has no resource: use `*` if the action does not apply to one".to_owned()
     } else {
         // Bucket ARNs have no account id.
         let owner = if service == "s3" { String::new() } else { account.to_string() };
         format!(
-            "`{truncated}` is not an ARN, and policies name resources by ARN: write \
-             `arn:aws:{service}::{owner}:{truncated}`, say"
+            "`{truncated}` is not an ARN: policies match resources by ARN, for example \
+             `arn:aws:{service}::{owner}:{truncated}`"
         )
     };
     Err(invalid(message))
@@ -159,9 +159,9 @@ fn subject(
     let arn = Arn::parse(principal).map_err(|e| invalid(e.to_string()))?;
     let account = arn
         .account_id()
-        .ok_or_else(|| invalid(format!("the principal {principal} names no account")))?;
+        .ok_or_else(|| invalid(format!("the principal ARN {principal} has no account id")))?;
     if account != caller.account {
-        let message = format!("the principal {principal} is of another account than the caller's");
+        let message = format!("the principal {principal} is not in the caller's account");
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
     let found = resolve_principal(view.account(account)?, principal, &arn);
@@ -187,9 +187,9 @@ fn subject_from_token(
     budget: Budget<'_>,
 ) -> Result<(Arc<ResolvedCaller>, GroupId), ServiceError> {
     let token_caller = token_caller
-        .ok_or_else(|| invalid("no node of this cluster has shown this caller".to_owned()))?;
+        .ok_or_else(|| invalid("the caller token was not issued by this cluster".to_owned()))?;
     if token_caller.account != caller.account.as_u64() {
-        let message = "the principal is of another account than the caller's";
+        let message = "the principal is not in the caller's account";
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
     let state = view.account(caller.account)?;
@@ -218,8 +218,9 @@ fn resolve_principal(
             .filter(|found| *found.principal.principal_arn == *principal),
         ("sts", ["assumed-role", ..]) => {
             let message = format!(
-                "{principal} may be any session of that name, and each may have policies and tags of its own: ask about the \
-                 caller as GetCallerIdentity shows him in `x-tidegate-caller`, or about the role"
+                "{principal} is ambiguous, because sessions with the same name can have \
+                 different policies and tags: use the caller token that GetCallerIdentity \
+                 returns in `x-tidegate-caller`, or the role's ARN"
             );
             return Err(invalid(message));
         }
@@ -319,7 +320,7 @@ pub fn decide(
     let Verdict { decision, message: sentence, .. } =
         evaluation(view, caller, &subject.0, request, now, budget)?.run()?;
     let response = AuthorizationResponse::new(view, caller, subject, (decision, sentence), now);
-    let is_redacted = is_caller && detail == DetailLevel::YesOrNo;
+    let is_redacted = is_caller && detail == DetailLevel::EffectOnly;
     Ok(if is_redacted { response.without_reasons(request) } else { response })
 }
 

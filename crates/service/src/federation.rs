@@ -114,7 +114,7 @@ fn session_duration_ms(
     };
     if seconds < SESSION_SECONDS_MIN {
         return Err(invalid(format!(
-            "The requested DurationSeconds is below the least of {SESSION_SECONDS_MIN} seconds."
+            "The requested DurationSeconds is below the minimum of {SESSION_SECONDS_MIN} seconds."
         )));
     }
     if seconds > role_max {

@@ -9,7 +9,7 @@ use crate::token::{PositionV1, TokenV1};
 #[test]
 fn golden_tokens_round_trip() {
     let forms = [Format::message::<TokenV1>(), Format::message::<PositionV1>()];
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(unlisted_messages(&folder.join("src"), &forms), [""; 0]);
-    assert_eq!(check(&folder.join("testdata/golden/tokens.txt"), &forms), [""; 0]);
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    assert_eq!(unlisted_messages(&dir.join("src"), &forms), [""; 0]);
+    assert_eq!(check(&dir.join("testdata/golden/tokens.txt"), &forms), [""; 0]);
 }

@@ -66,4 +66,4 @@ pub use view::View;
 
 /// The status that a node reports while its store is too incomplete to serve decisions.
 pub const STORE_CATCHING_UP: &str =
-    "has a new store, or an older copy, and hears first what that lacks";
+    "has a new or restored store and is fetching the missing records";

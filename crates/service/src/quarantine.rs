@@ -53,7 +53,7 @@ fn invalid(message: impl Into<String>) -> ServiceError {
 fn not_found(entity_kind: &str, name: &str) -> ServiceError {
     let truncated: String = name.chars().take(140).collect();
     let message = format!(
-        "the {entity_kind} `{truncated}` is not known at this node; it may not have arrived yet"
+        "the {entity_kind} `{truncated}` is unknown to this node; it may not have propagated yet"
     );
     ServiceError::new(Reason::NoSuchEntity, message)
 }
@@ -83,7 +83,7 @@ fn check_account(
     if account == Some(caller.account) || is_operator(view, caller) {
         return Ok(());
     }
-    let message = "Only a cluster operator may contain anybody of another account.";
+    let message = "Only a cluster operator can quarantine a target in another account.";
     Err(ServiceError::new(Reason::AccessDenied, message))
 }
 
@@ -141,7 +141,7 @@ fn resolve(
     match requested {
         QuarantineTarget::Account(text) => {
             let account: AccountId =
-                text.parse().map_err(|_| invalid("an account has 12 digits"))?;
+                text.parse().map_err(|_| invalid("an account id must have 12 digits"))?;
             let arn = view.account(account)?.root_arn();
             Ok((Target { kind: target_kind::ACCOUNT, id: String::new(), arn }, account, false))
         }
@@ -149,10 +149,10 @@ fn resolve(
             let arn = Arn::parse(text).map_err(|e| invalid(e.to_string()))?;
             let account = arn
                 .account_id()
-                .ok_or_else(|| invalid(format!("the principal {text} names no account")))?;
+                .ok_or_else(|| invalid(format!("the principal ARN {text} has no account id")))?;
             if arn.service() == "sts" {
                 return Err(invalid(
-                    "a session is quarantined by the id of its access key, or with its role",
+                    "to quarantine a session, specify its access key id or its role",
                 ));
             }
             let state = view.account(account)?;
@@ -161,10 +161,9 @@ fn resolve(
             Ok((target, account, false))
         }
         QuarantineTarget::AccessKey(id) => {
-            let account = view
-                .directory
-                .account_of_key(id)
-                .ok_or_else(|| invalid("an access key id has 20 letters and names its account"))?;
+            let account = view.directory.account_of_key(id).ok_or_else(|| {
+                invalid("an access key id must have 20 characters and encode its account")
+            })?;
             let state = view.account(account)?;
             let long_term = state.access_key(id);
             // Sessions are not stored. The account encoded in the key id is sufficient.
@@ -210,7 +209,7 @@ pub fn quarantine(
     check_reason(&request.reason)?;
     if !(QUARANTINE_MILLIS_MIN..=QUARANTINE_MILLIS_MAX).contains(&request.duration_ms) {
         return Err(invalid(format!(
-            "a quarantine lasts between {} s and {} s",
+            "the quarantine duration must be between {} s and {} s",
             QUARANTINE_MILLIS_MIN / 1000,
             QUARANTINE_MILLIS_MAX / 1000
         )));
@@ -224,7 +223,8 @@ pub fn quarantine(
         {
             return Ok(Quarantine::clone(existing));
         }
-        let message = "the request id was used before, for another quarantine or one that is over";
+        let message =
+            "the request id was already used for a different quarantine or one that has ended";
         return Err(ServiceError::new(Reason::IdempotencyMismatch, message));
     }
     let issuer_principal = caller.resolved.principal.principal_arn.to_string();
@@ -267,7 +267,8 @@ fn check_claim_accepted(
         return Ok(());
     }
     Err(invalid(
-        "this node does not vote on the account, so it can't contain the operator's root user or act for a federated user: ask a voter",
+        "this node is not a voter for the account, so it cannot quarantine the operator's root \
+         user or act for a federated user: send the request to a voter",
     ))
 }
 
@@ -313,7 +314,7 @@ pub fn check_list(
 ) -> Result<(), ServiceError> {
     let is_own_account = account == Some(caller.account);
     if !is_own_account && !is_operator(view, caller) {
-        let message = "only a cluster operator sees the quarantines of other accounts";
+        let message = "only a cluster operator can list the quarantines of other accounts";
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
     let resource = account.map_or_else(|| "*".to_owned(), |account| account_arn(view, account));
@@ -339,7 +340,7 @@ pub fn lift(
 ) -> Result<LiftQuarantine, ServiceError> {
     let by_operator = is_operator(view, caller);
     if account != caller.account && !by_operator {
-        let message = "only a cluster operator lifts quarantines of other accounts";
+        let message = "only a cluster operator can lift quarantines in other accounts";
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
     let state = view.account(account)?;
@@ -358,7 +359,8 @@ pub fn lift(
         let target_id = |q: &Quarantine| q.target.as_ref().map(|t| (t.kind, t.id.clone()));
         match copies.iter().find(|copy| target_id(copy) != target_id(longest)) {
             Some(other) => Err(invalid(format!(
-                "n{} and n{} name different targets for the quarantine {id}: one of them may have been taken, see docs/concepts/threat-model.md",
+                "n{} and n{} report different targets for quarantine {id}: one of them may be \
+                 compromised, see docs/concepts/threat-model.md",
                 longest.node, other.node
             ))),
             None => Ok(longest),
@@ -401,7 +403,7 @@ pub fn check_foreign_lift(
     if command.by_operator && !is_operator(view, caller) {
         let rejection = Rejection::new(
             tidegate_model::RejectionKind::AccessDenied,
-            "The caller is no cluster operator.",
+            "The caller is not a cluster operator.",
         );
         return Err(rejection.into());
     }
@@ -422,7 +424,7 @@ pub fn revoke_sessions_before(
     node: NodeId,
     now: UnixMillis,
 ) -> Result<(AccountId, SessionRevocation), ServiceError> {
-    let action = "tidegate:VoidSessions";
+    let action = "tidegate:RevokeSessionsBefore";
     let requested = QuarantineTarget::Principal(role_arn.to_owned());
     let (target, account, _) = find_target(view, caller, action, &requested)?;
     if target.kind != target_kind::PRINCIPAL || !target.id.starts_with("AROA") {
@@ -431,11 +433,15 @@ pub fn revoke_sessions_before(
     check_entity(view, caller, action, &target.arn)?;
     let before = before.unwrap_or(now);
     if before > now {
-        return Err(invalid("sessions can't be void before a time that is yet to come"));
+        return Err(invalid("the revocation time cannot be in the future"));
     }
     let issuer = caller.resolved.principal.arn.to_string();
     let revocation = SessionRevocation { before: before.0, role: target.id, issuer };
-    check_claim_accepted(view, view.account(account)?, Claim::Void(node, &revocation))?;
+    check_claim_accepted(
+        view,
+        view.account(account)?,
+        Claim::SessionRevocation(node, &revocation),
+    )?;
     Ok((account, revocation))
 }
 

@@ -81,7 +81,10 @@ pub fn quarantine_deny_policy(
 ) -> Option<Arc<CompiledPolicy>> {
     let subject = QuarantineSubject::from_principal(account.id().as_u64(), resolved);
     let quarantine = find_quarantine(view, account, &subject, now)?;
-    let text = r#"{"Version":"2012-10-17","Statement":{"Sid":"Quarantine","Effect":"Deny","Action":"*","Resource":"*"}}"#;
+    let text = concat!(
+        r#"{"Version":"2012-10-17","Statement":{"Sid":"Quarantine","Effect":"Deny","Action":"*","#,
+        r#""Resource":"*"}}"#,
+    );
     let document = PolicyDocument::parse(text, PolicyKind::Identity).ok()?;
     let source = PolicySource::Input(format!("quarantine {}", quarantine.id).into());
     Some(Arc::new(CompiledPolicy::compile(source, &document)))
@@ -154,7 +157,7 @@ pub fn check_caller_status(
         if home.map_or(sign_in_session_name(&lineage).is_some(), |home| {
             home.is_sign_in_revoked(&lineage, reference.issued, now.0)
         }) {
-            let message = "the sign-in behind this session has ended";
+            let message = "the console session that this session was created from has ended";
             return Err(ServiceError::new(Reason::InvalidClientTokenId, message));
         }
     }
@@ -170,8 +173,8 @@ pub fn check_caller_status(
         )
     {
         return Err(ServiceError::new(
-            Reason::SessionVoid,
-            "the session was issued before the time from which sessions of its role are good",
+            Reason::SessionRevoked,
+            "the session was issued before its role's sessions were revoked",
         ));
     }
     Ok(())

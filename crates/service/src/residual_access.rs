@@ -130,7 +130,7 @@ fn describe_resource(state: &AccountState, stored: &Resource) -> Option<Residual
     let arn = stored.body.as_ref()?.kind().arn(state, &stored.path, name);
     let (description, command) = match stored.body.as_ref()? {
         ResourceBody::Instance(_) => {
-            (format!("instance {name}"), format!("tidegate instance end {name}"))
+            (format!("instance {name}"), format!("tidegate instance deregister {name}"))
         }
         ResourceBody::OidcProvider(_) => (
             format!("identity provider {name}, which roles may trust"),
@@ -197,7 +197,7 @@ fn sign_in_credentials(
 ) -> Vec<Option<ResidualAccess>> {
     let is_created_by_target = |creators| is_created_by(quarantine, state.id().as_u64(), creators);
     let names =
-        state.resources(ResourceKind::Person).filter_map(|r| state.user_name(&r.value.name));
+        state.resources(ResourceKind::SignInState).filter_map(|r| state.user_name(&r.value.name));
     let mut found = Vec::new();
     for user in names.filter(|user| !is_denied(quarantine, state, user, "")) {
         let mut add = |action, description, command| {
@@ -252,8 +252,8 @@ pub fn residual_access(
         .take(RESIDUAL_ACCESS_MAX);
     let (visible, hidden): (Vec<_>, Vec<_>) = found.partition(Option::is_some);
     let summary = (!hidden.is_empty()).then(|| ResidualAccess {
-        description: format!("{} more, which you may not list", hidden.len()),
-        command: "ask an administrator of the account".to_owned(),
+        description: format!("{} more that you are not allowed to list", hidden.len()),
+        command: "contact an administrator of the account".to_owned(),
     });
     visible.into_iter().flatten().chain(summary).collect()
 }

@@ -35,7 +35,7 @@ pub fn check_session(
     match service {
         "iam" if !can_call_iam => Err(ServiceError::new(
             Reason::InvalidClientTokenId,
-            "sessions of federated users, and those that were made without a code of an MFA device, may not call IAM",
+            "federated user sessions and sessions created without MFA cannot call IAM",
         )),
         "sts" if !can_call_sts => {
             let message = format!("Cannot call {operation} with session credentials");

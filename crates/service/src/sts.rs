@@ -92,7 +92,7 @@ pub(crate) fn check_session_name(name: &str) -> Result<(), ServiceError> {
         return Ok(());
     }
     Err(invalid(format!(
-        "the role session name `{name}` needs 2 to 64 of letters, digits and +=,.@_-"
+        "the role session name `{name}` must be 2 to 64 letters, digits or +=,.@_-"
     )))
 }
 
@@ -180,13 +180,15 @@ fn session_seconds(caller: &Caller, requested: u32, role: &Role) -> Result<u32, 
     let duration_seconds = if requested == 0 { CHAINED_SECONDS_MAX } else { requested };
     if duration_seconds < SESSION_SECONDS_MIN {
         return Err(invalid(format!(
-            "a session of {duration_seconds} seconds is shorter than {SESSION_SECONDS_MIN}"
+            "the session duration of {duration_seconds} seconds is below the minimum of \
+             {SESSION_SECONDS_MIN}"
         )));
     }
     // Role chaining.
     if caller.reference.kind == caller_kind::SESSION && duration_seconds > CHAINED_SECONDS_MAX {
         return Err(invalid(
-            "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining.",
+            "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by \
+             role chaining.",
         ));
     }
     if duration_seconds > role.session_seconds_max {
@@ -291,7 +293,10 @@ pub(crate) fn lineage_of(
     if lineage.len() > LINEAGE_MAX {
         return Err(ServiceError::new(
             Reason::LimitExceeded,
-            format!("a session that comes from {LINEAGE_MAX} others is the last of its chain"),
+            format!(
+                "the role chain is too long: a session's lineage is limited to {LINEAGE_MAX} \
+                 entries"
+            ),
         ));
     }
     Ok(lineage)

@@ -41,10 +41,7 @@ pub struct Token {
 }
 
 fn invalid_token(reason: &str) -> ServiceError {
-    ServiceError::new(
-        Reason::InvalidToken,
-        format!("the consistency token can't be used: {reason}"),
-    )
+    ServiceError::new(Reason::InvalidToken, format!("invalid consistency token: {reason}"))
 }
 
 impl Token {
@@ -58,7 +55,7 @@ impl Token {
         }
         if positions.len() > TOKEN_POSITIONS_MAX {
             return Err(invalid_token(
-                "it would name more than 16 groups; ask about fewer accounts at once",
+                "it would cover more than 16 Raft groups; query fewer accounts per request",
             ));
         }
         let wire = TokenV1 { cluster: self.cluster.clone(), positions, salt: 0 };
@@ -85,7 +82,7 @@ impl Token {
             .map_err(|e| invalid_token(&e.to_string()))?;
         let wire = TokenV1::decode(&*payload).map_err(|_| invalid_token("it is malformed"))?;
         if wire.cluster != cluster {
-            return Err(invalid_token("it is of another cluster"));
+            return Err(invalid_token("it belongs to another cluster"));
         }
         let position = |p: PositionV1| {
             (Origin::Group { group: GroupId(p.group), generation: p.generation }, p.index)

@@ -83,7 +83,8 @@ impl View {
             let index = usize::try_from(generation).unwrap_or(usize::MAX);
             if let Some(base) = ended.get(index).filter(|base| position > **base) {
                 let message = format!(
-                    "{origin} was lost at {base} and recovered in a new generation: position {position} is gone, and with it what the token stands for"
+                    "{origin} was recovered at position {base} in a new generation: the token's \
+                     position {position} and the changes it covers were lost"
                 );
                 return Err(ServiceError::new(Reason::PositionDropped, message)
                     .with_detail("group", group)
@@ -111,13 +112,15 @@ impl View {
         }
         if self.unsynced.contains(&group) {
             let message = format!(
-                "this node's store is new, and no voter of the account {account} has answered it yet: ask another node"
+                "this node has a new store and has not yet synced account {account} from a \
+                 voter: use another node"
             );
             return Err(ServiceError::new(Reason::AccountFenced, message));
         }
         if self.fenced.contains(&(group, account.as_u64())) {
             let message = format!(
-                "this node's state of the account {account} differs from the voters' and is fetched anew: ask another node"
+                "this node's state for account {account} diverged from the voters' and is being \
+                 resynced: use another node"
             );
             return Err(ServiceError::new(Reason::AccountFenced, message));
         }
@@ -151,6 +154,6 @@ fn organization(cluster: &str) -> Arc<Organization> {
 fn account_not_found(account: AccountId) -> ServiceError {
     ServiceError::new(
         Reason::AccountNotFound,
-        format!("the account {account} is not known at this node; it may not have arrived yet"),
+        format!("the account {account} is unknown to this node; it may not have propagated yet"),
     )
 }

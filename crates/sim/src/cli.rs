@@ -16,10 +16,10 @@ const EXIT_ERROR: u8 = 2;
 
 /// Parses a half-open seed range, `FROM..TO`.
 fn parse_range(text: &str) -> Result<Range<u64>, String> {
-    let (from, to) = text.split_once("..").ok_or("a range is written FROM..TO")?;
+    let (from, to) = text.split_once("..").ok_or("expected a range in the form FROM..TO")?;
     let number = |t: &str| t.trim().parse::<u64>().map_err(|e| format!("`{t}`: {e}"));
-    let parse_range = number(from)?..number(to)?;
-    if parse_range.is_empty() { Err("the range is empty".to_owned()) } else { Ok(parse_range) }
+    let range = number(from)?..number(to)?;
+    if range.is_empty() { Err("the range is empty".to_owned()) } else { Ok(range) }
 }
 
 /// Run deterministic cluster simulations and check invariants
@@ -93,13 +93,13 @@ pub(crate) struct Args {
     ///
     /// Coverage is summed over all seeds.
     #[arg(long)]
-    everything: bool,
+    require_coverage: bool,
     /// Run the nodes in this process instead of a child process
     #[arg(long, hide = true)]
-    here: bool,
+    in_process: bool,
     /// Print counters in machine-readable form
     #[arg(long, hide = true)]
-    counted: bool,
+    emit_counts: bool,
 }
 
 impl Args {
@@ -144,12 +144,12 @@ impl Args {
 pub(crate) type BoxError = Box<dyn std::error::Error>;
 
 fn load_scenario(args: &Args) -> Result<Scenario, BoxError> {
-    let mut load_scenario = match &args.scenario {
+    let mut scenario = match &args.scenario {
         Some(file) => Scenario::read(file)?,
         None => Scenario::default(),
     };
-    load_scenario.seconds = args.seconds.or(load_scenario.seconds);
-    Ok(load_scenario)
+    scenario.seconds = args.seconds.or(scenario.seconds);
+    Ok(scenario)
 }
 
 fn report_error(error: &dyn std::error::Error, code: u8) -> ExitCode {
@@ -172,22 +172,22 @@ pub(crate) fn run() -> ExitCode {
             return if is_usage_error { ExitCode::from(EXIT_USAGE) } else { ExitCode::SUCCESS };
         }
     };
-    let load_scenario = match load_scenario(&args) {
-        Ok(load_scenario) => load_scenario,
+    let scenario = match load_scenario(&args) {
+        Ok(scenario) => scenario,
         Err(error) => return report_error(&*error, EXIT_USAGE),
     };
     if args.costs {
-        return pure::costs(&args, &load_scenario)
+        return pure::costs(&args, &scenario)
             .unwrap_or_else(|error| report_error(&*error, EXIT_ERROR));
     }
     if args.repair {
-        return pure::repair(&args, &load_scenario)
+        return pure::repair(&args, &scenario)
             .unwrap_or_else(|error| report_error(&*error, EXIT_ERROR));
     }
-    let result = match args.world.or(load_scenario.world).unwrap_or_default() {
-        WorldKind::Pure => pure::run(&args, &load_scenario),
-        WorldKind::Nodes if args.here => nodes::run_in_process(&args, &load_scenario),
-        WorldKind::Nodes => nodes::run(&args, &load_scenario),
+    let result = match args.world.or(scenario.world).unwrap_or_default() {
+        WorldKind::Pure => pure::run(&args, &scenario),
+        WorldKind::Nodes if args.in_process => nodes::run_in_process(&args, &scenario),
+        WorldKind::Nodes => nodes::run(&args, &scenario),
     };
     result.unwrap_or_else(|error| report_error(&*error, EXIT_ERROR))
 }

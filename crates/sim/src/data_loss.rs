@@ -113,17 +113,19 @@ async fn check_detection(
     let outcome = loop {
         let findings = doctor().await;
         if elapsed() > end {
-            return Err(format!("the doctor does not name the loss: {:?}", findings.first()).into());
+            return Err(
+                format!("the doctor did not report the data loss: {:?}", findings.first()).into()
+            );
         }
         let reports = |text| findings.iter().any(|f| f.subject == "g1" && f.message.contains(text));
-        if reports("two histories") {
-            break "losses named as two histories";
+        if reports("the log forked") {
+            break "losses reported as forks";
         }
         if reports("have lost their stores") {
-            break "losses named as lost stores";
+            break "losses reported as lost stores";
         }
         if is_complete().await {
-            return Ok("groups that had all writes again");
+            return Ok("Raft groups that recovered all writes");
         }
         tokio::time::sleep(PAUSE).await;
     };
@@ -132,7 +134,7 @@ async fn check_detection(
     let accepts_writes =
         written.borrow().iter().any(|(_, started)| *started > detected_at + PROPAGATION_TIME);
     if accepts_writes && !is_complete().await {
-        return Err("the group takes writes after a loss".into());
+        return Err("the Raft group accepted writes after data loss".into());
     }
     if !list_users(witness, None).await?.is_superset(&known_users) {
         return Err(format!("n{witness} has lost users").into());
@@ -195,7 +197,7 @@ pub(crate) fn run(
 
     let (mut counts, mut observations, mut violations) =
         (Counts::default(), Observations::default(), Vec::new());
-    match stage.run_client("judge", check_detection(witness, known_users, Rc::clone(&written))) {
+    match stage.run_client("check", check_detection(witness, known_users, Rc::clone(&written))) {
         Ok(outcome) => counts.add(outcome, 1),
         Err(violation) => violations.push(violation.to_string()),
     }

@@ -172,13 +172,13 @@ fn revoke_node(
 ) -> Result<(), BoxError> {
     let mut restarted = vec![replica];
     if has_key {
-        let request = SetIssuingRequest { id: compromised, distrust: true, ..Default::default() };
+        let request = SetIssuingRequest { id: compromised, revoke: true, ..Default::default() };
         stage.run_client(
-            "distrust",
+            "revoke-node",
             retry(async move || Ok(client(1, REQUEST_TIMEOUT)?.send(&request).await?)),
         )?;
     } else {
-        stage.cluster.configure(2, |config| config.distrust = Some(compromised));
+        stage.cluster.configure(2, |config| config.revoke_node = Some(compromised));
         restarted.push(2);
     }
     for node in restarted {
@@ -204,7 +204,7 @@ pub(crate) fn run(
     let (compromised, replica) = if random.random() { (4, 5) } else { (5, 4) };
     let mut stage = Harness { sim, cluster };
     for (node, _) in NODES {
-        stage.cluster.configure(node, |config| config.limits.written_bytes_max = WRITTEN_BYTES);
+        stage.cluster.configure(node, |config| config.limits.local_log_bytes_max = WRITTEN_BYTES);
         stage.cluster.cut_power(stage.sim, node, 0);
         stage.cluster.restart(stage.sim, node);
         // A node with an empty store trusts its configured peers, so they must exclude the
@@ -260,7 +260,7 @@ pub(crate) fn run(
     let (mut counts, breaches) = adversary.report();
     violations.extend(breaches);
     if stage.cluster.events.restarts > 0 {
-        violations.push("a node ended by itself".to_owned());
+        violations.push("a node terminated itself".to_owned());
     }
     let mut observations = Observations::default();
     observations.written = written.borrow().len() as u64;

@@ -1,7 +1,7 @@
 //! Deterministic simulation testing for Tidegate.
 //!
 //! One seed determines the faults, the workload and every random number, so a run can be replayed
-//! byte for byte. There are two simulated worlds.
+//! byte for byte. There are two simulation modes, called *worlds*.
 //!
 //! The `nodes` world runs full nodes (real gRPC, Raft and gossip) in one process on a simulated
 //! network, clock and disk. Client operations are recorded in a [`History`](history::History) and

@@ -16,7 +16,7 @@ use tidegate_proto::{
         ChangeVotersRequest, DescribeClusterRequest, DescribeNodeRequest, Group, Node,
         RegisterNodeRequest, RemoveNodeRequest,
     },
-    membership::v1::{AddGroupRequest, MoveAccountRequest},
+    membership::v1::{AddGroupRequest, MigrateAccountRequest},
     propagation::v1::GetReplicationStatusRequest,
 };
 
@@ -48,7 +48,7 @@ pub enum TopologyChange {
     Replace { old: u64, new: u64 },
     /// Migrate the clients' account to another Raft group in its original home region or, if `home`
     /// is set, to or from a group in another region.
-    Move {
+    Migrate {
         /// The only voter of the remote Raft group.
         home: Option<u64>,
     },
@@ -167,7 +167,7 @@ impl Operator {
         loop {
             match self.random_client()?.send(&request).await {
                 Ok(_) => return Ok(()),
-                Err(error) => log_retry("not registered yet", &error),
+                Err(error) => log_retry("retrying node registration", &error),
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -178,7 +178,7 @@ impl Operator {
         loop {
             match self.random_client()?.send(&request).await {
                 Ok(_) => return Ok(()),
-                Err(error) => log_retry("not removed yet", &error),
+                Err(error) => log_retry("retrying node removal", &error),
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -193,7 +193,7 @@ impl Operator {
                 Ok(response.groups.iter().all(has_left))
             }
             Err(error) => {
-                log_retry("not described yet", &error);
+                log_retry("retrying DescribeCluster", &error);
                 Ok(false)
             }
         }
@@ -213,7 +213,7 @@ impl Operator {
         loop {
             match self.random_client()?.send(&request).await {
                 Ok(_) => break,
-                Err(error) => log_retry("voters not changed yet", &error),
+                Err(error) => log_retry("retrying voter change", &error),
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -233,7 +233,7 @@ impl Operator {
             match client.session().send(&GetReplicationStatusRequest {}).await {
                 Ok(status) if status.groups.len() >= groups => break,
                 Ok(_) => {}
-                Err(error) => log_retry("does not answer yet", &error),
+                Err(error) => log_retry("node is not serving yet", &error),
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -273,7 +273,7 @@ impl Operator {
                 self.mark_removed(old);
                 Ok(())
             }
-            TopologyChange::Move { home } => self.migrate_account(home).await,
+            TopologyChange::Migrate { home } => self.migrate_account(home).await,
         }
     }
 
@@ -289,7 +289,7 @@ impl Operator {
                     self.remote_group = Some(response.group);
                     return Ok(response.group);
                 }
-                Err(error) => log_retry("no group added yet", &error),
+                Err(error) => log_retry("retrying Raft group creation", &error),
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -306,7 +306,7 @@ impl Operator {
             _ => self.account_group % GROUPS + 1,
         };
         let (request_id, account_id) = (self.request_id(), ACCOUNT.to_owned());
-        let request = MoveAccountRequest { request_id, account_id, group };
+        let request = MigrateAccountRequest { request_id, account_id, group };
         for _ in 0..MIGRATION_ATTEMPTS_MAX {
             match self.random_client()?.send(&request).await {
                 Ok(response) => {
@@ -318,7 +318,7 @@ impl Operator {
                     roster.cross_region_migrations += u64::from(is_cross_region);
                     return Ok(());
                 }
-                Err(error) => log_retry("not moved yet", &error),
+                Err(error) => log_retry("retrying account migration", &error),
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -347,9 +347,9 @@ pub async fn run_operator(seed: u64, roster: SharedRoster) -> Result<(), BoxErro
     loop {
         let next = operator.roster.lock().next();
         if let Some(change) = next {
-            tracing::info!(at = ?elapsed(), ?change, "a change begins");
+            tracing::info!(at = ?elapsed(), ?change, "starting topology change");
             operator.apply(change.clone()).await?;
-            tracing::info!(at = ?elapsed(), ?change, "a change is made");
+            tracing::info!(at = ?elapsed(), ?change, "applied topology change");
             operator.roster.lock().changes_applied += 1;
             continue;
         }

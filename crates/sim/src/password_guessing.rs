@@ -65,7 +65,7 @@ async fn failed_attempts() -> Result<u32, BoxError> {
     Ok(client(1, REQUEST_TIMEOUT)?
         .send(&GetSignInProfileRequest { consistency, ..Default::default() })
         .await?
-        .wrong_tries)
+        .failed_attempts)
 }
 
 struct GuessingTest<'a, 'b> {
@@ -92,7 +92,8 @@ impl GuessingTest<'_, '_> {
         let node = self.random.random_range(1..=5);
         if self.run_client(async move || sign_in(node, device, PASSWORD).await)? != should_succeed {
             self.violations.push(format!(
-                "the right password at n{node} {when}: it gets in is not {should_succeed}"
+                "sign-in with the correct password at n{node} {when}: expected \
+                     success to be {should_succeed}"
             ));
         }
         Ok(())
@@ -108,7 +109,7 @@ impl GuessingTest<'_, '_> {
                 let result = sign_in(node, device, "wrong").await;
                 completed.set(completed.get() + u32::from(result.is_ok()));
                 if result.is_ok_and(|signed_in| signed_in) {
-                    Err("a wrong password got in".into())
+                    Err("a wrong password was accepted".into())
                 } else {
                     Ok(())
                 }
@@ -119,7 +120,7 @@ impl GuessingTest<'_, '_> {
         let fault = random.random_range(0..3);
         let down: Vec<u64> =
             (1..=5).filter(|node| fault == 0 || fault == 1 && *node == target).collect();
-        counts.add(if down.is_empty() { "nodes cut off" } else { "power cuts" }, 1);
+        counts.add(if down.is_empty() { "nodes partitioned" } else { "power failures" }, 1);
         stage.isolate(target, down.is_empty());
         for node in &down {
             stage.cluster.cut_power(stage.sim, *node, 0);
@@ -130,7 +131,7 @@ impl GuessingTest<'_, '_> {
             stage.cluster.restart(stage.sim, node);
         }
         stage.advance(6_000)?;
-        counts.add("wrong tries answered", completed.get().into());
+        counts.add("failed sign-ins completed", completed.get().into());
         Ok(completed.get())
     }
 
@@ -141,14 +142,15 @@ impl GuessingTest<'_, '_> {
             completed += self.round(device)?;
             let counted = self.run_client(failed_attempts)?;
             if !(completed.min(limit)..=limit).contains(&counted) {
-                self.violations
-                    .push(format!("{completed} wrong tries were answered, and {counted} count"));
+                self.violations.push(format!(
+                    "{completed} failed sign-ins completed, but {counted} were counted"
+                ));
             }
             if completed >= limit {
                 return Ok(());
             }
         }
-        Err("thirty rounds of tries got no five answers".into())
+        Err("fewer than five attempts completed in 30 rounds".into())
     }
 }
 
@@ -174,12 +176,12 @@ pub(crate) fn run(
     };
     let request = SetRootPasswordRequest { password: PASSWORD.to_owned(), ..Default::default() };
     test.run_client(async move || Ok(client(1, REQUEST_TIMEOUT)?.send(&request).await?))?;
-    test.expect_sign_in(KNOWN_DEVICE, true, "at first")?;
+    test.expect_sign_in(KNOWN_DEVICE, true, "before any guesses")?;
     test.guess(UNKNOWN_DEVICE, 0)?;
-    test.expect_sign_in(UNKNOWN_DEVICE, false, "after five tries")?;
+    test.expect_sign_in(UNKNOWN_DEVICE, false, "after five failed attempts")?;
     test.expect_sign_in(KNOWN_DEVICE, true, "from a known device")?;
     test.guess(KNOWN_DEVICE, 5)?;
-    test.expect_sign_in(KNOWN_DEVICE, false, "after ten tries")?;
+    test.expect_sign_in(KNOWN_DEVICE, false, "after ten failed attempts")?;
     let request = SetClockRequest {
         advance: Some(Duration::from_mins(31).try_into()?),
         ..Default::default()

@@ -44,11 +44,11 @@ pub enum Fault {
     FullDisk(NodeIndex),
     /// A node's monotonic clock jumps forward, as after a suspend, and its wall clock is stepped by
     /// the given milliseconds.
-    Clocks(NodeIndex, Duration, i64),
+    ClockJump(NodeIndex, Duration, i64),
     /// A node's clocks start to drift by the given parts per million.
     Drift(NodeIndex, i64),
     /// Power fails in the middle of a write.
-    Torn(NodeIndex),
+    TornWrite(NodeIndex),
     /// A sync fails and loses its data, although the next sync succeeds.
     SyncFails(NodeIndex),
     /// The row with the given index is corrupted on disk.
@@ -56,9 +56,9 @@ pub enum Fault {
     /// All of a node's traffic, including client traffic, is buffered until the fault ends.
     Pause(NodeIndex),
     /// A non-voter is offline until fault injection ends, then returns with its old disk.
-    Gone(NodeIndex),
+    Offline(NodeIndex),
     /// A new node replaces a voter.
-    Voters(NodeIndex),
+    ReplaceVoter(NodeIndex),
     /// A node joins in the region of one of the initial nodes.
     Join(NodeIndex),
     /// A non-voter leaves.
@@ -66,10 +66,10 @@ pub enum Fault {
     /// A node permanently loses its disk and is replaced.
     Wipe(NodeIndex),
     /// The clients' account migrates to the other Raft group in its home region.
-    Move,
+    Migrate,
     /// The account migrates to or from a Raft group in another region. The first such fault picks
     /// that group's voter.
-    MoveHome(NodeIndex),
+    MigrateRegion(NodeIndex),
     /// A node's disk is copied when the fault starts and restored when it ends.
     OldDisk(NodeIndex),
     /// A node gets an empty disk but keeps its ID.
@@ -81,9 +81,9 @@ pub enum Fault {
     /// A node runs with the wrong cluster key until the fault ends.
     WrongKey(NodeIndex),
     /// A copy of a node's data directory is started on another host.
-    Twin(NodeIndex),
+    CloneNode(NodeIndex),
     /// Copies of all nodes are started next to the cluster, as in a restore drill.
-    Drill,
+    CloneCluster,
 }
 
 /// Fault names used in scenario files and reports.
@@ -96,26 +96,26 @@ pub const KINDS: [&str; 28] = [
     "isolate",
     "slow",
     "full-disk",
-    "clocks",
+    "clock-jump",
     "drift",
-    "torn",
+    "torn-write",
     "sync-fails",
     "bit-rot",
     "pause",
-    "gone",
-    "voters",
+    "offline",
+    "replace-voter",
     "join",
     "leave",
     "wipe",
-    "move",
-    "move-home",
+    "migrate",
+    "migrate-region",
     "old-disk",
     "new-disk",
     "swap",
     "read-only",
     "wrong-key",
-    "twin",
-    "drill",
+    "clone-node",
+    "clone-cluster",
 ];
 
 /// How many of the first [`KINDS`] a seed picks from. The rest occur only if a scenario lists them.
@@ -133,26 +133,26 @@ impl Fault {
             Self::Isolate(_) => 5,
             Self::Slow(..) => 6,
             Self::FullDisk(_) => 7,
-            Self::Clocks(..) => 8,
+            Self::ClockJump(..) => 8,
             Self::Drift(..) => 9,
-            Self::Torn(_) => 10,
+            Self::TornWrite(_) => 10,
             Self::SyncFails(_) => 11,
             Self::BitRot(..) => 12,
             Self::Pause(_) => 13,
-            Self::Gone(_) => 14,
-            Self::Voters(_) => 15,
+            Self::Offline(_) => 14,
+            Self::ReplaceVoter(_) => 15,
             Self::Join(_) => 16,
             Self::Leave(_) => 17,
             Self::Wipe(_) => 18,
-            Self::Move => 19,
-            Self::MoveHome(_) => 20,
+            Self::Migrate => 19,
+            Self::MigrateRegion(_) => 20,
             Self::OldDisk(_) => 21,
             Self::NewDisk(_) => 22,
             Self::Swap(..) => 23,
             Self::ReadOnly(_) => 24,
             Self::WrongKey(_) => 25,
-            Self::Twin(_) => 26,
-            Self::Drill => 27,
+            Self::CloneNode(_) => 26,
+            Self::CloneCluster => 27,
         }
     }
 
@@ -164,7 +164,7 @@ impl Fault {
 
 impl fmt::Display for FaultEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} to {:?}: {:?}", self.start, self.end, self.random_fault)
+        write!(f, "{:?} to {:?}: {:?}", self.start, self.end, self.fault)
     }
 }
 
@@ -173,7 +173,7 @@ impl fmt::Display for FaultEvent {
 pub struct FaultEvent {
     pub start: Duration,
     pub end: Duration,
-    pub random_fault: Fault,
+    pub fault: Fault,
 }
 
 /// Per-run fault weights. Varying them (swarm testing) lets a few kinds dominate some runs.
@@ -222,27 +222,27 @@ fn random_fault(rng: &mut ChaCha8Rng, kind: usize) -> Fault {
         7 => Fault::FullDisk(node),
         8 => {
             let jump = Duration::from_millis(rng.random_range(0..30_000));
-            Fault::Clocks(node, jump, rng.random_range(-1_500..4_000))
+            Fault::ClockJump(node, jump, rng.random_range(-1_500..4_000))
         }
         9 => Fault::Drift(node, rng.random_range(-DRIFT_PPM_MAX..=DRIFT_PPM_MAX)),
-        10 => Fault::Torn(node),
+        10 => Fault::TornWrite(node),
         11 => Fault::SyncFails(node),
         12 => Fault::BitRot(node, rng.random_range(0..1 << 20)),
         13 => Fault::Pause(node),
-        14 => Fault::Gone(node),
-        15 => Fault::Voters(node),
+        14 => Fault::Offline(node),
+        15 => Fault::ReplaceVoter(node),
         16 => Fault::Join(node),
         17 => Fault::Leave(node),
         18 => Fault::Wipe(node),
-        19 => Fault::Move,
-        20 => Fault::MoveHome(node),
+        19 => Fault::Migrate,
+        20 => Fault::MigrateRegion(node),
         21 => Fault::OldDisk(node),
         22 => Fault::NewDisk(node),
         23 => Fault::Swap(node, other),
         24 => Fault::ReadOnly(node),
         25 => Fault::WrongKey(node),
-        26 => Fault::Twin(node),
-        _ => Fault::Drill,
+        26 => Fault::CloneNode(node),
+        _ => Fault::CloneCluster,
     }
 }
 
@@ -264,8 +264,8 @@ pub fn faults(
             *weight = configured;
         }
     }
-    mix.pause_ms = scenario.faults.every_ms.unwrap_or(mix.pause_ms);
-    let last_ms = scenario.faults.last_ms.unwrap_or(6_000).max(51);
+    mix.pause_ms = scenario.faults.interval_ms.unwrap_or(mix.pause_ms);
+    let last_ms = scenario.faults.max_duration_ms.unwrap_or(6_000).max(51);
     let mut events = Vec::new();
     let mut start = warmup;
     while mix.weights.iter().any(|w| *w > 0) {
@@ -274,14 +274,14 @@ pub fn faults(
             break;
         }
         let kind = mix.pick(&mut rng);
-        let random_fault = random_fault(&mut rng, kind);
+        let fault = random_fault(&mut rng, kind);
         let duration = Duration::from_millis(rng.random_range(50..last_ms));
-        let end = if matches!(random_fault, Fault::Gone(_)) {
+        let end = if matches!(fault, Fault::Offline(_)) {
             length
         } else {
             (start + duration).min(length)
         };
-        events.push(FaultEvent { start, end, random_fault });
+        events.push(FaultEvent { start, end, fault });
     }
     Ok(events)
 }
@@ -309,9 +309,9 @@ mod tests {
         for seed in 0..100 {
             let events = plan(seed);
             assert!(!events.is_empty(), "seed {seed}");
-            for FaultEvent { start, end, random_fault } in events {
+            for FaultEvent { start, end, fault } in events {
                 assert!(CALM < start && start < end && end <= LENGTH);
-                counts[random_fault.kind()] += 1;
+                counts[fault.kind()] += 1;
             }
         }
         assert!(counts.iter().all(|n| *n > 0), "{counts:?}");

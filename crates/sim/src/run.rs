@@ -89,8 +89,8 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         .build();
     let (roster, shared) = (SharedRoster::default(), SharedObservations::default());
     let mut cluster = SimCluster::start(&mut sim, files, seed, bug, Arc::clone(&roster));
-    match settings.scenario.story {
-        Some(Script::MostStoresLost) => return data_loss::run(&mut sim, &mut cluster, seed),
+    match settings.scenario.script {
+        Some(Script::MajorityStoreLoss) => return data_loss::run(&mut sim, &mut cluster, seed),
         Some(Script::PasswordGuessing) => {
             return password_guessing::run(&mut sim, &mut cluster, seed);
         }
@@ -128,24 +128,25 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
     let faults = planned_faults(settings)?;
     let mut counts = Counts::default();
     run_faults(&mut sim, &mut cluster, &faults, length, &mut counts)?;
-    sim.client("look", workload::collect_final_state(RECOVERY_TIMEOUT, context(0)));
+    sim.client("final-check", workload::collect_final_state(RECOVERY_TIMEOUT, context(0)));
     // Nodes that terminated just before the faults ended still need restarting.
     while !sim.step()? {
         cluster.supervise(&mut sim);
     }
-    counts.add("runs that were served again", 1);
+    counts.add("runs that recovered", 1);
     let mut observations = shared.lock().clone();
     exempt_lost_quarantines(&mut observations.quarantines, &cluster.events.stores_lost);
     let mut violations = check_history(&observations, &mut counts);
     let bad_starts = cluster.events.bad_starts.iter();
-    violations.extend(
-        bad_starts.map(|node| format!("n{node} started with a disk or key that it had to refuse")),
-    );
+    violations
+        .extend(bad_starts.map(|node| {
+            format!("n{node} started with a disk or key that it should have rejected")
+        }));
     count_events(&cluster, &roster, &mut counts);
     if roster.lock().migrations > 0 {
         let settled =
             observations.migrations.values().filter(|migrations| **migrations == Some(0)).count();
-        counts.add("nodes that knew all moves to be over", settled as u64);
+        counts.add("nodes that saw all migrations complete", settled as u64);
     }
     let simulated = sim.elapsed();
     counts.add("simulated seconds", simulated.as_secs());
@@ -161,10 +162,7 @@ fn run_faults(
     counts: &mut Counts,
 ) -> Result<(), BoxError> {
     let transitions = |(index, e): &'_ (usize, FaultEvent)| {
-        [
-            (e.start, true, *index, e.random_fault.clone()),
-            (e.end, false, *index, e.random_fault.clone()),
-        ]
+        [(e.start, true, *index, e.fault.clone()), (e.end, false, *index, e.fault.clone())]
     };
     let mut changes: Vec<_> = faults.iter().flat_map(transitions).collect();
     changes.sort_by_key(|(time, ..)| *time);
@@ -191,7 +189,7 @@ fn run_faults(
         finished = sim.step()? && sim.elapsed() >= length;
         if sim.elapsed() > length + RECOVERY_TIMEOUT {
             return Err(format!(
-                "not served again within {RECOVERY_TIMEOUT:?} after the last fault"
+                "the cluster did not recover within {RECOVERY_TIMEOUT:?} of the last fault"
             )
             .into());
         }
@@ -205,7 +203,7 @@ fn exempt_lost_quarantines(history: &mut quarantines::History, lost: &[(u64, Dur
     const NO_NODE: u64 = 0;
     history.destroyed.insert(NO_NODE);
     for op in &mut history.ops {
-        if let quarantines::OpKind::Taken { node, .. } = &mut op.kind
+        if let quarantines::OpKind::Issued { node, .. } = &mut op.kind
             && lost.iter().any(|(lost_node, time)| lost_node == node && op.start < *time)
         {
             *node = NO_NODE;
@@ -224,18 +222,18 @@ fn check_history(observations: &Observations, counts: &mut Counts) -> Vec<String
         observations.registers.ops.iter().filter(|op| predicate(&op.kind)).count() as u64
     };
     counts.add("writes acknowledged", observations.written);
-    counts.add("reads answered", count(|w| matches!(w, OpKind::Read { .. })));
-    counts.add("arrivals everywhere", count(|w| matches!(w, OpKind::Arrived { .. })));
+    counts.add("reads served", count(|w| matches!(w, OpKind::Read { .. })));
+    counts.add("writes fully propagated", count(|w| matches!(w, OpKind::Propagated { .. })));
     counts.add("users created", observations.registers.created.len() as u64);
-    counts.add("quarantines taken", observations.quarantined);
-    counts.add("quarantines taken while cut off", observations.quarantined_partitioned);
+    counts.add("quarantines accepted", observations.quarantined);
+    counts.add("quarantines accepted while partitioned", observations.quarantined_partitioned);
     counts.add("quarantines lifted", observations.lifted);
-    counts.add("quarantines lifted while somebody was cut off", observations.lifted_partitioned);
+    counts.add("quarantines lifted during a partition", observations.lifted_partitioned);
     let migrating =
         observations.migrations.iter().filter(|(_, migrations)| **migrations != Some(0));
     let migrating = migrating.map(|(node, migrations)| match migrations {
-        Some(_) => format!("at the end n{node} still has the account on its way"),
-        None => format!("at the end n{node} does not say where accounts are"),
+        Some(_) => format!("n{node} still reports a migration in progress at the end of the run"),
+        None => format!("n{node} did not report account placements at the end of the run"),
     });
     let registers = registers.violations.iter().map(ToString::to_string);
     let quarantines = quarantines.violations.iter().map(ToString::to_string);
@@ -244,11 +242,11 @@ fn check_history(observations: &Observations, counts: &mut Counts) -> Vec<String
 
 fn count_events(cluster: &SimCluster, roster: &SharedRoster, counts: &mut Counts) {
     let events = &cluster.events;
-    counts.add("nodes that ended by themselves", events.restarts);
-    counts.add("rotten rows found", events.corrupt_rows);
-    counts.add("batches lost with the power", events.batches_lost);
+    counts.add("node self-terminations", events.restarts);
+    counts.add("corrupt rows detected", events.corrupt_rows);
+    counts.add("batches lost to power failure", events.batches_lost);
     let roster = roster.lock();
-    counts.add("changes of membership", roster.changes_applied);
-    counts.add("moves of the account", roster.migrations);
-    counts.add("moves of the account to another home", roster.cross_region_migrations);
+    counts.add("membership changes", roster.changes_applied);
+    counts.add("account migrations", roster.migrations);
+    counts.add("cross-region account migrations", roster.cross_region_migrations);
 }

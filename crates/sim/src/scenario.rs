@@ -22,7 +22,7 @@ pub enum WorldKind {
 #[serde(rename_all = "kebab-case")]
 pub enum Script {
     /// A majority of voters lose acknowledged writes.
-    MostStoresLost,
+    MajorityStoreLoss,
     /// An adversary controls a node and attacks the peer API.
     HostilePeer,
     /// Browsers guess a password on all nodes during power failures and partitions.
@@ -33,12 +33,12 @@ pub enum Script {
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Scenario {
-    /// The purpose of the scenario.
-    pub about: String,
+    /// What the scenario tests.
+    pub description: String,
     /// Can be overridden with `--world`.
     pub world: Option<WorldKind>,
     /// A script to run instead of random faults.
-    pub story: Option<Script>,
+    pub script: Option<Script>,
     /// Duration of fault injection, in simulated seconds.
     pub seconds: Option<u64>,
     /// Time allowed for convergence after faults end (`pure` world).
@@ -78,7 +78,7 @@ pub struct WorkloadSpec {
     /// Keys per Raft group (`pure` world).
     pub keys: Option<u32>,
     /// Creates all keys up front (with `--costs`).
-    pub filled: Option<bool>,
+    pub prefill: Option<bool>,
     /// Fraction of writes that are deletes (`pure` world).
     pub deletes: Option<f64>,
 }
@@ -88,9 +88,9 @@ pub struct WorkloadSpec {
 #[serde(deny_unknown_fields, default)]
 pub struct FaultSpec {
     /// Mean interval between faults.
-    pub every_ms: Option<u64>,
+    pub interval_ms: Option<u64>,
     /// Maximum duration of a fault.
-    pub last_ms: Option<u64>,
+    pub max_duration_ms: Option<u64>,
     /// Relative frequency by fault name. Unlisted faults do not occur. If absent, the seed picks
     /// the weights.
     pub weights: Option<BTreeMap<String, u32>>,
@@ -103,7 +103,7 @@ pub struct MessageSpec {
     /// Fraction of messages that are lost.
     pub loss: Option<f64>,
     /// Fraction of messages that are duplicated.
-    pub doubling: Option<f64>,
+    pub duplication: Option<f64>,
     /// Maximum extra delay per message.
     pub jitter_ms: Option<u64>,
 }
@@ -111,15 +111,15 @@ pub struct MessageSpec {
 /// An error in loading or validating a scenario.
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
-    #[error("the scenario `{path}` can't be read")]
+    #[error("failed to read scenario `{path}`")]
     Read { path: String, source: io::Error },
-    #[error("the scenario `{path}` is not well formed")]
-    Form { path: String, source: Box<toml::de::Error> },
+    #[error("failed to parse scenario `{path}`")]
+    Parse { path: String, source: Box<toml::de::Error> },
     /// The fault does not exist in the selected world.
-    #[error("`{kind}` is no kind of fault of this world: {known}")]
-    Kind { kind: String, known: String },
-    #[error("`{field}` is not between {min} and {max}")]
-    Range { field: &'static str, min: u64, max: u64 },
+    #[error("unknown fault `{kind}` for this world; expected one of: {known}")]
+    UnknownFault { kind: String, known: String },
+    #[error("`{field}` must be between {min} and {max}")]
+    OutOfRange { field: &'static str, min: u64, max: u64 },
 }
 
 fn check_range(
@@ -130,7 +130,7 @@ fn check_range(
 ) -> Result<(), ScenarioError> {
     match value {
         Some(value) if !(min..=max).contains(&value) => {
-            Err(ScenarioError::Range { field, min, max })
+            Err(ScenarioError::OutOfRange { field, min, max })
         }
         _ => Ok(()),
     }
@@ -142,7 +142,7 @@ impl Scenario {
         let display_path = || path.display().to_string();
         let text = fs::read_to_string(path)
             .map_err(|source| ScenarioError::Read { path: display_path(), source })?;
-        let scenario: Self = toml::from_str(&text).map_err(|source| ScenarioError::Form {
+        let scenario: Self = toml::from_str(&text).map_err(|source| ScenarioError::Parse {
             path: display_path(),
             source: Box::new(source),
         })?;
@@ -168,15 +168,15 @@ impl Scenario {
         let writes = self.workload.writes_per_second.map(u64::from);
         check_range("workload.writes_per_second", writes, 0, 10_000)?;
         check_range("workload.keys", self.workload.keys.map(u64::from), 1, 1_000_000)?;
-        check_range("faults.every_ms", self.faults.every_ms, 1, 86_400_000)?;
-        check_range("faults.last_ms", self.faults.last_ms, 50, 86_400_000)?;
+        check_range("faults.interval_ms", self.faults.interval_ms, 1, 86_400_000)?;
+        check_range("faults.max_duration_ms", self.faults.max_duration_ms, 50, 86_400_000)?;
         for (field, fraction) in [
             ("messages.loss", self.messages.loss),
-            ("messages.doubling", self.messages.doubling),
+            ("messages.duplication", self.messages.duplication),
             ("workload.deletes", self.workload.deletes),
         ] {
             if fraction.is_some_and(|s| !(0.0..=1.0).contains(&s)) {
-                return Err(ScenarioError::Range { field, min: 0, max: 1 });
+                return Err(ScenarioError::OutOfRange { field, min: 0, max: 1 });
             }
         }
         check_range("messages.jitter_ms", self.messages.jitter_ms, 0, 60_000)
@@ -186,7 +186,10 @@ impl Scenario {
     pub fn weights(&self, kinds: &[&str]) -> Result<Option<Vec<u32>>, ScenarioError> {
         let Some(table) = &self.faults.weights else { return Ok(None) };
         if let Some(kind) = table.keys().find(|k| !kinds.contains(&k.as_str())) {
-            return Err(ScenarioError::Kind { kind: kind.clone(), known: kinds.join(", ") });
+            return Err(ScenarioError::UnknownFault {
+                kind: kind.clone(),
+                known: kinds.join(", "),
+            });
         }
         Ok(Some(kinds.iter().map(|kind| table.get(*kind).copied().unwrap_or(0)).collect()))
     }

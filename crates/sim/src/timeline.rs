@@ -86,7 +86,7 @@ impl Timeline {
         let mut text = String::new();
         for (at, line) in lines {
             let written = writeln!(text, "{:>10.3} s  {line}", at.as_secs_f64());
-            debug_assert!(written.is_ok(), "a text takes every line");
+            debug_assert!(written.is_ok(), "writing to a String cannot fail");
         }
         text
     }

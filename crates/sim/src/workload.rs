@@ -12,7 +12,7 @@ use tidegate_client::{CallError, Client, ClientError};
 use tidegate_history::quarantines;
 use tidegate_proto::{
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
-    decision::v1::{AuthorizeRequest, AuthorizeResponse, Question},
+    decision::v1::{AuthorizationRequest, AuthorizeRequest, AuthorizeResponse},
     iam::v1::{CreateUserRequest, ListUsersRequest, PutUserPolicyRequest},
     membership::v1::DescribeMembershipRequest,
     propagation::v1::GetReplicationStatusRequest,
@@ -129,7 +129,7 @@ impl Session {
 
     fn record(&self, start: Duration, kind: OpKind) {
         let op = Op { start, end: elapsed(), kind };
-        tracing::info!(session = self.context.client_id, start = ?op.start, kind = ?op.kind, "done");
+        tracing::info!(session = self.context.client_id, start = ?op.start, op = ?op.kind, "done");
         self.context.shared.lock().registers.ops.push(op);
     }
 
@@ -152,7 +152,8 @@ impl Session {
             user_name: register_name(register),
             policy_name: "state".to_owned(),
             policy_document: format!(
-                r#"{{"Version":"2012-10-17","Statement":{{"Sid":"W{id}","Effect":"{effect}","Action":"s3:*","Resource":"*"}}}}"#
+                "{{\"Version\":\"2012-10-17\",\"Statement\":{{\"Sid\":\"W{id}\",\
+                 \"Effect\":\"{effect}\",\"Action\":\"s3:*\",\"Resource\":\"*\"}}}}"
             ),
             request_id: format!("write-{id}"),
             validate_only: false,
@@ -172,7 +173,7 @@ impl Session {
                     return Ok(());
                 }
                 Err(error) => {
-                    tracing::info!(node, id, why = describe_error(&error), "not written yet");
+                    tracing::info!(node, id, error = describe_error(&error), "retrying write")
                 }
             }
             tokio::time::sleep(RETRY_DELAY).await;
@@ -194,9 +195,12 @@ impl Session {
                     self.context.shared.lock().registers.created.insert(name);
                     return Ok(());
                 }
-                Err(error) => {
-                    tracing::info!(node, name, why = describe_error(&error), "not created yet");
-                }
+                Err(error) => tracing::info!(
+                    node,
+                    name,
+                    error = describe_error(&error),
+                    "retrying user creation"
+                ),
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -229,7 +233,9 @@ impl Session {
                     OpKind::Read { register, node, seen: value, strong, floor, staleness },
                 );
             }
-            Err(error) => tracing::info!(node, register, why = describe_error(&error), "not read"),
+            Err(error) => {
+                tracing::info!(node, register, error = describe_error(&error), "read failed")
+            }
         }
         Ok(())
     }
@@ -244,10 +250,10 @@ impl Session {
         let start = elapsed();
         let result = client.wait_for_propagation(&token, None, Duration::from_secs(2), drop).await;
         match result {
-            Ok(end) if end.covered => self.record(start, OpKind::Arrived { id }),
-            Ok(end) => tracing::info!(node, id, missing = ?end.missing, "not everywhere yet"),
+            Ok(end) if end.covered => self.record(start, OpKind::Propagated { id }),
+            Ok(end) => tracing::info!(node, id, missing = ?end.missing, "not fully propagated yet"),
             Err(error) => {
-                tracing::info!(node, id, why = describe_error(&error), "no word of its way");
+                tracing::info!(node, id, error = describe_error(&error), "propagation wait failed")
             }
         }
         Ok(())
@@ -261,17 +267,17 @@ async fn read_register(
     register: u32,
     mode: Option<Mode>,
 ) -> Result<RegisterRead, CallError> {
-    let request = Question {
+    let request = AuthorizationRequest {
         principal: format!("arn:aws:iam::000000000001:user/{}", register_name(register)),
         action: "s3:GetObject".to_owned(),
         resource: "arn:aws:s3:::bucket/key".to_owned(),
-        ..Question::default()
+        ..AuthorizationRequest::default()
     };
     let consistency = mode.map(|mode| Consistency { mode: Some(mode) });
-    let message = AuthorizeRequest { question: Some(request), consistency };
+    let message = AuthorizeRequest { request: Some(request), consistency };
     let response: AuthorizeResponse = client.send(&message).await?;
-    let consistency_metadata = response.evidence.unwrap_or_default();
-    let statements = response.answer.map(|a| a.statements).unwrap_or_default();
+    let consistency_metadata = response.consistency_metadata.unwrap_or_default();
+    let statements = response.decision.map(|a| a.statements).unwrap_or_default();
     let value = statements.first().and_then(|s| s.sid.strip_prefix('W')?.parse().ok());
     // The node's clock may run slow.
     let staleness = consistency_metadata.staleness_bound.map(|bound| {
@@ -342,18 +348,22 @@ pub async fn collect_final_state(
             let client = session.client_for(*node)?;
             match final_state(&client).await {
                 Ok(state) => drop(finals.insert(*node, state)),
-                Err(error) => {
-                    tracing::info!(node, why = describe_error(&error), "no last word yet");
-                }
+                Err(error) => tracing::info!(
+                    node,
+                    error = describe_error(&error),
+                    "failed to read final state"
+                ),
             }
             match quarantine::active_quarantines(&client).await {
                 Ok(ids) => drop(active.insert(*node, ids)),
-                Err(error) => {
-                    tracing::info!(node, why = describe_error(&error), "no last word yet");
-                }
+                Err(error) => tracing::info!(
+                    node,
+                    error = describe_error(&error),
+                    "failed to list quarantines"
+                ),
             }
             let members = client.send(&DescribeMembershipRequest {}).await;
-            migrations.insert(*node, members.ok().map(|members| members.moves.len()));
+            migrations.insert(*node, members.ok().map(|members| members.migrations.len()));
         }
         let all_migrated = migrations.values().all(|count| *count == Some(0));
         let is_complete =

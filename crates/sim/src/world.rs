@@ -46,7 +46,8 @@ pub const CLIENTS_HOST: &str = "clients";
 /// The byte that is repeated to form the cluster key, in hex.
 pub(crate) const CLUSTER_KEY: &str = "5a";
 /// The public recovery key, from RFC 8410, section 10.1.
-const RECOVERY_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----\n";
+const RECOVERY_KEY: &str = "-----BEGIN PUBLIC KEY-----\n\
+     MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----\n";
 /// One-way latency between the regions, in milliseconds.
 const LATENCY: [(&str, &str, u64); 3] = [
     ("eu-central-1", "us-east-1", 40),
@@ -120,7 +121,7 @@ fn config(dir: &Path, node: u64, region: &str, peers: &[(u64, String)]) -> NodeC
         console: tidegate_cluster::config::console::ConsoleConfig::default(),
         recovery_key: Some(dir.join("recovery.pem")),
         peers: peers.iter().filter(|(n, _)| *n != node).map(to_peer).collect(),
-        founding: bootstrap,
+        bootstrap,
         store: StoreConfig::default(),
         // Low thresholds, so that short runs exercise snapshots, log purging and tombstone
         // collection.
@@ -131,8 +132,8 @@ fn config(dir: &Path, node: u64, region: &str, peers: &[(u64, String)]) -> NodeC
         federation: FederationConfig::default(),
         links: Vec::new(),
         audit: tidegate_cluster::config::audit::AuditConfig::default(),
-        relearn: false,
-        distrust: None,
+        resync: false,
+        revoke_node: None,
     }
 }
 
@@ -191,7 +192,7 @@ pub struct SimCluster {
     pub events: ClusterEvents,
 }
 
-/// Runs a node until it ends, and reports that. A failed task is a bug rather than an injected
+/// Runs a node and reports when it exits. A failed task is a bug rather than an injected
 /// fault, so it is returned as an error, which fails the seed.
 async fn run_node(
     config: NodeConfig,
@@ -206,23 +207,23 @@ async fn run_node(
                 tokio::select! {
                     biased;
                     failure = running.failed() => match failure {
-                        NodeFailure::Store(error) => tracing::info!(%error, "a node ended"),
+                        NodeFailure::Store(error) => tracing::info!(%error, "node terminated"),
                         NodeFailure::Task(error) => return Err(format!("n{node}: {error}").into()),
                     },
-                    () = running.evicted() => tracing::info!("a node begins anew"),
+                    () = running.evicted() => tracing::info!("node was evicted and must resync"),
                 }
                 break;
             }
             // Space may free up later.
             Err(StartError::Store(StoreError::Full { .. })) => {}
             Err(error) => {
-                tracing::info!(%error, "a node could not start");
+                tracing::info!(%error, "node failed to start");
                 break;
             }
         }
         tokio::time::sleep(RESTART_DELAY).await;
     }
-    alerts.lock().push((node, HostAlert::Ended));
+    alerts.lock().push((node, HostAlert::Terminated));
     // Only the simulator can stop a host.
     std::future::pending().await
 }
@@ -328,7 +329,7 @@ impl SimCluster {
         let (region, serving) = (roster.region(node), roster.serving.iter());
         let peers: Vec<_> = serving.map(|n| (*n, roster.region(*n))).collect();
         *machine.config.lock() =
-            NodeConfig { relearn: known < 2, ..config(&self.dir, node, &region, &peers) };
+            NodeConfig { resync: known < 2, ..config(&self.dir, node, &region, &peers) };
     }
 
     fn others(&self, node: u64) -> Vec<u64> {

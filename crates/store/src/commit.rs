@@ -167,7 +167,7 @@ fn sync(
     }
     let result = engine.sync();
     if let Err(error @ (StoreError::Io(_) | StoreError::Corrupt(_))) = &result {
-        tracing::error!(%error, "a sync failed; the store takes no more writes until it is opened anew");
+        tracing::error!(%error, "sync failed; the store rejects writes until it is reopened");
         fail(failure, error);
     }
     result
@@ -207,7 +207,7 @@ fn run(
             }
             return;
         }
-        tracing::error!("what was written waits for room on the disk");
+        tracing::error!("disk is full; commits are waiting for free space");
         std::thread::sleep(DISK_FULL_RETRY);
     }
 }

@@ -46,7 +46,7 @@ fn rows(engine: &dyn Engine) {
     large.put(Tree::Local, vec![1], vec![0; 1]);
     large.put(Tree::Local, vec![2], vec![0; ROW_MAX + 1]);
     assert_eq!(engine.apply(&large), Err(StoreError::TooLarge(ROW_MAX + 1)));
-    assert_eq!(engine.get(Tree::Local, &[1]).unwrap(), None, "a refused batch changes nothing");
+    assert_eq!(engine.get(Tree::Local, &[1]).unwrap(), None, "a rejected batch changes nothing");
 }
 
 /// Returns the marker for a full state that arrived in one batch.
@@ -175,14 +175,14 @@ fn faulty() {
 
 #[test]
 fn sled() {
-    let folder = tempfile::tempdir().unwrap();
-    suite(Arc::new(SledEngine::open(folder.path(), SledOptions::default()).unwrap()));
+    let dir = tempfile::tempdir().unwrap();
+    suite(Arc::new(SledEngine::open(dir.path(), SledOptions::default()).unwrap()));
 }
 
 #[test]
 fn sled_persists_and_rejects_other_format() {
-    let folder = tempfile::tempdir().unwrap();
-    let open = || Arc::new(SledEngine::open(folder.path(), SledOptions::default()).unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Arc::new(SledEngine::open(dir.path(), SledOptions::default()).unwrap());
     let engine = open();
     let store = NodeStore::open(engine.clone(), Committer::inline(engine)).unwrap();
     let (batch, _) =
@@ -203,11 +203,11 @@ fn sled_persists_and_rejects_other_format() {
 #[test]
 fn restricts_directory_permissions() {
     use std::os::unix::fs::PermissionsExt as _;
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let all = std::fs::Permissions::from_mode(0o755);
-    std::fs::set_permissions(folder.path(), all).unwrap();
-    let _engine = SledEngine::open(folder.path(), SledOptions::default()).unwrap();
-    let now = std::fs::metadata(folder.path()).unwrap().permissions().mode();
+    std::fs::set_permissions(dir.path(), all).unwrap();
+    let _engine = SledEngine::open(dir.path(), SledOptions::default()).unwrap();
+    let now = std::fs::metadata(dir.path()).unwrap().permissions().mode();
     assert_eq!(now & 0o777, 0o700);
 }
 
@@ -286,8 +286,8 @@ fn faults_are_deterministic() {
 /// sled writes oversized leaves to separate files, which syncing the database file does not cover.
 #[test]
 fn no_rows_end_up_in_files_that_a_sync_does_not_cover() {
-    let folder = tempfile::tempdir().unwrap();
-    let engine = SledEngine::open(folder.path(), SledOptions::default()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let engine = SledEngine::open(dir.path(), SledOptions::default()).unwrap();
     for round in 0..4u32 {
         for n in 0..200u32 {
             let mut batch = Batch::default();
@@ -303,15 +303,15 @@ fn no_rows_end_up_in_files_that_a_sync_does_not_cover() {
         }
     }
     engine.sync().unwrap();
-    let blobs = std::fs::read_dir(folder.path().join("blobs")).unwrap().count();
+    let blobs = std::fs::read_dir(dir.path().join("blobs")).unwrap().count();
     assert_eq!(blobs, 0, "leaves were written to files of their own");
 }
 
 #[test]
 fn a_reserve_larger_than_the_disk_is_a_full_disk() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let engine = SledEngine::open(
-        folder.path(),
+        dir.path(),
         SledOptions { reserve_bytes: u64::MAX, ..SledOptions::default() },
     )
     .unwrap();

@@ -43,7 +43,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         6 => (0..3u32, writes()).prop_map(|(group, writes)| Step::Merge { group, writes }),
         1 => (0..3u32, writes()).prop_map(|(group, writes)| Step::Replace { group, writes }),
-        2 => (0..3u32, 0..3u64, 1..4usize).prop_map(|(group, behind, limit)| Step::Collect { group, behind, limit }),
+        2 => (0..3u32, 0..3u64, 1..4usize)
+            .prop_map(|(group, behind, limit)| Step::Collect { group, behind, limit }),
         2 => Just(Step::Sync),
         1 => (0..4usize).prop_map(|kept| Step::Crash { kept }),
     ];
@@ -87,7 +88,7 @@ fn check_pages(store: &NodeStore) {
         let (mut after, mut seen) = (0, BTreeMap::new());
         loop {
             let page = store.range(origin, after, 1);
-            assert!(page.upto > after || !page.more, "a page gets somewhere");
+            assert!(page.upto > after || !page.more, "a page must make progress");
             assert!(
                 page.records.iter().all(|r| r.dot.sequence > after && r.dot.sequence <= page.upto)
             );
@@ -120,8 +121,12 @@ proptest! {
         let mut synced = Clock::default();
         for step in steps {
             match step {
-                Step::Merge { group, writes } => write(&store, group, &writes, &mut sequences, false),
-                Step::Replace { group, writes } => write(&store, group, &writes, &mut sequences, true),
+                Step::Merge { group, writes } => {
+                    write(&store, group, &writes, &mut sequences, false);
+                }
+                Step::Replace { group, writes } => {
+                    write(&store, group, &writes, &mut sequences, true);
+                }
                 Step::Collect { group, behind, limit } => collect(&store, group, behind, limit),
                 Step::Sync => {
                     engine.sync().unwrap();
@@ -129,7 +134,10 @@ proptest! {
                 }
                 Step::Crash { kept } => {
                     engine.inner().lose_unsynced(kept);
-                    prop_assert!(store.clock().unwrap().covers_clock(&synced), "what was synced is there");
+                    prop_assert!(
+                        store.clock().unwrap().covers_clock(&synced),
+                        "synced data must survive"
+                    );
                 }
             }
             check(&store);
@@ -182,7 +190,10 @@ fn collect(store: &NodeStore, group: u32, behind: u64, limit: usize) {
             assert!(!tombstones || r.dot.sequence > upto, "a tombstone was left");
         })
         .unwrap();
-    assert!(found == 0 || store.floor(origin) >= upto, "who is behind must take a whole state");
+    assert!(
+        found == 0 || store.floor(origin) >= upto,
+        "lagging peers must need a full state transfer"
+    );
 }
 
 fn rows(store: &NodeStore) -> Vec<(Bytes, Bytes)> {

@@ -18,7 +18,7 @@ pub enum StoreError {
     #[error("stored data is damaged: {0}")]
     Corrupt(String),
     /// The store was written by another version.
-    #[error("the store has format {found}, this program reads {expected}")]
+    #[error("the store has format {found}, but this build requires {expected}")]
     Format { found: u32, expected: u32 },
     /// The data directory is from before the first release.
     #[error(
@@ -36,7 +36,7 @@ pub enum StoreError {
     #[error("a row of {0} bytes is too large")]
     TooLarge(usize),
     /// The requested options cannot guarantee durability.
-    #[error("refused: {0}")]
+    #[error("rejected: {0}")]
     Unsafe(&'static str),
     /// Another process has the store open.
     #[error("another process uses `{0}`: stop it first")]

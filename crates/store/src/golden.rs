@@ -44,7 +44,7 @@ fn golden_rows_round_trip() {
         Format::bytes("Index", index, rewrite_index),
         Format::bytes("Key", trees, rewrite_key),
     ];
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    assert_eq!(unlisted_messages(&folder.join("src"), &forms), [""; 0]);
-    assert_eq!(check(&folder.join("testdata/golden/rows.txt"), &forms), [""; 0]);
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    assert_eq!(unlisted_messages(&dir.join("src"), &forms), [""; 0]);
+    assert_eq!(check(&dir.join("testdata/golden/rows.txt"), &forms), [""; 0]);
 }

@@ -101,24 +101,23 @@ fn number(path: &Path) -> Option<u64> {
 }
 
 /// Returns the journal files in a directory, oldest first.
-fn files(folder: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
-    let paths =
-        fs::read_dir(folder)?.map(|e| e.map(|e| e.path())).collect::<io::Result<Vec<_>>>()?;
+fn files(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+    let paths = fs::read_dir(dir)?.map(|e| e.map(|e| e.path())).collect::<io::Result<Vec<_>>>()?;
     let mut files: Vec<_> = paths.into_iter().filter_map(|p| Some((number(&p)?, p))).collect();
     files.sort();
     Ok(files)
 }
 
 /// Returns the rows in a directory's journals, and their paths, oldest first.
-pub(crate) fn recover(folder: &Path) -> Result<(Layer, Vec<PathBuf>), StoreError> {
+pub(crate) fn recover(dir: &Path) -> Result<(Layer, Vec<PathBuf>), StoreError> {
     let (mut rows, mut paths) = (Layer::new(), Vec::new());
-    let files = files(folder).map_err(|e| to_store_error(&e))?;
+    let files = files(dir).map_err(|e| to_store_error(&e))?;
     let last = files.len().saturating_sub(1);
     for (n, (_, path)) in files.into_iter().enumerate() {
         let bytes = fs::read(&path).map_err(|e| to_store_error(&e))?;
         let is_intact = read_file(bytes.into(), &mut rows);
         if !is_intact && n < last {
-            return Err(StoreError::Corrupt(format!("{} is damaged", path.display())));
+            return Err(StoreError::Corrupt(format!("{} is corrupt", path.display())));
         }
         paths.push(path);
     }
@@ -126,16 +125,16 @@ pub(crate) fn recover(folder: &Path) -> Result<(Layer, Vec<PathBuf>), StoreError
 }
 
 /// Makes a directory's entries durable.
-fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+fn sync_folder(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
 }
 
 /// Removes flushed journals, oldest first, so that a crash never leaves an older one without the
 /// newer ones.
-pub(crate) fn remove(folder: &Path, paths: &[PathBuf]) -> Result<(), StoreError> {
+pub(crate) fn remove(dir: &Path, paths: &[PathBuf]) -> Result<(), StoreError> {
     for path in paths {
         fs::remove_file(path).map_err(|e| to_store_error(&e))?;
-        sync_folder(folder).map_err(|e| to_store_error(&e))?;
+        sync_folder(dir).map_err(|e| to_store_error(&e))?;
     }
     Ok(())
 }
@@ -152,17 +151,17 @@ pub(crate) struct Journal {
 
 impl Journal {
     /// Creates the journal with this sequence number.
-    pub(crate) fn create(folder: &Path, number: u64) -> Result<Self, StoreError> {
-        let path = folder.join(format!("journal-{number}"));
+    pub(crate) fn create(dir: &Path, number: u64) -> Result<Self, StoreError> {
+        let path = dir.join(format!("journal-{number}"));
         let create_file = || {
             let mut file = File::options().create_new(true).write(true).open(&path)?;
             file.write_all(MAGIC)?;
             file.sync_all()?;
-            sync_folder(folder)?;
+            sync_folder(dir)?;
             Ok(file)
         };
         let file = create_file().map_err(|e: io::Error| to_store_error(&e))?;
-        Ok(Self { folder: folder.into(), number, file, length: MAGIC.len() as u64 })
+        Ok(Self { folder: dir.into(), number, file, length: MAGIC.len() as u64 })
     }
 
     /// Appends a frame, and syncs it if `sync` is set.

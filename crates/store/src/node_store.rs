@@ -29,7 +29,7 @@ struct IndexRow {
 
 fn read_position(row: &[u8]) -> Result<u64, StoreError> {
     let sequence = <[u8; 8]>::try_from(row)
-        .map_err(|_| StoreError::Corrupt("a row of the clock".to_owned()))?;
+        .map_err(|_| StoreError::Corrupt("invalid clock row".to_owned()))?;
     Ok(u64::from_be_bytes(sequence))
 }
 
@@ -114,7 +114,7 @@ impl NodeStore {
         rows.into_iter()
             .map(|(key, row)| {
                 let origin = Origin::from_bytes(&key)
-                    .ok_or_else(|| StoreError::Corrupt("a row of the clock".to_owned()))?;
+                    .ok_or_else(|| StoreError::Corrupt("invalid clock row".to_owned()))?;
                 Ok((origin, read_position(&row)?))
             })
             .collect()
@@ -293,7 +293,7 @@ impl NodeStore {
         let mut floor = if rows.len() < limit { upto } else { 0 };
         for (row, _) in &rows {
             let (_, sequence, key) = keys::read_index(row)
-                .ok_or_else(|| StoreError::Corrupt("a row of the tombstones".to_owned()))?;
+                .ok_or_else(|| StoreError::Corrupt("invalid tombstone index row".to_owned()))?;
             floor = floor.max(sequence);
             if written.contains(&key) {
                 continue;
@@ -365,7 +365,7 @@ impl NodeStore {
         let rows = self.engine.scan(Tree::Index, from, to, SCAN_STEP)?;
         let read = rows.into_iter().map(|(row, _)| {
             let (_, sequence, key) = keys::read_index(&row)
-                .ok_or_else(|| StoreError::Corrupt("a row of the index".to_owned()))?;
+                .ok_or_else(|| StoreError::Corrupt("invalid index row".to_owned()))?;
             Ok(IndexRow { sequence, key, row })
         });
         let step = read.collect::<Result<Vec<_>, StoreError>>()?;
@@ -435,7 +435,11 @@ impl Records for NodeStore {
 
     fn range(&self, origin: Origin, after: u64, limit_bytes: usize) -> RangePage {
         self.page(origin, after, limit_bytes).unwrap_or_else(|error| {
-            tracing::error!(%error, %origin, "records can't be read; the peer will ask another node");
+            tracing::error!(
+                %error,
+                %origin,
+                "failed to read records; the peer will pull from another node"
+            );
             self.committer.fail(&error);
             // Never report the end of the range: unpublished writes may follow.
             RangePage { upto: after, more: true, ..RangePage::default() }
@@ -444,7 +448,11 @@ impl Records for NodeStore {
 
     fn floor(&self, origin: Origin) -> u64 {
         self.collected(origin).unwrap_or_else(|error| {
-            tracing::error!(%error, %origin, "the floor can't be read; the peer is given a whole state");
+            tracing::error!(
+                %error,
+                %origin,
+                "failed to read the tombstone floor; the peer will receive a full state"
+            );
             self.committer.fail(&error);
             u64::MAX
         })

@@ -47,17 +47,16 @@ pub(crate) fn write(record: &Record) -> Bytes {
 
 /// Decodes a row and verifies its checksum.
 pub(crate) fn read(key: Bytes, row: &Bytes) -> Result<Record, StoreError> {
-    let corrupt =
-        |reason: &str| StoreError::Corrupt(format!("the record under {key:02x?}: {reason}"));
+    let corrupt = |reason: &str| StoreError::Corrupt(format!("record {key:02x?}: {reason}"));
     let (checksum, body) = row.split_first_chunk::<4>().ok_or_else(|| corrupt("too short"))?;
     if u32::from_be_bytes(*checksum) != crc32fast::hash(body) {
-        return Err(corrupt("its checksum differs"));
+        return Err(corrupt("checksum mismatch"));
     }
     if body.first() != Some(&VERSION) {
-        return Err(corrupt("an unknown version"));
+        return Err(corrupt("unknown version"));
     }
     let row = RowV1::decode(row.slice(5..)).map_err(|e| corrupt(&e.to_string()))?;
-    let origin = Origin::from_bytes(&row.origin).ok_or_else(|| corrupt("an unknown origin"))?;
+    let origin = Origin::from_bytes(&row.origin).ok_or_else(|| corrupt("unknown origin"))?;
     Ok(Record {
         value: row.value,
         stamp: Stamp { epoch: row.epoch, revision: row.revision },

@@ -135,9 +135,9 @@ fn from_io_error(error: &io::Error) -> StoreError {
 
 /// Opens the database, retrying because sled's threads can briefly keep the lock of a store that
 /// was just dropped.
-fn open_locked(folder: &Path, cache_bytes: u64) -> Result<sled::Db, StoreError> {
+fn open_locked(dir: &Path, cache_bytes: u64) -> Result<sled::Db, StoreError> {
     let config = sled::Config::default()
-        .path(folder)
+        .path(dir)
         .cache_capacity(cache_bytes)
         .segment_size(SEGMENT_BYTES)
         .flush_every_ms(None);
@@ -147,7 +147,7 @@ fn open_locked(folder: &Path, cache_bytes: u64) -> Result<sled::Db, StoreError> 
             Ok(db) => return Ok(db),
             Err(sled::Error::Io(e)) if e.to_string().contains("could not acquire lock") => {
                 if attempts >= LOCK_ATTEMPTS {
-                    return Err(StoreError::InUse(folder.display().to_string()));
+                    return Err(StoreError::InUse(dir.display().to_string()));
                 }
                 attempts += 1;
                 std::thread::sleep(LOCK_PAUSE);
@@ -196,62 +196,66 @@ impl Shared {
             journal::remove(&self.folder, journals)
         });
         if let Err(error) = done {
-            tracing::error!(%error, "the journal can't be handed over; the store takes no more writes until it is opened anew");
+            tracing::error!(
+                %error,
+                "failed to flush the journal; the store rejects writes until it is reopened"
+            );
             drop(self.fail::<()>(error));
         }
     }
 }
 
 /// Restricts a directory to its owner, because it contains password hashes and sealed secrets.
-fn restrict_permissions(folder: &Path) {
+fn restrict_permissions(dir: &Path) {
     use std::os::unix::fs::PermissionsExt as _;
-    let open = |folder: &Path| {
-        std::fs::metadata(folder).is_ok_and(|found| found.permissions().mode() & 0o077 != 0)
+    let is_exposed = |dir: &Path| {
+        std::fs::metadata(dir).is_ok_and(|found| found.permissions().mode() & 0o077 != 0)
     };
-    if !open(folder) {
+    if !is_exposed(dir) {
         return;
     }
-    let closed = std::fs::set_permissions(folder, std::fs::Permissions::from_mode(0o700));
-    if closed.is_err() || open(folder) {
-        let folder = folder.display();
-        tracing::warn!(%folder, "other users of this machine may read the store: close its folder to them (chmod 700)");
+    let result = std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700));
+    if result.is_err() || is_exposed(dir) {
+        let dir = dir.display();
+        tracing::warn!(
+            directory = %dir,
+            "the store directory is readable by other users; restrict it with chmod 700"
+        );
     }
 }
 
 impl SledEngine {
-    /// Opens the store in `folder`, creating it if necessary.
-    pub fn open(folder: &Path, options: SledOptions) -> Result<Self, StoreError> {
+    /// Opens the store in `dir`, creating it if necessary.
+    pub fn open(dir: &Path, options: SledOptions) -> Result<Self, StoreError> {
         if options.sync == SyncMode::FlushOnly && !cfg!(debug_assertions) {
             return Err(StoreError::Unsafe("a store without fsync is for tests only"));
         }
-        crate::init_data_directory(folder)?;
-        restrict_permissions(folder);
-        let db = open_locked(folder, options.cache_bytes)?;
+        crate::init_data_directory(dir)?;
+        restrict_permissions(dir);
+        let db = open_locked(dir, options.cache_bytes)?;
         db.flush().map_err(|e| from_sled_error(&e))?;
         let file =
-            File::options().read(true).open(folder.join("db")).map_err(|e| from_io_error(&e))?;
+            File::options().read(true).open(dir.join("db")).map_err(|e| from_io_error(&e))?;
         // sled does not sync its own configuration file.
-        File::open(folder.join("conf"))
-            .and_then(|f| f.sync_all())
-            .map_err(|e| from_io_error(&e))?;
+        File::open(dir.join("conf")).and_then(|f| f.sync_all()).map_err(|e| from_io_error(&e))?;
         // The directory entries must be durable too.
-        File::open(folder).and_then(|f| f.sync_all()).map_err(|e| from_io_error(&e))?;
+        File::open(dir).and_then(|f| f.sync_all()).map_err(|e| from_io_error(&e))?;
         let shared = Shared {
             db,
             file,
-            folder: folder.to_path_buf(),
+            folder: dir.to_path_buf(),
             sync: options.sync,
             buffer: Mutex::default(),
             failure: OnceLock::new(),
         };
-        let (rows, paths) = journal::recover(folder)?;
+        let (rows, paths) = journal::recover(dir)?;
         if !rows.is_empty() {
             shared.flush_rows(rows.iter())?;
         }
         // Remove the old journals first, so that a crash cannot leave a torn one before a newer
         // one.
-        journal::remove(folder, &paths)?;
-        let journal = Journal::create(folder, journal::next_number(&paths))?;
+        journal::remove(dir, &paths)?;
+        let journal = Journal::create(dir, journal::next_number(&paths))?;
         Ok(Self {
             shared: Arc::new(shared),
             options,
@@ -269,9 +273,9 @@ impl SledEngine {
     fn write_back(&self) -> Result<(), StoreError> {
         let journal_state = &mut *self.journal_state.lock();
         // Flush the retained rows while the disk still has room for them.
-        let is_tight =
+        let is_low_on_space =
             self.available() < self.options.reserve_bytes.saturating_add(RETENTION_HEADROOM);
-        let retained = if is_tight { 0 } else { RETAINED_JOURNALS };
+        let retained = if is_low_on_space { 0 } else { RETAINED_JOURNALS };
         let due =
             self.log(journal_state)? > self.buffered_max || journal_state.retained.len() > retained;
         if !due {
@@ -458,7 +462,7 @@ impl Drop for SledEngine {
         if let Some(thread) = journal_state.flush_thread.take()
             && thread.join().is_err()
         {
-            tracing::warn!("the journal was not handed over; the next start does it");
+            tracing::warn!("the journal flush did not finish; it is repeated at the next start");
         }
         // Best effort: durability does not depend on this.
         if let Err(error) = self.write_back() {

@@ -11,7 +11,7 @@ const WIPE_MARKER: &[u8] = b"void";
 /// Marker value once the backup is complete. During the backup, the value is its start time.
 const COPIED: &[u8] = b"copied";
 /// Key that records a completed wipe.
-const WIPED_MARKER: &[u8] = b"anew";
+const WIPED_MARKER: &[u8] = b"wiped";
 /// Key of the store format, which survives a wipe.
 const FORMAT: &[u8] = b"format";
 /// Key of a Raft vote, which survives a wipe so that the node never votes twice in a term.

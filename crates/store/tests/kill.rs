@@ -16,17 +16,17 @@ const ORIGIN: Origin = Origin::Group { group: GroupId(1), generation: 0 };
 /// Number of keys, which are overwritten repeatedly.
 const KEYS: u64 = 50;
 
-fn open(folder: &std::path::Path) -> NodeStore {
+fn open(dir: &std::path::Path) -> NodeStore {
     let engine = Arc::new(
-        SledEngine::open(folder, SledOptions { cache_bytes: 4 << 20, ..SledOptions::default() })
+        SledEngine::open(dir, SledOptions { cache_bytes: 4 << 20, ..SledOptions::default() })
             .unwrap(),
     );
     NodeStore::open(engine.clone(), Committer::threaded(engine).unwrap()).unwrap()
 }
 
 /// Writes until the process is killed, and prints the position after each sync.
-fn write_until_killed(folder: &std::path::Path) {
-    let store = open(folder);
+fn write_until_killed(dir: &std::path::Path) {
+    let store = open(dir);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
         let from = store.clock().unwrap().get(ORIGIN);
@@ -52,15 +52,15 @@ fn write_until_killed(folder: &std::path::Path) {
 #[test]
 fn a_killed_process_loses_nothing_that_was_synced() {
     // The test runs itself in a child process, with `FOLDER` set, as the writer.
-    if let Some(folder) = std::env::var_os(FOLDER) {
-        return write_until_killed(folder.as_ref());
+    if let Some(dir) = std::env::var_os(FOLDER) {
+        return write_until_killed(dir.as_ref());
     }
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut synced = 0;
     for round in 1..=4u64 {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["a_killed_process", "--nocapture", "--test-threads=1"])
-            .env(FOLDER, folder.path())
+            .env(FOLDER, dir.path())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
@@ -80,9 +80,9 @@ fn a_killed_process_loses_nothing_that_was_synced() {
         child.kill().unwrap();
         child.wait().unwrap();
 
-        let store = open(folder.path());
+        let store = open(dir.path());
         let position = store.clock().unwrap().get(ORIGIN);
-        assert!(position >= synced, "round {round}: {synced} was synced, {position} is there");
+        assert!(position >= synced, "round {round}: synced {synced}, but recovered {position}");
         // The store must contain exactly the newest write of each key up to the recovered position.
         let mut expected = std::collections::BTreeMap::new();
         for sequence in 1..=position {

@@ -61,15 +61,24 @@ pub(crate) struct GlobalOptions {
     #[arg(long, global = true, default_value = "eventual", value_parser = call::parse_consistency)]
     consistency: call::ConsistencyArg,
     /// Wait until the change has propagated to: all (default), quorum, region:NAME or nodes:n4,n5
-    #[arg(long, global = true, value_name = "SCOPE", num_args = 0..=1, default_missing_value = "all", require_equals = true, value_parser = call::parse_wait_scope, conflicts_with = "dry_run")]
+    #[arg(
+        long,
+        global = true,
+        value_name = "SCOPE",
+        num_args = 0..=1,
+        default_missing_value = "all",
+        require_equals = true,
+        value_parser = call::parse_wait_scope,
+        conflicts_with = "dry_run"
+    )]
     wait: Option<call::WaitScope>,
-    /// Timeout for a request, including retries, and then for --wait
+    /// Request timeout, including retries; applies separately to --wait
     #[arg(long, global = true, default_value = "30s")]
     timeout: humantime::Duration,
     /// Validate the change without applying it
     #[arg(long, global = true)]
     dry_run: bool,
-    /// Idempotency key: repeating a change with it has no effect
+    /// Idempotency key; retries of the change take effect once
     #[arg(long, global = true, value_name = "NAME")]
     request_id: Option<String>,
     /// Save returned credentials to a new profile instead of printing them
@@ -189,7 +198,7 @@ pub(crate) async fn run(args: impl Iterator<Item = OsString>) -> ExitCode {
 fn print_usage(error: &clap::Error) -> ExitCode {
     let is_usage_error = error.use_stderr();
     let _printed = error.print();
-    if is_usage_error { ExitCode::from(report::code::USAGE) } else { ExitCode::SUCCESS }
+    if is_usage_error { ExitCode::from(report::exit_code::USAGE) } else { ExitCode::SUCCESS }
 }
 
 async fn connect(globals: &GlobalOptions) -> Result<tidegate_client::Client, BoxError> {

@@ -99,12 +99,10 @@ async fn read_request(request: Request<Incoming>) -> Result<HttpRequest, HttpRes
         Ok(Err(e)) if e.is::<http_body_util::LengthLimitError>() => {
             return Err(HttpResponse::text(
                 413,
-                format!("a body has at most {BODY_BYTES_MAX} bytes"),
+                format!("request body exceeds {BODY_BYTES_MAX} bytes"),
             ));
         }
-        Ok(Err(_)) | Err(_) => {
-            return Err(HttpResponse::text(400, "the body did not arrive whole"));
-        }
+        Ok(Err(_)) | Err(_) => return Err(HttpResponse::text(400, "incomplete request body")),
     };
     let (method, path) = (parts.method.to_string(), parts.uri.path().to_owned());
     let query = parts.uri.query().unwrap_or_default().to_owned();
@@ -139,7 +137,7 @@ where
         let (stream, peer) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "a connection can't be accepted");
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
@@ -166,7 +164,7 @@ where
                 .serve_connection(TokioIo::new(stream), service);
             tokio::select! {
                 connection = connection => if let Err(error) = connection {
-                    tracing::debug!(%error, "a connection ended");
+                    tracing::debug!(%error, "connection failed");
                 },
                 () = task_permit.evicted() => {}
             }

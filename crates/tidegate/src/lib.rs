@@ -1,7 +1,7 @@
-//! The subcommands of the `tidegate` executable: `node`, `dev`, `demo` and the API client commands.
+//! The `tidegate` CLI: runs nodes (`node`, `dev`, `demo`) and administers a cluster over its API.
 //!
-//! This is a library so that Cargo can start compiling it before its dependencies have finished
-//! code generation. [`run`] is the only entry point.
+//! [`run`], the only entry point, parses the arguments, runs the command and returns the exit code.
+//! This is a library so that Cargo can compile it while its dependencies are in code generation.
 
 mod check;
 mod commands;

@@ -58,7 +58,10 @@ impl ConsoleClient {
             .await?;
         let status = response.status();
         let response: Value = serde_json::from_slice(&response.bytes().await?).map_err(|_| {
-            format!("{} answered {status}: is it the console's own address?", self.url)
+            format!(
+                "unexpected {status} response from {}: check that this is the console URL",
+                self.url
+            )
         })?;
         if status.is_success() {
             Ok(response)
@@ -90,8 +93,9 @@ impl LoginSession {
     /// Exchanges a grant for tokens and atomically replaces the file.
     pub(crate) async fn exchange(&mut self, grant: Value, path: &Path) -> Result<(), BoxError> {
         // The request consumes the old token, so create the new file first.
-        let mut file =
-            tempfile::NamedTempFile::new_in(path.parent().ok_or("the tokens have no folder")?)?;
+        let mut file = tempfile::NamedTempFile::new_in(
+            path.parent().ok_or("the token file has no parent directory")?,
+        )?;
         let url = format!("{}/v1/token", self.console.url);
         let proof = tidegate_authn::sign_dpop(
             &hex::decode(&self.key)?,
@@ -99,7 +103,7 @@ impl LoginSession {
             &random_hex(),
             now().as_secs(),
         )
-        .ok_or("the key of the tokens can't be read")?;
+        .ok_or("the token file contains an invalid key")?;
         self.tokens = self.console.post("/v1/token", ("dpop", &proof), grant.to_string()).await?;
         self.expires = now().as_secs()
             + self.tokens.get("expiresIn").and_then(Value::as_u64).unwrap_or_default();
@@ -113,7 +117,11 @@ impl LoginSession {
 pub(crate) async fn credentials(path: &Path) -> Result<Credentials, BoxError> {
     let mut login: LoginSession = serde_json::from_slice(&fs::read(path)?)?;
     if login.expires <= now().as_secs() + REFRESH_MARGIN_SECONDS {
-        let grant = json!({ "clientId": login.client_id, "grantType": "refresh_token", "refreshToken": login.tokens.get("refreshToken") });
+        let grant = json!({
+            "clientId": login.client_id,
+            "grantType": "refresh_token",
+            "refreshToken": login.tokens.get("refreshToken"),
+        });
         let refreshed = login.exchange(grant, path).await;
         // The home region may be unreachable, so ignore refresh errors until expiry. Nodes still
         // reject the old credentials if the session was revoked.

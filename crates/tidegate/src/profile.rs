@@ -69,15 +69,15 @@ pub(crate) struct Endpoint {
 /// Failure to load, save or connect with a profile.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProfileError {
-    #[error("`{path}` can't be read; is a cluster running? `tidegate dev` makes one")]
+    #[error("failed to read `{path}`; pass --profile, or start a cluster with `tidegate dev`")]
     Read { path: PathBuf, source: io::Error },
-    #[error("`{path}` is no profile")]
+    #[error("invalid profile `{path}`")]
     Syntax { path: PathBuf, source: toml::de::Error },
-    #[error("`{path}` can't be written")]
+    #[error("failed to write `{path}`")]
     Write { path: PathBuf, source: io::Error },
-    #[error("the profile has no node or region `{target}`; it has {known}")]
+    #[error("no node or region `{target}` in the profile; available: {known}")]
     NoSuchNode { target: String, known: String },
-    #[error("the profile has no credentials; `tidegate login` gets new ones")]
+    #[error("the profile has no valid credentials; run `tidegate login`")]
     Login(#[source] crate::BoxError),
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -132,7 +132,7 @@ pub(crate) async fn connect(profile: &Profile, target: &str) -> Result<Client, P
             Box::pin(crate::login::credentials(tokens)).await.map_err(ProfileError::Login)?
         }
         None if profile.access_key_id.is_empty() => {
-            return Err(ProfileError::Login("it has no access_key_id either".into()));
+            return Err(ProfileError::Login("access_key_id is not set".into()));
         }
         None => Credentials {
             access_key_id: profile.access_key_id.clone(),

@@ -24,7 +24,8 @@ p = action, resource, region, address, mfa, eft
 [policy_effect]
 e = some(where (p.eft == allow)) && !some(where (p.eft == deny))
 [matchers]
-m = anyOf(r.mfa, p.mfa) && anyLike(r.action, p.action) && anyLike(r.resource, p.resource) && anyOf(r.region, p.region) && inAny(r.address, p.address)
+m = anyOf(r.mfa, p.mfa) && anyLike(r.action, p.action) && anyLike(r.resource, p.resource) && \
+     anyOf(r.region, p.region) && inAny(r.address, p.address)
 ";
 
 /// An enforcer without an adapter. Rules are stored in the model.
@@ -76,7 +77,9 @@ impl Engine for Casbin {
             let mut enforcer = Enforcer::new(model, ()).await?;
             enforcer.add_function(
                 "anyOf",
-                OperatorFunction::Arg2(|text, list| matches_any(&text, &list, |text, item| text == item)),
+                OperatorFunction::Arg2(|text, list| {
+                    matches_any(&text, &list, |text, item| text == item)
+                }),
             );
             enforcer.add_function(
                 "anyLike",
@@ -104,6 +107,6 @@ impl Engine for Casbin {
     }
 
     fn decide(&mut self, request: &Vec<Dynamic>) -> bool {
-        self.enforcer.enforce(request.clone()).expect("the matcher can't fail")
+        self.enforcer.enforce(request.clone()).expect("the matcher is infallible")
     }
 }

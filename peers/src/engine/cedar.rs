@@ -75,10 +75,13 @@ impl Engine for Cedar {
     type Request = Request;
 
     fn translate(policies: &[Policy]) -> String {
-        policies.iter().flat_map(|policy| &policy.statement).fold(String::new(), |mut text, item| {
-            _ = write!(text, "{}", translate_statement(item));
-            text
-        })
+        policies.iter().flat_map(|policy| &policy.statement).fold(
+            String::new(),
+            |mut text, item| {
+                _ = write!(text, "{}", translate_statement(item));
+                text
+            },
+        )
     }
 
     fn load(source: &String) -> Result<Self, Box<dyn Error>> {
@@ -108,10 +111,10 @@ impl Engine for Cedar {
             self.caller.clone(),
             entity(&self.action, input.action),
             entity(&self.resource, &input.resource),
-            context.expect("keys are distinct and the address is one"),
+            context.expect("keys are distinct and the address is valid"),
             None,
         )
-        .expect("there is no schema to break")
+        .expect("validation cannot fail without a schema")
     }
 
     fn decide(&mut self, request: &Request) -> bool {

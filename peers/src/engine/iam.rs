@@ -33,7 +33,7 @@ impl Engine for Iam {
         IAMRequest::new_with_context(
             Principal::Aws(caller),
             input.action,
-            Arn::parse(&input.resource).expect("an ARN of the workload"),
+            Arn::parse(&input.resource).expect("workload ARNs are valid"),
             Context::new()
                 .with_string("aws:RequestedRegion", input.region)
                 .with_string("aws:SourceIp", input.address.as_str())

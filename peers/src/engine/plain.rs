@@ -62,7 +62,7 @@ struct Network {
 
 impl Network {
     fn parse(text: &str) -> Result<Self, Box<dyn Error>> {
-        let (address, length) = text.split_once('/').ok_or("a network without a length")?;
+        let (address, length) = text.split_once('/').ok_or("missing network prefix length")?;
         let mask = u32::MAX.checked_shl(32 - length.parse::<u32>()?).unwrap_or(0);
         Ok(Self { address: address.parse::<Ipv4Addr>()?.to_bits() & mask, mask })
     }
@@ -155,7 +155,7 @@ impl Engine for Plain {
             action: input.action.to_ascii_lowercase(),
             resource: input.resource.clone(),
             region: input.region.to_owned(),
-            address: input.address.parse().expect("an address of the workload"),
+            address: input.address.parse().expect("workload addresses are valid"),
             mfa: input.mfa,
         }
     }

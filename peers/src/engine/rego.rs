@@ -115,7 +115,7 @@ impl Engine for Rego {
 
     fn request(&self, source: &TestRequest) -> Value {
         let mut input = Value::new_object();
-        let fields = input.as_object_mut().expect("a new object");
+        let fields = input.as_object_mut().expect("the value was just created as an object");
         for (key, value) in [
             ("action", Value::from(source.action)),
             ("resource", Value::from(source.resource.as_str())),
@@ -130,6 +130,6 @@ impl Engine for Rego {
 
     fn decide(&mut self, request: &Value) -> bool {
         self.vm.set_input(request.clone());
-        self.vm.execute().expect("the rules can't fail") == Value::from(true)
+        self.vm.execute().expect("the rules are infallible") == Value::from(true)
     }
 }

@@ -11,21 +11,23 @@ use rustfs_policy::policy::{Args, Policy as S3Policy, action::Action};
 use tidegate_policy::wildcard_matches;
 
 use super::Engine;
-use crate::{policy::Policy, workload::Question};
+use crate::{policy::Policy, workload::TestRequest};
 
 /// The supported object and bucket actions that workload patterns can match.
 const ACTIONS: &str = "AbortMultipartUpload CreateBucket DeleteBucket DeleteBucketPolicy \
-    DeleteBucketPublicAccessBlock DeleteBucketCors DeleteObject GetBucketLocation GetBucketNotification \
-    GetBucketPolicy GetBucketPublicAccessBlock GetBucketCors GetBucketAcl PutBucketAcl GetObject GetObjectAcl \
-    GetObjectAttributes HeadBucket ListAllMyBuckets ListBucket GetBucketPolicyStatus ListBucketVersions \
-    ListBucketMultipartUploads ListMultipartUploadParts PutBucketLifecycle GetBucketLifecycle PutBucketLogging \
-    GetBucketLogging PutBucketNotification PutBucketPolicy PutBucketPublicAccessBlock PutBucketCors PutObject \
-    PutObjectAcl DeleteObjectVersion DeleteObjectVersionTagging GetObjectVersion GetObjectVersionAttributes \
-    GetObjectVersionTagging PutObjectVersionTagging PutObjectRetention GetObjectRetention GetObjectLegalHold \
-    PutObjectLegalHold GetBucketObjectLockConfiguration PutBucketObjectLockConfiguration GetBucketTagging \
-    PutBucketTagging GetObjectTagging PutObjectTagging DeleteObjectTagging PutBucketEncryption \
-    GetBucketEncryption PutBucketVersioning GetBucketVersioning GetReplicationConfiguration \
-    PutReplicationConfiguration RestoreObject";
+     DeleteBucketPublicAccessBlock DeleteBucketCors DeleteObject GetBucketLocation \
+     GetBucketNotification GetBucketPolicy GetBucketPublicAccessBlock GetBucketCors GetBucketAcl \
+     PutBucketAcl GetObject GetObjectAcl GetObjectAttributes HeadBucket ListAllMyBuckets \
+     ListBucket GetBucketPolicyStatus ListBucketVersions ListBucketMultipartUploads \
+     ListMultipartUploadParts PutBucketLifecycle GetBucketLifecycle PutBucketLogging \
+     GetBucketLogging PutBucketNotification PutBucketPolicy PutBucketPublicAccessBlock \
+     PutBucketCors PutObject PutObjectAcl DeleteObjectVersion DeleteObjectVersionTagging \
+     GetObjectVersion GetObjectVersionAttributes GetObjectVersionTagging PutObjectVersionTagging \
+     PutObjectRetention GetObjectRetention GetObjectLegalHold PutObjectLegalHold \
+     GetBucketObjectLockConfiguration PutBucketObjectLockConfiguration GetBucketTagging \
+     PutBucketTagging GetObjectTagging PutObjectTagging DeleteObjectTagging PutBucketEncryption \
+     GetBucketEncryption PutBucketVersioning GetBucketVersioning GetReplicationConfiguration \
+     PutReplicationConfiguration RestoreObject";
 
 /// All policies merged into one, as the RustFS server does.
 pub(super) struct Rustfs {
@@ -33,7 +35,7 @@ pub(super) struct Rustfs {
 }
 
 /// A request. The bucket is the part of `resource` before `slash`.
-pub(super) struct Asked {
+pub(super) struct RustfsRequest {
     action: Action,
     resource: String,
     slash: usize,
@@ -42,7 +44,7 @@ pub(super) struct Asked {
 }
 
 /// Returns the actions that a pattern matches.
-fn written_out(pattern: &str) -> Vec<String> {
+fn expand_action(pattern: &str) -> Vec<String> {
     if !pattern.contains('*') || pattern == "s3:*" {
         return vec![pattern.to_owned()];
     }
@@ -53,16 +55,16 @@ fn written_out(pattern: &str) -> Vec<String> {
 impl Engine for Rustfs {
     const NAME: &'static str = "rustfs-policy 1.0";
     type Source = Vec<String>;
-    type Request = Asked;
+    type Request = RustfsRequest;
 
     fn translate(policies: &[Policy]) -> Vec<String> {
         let text = |policy: &Policy| {
             let mut policy = policy.clone();
             for statement in &mut policy.statement {
-                statement.action = statement.action.iter().flat_map(|a| written_out(a)).collect();
+                statement.action = statement.action.iter().flat_map(|a| expand_action(a)).collect();
             }
             policy
-                .text()
+                .to_json()
                 .replace("aws:RequestedRegion", "aws:SourceAccount")
                 .replace("aws:MultiFactorAuthPresent", "aws:SecureTransport")
         };
@@ -76,33 +78,33 @@ impl Engine for Rustfs {
         Ok(Self { policy: S3Policy::merge_policies(policies) })
     }
 
-    fn request(&self, question: &Question) -> Asked {
-        let resource = question.resource.trim_start_matches("arn:aws:s3:::").to_owned();
+    fn request(&self, request: &TestRequest) -> RustfsRequest {
+        let resource = request.resource.trim_start_matches("arn:aws:s3:::").to_owned();
         let one = |key: &str, value: &str| (key.to_owned(), vec![value.to_owned()]);
-        Asked {
-            action: Action::try_from(question.action).expect("an action of the workload"),
+        RustfsRequest {
+            action: Action::try_from(request.action).expect("workload actions are valid"),
             slash: resource.find('/').unwrap_or(resource.len()),
             resource,
             conditions: HashMap::from([
-                one("SourceAccount", question.region),
-                one("SourceIp", &question.address),
-                one("SecureTransport", if question.mfa { "true" } else { "false" }),
+                one("SourceAccount", request.region),
+                one("SourceIp", &request.address),
+                one("SecureTransport", if request.mfa { "true" } else { "false" }),
             ]),
             claims: HashMap::new(),
         }
     }
 
-    fn decide(&mut self, asked: &Asked) -> bool {
-        let (bucket, object) = asked.resource.split_at(asked.slash);
+    fn decide(&mut self, request: &RustfsRequest) -> bool {
+        let (bucket, object) = request.resource.split_at(request.slash);
         block_on(self.policy.is_allowed(&Args {
             account: "ada",
             groups: &None,
-            action: asked.action,
+            action: request.action,
             bucket,
-            conditions: &asked.conditions,
+            conditions: &request.conditions,
             is_owner: false,
             object: object.trim_start_matches('/'),
-            claims: &asked.claims,
+            claims: &request.claims,
             deny_only: false,
         }))
     }

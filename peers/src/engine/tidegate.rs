@@ -20,7 +20,7 @@ pub(super) struct RequestParts {
 
 fn request_parts(input: &TestRequest) -> RequestParts {
     RequestParts {
-        action: Action::parse(input.action).expect("an action of the workload"),
+        action: Action::parse(input.action).expect("workload actions are valid"),
         resource: input.resource.clone(),
         context: Context::default()
             .with("aws:RequestedRegion", input.region)
@@ -38,11 +38,14 @@ struct Callers {
 
 impl Callers {
     fn new() -> Self {
-        let account = "123456789012".parse().expect("twelve digits");
+        let account = "123456789012".parse().expect("the account ID has 12 digits");
         let user = Principal::user(account, "/", "ada", "AIDAADA0000000000000");
         let session = SessionContext::new(UnixMillis(1_767_225_600_000));
         let with_mfa = session.clone().with_mfa(Duration::from_secs(60));
-        Self { with_mfa: user.clone().with_session(with_mfa), without_mfa: user.with_session(session) }
+        Self {
+            with_mfa: user.clone().with_session(with_mfa),
+            without_mfa: user.with_session(session),
+        }
     }
 
     fn request<'a>(&'a self, parts: &'a RequestParts) -> Request<'a> {
@@ -52,12 +55,12 @@ impl Callers {
 }
 
 fn compile_set(texts: &[String]) -> Result<PolicySet, Box<dyn Error>> {
-    let mut compile_set = PolicySet::default();
+    let mut set = PolicySet::default();
     for text in texts {
         let document = PolicyDocument::parse(text, PolicyKind::Identity)?;
-        compile_set.identity.push(Arc::new(CompiledPolicy::compile(PolicySource::Session(0), &document)));
+        set.identity.push(Arc::new(CompiledPolicy::compile(PolicySource::Session(0), &document)));
     }
-    Ok(compile_set)
+    Ok(set)
 }
 
 fn texts(policies: &[Policy]) -> Vec<String> {
@@ -96,7 +99,7 @@ impl Engine for Composed {
 pub(super) struct EffectOnly(Composed);
 
 impl Engine for EffectOnly {
-    const NAME: &'static str = "**Tidegate, effect alone**";
+    const NAME: &'static str = "**Tidegate, effect only**";
     type Source = Vec<String>;
     type Request = RequestParts;
 
@@ -125,7 +128,7 @@ pub(super) struct PerPolicy {
 }
 
 impl Engine for PerPolicy {
-    const NAME: &'static str = "**Tidegate, policy by policy**";
+    const NAME: &'static str = "**Tidegate, per policy**";
     type Source = Vec<String>;
     type Request = RequestParts;
 

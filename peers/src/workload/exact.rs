@@ -28,7 +28,8 @@ pub(super) fn policy(team: &str) -> Policy {
             if app % 2 == 1 { statement.in_regions(&["us-east-1", "eu-west-1"]) } else { statement }
         })
         .collect();
-    let protected = || folders(&format!("{team}-app2")).chain(folders(&format!("{team}-app5"))).collect();
+    let protected =
+        || folders(&format!("{team}-app2")).chain(folders(&format!("{team}-app5"))).collect();
     let deletes = ["DeleteObject", "DeleteObjectVersion"];
     statements.push(Statement::new(7, Effect::Deny, &deletes, protected()).with_mfa(false));
     let puts = ["PutObject", "PutObjectAcl"];
@@ -43,20 +44,29 @@ pub(super) fn fill_request(builder: &mut RequestBuilder, kind: usize, team: &str
     match kind {
         0 => _ = builder.target("s3:GetObject", &format!("{team}-app0/config/{object}.json")),
         1 => _ = builder.target("s3:PutObject", &format!("{team}-app1/data/{folder}/{suffix}")),
-        2 => _ = builder.target("s3:DeleteObject", &format!("{team}-app2/data/{folder}/{suffix}")).mfa(),
-        3 => _ = builder.target("s3:GetObjectTagging", &format!("{team}-app3/config/{object}.json")),
+        2 => {
+            _ = builder
+                .target("s3:DeleteObject", &format!("{team}-app2/data/{folder}/{suffix}"))
+                .mfa()
+        }
+        3 => {
+            _ = builder.target("s3:GetObjectTagging", &format!("{team}-app3/config/{object}.json"))
+        }
         4 => {
             let resource = format!("{team}-app3/data/{folder}/{suffix}");
             builder.target("s3:GetObject", &resource).region("ap-south-1").denied();
         }
         5 => {
-            builder.target("s3:GetObject", &format!("{team}-app0/config/{}.json", OBJECTS + object));
+            builder
+                .target("s3:GetObject", &format!("{team}-app0/config/{}.json", OBJECTS + object));
             builder.denied();
         }
         6 => {
             let resource = format!("{team}-app2/data/{folder}/{suffix}");
             builder.target("s3:PutObject", &resource).source_ip("203.0.113.7").denied();
         }
-        _ => builder.target("s3:DeleteObject", &format!("{team}-app2/data/{folder}/{suffix}")).denied(),
+        _ => builder
+            .target("s3:DeleteObject", &format!("{team}-app2/data/{folder}/{suffix}"))
+            .denied(),
     }
 }

@@ -37,18 +37,30 @@ pub(super) fn fill_request(builder: &mut RequestBuilder, kind: usize, team: &str
     match kind {
         0 => _ = builder.target("s3:GetObject", &report),
         1 => _ = builder.target("s3:ListBucket", &format!("{team}-pub")),
-        2 => _ = builder.target("s3:PutObject", &format!("{team}-work/u{suffix}/tmp/f{suffix}")).mfa(),
+        2 => {
+            _ = builder
+                .target("s3:PutObject", &format!("{team}-work/u{suffix}/tmp/f{suffix}"))
+                .mfa()
+        }
         3 => _ = builder.target("s3:DeleteObject", &format!("{team}-data/trash/{suffix}")).mfa(),
-        4 => builder.target("s3:GetObject", &report).region("ap-south-1").source_ip("172.16.3.4").denied(),
+        4 => builder
+            .target("s3:GetObject", &report)
+            .region("ap-south-1")
+            .source_ip("172.16.3.4")
+            .denied(),
         5 => {
-            builder.target("s3:GetObject", &format!("other-bucket-{suffix}/some/key/{suffix}")).denied();
+            builder
+                .target("s3:GetObject", &format!("other-bucket-{suffix}/some/key/{suffix}"))
+                .denied();
         }
         6 => {
             let restricted = format!("{team}-data/restricted/{suffix}");
             builder.target("s3:GetObject", &restricted).source_ip("203.0.113.7").denied();
         }
         _ => {
-            builder.target("s3:DeleteObject", &format!("{team}-data/trash/protected/{suffix}")).denied();
+            builder
+                .target("s3:DeleteObject", &format!("{team}-data/trash/protected/{suffix}"))
+                .denied();
         }
     }
 }

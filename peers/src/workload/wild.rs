@@ -38,18 +38,33 @@ pub(super) fn fill_request(builder: &mut RequestBuilder, kind: usize, team: &str
         0 => _ = builder.target("s3:GetObject", &format!("{team}-data/reports/{suffix}.csv")),
         1 => _ = builder.target("s3:PutObject", &format!("{team}-logs/in/{suffix}")).mfa(),
         2 => {
-            builder.target("s3:GetObject", &format!("org{suffix}-{team}-share/{suffix}")).region("ap-south-1");
+            builder
+                .target("s3:GetObject", &format!("org{suffix}-{team}-share/{suffix}"))
+                .region("ap-south-1");
         }
-        3 => _ = builder.target("s3:DeleteObject", &format!("bucket{suffix}/{team}/trash/{suffix}")).mfa(),
+        3 => {
+            _ = builder
+                .target("s3:DeleteObject", &format!("bucket{suffix}/{team}/trash/{suffix}"))
+                .mfa()
+        }
         4 => {
             let report = format!("{team}-data/reports/{suffix}.csv");
-            builder.target("s3:GetObject", &report).region("ap-south-1").source_ip("172.16.3.4").denied();
+            builder
+                .target("s3:GetObject", &report)
+                .region("ap-south-1")
+                .source_ip("172.16.3.4")
+                .denied();
         }
-        5 => builder.target("s3:PutObject", &format!("other-bucket-{suffix}/some/key/{suffix}")).mfa().denied(),
+        5 => builder
+            .target("s3:PutObject", &format!("other-bucket-{suffix}/some/key/{suffix}"))
+            .mfa()
+            .denied(),
         6 => {
             let restricted = format!("{team}-logs/restricted/in/{suffix}");
             builder.target("s3:PutObject", &restricted).mfa().source_ip("203.0.113.7").denied();
         }
-        _ => builder.target("s3:DeleteObject", &format!("org-{team}-share/protected/{suffix}")).denied(),
+        _ => builder
+            .target("s3:DeleteObject", &format!("org-{team}-share/protected/{suffix}"))
+            .denied(),
     }
 }

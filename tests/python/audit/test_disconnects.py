@@ -29,7 +29,7 @@ NODES = ("n1", "n5")
 # password commits near its end.
 DELAYS = (0.001, 0.004, 0.01)
 FRACTIONS = (0.6, 0.9)
-RECOVERY_ORDER, RECOVERY_FORM = "/v1/root-recovery", "/signin/recover"
+RECOVERY_REQUEST, RECOVERY_FORM = "/v1/root-recovery", "/signin/recover"
 
 # Sends a request, then disconnects after the given seconds, or after the response if `None`.
 Sender = Callable[[float | None], None]
@@ -127,53 +127,53 @@ class Scenarios:
 
         return send
 
-    def new_order(self) -> tuple[dict, str]:
+    def new_recovery(self) -> tuple[dict, str]:
         """Creates an account. Returns a signed root recovery command and the recovery code."""
         _, account = self.operator.connection.create_account(numbered("shop").replace(".", "-"))
         self.operator.connection.sync()
         code = secrets.token_hex(16)
-        order = {
+        command = {
             "account": account,
             "time": str(time.time_ns() // 1_000_000),
             "code_hash": hashlib.sha256(code.encode()).hexdigest(),
         }
         host = urllib.parse.urlsplit(self.cluster.console_url(self.node)).hostname
-        parts = ("root recovery", host, *order.values())
+        parts = ("root recovery", host, *command.values())
         signed = b"".join(len(part).to_bytes(8, "big") + part.encode() for part in parts)
-        return order | {"signature": self.recovery_key.sign(signed).hex()}, code
+        return command | {"signature": self.recovery_key.sign(signed).hex()}, code
 
-    def is_open(self, order: dict, code: str) -> bool:
+    def is_open(self, command: dict, code: str) -> bool:
         """Whether the code is accepted. The passwords differ, so nothing changes."""
-        form = {"account": order["account"], "code": code, "new": "one", "again": "another"}
+        form = {"account": command["account"], "code": code, "new": "one", "again": "another"}
         page = self.browser().send(RECOVERY_FORM, form)
         assert page.status == 200, page
-        return "did not match" not in page.text
+        return "Incorrect account or code" not in page.text
 
-    def place_order(self) -> tuple[dict, str]:
-        order, code = self.new_order()
-        page = self.browser().send(RECOVERY_ORDER, order)
+    def start_recovery(self) -> tuple[dict, str]:
+        command, code = self.new_recovery()
+        page = self.browser().send(RECOVERY_REQUEST, command)
         assert page.status == 200, page
-        return order, code
+        return command, code
 
-    def recovery_completion(self, order: dict, code: str) -> Change:
-        account = order["account"]
+    def recovery_completion(self, command: dict, code: str) -> Change:
+        account = command["account"]
         form = {"account": account, "code": code, "new": NEW_PASSWORD, "again": NEW_PASSWORD}
         return Change(
             form_sender(self.browser(), RECOVERY_FORM, form),
-            lambda: not self.is_open(order, code),
+            lambda: not self.is_open(command, code),
             "PasswordRecoveryCompleted",
             account,
             alarm=f"{account} was recovered",
         )
 
-    def recovery_order(self) -> Change:
-        order, code = self.new_order()
+    def recovery_request(self) -> Change:
+        command, code = self.new_recovery()
         return Change(
-            form_sender(self.browser(), RECOVERY_ORDER, order),
-            lambda: self.is_open(order, code),
+            form_sender(self.browser(), RECOVERY_REQUEST, command),
+            lambda: self.is_open(command, code),
             "PasswordRecoveryRequested",
-            order["account"],
-            alarm=f"{order['account']} can be recovered",
+            command["account"],
+            alarm=f"{command['account']} can be recovered",
         )
 
     def sign_in(self) -> Change:
@@ -227,25 +227,25 @@ class Scenarios:
         )
 
     def wrong_recovery_code(self, browser: Browser) -> None:
-        order, _ = self.place_order()
-        form = {"account": order["account"], "code": "wrong", "new": PASSWORD, "again": PASSWORD}
-        assert "did not match" in browser.send(RECOVERY_FORM, form).text
+        command, _ = self.start_recovery()
+        form = {"account": command["account"], "code": "wrong", "new": PASSWORD, "again": PASSWORD}
+        assert "Incorrect account or code" in browser.send(RECOVERY_FORM, form).text
 
-    def badly_signed_recovery_order(self, browser: Browser) -> None:
-        order, _ = self.new_order()
-        assert browser.send(RECOVERY_ORDER, order | {"signature": "00" * 64}).status == 403
+    def badly_signed_recovery_request(self, browser: Browser) -> None:
+        command, _ = self.new_recovery()
+        assert browser.send(RECOVERY_REQUEST, command | {"signature": "00" * 64}).status == 403
 
     def wrong_current_password(self, browser: Browser) -> None:
         browser.signed_in(self.user("iam:ChangePassword"))
         form = {"old": "wrong", "new": NEW_PASSWORD, "again": NEW_PASSWORD}
-        assert "did not match" in browser.send("/me/password", form).text
+        assert "current password is incorrect" in browser.send("/me/password", form).text
 
     def wrong_password(self, browser: Browser) -> None:
         assert not browser.can_sign_in(self.user(), "wrong")
 
 
 CHANGES = (
-    "recovery_order",
+    "recovery_request",
     "sign_in",
     "sign_out",
     "password_change",
@@ -256,7 +256,7 @@ CHANGES = (
 )
 FAILURES = (
     "wrong_recovery_code",
-    "badly_signed_recovery_order",
+    "badly_signed_recovery_request",
     "wrong_current_password",
     "wrong_password",
 )
@@ -290,14 +290,14 @@ def scenarios(cluster) -> dict[str, Scenarios]:
 def sweeps(cluster, scenarios) -> dict[tuple[str, str], dict]:
     """Runs all sweeps before any test, so that their records are delivered together."""
     count = 1 + len(DELAYS) + len(FRACTIONS)
-    orders = {node: [scenarios[node].place_order() for _ in range(count)] for node in NODES}
+    recoveries = {node: [scenarios[node].start_recovery() for _ in range(count)] for node in NODES}
     cluster.advance_clock(24 * 3600 + 60)
     swept = {}
 
     def sweep_all(node: str) -> None:
         at_node = scenarios[node]
         swept["recovery_completion", node] = sweep(
-            lambda: at_node.recovery_completion(*orders[node].pop())
+            lambda: at_node.recovery_completion(*recoveries[node].pop())
         )
         for name in CHANGES:
             swept[name, node] = sweep(getattr(at_node, name))

@@ -262,7 +262,8 @@ def denied_requests(cluster, world):
 
 def test_trail_cannot_be_stopped_and_reading_needs_permission(cluster, world, denied_requests):
     wait_until(
-        lambda: len(world.search("--who", "bob", "--since", "2d", "--denied")) == 22, "the denials"
+        lambda: len(world.search("--principal", "bob", "--since", "2d", "--denied")) == 22,
+        "the denials",
     )
     wait_until(
         lambda: len(world.search("--error", "OperationNotPermittedException")) == 4, "the attempts"
@@ -362,7 +363,7 @@ def test_partitioned_region_reports_gaps_and_catches_up(cluster, world, request)
         cluster.tidegate("cluster", "set-link", far, region, "--partitioned")
     created = [event_id(world.iam.create_group(GroupName="late"))]
     wait_until(
-        lambda: "events of n1" in cluster.tidegate("--at", "n5", "audit", "search").stderr,
+        lambda: "events from n1" in cluster.tidegate("--at", "n5", "audit", "search").stderr,
         "the warning",
     )
     created.append(event_id(cluster.client("sts", "n5", keys=world.ada).get_session_token()))
@@ -406,7 +407,8 @@ def test_account_sinks_are_limited_to_own_records_and_allowed_hosts(cluster, wor
     )
     wait_until(
         lambda: all(
-            why in run("list", "-o", "json").stdout for why in ("answered 307", "may be dialled")
+            reason in run("list", "-o", "json").stdout
+            for reason in ("returned 307", "does not resolve to a permitted address")
         ),
         "both fail",
     )
@@ -427,10 +429,10 @@ def test_account_sinks_are_limited_to_own_records_and_allowed_hosts(cluster, wor
 def sink_outage(cluster, world):
     """Makes a webhook fail until that is reported, then repairs it while the cluster is down."""
     world.failing.add("/all")
-    world.iam.create_group(GroupName="meanwhile")
+    world.iam.create_group(GroupName="during-outage")
     wait_until(
         lambda: any(
-            "sink hook fails" in r["additionalEventData"]["message"]
+            "sink hook is failing" in r["additionalEventData"]["message"]
             for r in world.received["/alarms"]
         ),
         "the alarm",
@@ -449,7 +451,7 @@ def test_sinks_resume_at_their_cursor_after_an_outage_and_a_restart(cluster, wor
     def ids(records):
         return [record["eventID"] for record in records]
 
-    wait_until(lambda: lookup(world.trail, ResourceName="meanwhile"), "the change")
+    wait_until(lambda: lookup(world.trail, ResourceName="during-outage"), "the change")
     everything = set(ids(lookup(world.trail)))
     wait_until(
         lambda: all(
@@ -507,14 +509,14 @@ def test_verify_detects_truncation_and_rewritten_history(cluster, world):
     log.write_bytes(gzip.compress(empty))
     first["logFiles"][0]["hashValue"] = hashlib.sha256(empty).hexdigest()
     digests[0].write_bytes(gzip.compress(json.dumps(first).encode()))
-    planted = log.with_name("a_b_c_00000000T0000Z_planted.json.gz")
-    planted.write_bytes(gzip.compress(empty))
+    injected = log.with_name("a_b_c_00000000T0000Z_injected.json.gz")
+    injected.write_bytes(gzip.compress(empty))
     assert verify(files, 0).startswith("valid")
     output = verify(copy, 5)
     for finding, file in (
         ("MISSING ", digests[-2]),
         ("CHANGED ", digests[0]),
-        ("UNLISTED", planted),
+        ("UNLISTED", injected),
     ):
         assert f"{finding} {file.relative_to(copy)}" in output, output
 
@@ -551,15 +553,15 @@ def test_verify_works_offline_with_saved_public_keys(cluster, world):
     signature(digests[1]).unlink()
     output = verify(0)
     assert (
-        output.startswith(f"valid: {len(digests)} digests")
-        and output.count("a chain of digests covers") == 1
+        output.startswith(f"valid: verified {len(digests)} digests")
+        and output.count("a digest chain covers") == 1
     ), output
-    assert "needs --account" in verify(64, account="")
+    assert "requires --account" in verify(64, account="")
     wrong = cluster.folder / "wrong.json"
     wrong.write_text('{"PublicKeyList": [{"Value": "AAAA"}]}')
-    assert "none of these keys" in verify(5, keys=wrong)
-    assert "has no keys" in verify(64, keys=signature(digests[0]))
-    assert "no digest" in verify(1, account="77")
+    assert "no digest is signed by any of the given keys" in verify(5, keys=wrong)
+    assert "no keys in" in verify(64, keys=signature(digests[0]))
+    assert "no digests found" in verify(1, account="77")
     log = copy / json.loads(gzip.decompress(digests[0].read_bytes()))["logFiles"][0]["s3Object"]
     replayed = digests[-1].with_name(digests[-1].name.replace("Z.json", "9Z.json"))
     shutil.copy(digests[-2], replayed)
@@ -585,10 +587,10 @@ def test_verify_works_offline_with_saved_public_keys(cluster, world):
     }
     for file, finding in findings.items():
         assert f"{finding} {file.relative_to(copy)}" in output, output
-    assert output.count("a chain of digests covers") == 3 and "\nvalid" not in output, output
+    assert output.count("a digest chain covers") == 3 and "\nvalid" not in output, output
 
 
-def test_verify_reports_planted_files_with_implausible_dates(cluster):
+def test_verify_reports_injected_files_with_implausible_dates(cluster):
     vector = json.loads((REPOSITORY / "crates/audit/testdata/digests.json").read_text())
     location, keys = cluster.folder / "vector", cluster.folder / "vector.json"
     keys.write_text(
@@ -601,7 +603,7 @@ def test_verify_reports_planted_files_with_implausible_dates(cluster):
             gzip.compress(text.encode()) if key.endswith(".gz") else text.encode()
         )
 
-    def plant(minute: str) -> str:
+    def inject(minute: str) -> str:
         day = f"{minute[:4]}/{minute[4:6]}/{minute[6:8]}"
         name = f"123456789012_CloudTrail_{HOME_REGION}_{minute}Z_x.json.gz"
         put(key := f"AWSLogs/123456789012/CloudTrail/{HOME_REGION}/{day}/{name}", "{}")
@@ -625,11 +627,11 @@ def test_verify_reports_planted_files_with_implausible_dates(cluster):
         ).stdout
 
     # The last digest ends at noon, so the next one may still be due.
-    plant("20261218T1210")
-    assert "1 files lie outside" in verify(0)
-    planted = [plant("20261218T1700"), plant("19690101T0000")]
+    inject("20261218T1210")
+    assert "1 files are outside" in verify(0)
+    injected = [inject("20261218T1700"), inject("19690101T0000")]
     output = verify(5)
-    assert all(f"UNLISTED {key}" in output for key in planted), output
+    assert all(f"UNLISTED {key}" in output for key in injected), output
 
 
 # Keep this test last: it advances the clock by 91 days.
@@ -642,8 +644,8 @@ def test_every_alarm_rule_fires(cluster, world, denied_requests, sink_outage):
         "RootUsed",
         "SinkFailed",
         "AdministratorChanged",
-        "ManyRefusals",
-        "ManyNamesTried",
+        "ManyAccessDenials",
+        "CredentialSpraying",
         "Quarantine",
         "DormantKeyUsed",
     ):

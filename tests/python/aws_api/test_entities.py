@@ -60,9 +60,9 @@ def test_user_tag_keys_are_case_insensitive(iam, ada):
 
 
 def test_renamed_group_keeps_its_members(iam, ada):
-    iam.update_group(GroupName="devs", NewGroupName="makers")
-    assert iam.list_groups_for_user(UserName="ada")["Groups"][0]["GroupName"] == "makers"
-    iam.update_group(GroupName="makers", NewGroupName="devs")
+    iam.update_group(GroupName="devs", NewGroupName="builders")
+    assert iam.list_groups_for_user(UserName="ada")["Groups"][0]["GroupName"] == "builders"
+    iam.update_group(GroupName="builders", NewGroupName="devs")
 
 
 def test_create_and_update_role(iam):

@@ -17,7 +17,7 @@ from support.tools import REPOSITORY
 
 # A voter and a read replica.
 NODES = ("n1", "n5")
-READS = [op for op, row in golden_rows().items() if is_read(op) and not row.endswith("not served")]
+READS = [op for op, row in golden_rows().items() if is_read(op) and not row.endswith("unsupported")]
 TRAIL = f"arn:aws:cloudtrail:{HOME_REGION}:{ACCOUNT}:trail/files"
 CLOUDTRAIL_READS = {
     "cloudtrail LookupEvents": {},
@@ -52,7 +52,7 @@ FEATURES = (
     "SignInService/RevokeSessions",
     "InstanceService/RegisterInstance",
     "QuarantineService/Quarantine",
-    "QuarantineService/VoidSessions",
+    "QuarantineService/RevokeSessionsBefore",
     "DecisionService/Authorize",
 )
 SESSIONS = (
@@ -189,7 +189,7 @@ def test_every_read_succeeds(matrix, requests, node):
 def test_console_shows_every_entity(matrix, administrator, entities, node):
     matrix.connection.at(node).sync()
     browser = administrator.at(node)
-    paths = ["/", "/users", "/groups", "/roles", "/policies", "/audit", "/map", "/cluster"]
+    paths = ["/", "/users", "/groups", "/roles", "/policies", "/audit", "/propagation", "/cluster"]
     for page, parameter in (
         ("user", "UserName"),
         ("group", "GroupName"),

@@ -288,9 +288,9 @@ def hardware_token(cluster, hardware_seed):
 
 
 def test_hardware_token_import_is_validated(hardware_token, hardware_seed):
-    hardware_token("import GAHT1 -", error="a serial number has")
+    hardware_token("import GAHT1 -", error="the serial number must be")
     for wrong in (hardware_seed[:16], b"A" * 112, b"no seed!"):
-        hardware_token(f"import {HARDWARE_SERIAL} -", wrong, error="a seed has")
+        hardware_token(f"import {HARDWARE_SERIAL} -", wrong, error="the seed must be")
     hardware_token(f"import {HARDWARE_SERIAL} - --at n4", hardware_seed.lower() + b"\n")
     hardware_token(f"import {HARDWARE_SERIAL} -", error="already exists")
 

@@ -125,12 +125,12 @@ def test_other_requests_are_not_retries(matrix, connections, sdk, node):
     role = {"RoleName": numbered("Job"), "AssumeRolePolicyDocument": TRUST}
     assert sdk.send(node, create, role, invocation_id).ok
     colleague = Sdk(matrix.user("Tess", {"Action": "iam:*"}), connections)
-    stranger = Sdk(matrix.user("Nobody"), connections)
+    unprivileged = Sdk(matrix.user("Nobody"), connections)
     for sender, parameters, sent_id, code in (
         (sdk, role, str(uuid.uuid4()), "EntityAlreadyExists"),
         (sdk, role | {"Description": "another"}, invocation_id, "EntityAlreadyExists"),
         (colleague, role, invocation_id, "EntityAlreadyExists"),
-        (stranger, role, invocation_id, "AccessDenied"),
+        (unprivileged, role, invocation_id, "AccessDenied"),
     ):
         assert sender.send(node, create, parameters, sent_id, is_retry=True).code == code
     name = numbered("Job")
@@ -143,10 +143,12 @@ def test_audit_record_of_a_retry_is_marked_as_replayed(matrix, sdk):
     responses = [sdk.send("n1", *request), sdk.send("n1", *request, is_retry=True)]
 
     def replayed(response: Response) -> str | None:
-        wanted = {"attribute_key": "EventId", "attribute_value": response.headers[EVENT_ID]}
+        attribute = {"attribute_key": "EventId", "attribute_value": response.headers[EVENT_ID]}
 
         def lookup() -> list | None:
-            found = matrix.operator.call_ok("AuditService/LookupEvents", lookup_attributes=[wanted])
+            found = matrix.operator.call_ok(
+                "AuditService/LookupEvents", lookup_attributes=[attribute]
+            )
             return found.get("events")
 
         record = json.loads(wait_until(lookup, "the audit record")[0]["record"])

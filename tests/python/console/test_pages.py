@@ -26,7 +26,7 @@ PHOTOS = {
     "Resource": "arn:aws:s3:::photos/*",
 }
 NO_PHOTOS = {"Sid": "NoPhotos", "Effect": "Deny", "Action": "s3:*", "Resource": PHOTOS["Resource"]}
-XSS = "\"'></textarea></title><img src=x id=planted onerror=alert(1)><script>alert(1)</script>"
+XSS = "\"'></textarea></title><img src=x id=injected onerror=alert(1)><script>alert(1)</script>"
 
 
 @pytest.fixture(scope="module")
@@ -63,14 +63,14 @@ def heal(cluster):
 
 @pytest.fixture(scope="module")
 def ada(chromium, cluster) -> tuple[str, str]:
-    """Creates the user ada in the console, and returns her access key."""
+    """Creates the user ada in the console, and returns the access key."""
     with Console(cluster, chromium, "mia") as console:
         console.follow("Users")
-        console.submit("Make a user", fields={"Name": "ada", "First password": PASSWORD})
-        console.expect_text("Saved. On all 5 nodes.", "#tray")
-        console.submit("Make a key")
+        console.submit("Create user", fields={"Name": "ada", "Initial password": PASSWORD})
+        console.expect_text("Saved. Propagated to all 5 nodes.", "#toast")
+        console.submit("Create access key")
         keys = tuple(console.page.locator(".rows span").all_inner_texts())
-        console.follow("I have copied it")
+        console.follow("Done")
         assert keys[1] not in console.page.content()
         return keys
 
@@ -79,39 +79,39 @@ def ada(chromium, cluster) -> tuple[str, str]:
 def engineers(chromium, cluster, ada):
     """Creates the group engineers in the console, with two members and the policy photos."""
     with Console(cluster, chromium, "mia") as console:
-        console.follow("Policies", "Make a policy")
-        console.submit("Save", fields={"Name": "photos", "Policy text": policy(PHOTOS)})
+        console.follow("Policies", "Create policy")
+        console.submit("Save", fields={"Name": "photos", "Policy document": policy(PHOTOS)})
         console.follow("Groups")
-        console.submit("Make a group", fields={"Name": "engineers"})
+        console.submit("Create group", fields={"Name": "engineers"})
         for user in ("ada", "worker-07"):
-            console.submit("Add a user", fields={"User": user})
-        form = console.open_form("Attach a policy", fields={"Policy": "phot"})
+            console.submit("Add user", fields={"User": user})
+        form = console.open_form("Attach policy", fields={"Policy": "phot"})
         expect(form.locator("option").first).to_have_attribute("value", f"{ARN}:policy/photos")
         console.page.keyboard.press("Escape")
-        console.submit("Attach a policy", fields={"Policy": "photos"})
+        console.submit("Attach policy", fields={"Policy": "photos"})
 
 
 def test_link_delays_can_be_set(console):
-    console.follow("Set distances, cuts and the clock")
-    console.submit("Set the distance", "us-east-1", {"One way": "40ms"})
-    console.submit("Set the distance", REMOTE, {"One way": "120ms"})
-    console.expect_text("120 ms from home")
+    console.follow("Inject faults or set the clock")
+    console.submit("Set latency", "us-east-1", {"One-way latency": "40ms"})
+    console.submit("Set latency", REMOTE, {"One-way latency": "120ms"})
+    console.expect_text("120 ms from the home region")
     console.check_page("development")
 
 
 def test_user_list_is_paged_and_filtered(console):
     console.follow("Users")
     console.expect_text("52 users", "h1")
-    console.follow("Show the next 50")
+    console.follow("Show next 50")
     expect(console.page.locator("tbody a")).to_have_text(["worker-49", "worker-50"])
-    console.page.get_by_label("Find a user").press_sequentially("ER-1")
+    console.page.get_by_label("Search by user name").press_sequentially("ER-1")
     console.expect_text("10 users", "h1")
     console.check_page("users")
 
 
 def test_rejected_form_keeps_its_input(console):
     console.follow("Users")
-    console.submit("Make a user", fields={"Name": "MIA"}, fails=True)
+    console.submit("Create user", fields={"Name": "MIA"}, fails=True)
     expect(console.page.get_by_label("Name", exact=True)).to_have_value("MIA")
     console.check_page("failed-form")
 
@@ -129,7 +129,7 @@ def test_new_user_gets_default_policies_and_a_working_key(cluster, console, ada)
 def test_displayed_cli_command_works(cluster, console, ada):
     console.page.goto("/user?name=ada")
     command = (
-        console.open_form("Set a tag", fields={"Key": "team", "Value": "a b"})
+        console.open_form("Add tag", fields={"Key": "team", "Value": "a b"})
         .locator("code")
         .text_content()
     )
@@ -145,20 +145,22 @@ def test_group_and_user_pages(console, engineers):
     console.check_page("user")
 
 
-def test_why_page_explains_decisions(console, engineers):
-    console.ask_why("s3:GetObject", "photos/cat.jpg")
-    console.expect_text("ada may do s3:GetObject", "h1")
-    console.ask_why("s3:GetObject", "photos")
+def test_simulator_explains_decisions(console, engineers):
+    console.simulate("s3:GetObject", "photos/cat.jpg")
+    console.expect_text("ada is allowed to perform s3:GetObject", "h1")
+    console.simulate("s3:GetObject", "photos")
     console.expect_text("allows it on arn:aws:s3:::photos/some-file.")
-    console.ask_why("s3:ListBucket", "photos")
+    console.simulate("s3:ListBucket", "photos")
     console.expect_text("allows it on arn:aws:s3:::photos.")
-    console.ask_why("s3:GetObject", "payroll/2026.csv")
-    console.expect_text("ada may not do s3:GetObject", "h1")
-    console.expect_text("Statement Photos of “photos” would, but only for arn:aws:s3:::photos/*")
-    console.expect_text("arn:aws:s3:::payroll/2026.csv", ".ways")
-    marked = "".join(console.page.locator(".hit").all_inner_texts())
+    console.simulate("s3:GetObject", "payroll/2026.csv")
+    console.expect_text("ada is not allowed to perform s3:GetObject", "h1")
+    console.expect_text(
+        "Statement Photos of “photos” would allow it, but only for arn:aws:s3:::photos/*"
+    )
+    console.expect_text("arn:aws:s3:::payroll/2026.csv", ".fixes")
+    marked = "".join(console.page.locator(".highlight").all_inner_texts())
     assert json.loads(marked)["Sid"] == "Photos", marked
-    console.check_page("why")
+    console.check_page("simulator")
 
 
 def test_policy_editor_shows_findings_gains_and_losses(cluster, console, engineers):
@@ -172,57 +174,57 @@ def test_policy_editor_shows_findings_gains_and_losses(cluster, console, enginee
     )
     # This user keeps the permission through another policy, and so loses nothing.
     cluster.allow("worker-07", PHOTOS)
-    console.follow("Policies", "photos", "Edit the policy")
+    console.follow("Policies", "photos", "Edit policy")
     draft = policy(
         PHOTOS | {"Action": ["s3:GetObject", "s3:PutObjct"]},
         {"Action": "iam:PassRole", "Resource": "*"},
     )
-    console.page.get_by_label("Policy text").fill(draft[:-9])
-    console.expect_text("Can’t tell", "#losses")
-    console.page.get_by_label("Policy text").fill(json.dumps(json.loads(draft), indent=2))
-    console.expect_text("Risk, line", "#findings")
-    console.expect_text("ada can no longer do s3:DeleteObject", "#losses")
-    console.expect_text("ada did so 3 times", "#losses")
+    console.page.get_by_label("Policy document").fill(draft[:-9])
+    console.expect_text("Unable to determine", "#losses")
+    console.page.get_by_label("Policy document").fill(json.dumps(json.loads(draft), indent=2))
+    console.expect_text("Security warning, line", "#findings")
+    console.expect_text("ada can no longer perform s3:DeleteObject", "#losses")
+    console.expect_text("ada used this 3 times", "#losses")
     assert "worker-07" not in console.page.inner_text("#losses")
     console.check_page("editor")
-    console.page.get_by_role("button", name="Write s3:PutObject").click()
+    console.page.get_by_role("button", name="Replace with s3:PutObject").click()
     console.expect_text("s3:PutObject", "#gains")
     console.submit("Save")
     console.check_page("policy")
     console.follow("Compare")
-    expect(console.page.locator(".hit").first).to_contain_text("s3:DeleteObject")
+    expect(console.page.locator(".highlight").first).to_contain_text("s3:DeleteObject")
     console.check_page("versions")
-    console.follow("Back to the policy")
-    console.submit("Put in force")
+    console.follow("Back to policy")
+    console.submit("Set as default")
     console.submit("Delete", "Versions")
 
 
 def test_role_lifecycle_and_edit_conflicts(cluster, console, ada, engineers):
-    console.follow("Roles", "Make a role")
+    console.follow("Roles", "Create role")
     console.submit("Save", fields={"Name": "deploy"})
-    console.follow("Edit the trust policy")
-    console.page.get_by_label("Policy text").fill(
+    console.follow("Edit trust policy")
+    console.page.get_by_label("Policy document").fill(
         policy({"Action": "sts:AssumeRole", "Principal": {"AWS": f"{ARN}:user/ada"}})
     )
     console.expect_text("any other user", "#losses")
     theirs = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": f"{ARN}:user/worker-07"}})
     cluster.iam.update_assume_role_policy(RoleName="deploy", PolicyDocument=theirs)
     console.submit("Save", fails=True)
-    console.expect_text("Somebody has changed this policy since you opened it")
+    console.expect_text("This policy has changed since you opened it")
     console.expect_text("worker-07", "#losses")
     console.submit("Save")
     sts = cluster.client("sts", path="/strong", keys=ada)
     sts.assume_role(RoleArn=f"{ARN}:role/deploy", RoleSessionName="release")
-    console.follow("Write an inline policy")
-    console.expect_text("deploy may do s3:GetObject", "#gains")
-    console.page.get_by_label("Policy text").fill(
+    console.follow("Create inline policy")
+    console.expect_text("deploy can perform s3:GetObject", "#gains")
+    console.page.get_by_label("Policy document").fill(
         policy(PHOTOS, {"Action": "shop:Refund", "Resource": "*"})
     )
-    console.expect_text("deploy may do shop:Refund", "#gains")
+    console.expect_text("deploy can perform shop:Refund", "#gains")
     console.submit("Save", fields={"Name": "reads"})
-    console.follow("Write an inline policy")
+    console.follow("Create inline policy")
     console.submit("Save", fields={"Name": "READS"}, fails=True)
-    console.expect_text("A policy with the name reads exists")
+    console.expect_text("A policy named reads already exists")
     console.submit("Save", fields={"Name": "draft"})
     console.follow("draft")
     cluster.iam.delete_role_policy(RoleName="deploy", PolicyName="draft")
@@ -235,28 +237,30 @@ def test_role_lifecycle_and_edit_conflicts(cluster, console, ada, engineers):
         ),
         "n1 has applied the deletion",
     )
-    console.submit("Save", fields={"Policy text": policy(PHOTOS | {"Sid": "Rescued"})}, fails=True)
-    console.expect_text(re.compile("The draft is not saved.*Rescued", re.S))
+    console.submit(
+        "Save", fields={"Policy document": policy(PHOTOS | {"Sid": "Rescued"})}, fails=True
+    )
+    console.expect_text(re.compile("Your draft was not saved.*Rescued", re.S))
     console.page.goto("/role?name=deploy")
-    console.submit("Set a boundary", fields={"Policy": "photos"})
-    console.submit("Change", fields={"Description": "Ships the shop."})
+    console.submit("Set permissions boundary", fields={"Policy": "photos"})
+    console.submit("Edit", fields={"Description": "Ships the shop."})
     console.reload_until("from 127.0.0.1")
     console.check_page("role")
-    console.submit("Void all sessions")
+    console.submit("Revoke active sessions")
     console.follow("Back to deploy")
     console.submit("Remove", "Policies")
     console.submit("Delete", "Policies")
-    console.submit("Delete the role")
-    console.expect_text("No role", "h1")
+    console.submit("Delete role")
+    console.expect_text("No role found", "h1")
 
 
-def test_map_shows_a_change_propagating(cluster, console, engineers):
-    console.follow("Map")
+def test_propagation_page_shows_a_change_propagating(cluster, console, engineers):
+    console.follow("Propagation")
     cluster.iam.add_user_to_group(GroupName="engineers", UserName="mia")
-    console.expect_text(re.compile("root added mia to engineers.*It was everywhere"), "#answer")
+    console.expect_text(re.compile("root added mia to engineers.*It reached all nodes"), "#summary")
     console.expect_text(re.compile(r"after \d"), f"tr:has-text('{REMOTE}')")
     console.page.emulate_media(reduced_motion="no-preference")
-    console.check_page("map")
+    console.check_page("propagation")
     assert (
         console.page.evaluate(
             "document.querySelector('#replay').click(),"
@@ -270,56 +274,56 @@ def test_map_shows_a_change_propagating(cluster, console, engineers):
 
 def test_pages_report_a_partitioned_region(cluster, console, engineers, heal):
     # The remote region must have acknowledged every change, and n1 must know that it has.
-    console.ask_why("s3:GetObject", CAT)
+    console.simulate("s3:GetObject", CAT)
     wait_until(
-        lambda: console.page.reload() and "behind" not in console.page.inner_text(".says"),
+        lambda: console.page.reload() and "behind" not in console.page.inner_text(".decisions"),
         "all regions agree",
     )
     console.page.goto("/development")
-    console.submit("Cut off", REMOTE)
-    console.expect_text(f"{REMOTE} is cut off", "#warning")
+    console.submit("Partition", REMOTE)
+    console.expect_text(f"{REMOTE} is partitioned", "#warning")
     console.page.goto("/group?name=engineers")
     console.submit("Detach")
-    console.expect_text(f"On 4 of 5 nodes, not yet in {REMOTE}", "#tray")
-    console.follow("See it travel")
-    console.expect_text("The change is on 4 of 5 nodes", "h1")
-    console.check_page("map-cut")
+    console.expect_text(f"Propagated to 4 of 5 nodes; waiting for {REMOTE}", "#toast")
+    console.follow("View propagation")
+    console.expect_text("The change has reached 4 of 5 nodes", "h1")
+    console.check_page("propagation-partitioned")
     cluster.allow("ada", NO_PHOTOS)
-    console.ask_why("s3:GetObject", CAT)
-    console.reload_until(f"ada may not do s3:GetObject, except in {REMOTE}")
-    console.expect_text("Yes, still", ".says")
-    console.expect_text("Tried out")
+    console.simulate("s3:GetObject", CAT)
+    console.reload_until(f"ada is not allowed to perform s3:GetObject, except in {REMOTE}")
+    console.expect_text("Still allowed", ".decisions")
+    console.expect_text("Verified: with")
     # The page inferred the decision of the remote region. Check that it was right.
     cluster.tidegate(
         "authorize", "s3:GetObject", CAT, "--principal", f"{ARN}:user/ada", "--at", "n5"
     )
-    console.check_page("why-cut")
-    console.page.goto(cluster.console_url("n5") + "/map")
-    console.expect_text("This page may be old", "#warning")
+    console.check_page("simulator-partitioned")
+    console.page.goto(cluster.console_url("n5") + "/propagation")
+    console.expect_text("This page may be stale", "#warning")
     console.follow("Groups")
-    console.submit("Make a group", fields={"Name": "stranded"}, fails=True)
-    console.expect_text("Home has not answered in time", "dialog")
+    console.submit("Create group", fields={"Name": "stranded"}, fails=True)
+    console.expect_text("The home region did not respond in time", "dialog")
     cluster.tidegate("backup", "create", "--to", cluster.folder / "backups", "--at", "n1")
     console.page.goto("/cluster")
-    console.expect_text("Gave a backup")
-    console.expect_text("What to do")
+    console.expect_text("Last backup")
+    console.expect_text("To fix:")
     console.check_page("cluster")
 
 
 def test_quarantine_during_a_partition(cluster, console, ada, heal):
     console.page.goto("/development")
-    console.submit("Cut off", REMOTE)
-    console.expect_text(f"{REMOTE} is cut off", "#warning")
+    console.submit("Partition", REMOTE)
+    console.expect_text(f"{REMOTE} is partitioned", "#warning")
     console.page.goto("/user?name=ada")
     console.submit("Quarantine ada", fields={"Reason": "key in a build log"})
-    console.expect_text(re.compile("ada is denied on [1-4] of 5 nodes"), "h1")
+    console.expect_text(re.compile("ada is quarantined on [1-4] of 5 nodes"), "h1")
     console.expect_text("--at n5")
     cluster.tidegate(
         "authorize", "iam:GetUser", "*", "--principal", f"{ARN}:user/ada", "--at", "n1", code=2
     )
     console.check_page("receipt")
     console.follow("Back to ada")
-    console.expect_text("not confirmed", ".reach li:has-text('n5')")
+    console.expect_text("Not confirmed", ".node-status li:has-text('n5')")
     console.check_page("quarantined")
     # The quarantine follows a rename, and does not apply to a new user with the old name.
     cluster.iam.update_user(UserName="ada", NewUserName="ada-old")
@@ -330,34 +334,34 @@ def test_quarantine_during_a_partition(cluster, console, ada, heal):
     cluster.iam.delete_user(UserName="ada")
     cluster.iam.update_user(UserName="ada-old", NewUserName="ada")
     console.page.goto("/development")
-    console.submit("Connect", REMOTE)
+    console.submit("Reconnect", REMOTE)
     expect(console.page.locator("#warning p")).to_have_count(0)
     console.page.goto("/user?name=ada")
-    console.reload_until(f"{REMOTE}\ndenies")
-    console.submit("Lift the quarantine")
-    console.expect_text("Stop ada now", "aside")
+    console.reload_until(f"{REMOTE}\nEnforced")
+    console.submit("Lift quarantine")
+    console.expect_text("A quarantine immediately denies all requests", "aside")
 
 
 def test_audit_search_and_event_pages(console, ada):
     console.follow("Home")
     console.check_page("home")
     console.follow("Audit")
-    console.page.get_by_label("To", exact=True).fill("ada")
-    expect(console.page).to_have_url(re.compile("on=ada"))
+    console.page.get_by_label("Resource", exact=True).fill("ada")
+    expect(console.page).to_have_url(re.compile("resource=ada"))
     console.check_page("audit")
     console.follow("CreateAccessKey")
-    console.expect_text("mia gave ada an access key", "h1")
+    console.expect_text("mia created an access key for ada", "h1")
     console.expect_text("HeadlessChrome")
     console.check_page("event")
-    console.follow("Ask why")
-    console.expect_text("mia may do iam:CreateAccessKey", "h1")
+    console.follow("Open in simulator")
+    console.expect_text("mia is allowed to perform iam:CreateAccessKey", "h1")
 
 
 def test_injected_markup_is_escaped(cluster, console):
     iam = cluster.client("iam", path="/read-your-writes", user_agent=XSS)
     condition = {"Condition": {"StringNotEquals": {"aws:UserAgent": XSS}}}
     trust = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": f"{ARN}:root"}} | condition)
-    path = "/\"><img/id='planted'/src=x>/"
+    path = "/\"><img/id='injected'/src=x>/"
     iam.create_role(
         RoleName="..",
         Path=path,
@@ -366,23 +370,23 @@ def test_injected_markup_is_escaped(cluster, console):
         Tags=[{"Key": "javascript:x", "Value": "onerror=x"}],
     )
     iam.put_role_policy(RoleName="..", PolicyName="x", PolicyDocument=policy(PHOTOS | condition))
-    event = cluster.wait_for_record("PutRolePolicy", "planted")["eventID"]
+    event = cluster.wait_for_record("PutRolePolicy", "injected")["eventID"]
 
     def assert_escaped() -> None:
         assert (
-            "planted" in console.page.content()
-            and not console.page.locator("#planted, main script").count()
+            "injected" in console.page.content()
+            and not console.page.locator("#injected, main script").count()
         ), console.page.url
 
     pages = (
         f"/event?id={event}",
         f"/users?q={XSS}",
-        f"/audit?who={XSS}",
-        f"/why?who={XSS}&action={XSS}",
+        f"/audit?principal={XSS}",
+        f"/simulator?principal={XSS}&action={XSS}",
     )
     for address in (
         *pages,
-        f"/why?who=..&action=s3:GetObject&on={CAT}",
+        f"/simulator?principal=..&action=s3:GetObject&resource={CAT}",
         "/edit?kind=role&name=..&inline=x",
         "/roles",
     ):
@@ -390,13 +394,13 @@ def test_injected_markup_is_escaped(cluster, console):
         assert_escaped()
     console.follow("..")
     command = (
-        console.open_form("Set a tag", fields={"Key": "a", "Value": "\\';id #"})
+        console.open_form("Add tag", fields={"Key": "a", "Value": "\\';id #"})
         .locator("code")
         .text_content()
     )
     assert "type it yourself" in command, command
     console.page.keyboard.press("Escape")
-    console.submit("Set a tag", fields={"Key": XSS}, fails=True)
+    console.submit("Add tag", fields={"Key": XSS}, fails=True)
     assert_escaped()
     console.page.keyboard.press("Escape")
     console.submit("Quarantine ..", fields={"Reason": XSS})
@@ -408,7 +412,7 @@ def test_changes_can_be_held_and_the_clock_set(cluster, console):
     console.submit("Hold changes", REMOTE)
     cluster.iam.create_group(GroupName="late")
     console.reload_until("group/late created")
-    for button in ("Release changes", "Stop it", "Move it forward", "Let it run"):
+    for button in ("Release changes", "Freeze", "Advance clock", "Resume"):
         console.submit(button)
 
 
@@ -418,25 +422,25 @@ def test_group_can_be_created_with_the_keyboard_alone(console):
         console.page.keyboard.press(key)
     console.expect_text("keys", "h1")
     console.page.wait_for_load_state()
-    console.page.get_by_role("button", name="Delete the group").press("Enter")
-    expect(console.page.locator(":focus")).to_have_text("Leave it")
+    console.page.get_by_role("button", name="Delete group").press("Enter")
+    expect(console.page.locator(":focus")).to_have_text("Cancel")
     console.page.keyboard.press("Enter")
-    expect(console.page.locator(":focus")).to_have_text("Delete the group")
+    expect(console.page.locator(":focus")).to_have_text("Delete group")
 
 
 def test_console_works_without_javascript(chromium, cluster, ada):
     cluster.allow("ada", NO_PHOTOS)
     with Console(cluster, chromium, "mia", java_script_enabled=False) as console:
         console.follow("Users")
-        console.submit("Find", fields={"Find a user": "ad"})
+        console.submit("Search", fields={"Search by user name": "ad"})
         console.follow("ada", "own")
-        console.submit("Check", fields={"Policy text": policy(PHOTOS)})
-        console.expect_text("ada may do", "#gains")
+        console.submit("Validate", fields={"Policy document": policy(PHOTOS)})
+        console.expect_text("ada can perform", "#gains")
         console.submit("Save")
-        console.submit("Turn off")
+        console.submit("Deactivate")
         console.submit("Rename", fields={"New name": "lovelace"})
         console.expect_text("lovelace", "h1")
-        console.expect_text("Turned off.")
+        console.expect_text("Inactive.")
         console.expect_text("by mia.")
     cluster.iam.update_user(UserName="lovelace", NewUserName="ada")
 
@@ -445,7 +449,7 @@ def test_read_only_user_sees_no_forms(chromium, cluster, ada):
     with Console(cluster, chromium, cluster.create_user("tom", "iam:Get*", "iam:List*")) as console:
         console.follow("Users", "ada")
         expect(console.page.locator("main form")).to_have_count(0)
-        console.expect_text("“Make a key” needs iam:CreateAccessKey")
-        console.check_page("few-rights")
+        console.expect_text("“Create access key” requires iam:CreateAccessKey")
+        console.check_page("read-only")
         cluster.tidegate("sign-in", "revoke", "tom")
-        console.expect_text("You are signed out", "#warning")
+        console.expect_text("You have been signed out", "#warning")

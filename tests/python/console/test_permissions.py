@@ -30,10 +30,10 @@ TIDEGATE_FORMS = {
     "QuarantineService/Quarantine": lambda p: {
         "arn": p["target"]["principal_arn"],
         "reason": "a test",
-        "length": "1h",
+        "duration": "1h",
     },
     "QuarantineService/LiftQuarantine": lambda p: {"id": p["quarantine_ids"][0]},
-    "QuarantineService/VoidSessions": lambda p: {"arn": p["role_arn"]},
+    "QuarantineService/RevokeSessionsBefore": lambda p: {"arn": p["role_arn"]},
     "SignInService/RevokeSessions": lambda p: {"role": p["role_name"]},
     "SignInService/UnlockUser": lambda p: {"user": p["user_name"]},
 }
@@ -42,14 +42,12 @@ FORGED_FORM = {"Action": "CreateGroup", "GroupName": "forged"}
 
 def console_operations() -> list[str]:
     """Returns the operations that have a form or a page."""
-    listed = re.search(r"const OPERATIONS.*?\];", (SOURCES / "changes.rs").read_text(), re.DOTALL)[
-        0
-    ]
+    listed = re.search(r"const OPERATIONS.*?\];", (SOURCES / "submit.rs").read_text(), re.DOTALL)[0]
     forms = {
         f"iam {name.replace('*', kind)}" for name in re.findall('"(.*?)"', listed) for kind in KINDS
     }
     operations = sorted({*forms, *PAGES, *TIDEGATE_FORMS} & golden_rows().keys())
-    assert len(operations) > 50, "changes.rs was not parsed correctly"
+    assert len(operations) > 50, "submit.rs was not parsed correctly"
     return operations
 
 
@@ -88,7 +86,7 @@ class ConsoleUser:
 
         def has_change() -> bool:
             text = self.browser.send(status).text
-            return "Saved." in text and "does not show it yet" not in text
+            return "Saved." in text and "Not yet visible on this node" not in text
 
         wait_until(has_change, "the node has the latest change")
         return self.browser.send(path, form)
@@ -102,7 +100,7 @@ class ConsoleUser:
         else:
             fields = TIDEGATE_FORMS.get(operation, query_fields)(parameters)
             page = self.send("/live", {"Action": re.split("[ /]", operation)[1]} | fields)
-            error = re.search("That did not work.</b> (.*?)</p>", page.text, re.DOTALL)
+            error = re.search("The request failed.</b> (.*?)</p>", page.text, re.DOTALL)
         if not error:
             assert page.status in (200, 303) and not page.location.startswith("/signin"), page
             return Response("ok")
@@ -137,7 +135,7 @@ def testers(cluster, matrix) -> dict[str, ConsoleUser]:
 
 @pytest.fixture(scope="module")
 def ada_key(cluster) -> str:
-    """Creates the user `ada` with a group and policies, and returns the ID of her access key."""
+    """Creates the user `ada` with a group and policies, and returns the ID of the access key."""
     iam = cluster.iam
     inline = policy_document({"Action": "s3:GetObject"}, {"Sid": "Hidden", "Action": "sqs:*"})
     iam.create_user(UserName="ada")
@@ -179,21 +177,21 @@ def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, no
     ("path", "action", "text"),
     [
         ("/users?q=ada", "iam:ListGroupsForUser", "secret-club"),
-        ("/users?q=ada", "iam:GetCredentialReport", "Oldest key"),
+        ("/users?q=ada", "iam:GetCredentialReport", "Oldest access key"),
         ("/roles", "iam:GetRole", ">never<"),
         ("/suggestions?kind=group&q=club", "iam:ListGroups", "secret-club"),
         ("/user?name=ada", "iam:ListAccessKeys", "{key}"),
         ("/user?name=ada", "cloudtrail:LookupEvents", "by root"),
-        ("/user?name=ada", "iam:GenerateServiceLastAccessedDetails", "Nodes report uses"),
-        ("/audit?on=ada", "cloudtrail:LookupEvents", "PutUserPolicy"),
-        ("/why?who=ada&action=s3:GetObject", "tidegate:Explain", "ada may do"),
-        ("/why?who=ada&action=s3:GetObject", "iam:GetUserPolicy", "Hidden"),
-        ("/why?who=ada&action=s3:PutObject", "iam:GetPolicyVersion", "Hidden"),
+        ("/user?name=ada", "iam:GenerateServiceLastAccessedDetails", "No recorded activity"),
+        ("/audit?resource=ada", "cloudtrail:LookupEvents", "PutUserPolicy"),
+        ("/simulator?principal=ada&action=s3:GetObject", "tidegate:Explain", "ada is allowed to"),
+        ("/simulator?principal=ada&action=s3:GetObject", "iam:GetUserPolicy", "Hidden"),
+        ("/simulator?principal=ada&action=s3:PutObject", "iam:GetPolicyVersion", "Hidden"),
         ("/edit?kind=group&name=secret-club", "iam:GetAccountAuthorizationDetails", "1 principal"),
         ("/live", "tidegate:GetReplicationStatus", "n4: "),
-        ("/map", "tidegate:GetReplicationStatus", "us-east-1"),
+        ("/propagation", "tidegate:GetReplicationStatus", "us-east-1"),
         ("/cluster", "tidegate:DescribeNode", "up for"),
-        ("/development", "tidegate:ConfigureLinkModel", "ms from home"),
+        ("/development", "tidegate:ConfigureLinkModel", "ms from the home region"),
     ],
 )
 def test_each_part_of_a_page_requires_its_permission(matrix, testers, ada_key, path, action, text):
@@ -210,8 +208,8 @@ def test_development_form_requires_its_permission(matrix, testers):
     tess = testers["n1"]
     matrix.grant(tess, EVERYTHING, {"Effect": "Deny", "Action": "tidegate:ConfigureLinkModel"})
     assert (
-        "That did not work"
-        in tess.send("/development", {"Action": "Cut", "region": "us-east-1"}).text
+        "The request failed"
+        in tess.send("/development", {"Action": "Partition", "region": "us-east-1"}).text
     )
 
 
@@ -266,7 +264,7 @@ def test_cross_site_requests_change_nothing(cluster, mia):
 
 def test_operations_without_a_form_are_rejected(mia):
     assert (
-        "no such form"
+        "Unknown form action"
         in mia.send("/", {"Action": "CreateAccountAlias", "AccountAlias": "forged"}).text
     )
 
@@ -335,7 +333,7 @@ def test_accounts_are_isolated(cluster, matrix, ada_key):
         f"/event?id={event}": 404,
     }
     assert {path: eve.send(path).status for path in expected} == expected
-    why = eve.send(f"/why?action=s3:GetObject&who=arn:aws:iam::{ACCOUNT}:user/ada")
-    assert "of another account" in why.text
-    for path in ("/", "/groups", "/map", "/audit"):
+    page = eve.send(f"/simulator?action=s3:GetObject&principal=arn:aws:iam::{ACCOUNT}:user/ada")
+    assert "is not in the caller's account" in html.unescape(page.text)
+    for path in ("/", "/groups", "/propagation", "/audit"):
         assert "secret-club" not in eve.send(path).text, path

@@ -26,8 +26,8 @@ VOTERS = [1, 2, 3]
 POLICY = f"arn:aws:iam::{ACCOUNT}:policy/photos"
 # Maps each page to text that appears only if the page's API calls succeeded.
 PAGES = {
-    "/": "You are",
-    "/map": "us-east-1",
+    "/": "Signed in as",
+    "/propagation": "us-east-1",
     "/users": "name=ada",
     "/groups": "name=staff",
     "/roles": "name=reader",
@@ -38,13 +38,13 @@ PAGES = {
     f"/policy?name={POLICY}": "s3:GetObject",
     f"/versions?name={POLICY}&left=v1&right=v1": "v1",
     f"/edit?kind=policy&name={POLICY}": "s3:GetObject",
-    "/why?who=ada&action=s3:GetObject": "ada may do",
+    "/simulator?principal=ada&action=s3:GetObject": "ada is allowed to",
     "/audit": "/event?",
     "/cluster": "up for",
     "/suggestions?kind=group&q=st": "staff",
     "/live": "n4: ",
     "/me/password": "Change your password",
-    "/me/app": "Add codes from an app",
+    "/me/app": "Add an authenticator app",
     "/me/passkey": "Add a passkey",
 }
 
@@ -107,7 +107,7 @@ class ProductionCluster:
             )
             if n in VOTERS:
                 text += toml("", sealing_key="sealing.key") + toml(
-                    "[founding]", groups=2, voters=VOTERS, operator_account=ACCOUNT
+                    "[bootstrap]", groups=2, voters=VOTERS, operator_account=ACCOUNT
                 )
                 text += toml(
                     "",
@@ -231,9 +231,9 @@ def cluster(tidegate, tmp_path_factory):
 
 def test_mismatched_console_certificate_is_reported(cluster):
     start = "node --config n4.toml --set console.certificate=n1.pem --set console.key="
-    assert "does not go with console.key" in cluster.tidegate(start + "n2.key", check=False).stderr
+    assert "does not match console.key" in cluster.tidegate(start + "n2.key", check=False).stderr
     assert (
-        "does not go with console.url"
+        "does not match console.url"
         in cluster.tidegate(
             start + "n1.key --set console.url=https://iam.example", check=False
         ).stderr

@@ -51,17 +51,17 @@ class Regions:
         )
         return created.user.arn, attached.metadata.token
 
-    def may_read_remotely(self, arn: str) -> bool:
-        question = self.decision.Question(
+    def can_read_remotely(self, arn: str) -> bool:
+        authz = self.decision.AuthorizationRequest(
             principal=arn, action="s3:GetObject", resource="arn:aws:s3:::photos/cat.jpg"
         )
-        request = self.decision.AuthorizeRequest(question=question)
+        request = self.decision.AuthorizeRequest(request=authz)
         try:
             response = self.remote.call(AUTHORIZE, request, self.decision.AuthorizeResponse)
         except grpc.RpcError as error:
             assert error.code() == grpc.StatusCode.NOT_FOUND, error
             return False
-        return response.answer.effect == self.decision.EFFECT_ALLOW
+        return response.decision.effect == self.decision.EFFECT_ALLOW
 
     def wait_for_propagation(self, token: str) -> bool:
         """Returns whether the change has taken effect on every node."""
@@ -96,13 +96,13 @@ def frozen(regions):
 
 def test_create_then_use_fails(regions, frozen):
     arn, _token = regions.create_reader()
-    assert not regions.may_read_remotely(arn)
+    assert not regions.can_read_remotely(arn)
 
 
 def test_create_wait_then_use_succeeds(regions, aws_like):
     arn, token = regions.create_reader()
     assert regions.wait_for_propagation(token)
-    assert regions.may_read_remotely(arn)
+    assert regions.can_read_remotely(arn)
 
 
 def test_held_changes_are_released_one_at_a_time(regions, frozen):
@@ -110,8 +110,8 @@ def test_held_changes_are_released_one_at_a_time(regions, frozen):
     second, second_token = regions.create_reader()
 
     regions.control_remote("ReleaseChange", token=first_token)
-    wait_until(lambda: regions.may_read_remotely(first), "the released change takes effect")
-    assert not regions.may_read_remotely(second), "the later change is still held"
+    wait_until(lambda: regions.can_read_remotely(first), "the released change takes effect")
+    assert not regions.can_read_remotely(second), "the later change is still held"
     regions.control_remote("ThawPropagation")
     assert regions.wait_for_propagation(second_token)
-    assert regions.may_read_remotely(second)
+    assert regions.can_read_remotely(second)

@@ -110,7 +110,7 @@ def test_reset_invalidates_sessions_and_consistency_tokens(fresh):
     iam.meta.events.register("before-call.iam", with_token)
     with pytest.raises(botocore.exceptions.ClientError) as error:
         iam.list_users()
-    assert "consistency token can't be used" in str(error.value), error.value
+    assert "invalid consistency token" in str(error.value), error.value
 
 
 @pytest.mark.parametrize(
@@ -146,7 +146,7 @@ def test_account_is_deleted_in_one_call(tidegate, fresh):
     assert run("account", "delete", "111122223333").returncode == 1
     again = run("account", "create", "again", "again@example.com", "--account-id", "111122223333")
     assert again.returncode == 1
-    assert "never given again" in again.stderr
+    assert "cannot be reused" in again.stderr
     other = run("account", "create", "again", "again@example.com", "--account-id", "111122223334")
     assert other.returncode == 0, other.stderr
     assert_error("InvalidClientTokenId", 403, fresh.client("sts", keys=ADA).get_caller_identity)

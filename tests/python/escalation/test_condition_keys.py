@@ -84,15 +84,15 @@ def test_current_time_advances_for_open_calls(env):
     until = {"Condition": {"DateLessThan": {"aws:CurrentTime": end.strftime("%Y-%m-%dT%H:%M:%SZ")}}}
     eve = env.user({"Action": ["iam:ListUsers", "tidegate:Authorize"], **until})
     colleague = env.user()
-    request = {"question": {"principal": colleague.arn, "action": "iam:ListRoles", "resource": "*"}}
+    request = {"request": {"principal": colleague.arn, "action": "iam:ListRoles", "resource": "*"}}
     call = OpenCall(eve, "IamService/ListUsers", {})
     stream = OpenCall(eve, "DecisionService/AuthorizeStream")
     before = stream.send(request)
-    assert "answer" in before.body and "error" not in before.body["answer"], before
+    assert "decision" in before.body and "error" not in before.body["decision"], before
     # No other test in this module depends on the time.
     env.root.call_ok("ClusterService/SetClock", advance="7200s")
     env.assert_denied(eve, "ListUsers")
     after = stream.send(request)
     stream.close()
     assert call.send().code == "ACCESS_DENIED"
-    assert not after.ok or "error" in after.body["answer"], after.body
+    assert not after.ok or "error" in after.body["decision"], after.body

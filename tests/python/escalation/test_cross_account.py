@@ -79,7 +79,12 @@ def test_errors_do_not_reveal_entities_of_other_accounts(env):
     reserved = {**SESSION_NAME, "Tags": [{"Key": "aws:x", "Value": "y"}]}
     # Each case: operation, request builder, an existing name, a nonexistent name.
     pairs = [
-        ("QuarantineService/VoidSessions", lambda name: {"role_arn": name}, role, f"{role}x"),
+        (
+            "QuarantineService/RevokeSessionsBefore",
+            lambda name: {"role_arn": name},
+            role,
+            f"{role}x",
+        ),
         ("AssumeRole", lambda name: {"RoleArn": name, **SESSION_NAME}, role, f"{role}x"),
         ("AssumeRole", lambda name: {"RoleArn": name, **reserved}, role, f"{role}x"),
     ]

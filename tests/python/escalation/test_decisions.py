@@ -20,18 +20,18 @@ def test_authorize_permission_is_per_principal(env):
     ):
         env.set_policy(eve, *statements)
         for arn in (boss.arn, *arn_variants(boss.arn)):
-            question = {"principal": arn, "action": "iam:ListRoles", "resource": "*"}
+            authz = {"principal": arn, "action": "iam:ListRoles", "resource": "*"}
             for operation in ("Authorize", "Explain", "AuthorizeStream"):
                 env.assert_denied(
-                    eve, f"DecisionService/{operation}", or_invalid=True, question=question
+                    eve, f"DecisionService/{operation}", or_invalid=True, request=authz
                 )
             env.assert_denied(
-                eve, "DecisionService/BatchAuthorize", or_invalid=True, questions=[question]
+                eve, "DecisionService/BatchAuthorize", or_invalid=True, requests=[authz]
             )
         env.assert_allowed(
             eve,
             "DecisionService/Authorize",
-            question={"principal": colleague.arn, "action": "iam:ListRoles", "resource": "*"},
+            request={"principal": colleague.arn, "action": "iam:ListRoles", "resource": "*"},
         )
 
 
@@ -51,8 +51,8 @@ def test_deny_on_role_covers_requests_about_its_sessions(env):
             {"Action": actions}, {"Effect": "Deny", "Action": actions, "Resource": denied}
         )
         for principal, operation in itertools.product([own, *spellings], ("Authorize", "Explain")):
-            question = {"principal": principal, "action": "iam:ListRoles", "resource": "*"}
-            if env.call(eve, f"DecisionService/{operation}", question=question).ok:
+            authz = {"principal": principal, "action": "iam:ListRoles", "resource": "*"}
+            if env.call(eve, f"DecisionService/{operation}", request=authz).ok:
                 disclosed.append(f"{operation} {principal} where {denied} are denied")
     assert not disclosed, disclosed
 
@@ -70,9 +70,9 @@ def test_deny_on_role_covers_own_session(env):
             env.user({"Action": "sts:AssumeRole"}), "AssumeRole", RoleArn=arn, **SESSION_NAME
         )
     )
-    question = {"action": "s3:GetObject", "resource": "*"}
-    env.assert_denied(session, "DecisionService/Authorize", question={**question, "principal": arn})
-    env.assert_denied(session, "DecisionService/Authorize", question=question)
+    authz = {"action": "s3:GetObject", "resource": "*"}
+    env.assert_denied(session, "DecisionService/Authorize", request={**authz, "principal": arn})
+    env.assert_denied(session, "DecisionService/Authorize", request=authz)
 
 
 @grpc_only

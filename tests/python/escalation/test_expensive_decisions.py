@@ -31,7 +31,7 @@ ACTION, RESOURCE, KEY = "s3:GetObject", "arn:aws:s3:::photos/cat.jpg", "shop:Not
 LONG_VALUE = "a" * 50_000
 # Requests to each node: more than it has threads for serving requests.
 REQUESTS = os.cpu_count() + 2
-QUESTIONS_PER_REQUEST = 50
+DECISIONS_PER_REQUEST = 50
 TIMEOUT_SECONDS = 10
 # The errors with which a node may reject a request that is too expensive.
 REJECTIONS = {"LIMIT_EXCEEDED", "LimitExceeded", "TOO_LARGE", "InvalidInput", "PolicyEvaluation"}
@@ -58,14 +58,19 @@ def expensive_user(env: Environment, effect: str) -> Caller:
     return user
 
 
-def question(user: Caller, value: str) -> dict:
+def authz_request(user: Caller, value: str) -> dict:
     context = [{"key": KEY, "values": [value]}]
     return {"principal": user.arn, "action": ACTION, "resource": RESOURCE, "context": context}
 
 
-def why_page(user: Caller, value: str) -> str:
-    query = {"who": user.arn, "action": ACTION, "on": RESOURCE, "context": f"{KEY}={value}"}
-    return f"/why?{urllib.parse.urlencode(query)}"
+def simulator_page(user: Caller, value: str) -> str:
+    query = {
+        "principal": user.arn,
+        "action": ACTION,
+        "resource": RESOURCE,
+        "context": f"{KEY}={value}",
+    }
+    return f"/simulator?{urllib.parse.urlencode(query)}"
 
 
 class Attacker:
@@ -81,16 +86,16 @@ class Attacker:
     def prepare(self, front_end: str):
         """Connects. Returns a function that sends a request and returns an `is_done` function."""
         if front_end == "console":
-            request = self.browser.encode(why_page(self.user, LONG_VALUE))
+            request = self.browser.encode(simulator_page(self.user, LONG_VALUE))
             return self.prepare_http(self.browser.url, request)
         if front_end == "SimulatePrincipalPolicy":
             return self.prepare_simulation()
-        operation, one = f"DecisionService/{front_end}", question(self.user, LONG_VALUE)
-        # More questions would exceed the size limit of a message.
-        message = {"questions": [one] * 15} if front_end == "BatchAuthorize" else {"question": one}
+        operation, one = f"DecisionService/{front_end}", authz_request(self.user, LONG_VALUE)
+        # More requests would exceed the size limit of a message.
+        message = {"requests": [one] * 15} if front_end == "BatchAuthorize" else {"request": one}
         request, is_stream = encode_request(operation, message), front_end == "AuthorizeStream"
         metadata = self.user.metadata(operation, None if is_stream else request)
-        messages = [request] * (QUESTIONS_PER_REQUEST if is_stream else 1)
+        messages = [request] * (DECISIONS_PER_REQUEST if is_stream else 1)
         start = self.user.connection.start_rpc
         return lambda: start(operation, iter(messages), metadata, "stream_stream").done
 
@@ -103,7 +108,7 @@ class Attacker:
             f"{entry}Name": KEY,
             f"{entry}Type": "string",
             f"{entry}Values.member.1": LONG_VALUE,
-        } | {f"ResourceArns.member.{n + 1}": f"{RESOURCE}{n}" for n in range(QUESTIONS_PER_REQUEST)}
+        } | {f"ResourceArns.member.{n + 1}": f"{RESOURCE}{n}" for n in range(DECISIONS_PER_REQUEST)}
         request = iam_request(endpoint, (self.user.key.id, self.user.key.secret), fields)
         return self.prepare_http(endpoint["aws"], request)
 
@@ -187,21 +192,21 @@ def test_many_patterns_never_yield_a_wrong_effect(users, browser, front_end):
     padding = LONG_VALUE if front_end in EXHAUSTING else LONG_VALUE[:10]
     for user, value in ((users["Allow"], "a"), (users["Deny"], f"{padding}{last:05}")):
         if front_end == "console":
-            heading = browser.send(why_page(user, value)).heading
-            assert " may not " in heading or "be answered" in heading, heading
+            heading = browser.send(simulator_page(user, value)).heading
+            assert " is not allowed to " in heading or "simulation failed" in heading, heading
             continue
         if front_end == "SimulatePrincipalPolicy":
             entry = {"ContextKeyName": KEY, "ContextKeyType": "string", "ContextKeyValues": [value]}
             request = {"PolicySourceArn": user.arn, "ActionNames": [ACTION]}
             response = user.call(f"iam {front_end}", request | {"ContextEntries": [entry]})
         else:
-            one = question(user, value)
-            request = {"questions": [one]} if front_end == "BatchAuthorize" else {"question": one}
+            one = authz_request(user, value)
+            request = {"requests": [one]} if front_end == "BatchAuthorize" else {"request": one}
             response = user.call(f"DecisionService/{front_end}", request)
         assert response.ok or response.code in REJECTIONS, response
         if response.ok:
             body = response.body
-            result = body.get("answer") or (body.get("answers") or body["EvaluationResults"])[0]
+            result = body.get("decision") or (body.get("decisions") or body["EvaluationResults"])[0]
             effect = (result.get("effect") or result["EvalDecision"]).lower().replace("_", "")
             assert effect.endswith("explicitdeny" if user is users["Deny"] else "implicitdeny")
 
@@ -210,7 +215,7 @@ def test_many_patterns_never_yield_a_wrong_effect(users, browser, front_end):
 def test_other_accounts_are_served_and_disconnect_cancels_work(
     cluster, users, browser, neighbors, idle_cores, front_end
 ):
-    cheap = ("DecisionService/Authorize", {"question": {"action": ACTION, "resource": RESOURCE}})
+    cheap = ("DecisionService/Authorize", {"request": {"action": ACTION, "resource": RESOURCE}})
     with contextlib.ExitStack() as stack:
         attackers = [Attacker(users["Allow"], browser, node, stack) for node in NODES]
         prepared = [attacker.prepare(front_end) for attacker in attackers * REQUESTS]

@@ -43,7 +43,13 @@ def forge_quarantine(env, target: bytes, account: int, until: int) -> str:
     record = field(1, key) + field(2, value) + field(4, 1) + field(5, 1)
     frame = field(1, b"\x01" + writer) + field(3, 1) + field(4, record)
     messages, n1 = connect_as_n5(env)
-    hello = {"cluster": "dev", "node": 5, "region": "ap-southeast-2", "lane": 1, "development": 2}
+    hello = {
+        "cluster": "dev",
+        "node": 5,
+        "region": "ap-southeast-2",
+        "channel": 1,
+        "development": 2,
+    }
     push = field(1, 1) + field(2, frame) + field(3, 1)
     requests = [messages.GossipRequest(hello=hello), messages.GossipRequest(message=push)]
     # When the stream ends, n1 has dropped or queued the frame. A real quarantine queues behind it.
@@ -58,7 +64,7 @@ def test_validate_only_works_after_account_migration(env):
     root, account = env.member_account()
     destination = env.other_raft_group(account)
     root.call_ok("IamService/CreateUser", user_name="Ada")
-    env.root.call_ok("MembershipService/MoveAccount", account_id=account, group=destination)
+    env.root.call_ok("MembershipService/MigrateAccount", account_id=account, group=destination)
 
     def validates_in_new_group() -> bool:
         moved = env.raft_group(account) == destination
@@ -105,7 +111,7 @@ def test_evicted_node_cannot_forge_records_of_other_nodes(env):
         return {bytes(position.origin): position.sequence for position in response.positions}
 
     def position_of_n2():
-        known = positions(n1.ComeBack(messages.ComeBackRequest(node=5), timeout=90))
+        known = positions(n1.Rejoin(messages.RejoinRequest(node=5), timeout=90))
         prefix = b"\x01" + struct.pack(">Q", 2)
         return next((item for item in known.items() if item[0].startswith(prefix)), None)
 
@@ -115,11 +121,11 @@ def test_evicted_node_cannot_forge_records_of_other_nodes(env):
     )
     writer, upto = wait_until(position_of_n2, "n1 has a record that n2 wrote")
     frame = field(1, writer) + field(2, upto) + field(3, upto + 1_000)
-    forged = messages.ComeBackRequest(node=5, frames=[field(1, 1) + field(2, frame) + field(3, 1)])
+    forged = messages.RejoinRequest(node=5, frames=[field(1, 1) + field(2, frame) + field(3, 1)])
     env.root.call_ok("MembershipService/EvictNode", id=5)
-    # ComeBack returns only once the frames that it accepted are merged.
-    response = n1.ComeBack(forged, timeout=90)
-    assert response.standing == messages.NODE_STANDING_EVICTED
+    # Rejoin returns only once the frames that it accepted are merged.
+    response = n1.Rejoin(forged, timeout=90)
+    assert response.status == messages.MEMBERSHIP_STATUS_EVICTED
     assert positions(response)[writer] < upto + 1_000
 
 

@@ -98,7 +98,7 @@ def test_deny_by_resource_account_covers_account_operations(env):
             "value": 2000,
         },
         "AccountService/DeleteAccount": {"account_id": account},
-        "MembershipService/MoveAccount": {
+        "MembershipService/MigrateAccount": {
             "account_id": moved,
             "group": env.other_raft_group(moved),
         },

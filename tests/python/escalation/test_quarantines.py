@@ -246,9 +246,9 @@ def test_quarantine_and_revocation_survive_account_migration(env):
     bob, ann = env.member_user(root, EVERYTHING), env.member_user(root, EVERYTHING)
     session = env.session(ann.call_ok("sts AssumeRole", RoleArn=role, **SESSION_NAME))
     env.quarantine(bob.arn)
-    root.call_ok("QuarantineService/VoidSessions", role_arn=role)
+    root.call_ok("QuarantineService/RevokeSessionsBefore", role_arn=role)
     destination = env.other_raft_group(account)
-    env.root.call_ok("MembershipService/MoveAccount", account_id=account, group=destination)
+    env.root.call_ok("MembershipService/MigrateAccount", account_id=account, group=destination)
 
     def check_and_see_if_moved() -> bool:
         write = {"UserName": ann.name, "Tags": [{"Key": "a", "Value": "b"}]}

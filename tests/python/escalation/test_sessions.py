@@ -146,11 +146,11 @@ def test_federated_user_without_policy_has_no_permissions(env):
 
 @both_protocols
 def test_revoke_older_sessions_applies_after_earlier_revocation(env):
-    """`AWSRevokeOlderSessions` also revokes a session issued right after VoidSessions."""
+    """`AWSRevokeOlderSessions` also revokes a session issued right after RevokeSessionsBefore."""
     role = env.role("Admin", trusted="root")
     env.as_root("AttachRolePolicy", RoleName=role, PolicyArn=ADMIN)
     arn, eve = env.arn(f"role/ops/{role}"), env.user({"Action": "sts:AssumeRole"})
-    env.root.call_ok("QuarantineService/VoidSessions", role_arn=arn)
+    env.root.call_ok("QuarantineService/RevokeSessionsBefore", role_arn=arn)
     session = env.session(env.assert_allowed(eve, "AssumeRole", RoleArn=arn, **SESSION_NAME))
     env.assert_allowed(session, "ListRoles")
     # The issue time may be rounded up, but must not be far past the revocation time.
@@ -218,7 +218,7 @@ def test_open_calls_fail_after_the_caller_is_deleted(env):
     requests = {
         "StsService/AssumeRole": {"role_arn": arn, "role_session_name": "work"},
         "QuarantineService/Quarantine": quarantine,
-        "QuarantineService/VoidSessions": {"role_arn": arn},
+        "QuarantineService/RevokeSessionsBefore": {"role_arn": arn},
         "QuarantineService/ListQuarantines": {},
         "AccountService/ListAccounts": {},
         "ClusterService/DescribeNode": {},

@@ -256,9 +256,9 @@ def test_deny_by_resource_tag_covers_tidegate_actions(env):
     boss, eve = env.user(EVERYTHING), env.user(EVERYTHING, deny("aws:ResourceTag/vital", "yes"))
     env.as_root("TagUser", UserName=boss.name, Tags=[{"Key": "vital", "Value": "yes"}])
     env.assert_denied(eve, "DeleteUser", UserName=boss.name)
-    question = {"principal": boss.arn, "action": "iam:ListRoles", "resource": "*"}
+    authz = {"principal": boss.arn, "action": "iam:ListRoles", "resource": "*"}
     quarantine = {"target": {"principal_arn": boss.arn}, "reason": "a test", "duration": "3600s"}
-    attempts = {"DecisionService/Explain": {"question": question}, QUARANTINE: quarantine}
+    attempts = {"DecisionService/Explain": {"request": authz}, QUARANTINE: quarantine}
     accepted = [
         operation
         for operation, request in attempts.items()

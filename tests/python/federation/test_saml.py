@@ -115,12 +115,12 @@ INVALID_RESPONSES = {
     "wrong_audience": (
         "InvalidIdentityToken",
         400,
-        lambda provider: provider.response(ATTRIBUTES, audience="urn:somebody"),
+        lambda provider: provider.response(ATTRIBUTES, audience="urn:other"),
     ),
     "wrong_recipient": (
         "InvalidIdentityToken",
         400,
-        lambda provider: provider.response(ATTRIBUTES, recipient="https://somebody/saml"),
+        lambda provider: provider.response(ATTRIBUTES, recipient="https://other/saml"),
     ),
     "external_entity": (
         "InvalidIdentityToken",

@@ -104,8 +104,8 @@ def test_claims_and_tags_determine_session_permissions(cluster, ci):
 @pytest.mark.parametrize(
     "changes",
     [
-        pytest.param({"aud": "somebody"}, id="audience"),
-        pytest.param({"azp": "somebody"}, id="authorized_party"),
+        pytest.param({"aud": "other"}, id="audience"),
+        pytest.param({"azp": "other"}, id="authorized_party"),
         pytest.param({"iss": "https://evil.example.com"}, id="https_issuer"),
         pytest.param({"iss": "http://evil.example.com"}, id="http_issuer"),
         pytest.param({"key": UNKNOWN_KEY}, id="signing_key"),

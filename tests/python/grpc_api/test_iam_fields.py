@@ -31,7 +31,7 @@ def test_user(root, iam):
     assert user["etag"] == metadata["revision"] and user["created_by"], user
     assert (user["permissions_boundary"], user["tags"]) == (BOUNDARY, TAGS), user
     read = iam("GetUser", user_name="ada")
-    assert read["user"] == user and read["evidence"]["token"], read
+    assert read["user"] == user and read["consistency_metadata"]["token"], read
     assert iam("ListUsers", path_prefix="/ada/")["users"] == [user]
 
     update = {"user_name": "ada", "new_path": "/moved/", "etag": user["etag"]}

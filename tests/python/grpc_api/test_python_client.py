@@ -69,20 +69,22 @@ def test_read_replica_authorizes_with_a_propagated_policy(cluster):
         ("s3:GetObject", decision.EFFECT_ALLOW),
         ("s3:PutObject", decision.EFFECT_IMPLICIT_DENY),
     ):
-        question = decision.Question(
+        authz = decision.AuthorizationRequest(
             principal=created.user.arn, action=action, resource="arn:aws:s3:::photos/cat.jpg"
         )
         response = replica.call(
             "/tidegate.decision.v1.DecisionService/Authorize",
-            decision.AuthorizeRequest(question=question),
+            decision.AuthorizeRequest(request=authz),
             decision.AuthorizeResponse,
         )
-        evidence = response.evidence
-        assert response.answer.effect == expected, response
-        assert evidence.node == "n5" and evidence.region == "ap-southeast-2", evidence
-        assert evidence.token and evidence.decision_id and evidence.HasField("staleness_bound"), (
-            evidence
-        )
+        consistency = response.consistency_metadata
+        assert response.decision.effect == expected, response
+        assert consistency.node == "n5" and consistency.region == "ap-southeast-2", consistency
+        assert (
+            consistency.token
+            and consistency.decision_id
+            and consistency.HasField("staleness_bound")
+        ), consistency
 
 
 def test_wrong_secret_is_rejected(cluster):

@@ -29,10 +29,10 @@ OPERATIONS = sorted(
 )
 
 
-def is_allowed(asker: Caller, method: str, question: dict) -> bool:
-    request = {"questions": [question]} if method == "BatchAuthorize" else {"question": question}
-    body = asker.call_ok(f"DecisionService/{method}", **request)
-    return (body.get("answer") or body["answers"][0])["effect"] == "EFFECT_ALLOW"
+def is_allowed(caller: Caller, method: str, authz: dict) -> bool:
+    request = {"requests": [authz]} if method == "BatchAuthorize" else {"request": authz}
+    body = caller.call_ok(f"DecisionService/{method}", **request)
+    return (body.get("decision") or body["decisions"][0])["effect"] == "EFFECT_ALLOW"
 
 
 def can_assume(user: Caller, operation: str, role: str) -> bool:
@@ -68,17 +68,19 @@ def test_every_front_end_uses_the_trust_policy(cluster, matrix, viewer, node):
     for user, expected in ((hal, False), (ivy, True)):
         caller = connection.caller(user.key)
         results = {name: can_assume(caller, name, role) for name in ASSUME_OPERATIONS}
-        question = {"principal": user.arn, "action": ASSUME_ROLE, "resource": role}
+        authz = {"principal": user.arn, "action": ASSUME_ROLE, "resource": role}
         for method in DECISION_METHODS:
-            results[method] = is_allowed(connection.operator, method, question)
+            results[method] = is_allowed(connection.operator, method, authz)
         for command in ("authorize", "explain"):
             args = (ASSUME_ROLE, role, "--principal", user.arn, "--at", node, "-o", "json")
             output = json.loads(cluster.tidegate(command, *args, code=None).stdout)
-            results[f"tidegate {command}"] = "allow" in output["answer"]["effect"].lower()
-        query = urllib.parse.urlencode({"who": user.arn, "action": ASSUME_ROLE, "on": role})
-        heading = html.unescape(browser.send(f"/why?{query}").heading)
-        assert " may " in heading, heading
-        results["console"] = " may not " not in heading
+            results[f"tidegate {command}"] = "allow" in output["decision"]["effect"].lower()
+        query = urllib.parse.urlencode(
+            {"principal": user.arn, "action": ASSUME_ROLE, "resource": role}
+        )
+        heading = html.unescape(browser.send(f"/simulator?{query}").heading)
+        assert " allowed to " in heading, heading
+        results["console"] = " is not allowed to " not in heading
         assert results == dict.fromkeys(results, expected), user.name
 
 
@@ -116,10 +118,10 @@ def test_decisions_about_assume_role_equal_enforcement(matrix, is_cross_account)
     roles["missing role"] = roles["the account"] + "-missing"
     differences, outcomes = [], set()
     for (policy, user), (trust, role) in itertools.product(users.items(), roles.items()):
-        question = {"principal": user.arn, "action": ASSUME_ROLE, "resource": role}
+        authz = {"principal": user.arn, "action": ASSUME_ROLE, "resource": role}
         results = {name: can_assume(user, name, role) for name in ASSUME_OPERATIONS}
         outcomes.update(results.values())
-        results |= {name: is_allowed(root, name, question) for name in ("Authorize", "Explain")}
+        results |= {name: is_allowed(root, name, authz) for name in ("Authorize", "Explain")}
         if len(set(results.values())) > 1:
             differences.append(f"policy: {policy}; trust: {trust}; {results}")
     assert outcomes == {False, True}
@@ -136,15 +138,14 @@ def test_decisions_cannot_be_used_to_guess_an_external_id(matrix):
     role = create_role(matrix.operator, trust_policy({"AWS": account}, ASSUME_ROLE, condition))
 
     def outcomes(guesses: list[str]) -> list[str]:
-        question = {"principal": user, "action": ASSUME_ROLE, "resource": role}
-        questions = [
-            question | {"context": [{"key": "sts:ExternalId", "values": [guess]}]}
-            for guess in guesses
+        authz = {"principal": user, "action": ASSUME_ROLE, "resource": role}
+        requests = [
+            authz | {"context": [{"key": "sts:ExternalId", "values": [guess]}]} for guess in guesses
         ]
-        answers = root.call("DecisionService/BatchAuthorize", {"questions": questions}).body[
-            "answers"
+        decisions = root.call("DecisionService/BatchAuthorize", {"requests": requests}).body[
+            "decisions"
         ]
-        return ["error" if "error" in answer else answer["effect"] for answer in answers]
+        return ["error" if "error" in decision else decision["effect"] for decision in decisions]
 
     assert set(outcomes(["0777"] * 300)) == {"EFFECT_ALLOW"}
     guessed = outcomes([f"{guess:04}" for guess in range(1000)])
@@ -178,11 +179,11 @@ def test_decisions_about_every_operation_equal_enforcement(matrix, statements):
             if parameters is None:
                 parameters = matrix.parameters(operation)
                 action, resource = nobody.call(operation, parameters).denied_permission
-            question = {"principal": user.arn, "action": action, "resource": resource}
+            authz = {"principal": user.arn, "action": action, "resource": resource}
             if boundary := parameters.get("PermissionsBoundary"):
                 # This value comes from the request, not from the resource.
-                question["context"] = [{"key": "iam:PermissionsBoundary", "values": [boundary]}]
-            decided = is_allowed(matrix.operator, "Authorize", question)
+                authz["context"] = [{"key": "iam:PermissionsBoundary", "values": [boundary]}]
+            decided = is_allowed(matrix.operator, "Authorize", authz)
             response = user.call(operation, parameters)
             enforced = response.denied_permission != (action, resource)
             outcomes.add((policy, enforced))

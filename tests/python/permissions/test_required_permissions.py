@@ -70,7 +70,7 @@ def test_parameters_are_defined_only_for_existing_operations(matrix):
 
 def test_only_listed_operations_require_no_permission():
     rows = golden_rows()
-    supported = {operation for operation, row in rows.items() if not row.endswith("not served")}
+    supported = {operation for operation, row in rows.items() if not row.endswith("unsupported")}
     assert {
         op for op in supported if permissions_of(rows[op]) == "nothing"
     } == NO_PERMISSION_REQUIRED

@@ -20,7 +20,8 @@ READS = re.compile(
 )
 # Response fields that change without a write.
 VOLATILE = re.compile(
-    "ResponseMetadata|LastUsed|LastAuthenticated|evidence|last_used|Job.*Date|GeneratedTime|clock"
+    "ResponseMetadata|LastUsed|LastAuthenticated|consistency_metadata|last_used"
+    "|Job.*Date|GeneratedTime|clock"
 )
 # Response fields that repeat the request.
 ECHOED = re.compile("ResponseMetadata|AssumeRolePolicyDocument|assume_role_policy_document")

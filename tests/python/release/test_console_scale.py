@@ -85,13 +85,13 @@ def fill_account(cluster: ConsoleCluster) -> None:
     cluster.iam.attach_group_policy(GroupName="group-7", PolicyArn=f"{ARN}:policy/policy-7")
 
 
-def fill_trail(cluster: ConsoleCluster, protos: pathlib.Path, events: int) -> None:
+def fill_audit_log(cluster: ConsoleCluster, protos: pathlib.Path, events: int) -> None:
     """Makes n1 record decisions. It may drop some, so they are counted by sequence number."""
     generate_stubs(protos)
     from tidegate.decision.v1 import decision_pb2
 
     client = GrpcClient(cluster.profile, "n1")
-    questions = [
+    requests = [
         {
             "principal": f"{ARN}:user/user-{n}",
             "action": "s3:GetObject",
@@ -104,7 +104,7 @@ def fill_trail(cluster: ConsoleCluster, protos: pathlib.Path, events: int) -> No
         for _ in range(20):
             client.call(
                 "/tidegate.decision.v1.DecisionService/BatchAuthorize",
-                decision_pb2.BatchAuthorizeRequest(questions=questions),
+                decision_pb2.BatchAuthorizeRequest(requests=requests),
                 decision_pb2.BatchAuthorizeResponse,
             )
         newest = cluster.tidegate_json("audit", "search", "--decisions", "--limit", "1")["Records"]
@@ -122,7 +122,7 @@ def cluster(tidegate, protos):
         config.write_text(config.read_text() + SETTINGS)
         cluster.start_nodes()
         fill_account(cluster)
-        fill_trail(cluster, protos, EVENTS)
+        fill_audit_log(cluster, protos, EVENTS)
         cluster.create_user("mia", "*", "tidegate:*")
         yield cluster
 
@@ -135,7 +135,16 @@ def browser(cluster):
 def test_page_load_times(browser):
     policy = f"{ARN}:policy/policy-7"
     pages = (
-        *("/", "/map", "/users", "/users?q=77", "/groups", "/roles", "/policies", "/policies?q=77"),
+        *(
+            "/",
+            "/propagation",
+            "/users",
+            "/users?q=77",
+            "/groups",
+            "/roles",
+            "/policies",
+            "/policies?q=77",
+        ),
         *(
             "/user?name=user-7",
             "/group?name=group-7",
@@ -144,10 +153,10 @@ def test_page_load_times(browser):
             f"/edit?kind=policy&name={policy}",
         ),
         *(
-            "/why?who=user-7&action=s3:PutObject&on=photos/7",
+            "/simulator?principal=user-7&action=s3:PutObject&resource=photos/7",
             "/audit",
-            "/audit?on=user-7&show=decisions",
-            "/audit?who=nobody",
+            "/audit?resource=user-7&show=decisions",
+            "/audit?principal=nobody",
             "/cluster",
         ),
     )
@@ -172,16 +181,16 @@ def test_page_load_times(browser):
     assert (
         browser.send(
             f"/edit?kind=policy&name={policy}",
-            {"PolicyDocument": READ_POLICY_JSON.reindex("Get", "Put")},
+            {"PolicyDocument": READ_POLICY_JSON.replace("Get", "Put")},
         ).status
         == 200
     )
     elapsed = (time.monotonic() - start) * 1_000
-    print(f"gains and losses of a draft that affects 9,999 users: {elapsed:.0f} ms")
+    print(f"access changes of a draft that affects 9,999 users: {elapsed:.0f} ms")
 
 
 def cpu_share(cluster: ConsoleCluster, browser: Browser, viewers: int, is_busy: bool) -> float:
-    """Returns the share of a core that n1 uses while viewers poll as the map's script does."""
+    """Returns the share of a core that n1 uses while viewers poll the propagation page."""
 
     def used() -> float:
         fields = pathlib.Path(f"/proc/{cluster.nodes[0].pid}/stat").read_text().split()
@@ -191,15 +200,15 @@ def cpu_share(cluster: ConsoleCluster, browser: Browser, viewers: int, is_busy: 
     for second in range(SECONDS):
         for viewer in range(viewers):
             for address in (
-                ("/live", "/map") if is_busy and (second + viewer) % 5 == 0 else ("/live",)
+                ("/live", "/propagation") if is_busy and (second + viewer) % 5 == 0 else ("/live",)
             ):
                 assert browser.send(address, x_tidegate_passive="1").status == 200
         time.sleep(max(0, start + second + 1 - time.monotonic()))
     return (used() - before) / SECONDS
 
 
-def test_cpu_cost_of_a_map_viewer(cluster, browser):
+def test_cpu_cost_of_a_propagation_page_viewer(cluster, browser):
     idle = cpu_share(cluster, browser, 0, False)
     for is_busy, when in ((False, "while nothing changes"), (True, "under constant changes")):
         share = (cpu_share(cluster, browser, VIEWERS, is_busy) - idle) / VIEWERS
-        print(f"a viewer of the map {when}: {share:.2%} of a core")
+        print(f"a propagation page viewer {when}: {share:.2%} of a core")

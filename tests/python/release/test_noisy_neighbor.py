@@ -25,13 +25,13 @@ def test_simulation_does_not_delay_decisions_of_its_account(cluster):
         "ActionNames": [f"s3:Get{n}" for n in range(12)],
         "ResourceArns": ["arn:aws:s3:::" + "a" * 1900 + str(n) for n in range(100)],
     }
-    questions = [{"principal": eve.arn, "action": "shop:GetOrder", "resource": "*"}] * 2
-    env.assert_allowed(service, "DecisionService/BatchAuthorize", questions=questions)
+    requests = [{"principal": eve.arn, "action": "shop:GetOrder", "resource": "*"}] * 2
+    env.assert_allowed(service, "DecisionService/BatchAuthorize", requests=requests)
     start = time.monotonic()
     with concurrent.futures.ThreadPoolExecutor() as pool:
         simulation = pool.submit(eve.call, "iam SimulateCustomPolicy", request)
         time.sleep(0.5)
-        env.assert_allowed(service, "DecisionService/BatchAuthorize", questions=questions)
+        env.assert_allowed(service, "DecisionService/BatchAuthorize", requests=requests)
         decision_seconds = time.monotonic() - start - 0.5
         print(f"simulation: {simulation.result()}")
     simulation_seconds = time.monotonic() - start

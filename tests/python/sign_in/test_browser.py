@@ -34,35 +34,35 @@ def ada(cluster, window):
     """Starts from the output of `tidegate dev`: root creates ada, who registers a passkey."""
     printed = cluster.log.read_text()
     url, email, password = re.search(
-        r"(http://\S+)\s+E-mail +(\S+)\s+First password +(\S+)", printed
+        r"(http://\S+)\s+Email +(\S+)\s+Initial password +(\S+)", printed
     ).groups()
     window.page.goto(url)
     window.expect_heading("Sign in as the root user", "root")
-    window.press("Go on", email=email, password=password)
+    window.press("Continue", email=email, password=password)
     window.expect_heading("root")
     window.press("Users")
-    window.confirm("Make a user", UserName="ada", password=PASSWORD)
+    window.confirm("Create user", UserName="ada", password=PASSWORD)
     window.expect_heading("ada")
     window.press("Sign out")
     window.page.goto(cluster.console_url("n4"))
     window.expect_heading("Sign in", "user")
     window.submit_password(PASSWORD)
     window.press("Save and sign in", new="Password1", again="Password1")
-    window.expect_heading("Choose your own password", "first-password")
+    window.expect_heading("Set a new password", "first-password")
     window.press("Save and sign in", new=NEW_PASSWORD, again=NEW_PASSWORD)
-    window.press("Add a passkey")
+    window.press("Add passkey")
     window.expect_heading("Add a passkey", "add-passkey")
     window.press("Add passkey", label="<b>blue</b> key")
-    window.expect_heading("You are ada")
+    window.expect_heading("Signed in as ada")
 
 
 @pytest.fixture(scope="module")
 def seed(cluster, window) -> str:
     """Registers an authenticator app for ada, and returns its seed."""
-    window.press("Add codes from an app")
-    window.expect_heading("Add codes from an app", "add-app")
+    window.press("Add authenticator app")
+    window.expect_heading("Add an authenticator app", "add-app")
     seed = window.page.inner_text("code")
-    window.press("Add app", code=totp(seed, cluster.now()))
+    window.press("Add MFA device", code=totp(seed, cluster.now()))
     return seed
 
 
@@ -71,7 +71,7 @@ def login(window, spawn, args: list, env: dict, name: str = "") -> None:
     process = spawn(*args, env=env)
     window.page.goto(next(line.strip() for line in process.stdout if "/v1/authorize" in line))
     window.expect_heading("act as ada?", name)
-    window.press("Let it act as ada")
+    window.press("Allow")
     code = ""
     if "--remote" in args:
         window.expect_heading("Paste this code", name and "paste")
@@ -102,34 +102,35 @@ def test_passkey_clears_a_lockout_and_cannot_be_replayed(cluster, window):
         Browser(cluster).sign_in("ada", "wrong")
     with window.page.expect_request("**/signin/passkey") as posted:
         window.press("Sign in with a passkey")
-    window.expect_heading("You are ada")
+    window.expect_heading("Signed in as ada")
     assert cluster.failed_attempts("ada") == 0, "a passkey unlocks"
     assert (
-        "did not match" in window.http_client().send("/signin/passkey", posted.value.post_data).text
+        "password or MFA code is incorrect"
+        in window.http_client().send("/signin/passkey", posted.value.post_data).text
     ), "a replay"
 
 
 def test_recovery_codes_and_totp_after_a_password_change(cluster, window, seed):
-    window.press("Make recovery codes")
-    window.expect_heading("Make new recovery codes?", "confirm")
-    window.press("Make codes")
-    window.expect_heading("Keep these codes safe", "recovery-codes")
+    window.press("Generate recovery codes")
+    window.expect_heading("Generate new recovery codes?", "confirm")
+    window.press("Generate codes")
+    window.expect_heading("Save your recovery codes", "recovery-codes")
     recovery_code = window.page.inner_text("code")
     window.press("Back to the console")
     window.press("Change password")
     window.expect_heading("Change your password", "own-password")
     window.press("Change password", old=NEW_PASSWORD, new=NEW_PASSWORD, again=NEW_PASSWORD)
     window.submit_password("wrong")
-    window.expect_heading("Is it you?", "second-step")
-    window.press("Check the code", code=recovery_code)
+    window.expect_heading("Multi-factor authentication", "second-step")
+    window.press("Verify code", code=recovery_code)
     window.expect_heading("Sign in", "no-match")
     for code in (recovery_code, totp(seed, cluster.now() + 30)):
         window.submit_password()
-        window.press("Check the code", code=code)
-        window.expect_heading("You are ada")
+        window.press("Verify code", code=code)
+        window.expect_heading("Signed in as ada")
         window.press("Sign out")
     window.press("Sign in with a passkey")
-    window.expect_heading("You are ada")
+    window.expect_heading("Signed in as ada")
 
 
 def test_passkey_needs_user_verification_and_a_valid_signature(window):
@@ -147,7 +148,7 @@ def test_passkey_needs_user_verification_and_a_valid_signature(window):
     window.devtools.send("WebAuthn.setResponseOverrideBits", window.authenticator)
     window.submit_password()
     window.press("Use passkey")
-    window.expect_heading("You are ada")
+    window.expect_heading("Signed in as ada")
 
 
 def test_aws_login_and_tidegate_login(cluster, window, spawn, env):
@@ -196,9 +197,9 @@ def test_aws_login_and_tidegate_login(cluster, window, spawn, env):
     tokens.write_text(json.dumps(json.loads(tokens.read_text()) | {"expires": 0}))
     assert len(cluster.tidegate_json("sign-in", "sessions", **own)["sessions"]) == 4
     window.page.goto(cluster.console_url("n1"))
-    window.expect_heading("You are ada", "home")
+    window.expect_heading("Signed in as ada", "home")
     for _ in range(3):
-        window.confirm("End")
+        window.confirm("Revoke")
     cluster.tidegate("sign-in", "sessions", "--at", "n1", code=1, **own)
 
 
@@ -213,7 +214,7 @@ def test_node_rejects_a_console_url_that_would_orphan_passkeys(cluster, window):
         "--set",
         "console.url=https://iam.example",
     )
-    assert "people have passkeys for `localhost`" in cluster.tidegate(*args, code=1).stderr
+    assert "users have passkeys for `localhost`" in cluster.tidegate(*args, code=1).stderr
     cluster.start(log="error,openraft=off")
     cluster.wait_until_serving()
     window.page.goto(last)
@@ -226,9 +227,9 @@ def test_removed_passkey_no_longer_signs_in(cluster, window, seed):
     window.expect_heading("Sign in")
     window.press("Sign in with a passkey")
     window.expect_heading("Remove “<b>blue</b> key”?", "remove")
-    window.press("Remove it")
+    window.press("Remove")
     window.press("Sign out")
     window.press("Sign in with a passkey")
     window.press("as the root user")
-    window.press("Lost the password?")
+    window.press("Forgot password?")
     window.expect_heading("Recover the root user", "recover")

@@ -41,9 +41,9 @@ def choose_provider(window, name: str) -> None:
     window.page.goto(window.cluster.console_url("n4") + "/signin")
     window.press("with your identity provider")
     window.expect_heading("identity provider", "sso")
-    window.press("Go on", account=ACCOUNT)
+    window.press("Continue", account=ACCOUNT)
     window.expect_heading("identity provider", "providers")
-    window.page.get_by_role("link", name=f"Go to {name}").click()
+    window.page.get_by_role("link", name=f"Continue with {name}").click()
 
 
 def fetch(url: str) -> str:
@@ -76,7 +76,7 @@ def test_saml(cluster, window, spawn):
     choose_provider(window, "okta")
     window.expect_heading("Choose a role", "roles")
     form = window.hidden_fields() | {"role": f"arn:aws:iam::{ACCOUNT}:role/reader"}
-    assert "has not asked" in Browser(cluster, "n4").send("/signin" + path, form).text
+    assert "did not request it" in Browser(cluster, "n4").send("/signin" + path, form).text
     assert (
         window.http_client()
         .send("/signin" + path, form | {"role": form["role"].replace("reader", "withheld")})
@@ -87,9 +87,9 @@ def test_saml(cluster, window, spawn):
     window.press("Sign in")
     window.expect_heading("alice", "home-of-a-role")
     assert "assumed-role/writer/alice" in window.page.content()
-    assert "used before" in window.http_client().send("/signin" + path, form).text
+    assert "already been used" in window.http_client().send("/signin" + path, form).text
     window.page.goto(f"http://127.0.0.1:{port}/idp", wait_until="commit")
-    window.expect_heading("That was refused", "refused", 403)
+    window.expect_heading("Access denied", "access-denied", 403)
     cluster.tidegate("sign-in", "put-provider", "okta", arn, "--allow-unsolicited", "--wait")
     window.page.goto(f"http://127.0.0.1:{port}/idp", wait_until="commit")
     window.expect_heading("Sign in as alice?", "unsolicited")
@@ -98,7 +98,7 @@ def test_saml(cluster, window, spawn):
         "another site cannot confirm the sign-in"
     )
     window.press("Sign in")
-    window.expect_heading("You are")
+    window.expect_heading("Signed in as")
     cluster.tidegate("sign-in", "delete-provider", "okta", "--wait")
     assert not window.http_client().is_signed_in()
 
@@ -168,23 +168,23 @@ def test_oidc(cluster, window, spawn):
         arn,
         action,
         "others",
-        Condition={"StringEquals": {f"{issuer[7:]}:sub": "somebody else"}},
+        Condition={"StringEquals": {f"{issuer[7:]}:sub": "another-user"}},
     )
     page = window.http_client().send(authorized())
-    assert "no role of this account trusts you" in page.text, page
+    assert "no role in this account trusts your identity" in page.text, page
     create_roles(cluster, arn, action, "staff")
     callback = authorized()
-    assert "has not asked" in Browser(cluster, "n4").send(callback).text
+    assert "did not request it" in Browser(cluster, "n4").send(callback).text
     window.page.goto(cluster.console_url("n4") + callback)
-    window.expect_heading("You are")
+    window.expect_heading("Signed in as")
     assert window.http_client().send(callback).status == 403
     create_roles(cluster, arn, action, "on-call")
     window.page.goto(cluster.console_url("n4") + authorized())
     window.expect_heading("Choose a role")
     form = window.hidden_fields() | {"role": f"arn:aws:iam::{ACCOUNT}:role/staff"}
     window.press("Sign in")
-    window.expect_heading("You are")
-    assert "used before" in window.http_client().send(path, form).text
+    window.expect_heading("Signed in as")
+    assert "already been used" in window.http_client().send(path, form).text
     cluster.wait_for_record("ConsoleLogin", "assumed-role/on-call", "Success")
     cluster.iam.delete_open_id_connect_provider(OpenIDConnectProviderArn=arn)
     wait_until(

@@ -139,14 +139,14 @@ def test_modern_and_pci_password_rules(cluster):
         )
 
     cluster.iam.update_login_profile(UserName=cluster.create_user("lou"), Password="tide" * 16)
-    assert "commonest" in rejection("Password1") and Browser(cluster).can_sign_in(
+    assert "commonly used password" in rejection("Password1") and Browser(cluster).can_sign_in(
         "lou", "tide" * 16
     )
     cluster.tidegate("sign-in", "set-rules", "pci", "--wait")
     assert "12 characters" in rejection("tide" * 16)
     fail_sign_ins(Browser(cluster), "kim", 5)
     page = own.sign_in("kim", code=totp(seed, cluster.now()))
-    assert page.heading == "Choose your own password", page
+    assert page.heading == "Set a new password", page
     assert (
         "last 4"
         in own.send("/signin/password", page.hidden | {"new": PASSWORD, "again": PASSWORD}).text
@@ -163,7 +163,7 @@ def test_modern_and_pci_password_rules(cluster):
         "/signin/password", page.hidden | {"new": NEW_PASSWORD, "again": NEW_PASSWORD}
     ).location == "/" and own.can_sign_in("lou", NEW_PASSWORD)
     cluster.advance_clock(90 * 86400)
-    assert own.sign_in("lou", NEW_PASSWORD).heading == "Choose your own password"
+    assert own.sign_in("lou", NEW_PASSWORD).heading == "Set a new password"
     assert own.can_sign_in("kim", NEW_PASSWORD, totp(seed, cluster.now()))
     cluster.tidegate("sign-in", "set-rules", "modern", "--wait")
     cluster.iam.update_account_password_policy(MaxPasswordAge=1, HardExpiry=True)
@@ -204,7 +204,7 @@ def test_sign_ins_are_audited_in_cloudtrail_format(cluster):
         assert {"LoginTo", "MobileVersion", "MFAUsed"} <= record["additionalEventData"].keys()
     assert good["awsRegion"] == "us-east-1"
     cluster.wait_for_record("CheckMfa", "user/sam", "Virtual MFA")
-    cluster.wait_for_record("Alarm", "ManyNamesTried", "127.9.9.0")
+    cluster.wait_for_record("Alarm", "CredentialSpraying", "127.9.9.0")
     written = (
         json.dumps(cluster.tidegate_json("audit", "search", "--limit", "1000"))
         + cluster.log.read_text()

@@ -53,7 +53,7 @@ def test_default_console_policy_denies_mfa_setup_by_access_key(cluster):
                 "Action": "CreateUser",
                 "UserName": "val",
                 "password": PASSWORD,
-                "may_keep_factors": "on",
+                "allow_own_mfa": "on",
             },
         ).status
         == 303
@@ -89,10 +89,10 @@ def test_removing_a_device_ends_sessions_and_pending_sign_ins(cluster):
             "/signin/code",
             attacker.sign_in(name, NEW_PASSWORD).hidden | {"code": totp(seed, cluster.now())},
         )
-        assert page.heading == "Choose your own password"
+        assert page.heading == "Set a new password"
         stop(name)
         assert (
-            "open too long"
+            "The page has expired"
             in attacker.send(
                 "/signin/password",
                 page.hidden | {"new": NEW_PASSWORD * 2, "again": NEW_PASSWORD * 2},
@@ -128,7 +128,7 @@ def test_quarantine_lists_credentials_created_for_others(cluster):
         "accepted"
     ]["remaining"]
     devices = {f"MFA device arn:aws:iam::{ACCOUNT}:mfa/{name}" for name in ("zeno", "zeno-2")}
-    assert {one["what"] for one in left} == {"password of zeno"} | devices, left
+    assert {one["description"] for one in left} == {"password of zeno"} | devices, left
 
 
 def test_recovery_codes_are_deleted_with_any_device_or_the_password(cluster):

@@ -11,6 +11,8 @@ from support.login_client import session_client
 from support.sign_in import NEW_PASSWORD, PASSWORD, Browser, policy
 from support.wait import wait_until
 
+MISMATCH = "Incorrect account or code"
+
 
 def test_operator_deletes_a_root_password_with_assume_root(cluster):
     saved, email = cluster.folder / "mall.toml", "owner@mall.example"
@@ -80,14 +82,14 @@ def test_root_recovery_requires_recovery_key_and_24_hour_wait(cluster):
         )
 
     # Recovery fails with the email address, an unrelated key, or a node's key.
-    assert "did not match" in complete("").text and "did not match" in complete("", email).text
+    assert MISMATCH in complete("").text and MISMATCH in complete("", email).text
     assert anonymous.send("/v1/root-recovery", {"account": account, "email": email}).status == 403
     pem = ed25519.Ed25519PrivateKey.generate().private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
     (cluster.folder / "other.pem").write_bytes(pem)
     assert (
-        "has not signed"
+        "is not signed with this cluster's recovery key"
         in cluster.tidegate(
             "recover-root", ACCOUNT, "--recovery-key", cluster.folder / "other.pem", code=1, **root
         ).stderr
@@ -103,20 +105,20 @@ def test_root_recovery_requires_recovery_key_and_24_hour_wait(cluster):
         "quarantine", "lift", created["accepted"]["quarantine_id"], "--account", account
     )
     cluster.advance_clock(1)
-    cancelled = cluster.tidegate_json("recover-root", account, "--recovery-key", key)["code"]
-    assert "recover the root user" in browser.send("/").text
+    canceled = cluster.tidegate_json("recover-root", account, "--recovery-key", key)["code"]
+    assert "has started a root user recovery" in browser.send("/").text
     cluster.tidegate_json("sign-in", "cancel-recovery", **root)
-    assert "did not match" in complete(cancelled).text
+    assert MISMATCH in complete(canceled).text
     code = cluster.tidegate_json("recover-root", account, "--recovery-key", key)["code"]
     cluster.wait_for_record("Alarm", "RootRecovery", account)
     cluster.advance_clock(23 * 3600)
-    assert "waiting time ends" in complete(code).text
+    assert "waiting period ends" in complete(code).text
     cluster.advance_clock(3600)
     keys = Profile(saved).client("sts", path="/strong")
     session = session_client(cluster, keys.get_session_token())
     browser.signed_in(email)
-    assert "did not match" in complete(code, ACCOUNT).text
-    assert complete(code).status == 303 and "did not match" in complete(code).text
+    assert MISMATCH in complete(code, ACCOUNT).text
+    assert complete(code).status == 303 and MISMATCH in complete(code).text
     wait_until(lambda: not browser.is_signed_in(), "the root session ends")
     for client in (keys, session):
         assert_error("InvalidClientTokenId", 403, client.get_caller_identity)

@@ -28,7 +28,7 @@ def test_partitioned_region_rejects_sign_ins_and_keeps_its_sessions(cluster, hea
     wait_until(lambda: Browser(cluster, "n5").sign_in("nobody").status == 503, "n5 is partitioned")
     for name, password in (("dora", PASSWORD), ("dora", "wrong"), ("nobody", "wrong")):
         page = Browser(cluster, "n5").sign_in(name, password)
-        assert page.status == 503 and "ap-southeast-2 can’t reach the home" in page.text, page
+        assert page.status == 503 and "ap-southeast-2 cannot reach your account" in page.text, page
     assert remote.is_signed_in() and Browser(cluster, "n4").can_sign_in("dora")
     assert "this browser only" in remote.send("/signout", {}).heading and not remote.is_signed_in()
 
@@ -84,7 +84,7 @@ def test_ended_session_is_rejected_in_other_regions(cluster, cause):
 def test_session_follows_a_rename_but_not_a_reused_name(cluster):
     browser = Browser(cluster, "n5").signed_in(cluster.create_user("zoe"))
     cluster.iam.update_user(UserName="zoe", NewUserName="abi")
-    wait_until(lambda: browser.send("/").heading == "You are abi", "n5 has the new name")
+    wait_until(lambda: browser.send("/").heading == "Signed in as abi", "n5 has the new name")
     fail_sign_ins(Browser(cluster), "abi", 5)
     cluster.iam.delete_login_profile(UserName="abi")
     cluster.iam.delete_user(UserName="abi")

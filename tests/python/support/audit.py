@@ -11,8 +11,8 @@ from support.wait import wait_until
 # Node settings. More keys of the `[audit]` table may be appended.
 FAST_DELIVERY = """
 [audit]
-files_every_ms = 2000
-digests_every_ms = 6000
+file_interval_ms = 2000
+digest_interval_ms = 6000
 """
 
 

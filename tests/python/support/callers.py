@@ -191,7 +191,7 @@ class Connection:
         response = send()
         if response.token and self.read_your_writes:
             with self._lock:
-                # A node's view never goes back, so the tokens that it has covered can be dropped.
+                # A node's view is monotonic, so tokens that it has covered can be dropped.
                 self._tokens = (self._tokens - sent) | {response.token}
                 self.latest_token = response.token
         return response
@@ -284,8 +284,8 @@ class Caller:
             return grpc_error(error)
         body = {} if result is None else to_dict(result)
         # Each decision of a batch or a stream has its own error.
-        for answer in (*body.get("answers", ()), body.get("answer", {})):
-            if error := answer.get("error"):
+        for decision in (*body.get("decisions", ()), body.get("decision", {})):
+            if error := decision.get("error"):
                 code = error["reason"].removeprefix("ERROR_REASON_")
                 return Response(code, error["message"], body)
         return Response("ok", body=body, token=body.get("metadata", {}).get("token", ""))

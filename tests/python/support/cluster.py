@@ -90,7 +90,7 @@ class Cluster(Profile):
         with self.log.open("a") as file:
             self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=file, text=True)
         ready = self.process.stdout.readline()
-        assert ready == "ready\n", f"the cluster did not start:\n{self.log_tail()}"
+        assert ready == "ready\n", f"the cluster failed to start:\n{self.log_tail()}"
 
     def spawn_nodes(self) -> None:
         """Runs each node in its own process. Does not wait until they are ready."""
@@ -129,7 +129,7 @@ class Cluster(Profile):
         return result
 
     def create_account(self, name: str) -> tuple[str, tuple[str, str]]:
-        """Creates an account. Returns its ID and root access key once every node knows them."""
+        """Creates an account. Returns its ID and root access key once they have propagated."""
         args = ["account", "create", name, f"{name}@example.com", "--wait=all", "--output", "json"]
         created = json.JSONDecoder().raw_decode(self.tidegate(*args).stdout)[0]
         key = created["root_access_key"]

@@ -123,6 +123,6 @@ class Console:
         failures = self.page.locator("#failure").all_inner_texts()
         assert bool(failures) == fails, (button, failures)
 
-    def ask_why(self, action: str, on: str) -> None:
-        self.follow("Why")
-        self.submit("Ask", fields={"Who": "ada", "Does what": action, "On what": on})
+    def simulate(self, action: str, resource: str) -> None:
+        self.follow("Simulator")
+        self.submit("Simulate", fields={"Principal": "ada", "Action": action, "Resource": resource})

@@ -173,14 +173,14 @@ class Environment:
     ) -> bool:
         """Whether DecisionService allows the action. `keys` are `aws:` condition keys."""
         context = [{"key": f"aws:{key}", "values": [value]} for key, value in keys.items()]
-        question = {
+        authz = {
             "principal": principal,
             "action": action,
             "resource": resource,
             "context": context,
         }
-        response = self.call(caller, "DecisionService/Authorize", question=question)
-        return response.ok and response.body["answer"]["effect"] == "EFFECT_ALLOW"
+        response = self.call(caller, "DecisionService/Authorize", request=authz)
+        return response.ok and response.body["decision"]["effect"] == "EFFECT_ALLOW"
 
     def quarantine(self, arn: str) -> dict:
         """Quarantines a principal as the operator, and returns the quarantine."""
@@ -198,7 +198,7 @@ class Environment:
         return body["account"]["group"]
 
     def other_raft_group(self, account: str) -> int:
-        """Returns a Raft group that the account can be moved to."""
+        """Returns a Raft group that the account can be migrated to."""
         groups = self.root.call_ok("ClusterService/DescribeCluster")["groups"]
         current = self.raft_group(account)
         return next(group["id"] for group in groups if group.get("id") not in (None, current))

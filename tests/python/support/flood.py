@@ -141,7 +141,7 @@ def expensive_requests(saml_provider: str) -> list[bytes]:
 
 
 def run_hostile_account(profile_path: pathlib.Path, key: Key, ready, stop) -> None:
-    """Uses everything that an account's administrator may, from `ready` until `stop` is set."""
+    """Floods the node as an account administrator, from `ready` until `stop` is set."""
     # The point is to load the node, not to take CPU time from it.
     os.nice(19)
     root = Connection(Profile(profile_path), read_your_writes=False).caller(key)
@@ -165,7 +165,7 @@ def run_hostile_account(profile_path: pathlib.Path, key: Key, ready, stop) -> No
         "ActionNames": [f"s3:Get{n}Object" for n in range(100)],
         "ResourceArns": [f"arn:aws:s3:::b{n}/k" for n in range(10)],
     }
-    batch = {"questions": [{"action": "s3:GetObject", "resource": "arn:aws:s3:::a/b"}] * 1000}
+    batch = {"requests": [{"action": "s3:GetObject", "resource": "arn:aws:s3:::a/b"}] * 1000}
 
     def quarantine(n: int):
         # The eight characters after the prefix of a key ID encode its account.

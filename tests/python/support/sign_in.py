@@ -47,7 +47,9 @@ class ConsoleCluster(Cluster):
     def wait_until_serving(self) -> None:
         def serves(node: str) -> bool:
             with contextlib.suppress(OSError):
-                return Browser(self, node).sign_in("nobody").heading == "Is it you?"
+                return (
+                    Browser(self, node).sign_in("nobody").heading == "Multi-factor authentication"
+                )
             return False
 
         for node in NODES:
@@ -63,7 +65,7 @@ class ConsoleCluster(Cluster):
 
     def failed_attempts(self, name: str) -> int:
         shown = self.tidegate_json("sign-in", "show", name, "--consistency", "strong")
-        return shown.get("wrong_tries", 0)
+        return shown.get("failed_attempts", 0)
 
     def now(self) -> float:
         """Returns the time of the cluster's development clock."""
@@ -209,7 +211,7 @@ def user_with_mfa(cluster: ConsoleCluster, name: str) -> tuple[Browser, str]:
     """Creates a user with an authenticator app. Returns a signed-in browser and the TOTP seed."""
     browser = Browser(cluster, "n4").signed_in(cluster.create_user(name, "iam:*", "signin:*"))
     page = browser.send("/me/app")
-    assert "did not match" in browser.send("/me/app", page.hidden | {"code": "12345"}).text
+    assert "Incorrect code" in browser.send("/me/app", page.hidden | {"code": "12345"}).text
     assert (
         browser.send("/me/app", page.hidden | {"code": totp(page.codes[0], cluster.now())}).location
         == "/"

@@ -76,7 +76,7 @@ class SignInWindow:
         )
 
     def submit_password(self, password: str = NEW_PASSWORD) -> None:
-        self.press("Go on", account=ACCOUNT, user="ada", password=password)
+        self.press("Continue", account=ACCOUNT, user="ada", password=password)
 
     def hidden_fields(self) -> dict:
         return Page(200, None, self.page.content()).hidden

@@ -133,7 +133,7 @@ def test_registration_needs_a_role_that_trusts_ec2(cluster, tmp_path):
     )
     run(cluster, "instance", "register", "--profile-name", "empty", code=1)
     error = run(cluster, "instance", "register", "--role-name", "lambda", code=1).stderr
-    assert "does not let ec2.amazonaws.com assume it" in error
+    assert "does not allow ec2.amazonaws.com to assume it" in error
     run(cluster, "instance", "register", "--role-name", "none", code=1)
     run(cluster, "instance", "register", code=1)
     instance = Instance(cluster, tmp_path)
@@ -206,8 +206,8 @@ def test_quarantine_of_the_role_denies_the_next_request(cluster, instance, url):
 
 
 def test_ended_instance_gets_no_credentials(cluster, instance):
-    run(cluster, "instance", "end", instance.id, "--wait=all")
-    run(cluster, "instance", "end", instance.id, code=1)
+    run(cluster, "instance", "deregister", instance.id, "--wait=all")
+    run(cluster, "instance", "deregister", instance.id, code=1)
     # The service never becomes ready, so it does not print its address.
     address = f"127.0.0.1:{free_port()}"
 

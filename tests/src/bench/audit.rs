@@ -170,7 +170,8 @@ async fn measure(binary: &Path, records: u64, args: &Args) -> Result<(), BoxErro
     let (recorded, times) = tokio::join!(recorded, searching);
     let (rate, resident) = (recorded / args.seconds, cluster.resident_bytes(1)? >> 20);
     println!(
-        "\n{records} records of {bytes} bytes each on disk; {rate} more a second; the node has {resident} MiB\n"
+        "\n{records} records, {bytes} bytes each on disk; {rate} new records/s; {resident} MiB \
+         resident\n"
     );
     println!("| attributes | searches | p50 | p99 |\n|---|---|---|---|");
     for (keys, mut times) in SEARCHES.iter().zip(times?) {

@@ -104,7 +104,9 @@ impl Connection {
             if !head.starts_with("HTTP/1.1 200") {
                 return Err(String::from_utf8_lossy(&self.buffer).into_owned().into());
             }
-            if self.buffer.len() >= end + 4 + length.ok_or("an answer without a length")?? {
+            if self.buffer.len()
+                >= end + 4 + length.ok_or("the response has no content-length")??
+            {
                 return Ok(());
             }
         }
@@ -148,7 +150,7 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
     let message = operator.sign("/tidegate.iam.v1.IamService/CreateUser", message)?;
     IamServiceClient::new(operator.channel()).create_user(message).await?;
     let request = Arc::new(request(&cluster.aws_address(1)?, &cluster.operator())?);
-    println!("| clients | calls a second | p50 | p99 |\n|---|---|---|---|");
+    println!("| clients | requests/s | p50 | p99 |\n|---|---|---|---|");
     for clients in CLIENTS {
         let mut rounds = Vec::new();
         for _ in 0..args.rounds {

@@ -60,7 +60,8 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
     restored.start(1)?;
     restored.client(1).await?;
     println!(
-        "| users | backup | created in | verified in | restored in | start to first answer |\n|---|---|---|---|---|---|"
+        "| users | backup | created in | verified in | restored in | start to first response |\n\
+         |---|---|---|---|---|---|"
     );
     println!(
         "| {} | {:.1} MiB | {:.1} s | {:.1} s | {:.1} s | {:.1} s |",

@@ -26,7 +26,7 @@ pub(crate) struct Args {
     config: PathBuf,
     /// Directory that contains the responses to return
     #[arg(long)]
-    answers: PathBuf,
+    responses: PathBuf,
 }
 
 struct Echo {
@@ -61,8 +61,8 @@ impl DecisionService for Echo {
         let responses = request.into_inner().map(move |request| {
             request.map(|q| AuthorizeStreamResponse {
                 correlation_id: q.correlation_id,
-                answer: unary.answer.clone(),
-                evidence: unary.evidence.clone(),
+                decision: unary.decision.clone(),
+                consistency_metadata: unary.consistency_metadata.clone(),
             })
         });
         Ok(Response::new(Box::pin(responses)))
@@ -72,7 +72,7 @@ impl DecisionService for Echo {
         &self,
         _: Request<ExplainRequest>,
     ) -> Result<Response<ExplainResponse>, Status> {
-        Err(Status::unimplemented("the echo explains nothing"))
+        Err(Status::unimplemented("the echo server does not implement Explain"))
     }
 }
 
@@ -82,8 +82,8 @@ pub(crate) async fn run(args: Args) -> Result<(), BoxError> {
     let identity =
         Identity::from_pem(fs::read(&config.tls.certificate)?, fs::read(&config.tls.key)?);
     let echo = Echo {
-        unary: AuthorizeResponse::decode(fs::read(args.answers.join("one"))?.as_slice())?,
-        batch: BatchAuthorizeResponse::decode(fs::read(args.answers.join("batch"))?.as_slice())?,
+        unary: AuthorizeResponse::decode(fs::read(args.responses.join("one"))?.as_slice())?,
+        batch: BatchAuthorizeResponse::decode(fs::read(args.responses.join("batch"))?.as_slice())?,
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     println!("https://{}", listener.local_addr()?);

@@ -85,7 +85,7 @@ where
 /// Puts one value.
 pub(crate) async fn put(channel: &Channel, message: Put) -> Result<(), BoxError> {
     let response = call(channel, "/etcdserverpb.KV/Put", message).await?;
-    response.header.map(drop).ok_or_else(|| "the put was not answered".into())
+    response.header.map(drop).ok_or_else(|| "the put response has no header".into())
 }
 
 impl Etcd {
@@ -119,7 +119,7 @@ impl Etcd {
             command.args(["--quota-backend-bytes", "8589934592"]);
             let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
             etcd.processes.push(child.map_err(|e| {
-                format!("`etcd` can't be run ({e}): Debian's package is etcd-server")
+                format!("failed to run `etcd` ({e}); on Debian, install etcd-server")
             })?);
             etcd.addresses.push(client);
         }
@@ -144,6 +144,6 @@ impl Etcd {
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        Err("etcd elected no leader".into())
+        Err("etcd did not elect a leader".into())
     }
 }

@@ -14,8 +14,8 @@ use prost::Message;
 use tidegate_client::{Client, Credentials};
 use tidegate_proto::{
     decision::v1::{
-        AuthorizeRequest, AuthorizeStreamRequest, BatchAuthorizeRequest, Effect, Question,
-        decision_service_client::DecisionServiceClient,
+        AuthorizationRequest, AuthorizeRequest, AuthorizeStreamRequest, BatchAuthorizeRequest,
+        Effect, decision_service_client::DecisionServiceClient,
     },
     iam::v1::{
         AttachUserPolicyRequest, CreateAccessKeyRequest, CreateUserRequest, PutUserPolicyRequest,
@@ -89,7 +89,11 @@ async fn create_caller(operator: &Client) -> Result<Credentials, BoxError> {
     let message = PutUserPolicyRequest {
         user_name: user_name.clone(),
         policy_name: "ask".to_owned(),
-        policy_document: r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"tidegate:*","Resource":"*"}}"#.to_owned(),
+        policy_document: concat!(
+            r#"{"Version":"2012-10-17","#,
+            r#""Statement":{"Effect":"Allow","Action":"tidegate:*","Resource":"*"}}"#
+        )
+        .to_owned(),
         request_id: id("inline"),
         validate_only: false,
     };
@@ -99,7 +103,7 @@ async fn create_caller(operator: &Client) -> Result<Credentials, BoxError> {
         .create_access_key(operator.sign(&path("CreateAccessKey"), message)?)
         .await?
         .into_inner();
-    let key = created.access_key.ok_or("no key was made")?;
+    let key = created.access_key.ok_or("the response has no access key")?;
     Ok(Credentials {
         access_key_id: key.access_key.unwrap_or_default().access_key_id,
         secret_access_key: key.secret_access_key,
@@ -107,8 +111,8 @@ async fn create_caller(operator: &Client) -> Result<Credentials, BoxError> {
     })
 }
 
-fn sample_request(n: usize) -> Question {
-    Question {
+fn sample_request(n: usize) -> AuthorizationRequest {
+    AuthorizationRequest {
         action: "s3:GetObject".to_owned(),
         resource: format!("arn:aws:s3:::photos/2026/{n:04}.jpg"),
         ..Default::default()
@@ -169,7 +173,7 @@ impl Server {
             Prepared::new(
                 &self.signer,
                 "Authorize",
-                AuthorizeRequest { question: Some(sample_request(n)), consistency: None },
+                AuthorizeRequest { request: Some(sample_request(n)), consistency: None },
             )
         };
         let calls = (0..UNARY_IN_FLIGHT)
@@ -183,7 +187,10 @@ impl Server {
                     let (mut client, call) = calls.ok_or("no call")?;
                     let response = client.authorize(call.request()).await?.into_inner();
                     expect_allow(
-                        response.answer.as_ref().map(tidegate_proto::decision::v1::Answer::effect),
+                        response
+                            .decision
+                            .as_ref()
+                            .map(tidegate_proto::decision::v1::Decision::effect),
                     )
                 }
             }
@@ -193,7 +200,7 @@ impl Server {
 
     async fn batch(&self, time: Duration) -> Result<Round, BoxError> {
         let message = BatchAuthorizeRequest {
-            questions: (0..BATCH).map(sample_request).collect(),
+            requests: (0..BATCH).map(sample_request).collect(),
             consistency: None,
         };
         let call = Arc::new(Prepared::new(&self.signer, "BatchAuthorize", message)?);
@@ -209,11 +216,13 @@ impl Server {
                         .batch_authorize(call.request())
                         .await?
                         .into_inner()
-                        .answers;
+                        .decisions;
                     if decisions.len() != BATCH {
-                        return Err("the batch is not whole".into());
+                        return Err("the batch response is incomplete".into());
                     }
-                    expect_allow(decisions.last().map(tidegate_proto::decision::v1::Answer::effect))
+                    expect_allow(
+                        decisions.last().map(tidegate_proto::decision::v1::Decision::effect),
+                    )
                 }
             }
         })
@@ -232,7 +241,7 @@ impl Server {
             running.push(tokio::spawn(async move {
                 let make_request = |id: u64| AuthorizeStreamRequest {
                     correlation_id: id,
-                    question: Some(sample_request(usize::try_from(id % 64).unwrap_or(0))),
+                    request: Some(sample_request(usize::try_from(id % 64).unwrap_or(0))),
                     ..AuthorizeStreamRequest::default()
                 };
                 for id in 0..u64::try_from(STREAM_WINDOW)? {
@@ -244,7 +253,10 @@ impl Server {
                 while start.elapsed() < time {
                     let response = responses.message().await?.ok_or("the stream ended")?;
                     expect_allow(
-                        response.answer.as_ref().map(tidegate_proto::decision::v1::Answer::effect),
+                        response
+                            .decision
+                            .as_ref()
+                            .map(tidegate_proto::decision::v1::Decision::effect),
                     )?;
                     let next = response.correlation_id + u64::try_from(STREAM_WINDOW)?;
                     if let Some(sent) = sent.get_mut(usize::try_from(next)? % STREAM_WINDOW) {
@@ -271,7 +283,7 @@ fn expect_allow(effect: Option<Effect>) -> Result<(), BoxError> {
     if effect == Some(Effect::Allow) {
         Ok(())
     } else {
-        Err(format!("{effect:?} is not an allow").into())
+        Err(format!("expected an allow, got {effect:?}").into())
     }
 }
 
@@ -280,10 +292,10 @@ async fn echo(node: &Server, cluster: &Cluster, dir: &Path) -> Result<(Guard, St
     let one = Prepared::new(
         &node.signer,
         "Authorize",
-        AuthorizeRequest { question: Some(sample_request(0)), consistency: None },
+        AuthorizeRequest { request: Some(sample_request(0)), consistency: None },
     )?;
     let message = BatchAuthorizeRequest {
-        questions: (0..BATCH).map(sample_request).collect(),
+        requests: (0..BATCH).map(sample_request).collect(),
         consistency: None,
     };
     let batch = Prepared::new(&node.signer, "BatchAuthorize", message)?;
@@ -291,7 +303,7 @@ async fn echo(node: &Server, cluster: &Cluster, dir: &Path) -> Result<(Guard, St
     let (request_len, response) =
         (one.message.encoded_len(), client.authorize(one.request()).await?.into_inner());
     println!(
-        "request {request_len} bytes, answer {} bytes, {} metadata entries\n",
+        "request {request_len} bytes, response {} bytes, {} metadata entries\n",
         response.encoded_len(),
         one.metadata.len()
     );
@@ -301,7 +313,7 @@ async fn echo(node: &Server, cluster: &Cluster, dir: &Path) -> Result<(Guard, St
         client.batch_authorize(batch.request()).await?.into_inner().encode_to_vec(),
     )?;
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["echo", "--config"]).arg(cluster.config_path(1)).arg("--answers").arg(dir);
+    command.args(["echo", "--config"]).arg(cluster.config_path(1)).arg("--responses").arg(dir);
     let mut child = command.stdout(Stdio::piped()).spawn()?;
     let mut line = String::new();
     BufReader::new(child.stdout.take().ok_or("no output")?).read_line(&mut line)?;
@@ -321,7 +333,8 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
     let theirs = Server::connect(&address, &ca_pem, &credentials).await?;
     let time = Duration::from_secs(args.seconds);
     println!(
-        "| decisions a second | Tidegate | bare echo | ratio | Tidegate p50 / p99 | echo p50 / p99 |\n|---|---|---|---|---|---|"
+        "| decisions/s | Tidegate | bare echo | ratio | Tidegate p50 / p99 | echo p50 / p99 |\n\
+         |---|---|---|---|---|---|"
     );
     for mode in ["unary", "batch", "stream"] {
         if !args.only.is_empty() && args.only != mode {

@@ -29,7 +29,7 @@ struct Cli {
     #[arg(long, global = true)]
     binary: Option<PathBuf>,
     #[command(subcommand)]
-    what: Benchmark,
+    benchmark: Benchmark,
 }
 
 #[derive(Debug, Subcommand)]
@@ -58,7 +58,7 @@ enum Benchmark {
 async fn run(cli: Cli) -> Result<(), BoxError> {
     let sibling = std::env::current_exe()?.with_file_name("tidegate");
     let binary = cli.binary.unwrap_or(sibling);
-    match cli.what {
+    match cli.benchmark {
         Benchmark::Grpc(args) => grpc::run(&binary, &args).await,
         Benchmark::Aws(args) => aws::run(&binary, &args).await,
         Benchmark::Writes(args) => writes::run(&binary, &args).await,

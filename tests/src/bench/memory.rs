@@ -119,7 +119,8 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
     let restarted = cluster.resident_bytes(1)?;
     let mib = |bytes: u64| bytes / (1024 * 1024);
     println!(
-        "| users | resident, empty | resident, filled | resident, restarted | start to first answer | filled in |\n|---|---|---|---|---|---|"
+        "| users | resident, empty | resident, filled | resident, restarted | start to first \
+         response | filled in |\n|---|---|---|---|---|---|"
     );
     println!(
         "| {} | {} MiB | {} MiB | {} MiB | {:.2} s | {:.0} s |",

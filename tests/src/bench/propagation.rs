@@ -13,8 +13,8 @@ use tidegate_node::Node;
 use tidegate_proto::{
     iam::v1::{CreateUserRequest, PutUserPolicyRequest, iam_service_client::IamServiceClient},
     propagation::v1::{
-        Arrival, WaitForPropagationRequest, propagation_service_client::PropagationServiceClient,
-        wait_for_propagation_response::Event,
+        NodeArrival, WaitForPropagationRequest,
+        propagation_service_client::PropagationServiceClient, wait_for_propagation_response::Event,
     },
 };
 use tidegate_tests::{BoxError, Cluster};
@@ -73,7 +73,7 @@ async fn start(cluster: &Cluster, delays: &[u64]) -> Result<Vec<Arc<Node>>, BoxE
     Ok(nodes)
 }
 
-async fn arrivals(client: &Client, token: String) -> Result<Vec<Arrival>, BoxError> {
+async fn arrivals(client: &Client, token: String) -> Result<Vec<NodeArrival>, BoxError> {
     let message = WaitForPropagationRequest { token, scope: None, timeout: None };
     let request =
         client.sign("/tidegate.propagation.v1.PropagationService/WaitForPropagation", message)?;
@@ -87,7 +87,7 @@ async fn arrivals(client: &Client, token: String) -> Result<Vec<Arrival>, BoxErr
             Some(Event::Arrival(arrival)) => arrivals.push(arrival),
             Some(Event::Finished(end)) if end.covered => return Ok(arrivals),
             Some(Event::Finished(end)) => {
-                return Err(format!("missing at {:?}", end.missing).into());
+                return Err(format!("not propagated to {:?}", end.missing).into());
             }
             None => {}
         }
@@ -111,7 +111,8 @@ async fn measure_change(
         user_name: "ada".to_owned(),
         policy_name: "p".to_owned(),
         policy_document: format!(
-            r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::b/{n}"}}}}"#
+            "{{\"Version\":\"2012-10-17\",\"Statement\":{{\"Effect\":\"Allow\",\
+             \"Action\":\"s3:GetObject\",\"Resource\":\"arn:aws:s3:::b/{n}\"}}}}"
         ),
         request_id: format!("change-{n}"),
         validate_only: false,
@@ -132,7 +133,7 @@ async fn measure_change(
     let mut published = BTreeMap::new();
     for watch in watchers {
         let (node, at) = watch.await?;
-        let at = at?.ok_or_else(|| format!("{node} did not get the change"))?;
+        let at = at?.ok_or_else(|| format!("{node} did not receive the change"))?;
         published.insert(node.to_string(), at);
     }
     let first = published.values().min().copied().unwrap_or_default();
@@ -180,7 +181,8 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
         args.changes, args.delays
     );
     println!(
-        "\n| node | region | decides p50 / p99 | upper bound p50 / p99 | estimate p50 | estimate less truth p50 / p99 of its size | upper bound below truth |\n|---|---|---|---|---|---|---|"
+        "\n| node | region | actual p50 / p99 | upper bound p50 / p99 | estimate p50 | estimate \
+         error p50 / absolute p99 | upper bound below actual |\n|---|---|---|---|---|---|---|"
     );
     for (node, s) in &times {
         let sorted = |values: &[f64]| {

@@ -19,7 +19,7 @@ use std::{
 use tidegate_client::{Client, QuarantineEvent};
 use tidegate_proto::{
     cluster::v1::{Link, SetLinkRequest},
-    decision::v1::{AuthorizeRequest, Question},
+    decision::v1::{AuthorizationRequest, AuthorizeRequest},
     iam::v1::{CreateUserRequest, PutUserPolicyRequest},
     region::v1::{LiftQuarantineRequest, QuarantineRequest, Target, target},
 };
@@ -57,13 +57,13 @@ enum Scenario {
     /// Clients write at full speed.
     Busy,
     /// Frozen links release a backlog of changes at the same moment.
-    Behind,
-    /// The control for `Behind`: links are frozen for equally long, with no backlog.
+    Backlog,
+    /// The control for `Backlog`: links are frozen for equally long, with no backlog.
     Frozen,
 }
 
 const SCENARIOS: [Scenario; 4] =
-    [Scenario::Idle, Scenario::Busy, Scenario::Behind, Scenario::Frozen];
+    [Scenario::Idle, Scenario::Busy, Scenario::Backlog, Scenario::Frozen];
 /// Interval between polls of a node. Long enough that polling does not dominate the load.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Maximum time to wait for a quarantine.
@@ -138,21 +138,21 @@ impl Writers {
 
 /// Polls a node until it denies `arn` because of a quarantine, and returns that time.
 async fn wait_until_denied(client: Client, arn: String, end: Instant) -> Result<Instant, BoxError> {
-    let request = Question {
+    let request = AuthorizationRequest {
         principal: arn,
         action: "s3:GetObject".to_owned(),
         resource: "arn:aws:s3:::photos/cat.jpg".to_owned(),
-        ..Question::default()
+        ..AuthorizationRequest::default()
     };
-    let message = AuthorizeRequest { question: Some(request), consistency: None };
+    let message = AuthorizeRequest { request: Some(request), consistency: None };
     while Instant::now() < end {
-        let decision = client.send(&message).await?.answer.unwrap_or_default();
+        let decision = client.send(&message).await?.decision.unwrap_or_default();
         if decision.quarantine.is_some() {
             return Ok(Instant::now());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err("a node did not hear of the quarantine".into())
+    Err("the quarantine did not reach a node in time".into())
 }
 
 /// Returns a link between two regions with a one-way delay in milliseconds.
@@ -248,7 +248,7 @@ impl Bench<'_> {
             })
             .collect();
         let home = self.home()?.clone();
-        if matches!(SCENARIOS.get(scenario), Some(Scenario::Behind | Scenario::Frozen)) {
+        if matches!(SCENARIOS.get(scenario), Some(Scenario::Backlog | Scenario::Frozen)) {
             self.set_frozen(false).await?;
         }
         let start = Instant::now();
@@ -261,7 +261,7 @@ impl Bench<'_> {
             if let QuarantineEvent::Finished(end) = event
                 && !end.covered
             {
-                return Err(format!("missing at {:?}", end.missing).into());
+                return Err(format!("not propagated to {:?}", end.missing).into());
             }
         }
         Ok(())
@@ -283,7 +283,7 @@ impl Bench<'_> {
         let token = write(home, users(self.args.changes), n).await?;
         let result = home.wait_for_propagation(&token, None, TIMEOUT, drop).await?;
         if !result.covered {
-            return Err(format!("missing at {:?}", result.missing).into());
+            return Err(format!("not propagated to {:?}", result.missing).into());
         }
         Ok(())
     }
@@ -301,7 +301,7 @@ impl Bench<'_> {
                 writers.finish().await?;
                 result
             }
-            Some(Scenario::Behind) => {
+            Some(Scenario::Backlog) => {
                 self.set_frozen(true).await?;
                 let start = Instant::now();
                 self.write_backlog().await?;
@@ -382,7 +382,7 @@ async fn time_acknowledgments(
             }
             QuarantineEvent::Finished(end) if end.covered => {}
             QuarantineEvent::Finished(end) => {
-                return Err(format!("missing at {:?}", end.missing).into());
+                return Err(format!("not propagated to {:?}", end.missing).into());
             }
         }
     }
@@ -391,11 +391,13 @@ async fn time_acknowledgments(
 
 fn print_bursts(bursts: &BTreeMap<(bool, String), Vec<f64>>, args: &Args) {
     println!(
-        "\n{BURST_SIZE} quarantines one behind the other, every {} ms; ms from the commit at n1 until it has heard that the node decides, p50 / most\n",
+        "\nburst of {BURST_SIZE} quarantines, one every {} ms; ms from commit on n1 to the \
+         node's acknowledgment, p50 / max\n",
         BURST_INTERVAL.as_millis()
     );
     println!(
-        "| node | idle | from the moment in which links heal that lost {} changes | later | most later |\n|---|---|---|---|---|",
+        "| node | idle | after a partition that dropped {} changes | added p50 | added max |\n\
+         |---|---|---|---|---|",
         args.changes
     );
     for node in (2..=5).map(|number| format!("n{number}")) {
@@ -419,11 +421,13 @@ fn print_bursts(bursts: &BTreeMap<(bool, String), Vec<f64>>, args: &Args) {
 
 fn print(times: &Times, args: &Args) {
     println!(
-        "{} quarantines of each; one-way delays {:?} ms; ms from the call at n1 until the node refuses, p50 / most\n",
+        "{} quarantines per scenario; one-way delays {:?} ms; ms from the request on n1 to the \
+         node's first deny, p50 / max\n",
         args.rounds, args.delays
     );
     println!(
-        "| node | idle | {} clients write | later | links frozen, nothing held back | {} changes held back | later |\n|---|---|---|---|---|---|---|",
+        "| node | idle | {} writers | added | links frozen, no backlog | backlog of {} changes | \
+         added |\n|---|---|---|---|---|---|---|",
         args.writers, args.changes
     );
     for number in 1..=5 {

@@ -42,10 +42,10 @@ pub(crate) struct Args {
     clients: Vec<usize>,
     /// Data directory
     #[arg(long, default_value_os_t = std::env::temp_dir())]
-    folder: std::path::PathBuf,
+    dir: std::path::PathBuf,
     /// Skip the etcd baseline
     #[arg(long)]
-    alone: bool,
+    no_etcd: bool,
     /// Write as an IAM user instead of the root user
     #[arg(long)]
     user: bool,
@@ -80,7 +80,8 @@ fn measure_disk(dir: &Path, time: Duration) -> Result<Round, BoxError> {
 /// Returns a policy of [`VALUE_BYTES`] bytes that is unique to `n`.
 pub(crate) fn document(n: u64) -> String {
     let mut text = format!(
-        r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::photos/{n:020}/"#
+        "{{\"Version\":\"2012-10-17\",\"Statement\":{{\"Effect\":\"Allow\",\
+         \"Action\":\"s3:GetObject\",\"Resource\":\"arn:aws:s3:::photos/{n:020}/"
     );
     let tail = r#"*"}}"#;
     text.extend(std::iter::repeat_n('x', VALUE_BYTES.saturating_sub(text.len() + tail.len())));
@@ -103,7 +104,7 @@ async fn leader(cluster: &Cluster) -> Result<Vec<Client>, BoxError> {
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    Err("group 1 has no leader".into())
+    Err("Raft group 1 has no leader".into())
 }
 
 async fn create_users(client: &Client) -> Result<(), BoxError> {
@@ -208,11 +209,11 @@ async fn measure_etcd(
 
 /// Measures both systems in alternating rounds and prints a table.
 pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
-    let dir = tempfile::tempdir_in(&args.folder)?;
+    let dir = tempfile::tempdir_in(&args.dir)?;
     let time = Duration::from_secs(args.seconds);
     let raw = measure_disk(dir.path(), time.min(DISK_TIME))?;
     println!(
-        "append of 1 KiB and fdatasync, one writer: {:.0} a second, p50 {}\n",
+        "1 KiB append and fdatasync, one writer: {:.0}/s, p50 {}\n",
         raw.rate,
         millis(raw.p50)
     );
@@ -226,7 +227,7 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
     if args.user {
         clients = as_user(clients).await?;
     }
-    let etcd = if args.alone { None } else { Some(Etcd::start(dir.path())?) };
+    let etcd = if args.no_etcd { None } else { Some(Etcd::start(dir.path())?) };
     let mut channels = Vec::new();
     if let Some(etcd) = &etcd {
         for _ in 0..CONNECTIONS {
@@ -235,7 +236,8 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
     }
     let count = Arc::new(AtomicU64::new(0));
     println!(
-        "| writes a second | Tidegate | etcd | ratio | Tidegate p50 / p99 | etcd p50 / p99 |\n|---|---|---|---|---|---|"
+        "| writes/s | Tidegate | etcd | ratio | Tidegate p50 / p99 | etcd p50 / p99 |\n\
+         |---|---|---|---|---|---|"
     );
     for tasks in &args.clients {
         let (mut our_rounds, mut etcd_rounds) = (Vec::new(), Vec::new());

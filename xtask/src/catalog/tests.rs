@@ -5,12 +5,14 @@ use super::*;
 #[test]
 fn encodes_services_sorted_by_name() {
     let service = r#"{"prefix":"s9","service":"Storage","actions":{
-        "PutThing":{"access_level":"Write","resource_types":{"thing":{"required":true,"condition_keys":["S9:Size","s9:Tag/<key>"]},"box":{}},
+        "PutThing":{"access_level":"Write","resource_types":{"thing":{"required":true,
+          "condition_keys":["S9:Size","s9:Tag/<key>"]},"box":{}},
             "condition_keys":["aws:TagKeys"],"dependent_actions":["kms:Decrypt","iam:PassRole"]},
         "ListThings":{"access_level":"List"}},
         "resources":{"thing":{"arn":"arn:${Partition}:s9:::${Thing}","condition_keys":[]},
             "box":{"arn":"arn:${Partition}:s9:::box/${Box}","condition_keys":["aws:TagKeys"]}},
-        "condition_keys":{"s9:size":"Numeric","aws:TagKeys":"ArrayOfString","s9:Tag/tag-key":"String"}}"#;
+        "condition_keys":{"s9:size":"Numeric","aws:TagKeys":"ArrayOfString",
+          "s9:Tag/tag-key":"String"}}"#;
     let first =
         r#"{"prefix":"a1","service":"First","actions":{},"resources":{},"condition_keys":{}}"#;
     let text = format!("{}\n{first}", service.replace('\n', ""));
@@ -32,17 +34,19 @@ fn encodes_services_sorted_by_name() {
 fn rejects_inconsistent_input() {
     for (service, error) in [
         ("[", "line 1: EOF while parsing a list at line 1 column 1"),
-        (r#"{"service":"S"}"#, "no text `prefix`"),
-        (r#"{"prefix":"s","service":"S"}"#, "s: no object `condition_keys`"),
+        (r#"{"service":"S"}"#, "missing string `prefix`"),
+        (r#"{"prefix":"s","service":"S"}"#, "s: missing object `condition_keys`"),
         (
-            r#"{"prefix":"s","service":"S","condition_keys":{},"resources":{},"actions":{"A":{"access_level":"Much"}}}"#,
-            "s: `Much` is no access level",
+            r#"{"prefix":"s","service":"S","condition_keys":{},"resources":{},
+                "actions":{"A":{"access_level":"Much"}}}"#,
+            "s: unknown access level `Much`",
         ),
         (
-            r#"{"prefix":"s","service":"S","condition_keys":{},"resources":{},"actions":{"A":{"access_level":"Read","condition_keys":["s:x"]}}}"#,
-            "s: `s:x` is used and not listed",
+            r#"{"prefix":"s","service":"S","condition_keys":{},"resources":{},
+                "actions":{"A":{"access_level":"Read","condition_keys":["s:x"]}}}"#,
+            "s: `s:x` is referenced but not defined",
         ),
     ] {
-        assert_eq!(encode(service).unwrap_err(), error);
+        assert_eq!(encode(&service.replace('\n', "")).unwrap_err(), error);
     }
 }

@@ -25,7 +25,7 @@ fn reports_missing_header_and_long_file() {
 #[test]
 fn reports_leftover_markers() {
     let tree = [source("a.rs", concat!("//! A.\n// TO", "DO: later"))];
-    assert_eq!(leftover_markers(&tree), [concat!("a.rs:2: `TO", "DO` is left over")]);
+    assert_eq!(leftover_markers(&tree), [concat!("a.rs:2: leftover `TO", "DO`")]);
 }
 
 #[test]
@@ -60,13 +60,14 @@ fn reports_undeclared_files() {
         source("crates/a/src/folder/mod.rs", ""),
         source("crates/a/src/lost.rs", ""),
     ];
-    assert_eq!(dead_files(&tree), ["crates/a/src/lost.rs: no module names it"]);
+    assert_eq!(dead_files(&tree), ["crates/a/src/lost.rs: not declared as a module"]);
 }
 
 #[test]
 fn parses_crate_table() {
     let rows = parse_crate_table(
-        "| crate | kind |\n|---|---|\n| `a` | pure | words | none |\n| `b` | shell | words | a, c |",
+        "| crate | kind |\n|---|---|\n| `a` | pure | words | none |\n| `b` | shell | words | a, \
+         c |",
     );
     assert_eq!(rows.len(), 2);
     assert_eq!(rows[1], ("b".to_owned(), "shell".to_owned(), "a, c".to_owned()));
@@ -78,7 +79,7 @@ fn reports_undocumented_metrics_and_settings() {
         source("docs/guides/operations.md", "`tidegate_known` and `node`"),
         source(
             "crates/net/src/telemetry/metrics.rs",
-            "r.register(\"known\", \"\"); r.register(\n\"new\", \"\");",
+            "registry.register(\"known\", \"\"); registry.register(\n\"new\", \"\");",
         ),
         source(
             "crates/cluster/src/config.rs",

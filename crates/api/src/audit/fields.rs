@@ -30,7 +30,7 @@ fn convert_value(
 fn convert_structure(redactor: &mut Redactor, service: &str, fields: &Fields) -> Members {
     let member = |(name, input)| {
         let name = redaction::member_name(name);
-        convert_value(redactor, service, &name, input).map(|convert_value| (name, convert_value))
+        convert_value(redactor, service, &name, input).map(|converted| (name, converted))
     };
     fields.iter().filter_map(member).collect()
 }

@@ -26,7 +26,7 @@ use tidegate_aws_protocol::Code;
 use tidegate_consensus::ENTRY_MAX;
 use tidegate_model::{AccountState, Command, Envelope};
 use tidegate_net::platform::random_id;
-use tidegate_proto::peer::v1::Arrival;
+use tidegate_proto::peer::v1::IngressInfo;
 use tidegate_service::{Caller, CheckLog, Reason, ServiceError};
 
 use super::facts::{self, KeyMembers};
@@ -207,7 +207,7 @@ impl AuditRecord {
             draft.attribution = Attribution::Unknown;
             return Err(ServiceError::new(
                 Reason::Overloaded,
-                "too many calls for the audit trail: see the setting audit.daily_bytes_max",
+                "audit log rate limit exceeded: see the audit.daily_bytes_max setting",
             ));
         }
         draft.attribution = Attribution::Caller(payer);
@@ -234,8 +234,8 @@ impl AuditRecord {
     }
 
     /// Returns the event ID and time that accompany the request if it is forwarded.
-    pub(crate) fn arrival(&self) -> Option<Arrival> {
-        self.with_draft(|Draft { event, .. }| Arrival {
+    pub(crate) fn arrival(&self) -> Option<IngressInfo> {
+        self.with_draft(|Draft { event, .. }| IngressInfo {
             event_id: event.id.clone(),
             time: event.time,
             tls: event.tls.clone(),
@@ -399,7 +399,7 @@ impl AuditRecord {
 impl Drop for AuditRecord {
     fn drop(&mut self) {
         let Some(mut draft) = self.draft.get_mut().take() else { return };
-        let failure = Some((CANCELED, "The client did not wait for the answer."));
+        let failure = Some((CANCELED, "The client disconnected before the response was sent."));
         match draft.attribution {
             Attribution::Caller(payer) => {
                 self.describe(&mut draft, false);

@@ -169,7 +169,7 @@ impl Context {
         let caller = self.caller()?;
         if !is_operator(&self.api.cluster.views.load(), caller) {
             let message = format!(
-                "{action} is for the operator's account, and {} is of another",
+                "{action} is restricted to the operator account, and {} belongs to another account",
                 caller.resolved.principal.arn
             );
             return Err(ServiceError::new(Reason::AccessDenied, message));

@@ -128,7 +128,10 @@ impl Context {
         /// After every real index, with room for the offset that a migrated account adds.
         const INDEX: u64 = u64::MAX / 2;
         let mut state = view.groups.get(&view.group_of(account)?.0).cloned().ok_or_else(|| {
-            ServiceError::new(Reason::ValidationError, "the account's group is not here")
+            ServiceError::new(
+                Reason::ValidationError,
+                "the account's Raft group is not available on this node",
+            )
         })?;
         let envelope = Envelope { request_id: String::new(), ..envelope };
         Ok(state.apply(INDEX, self.now().0, &envelope).outcome.into_result()?)

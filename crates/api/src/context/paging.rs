@@ -30,16 +30,14 @@ impl Context {
             text.strip_prefix(&prefix).map(str::to_owned)
         };
         let invalid_token =
-            || invalid("the page token was not made by this operation of this cluster".into());
+            || invalid("the page token was not issued by this operation on this cluster".into());
         let after =
             if token.is_empty() { None } else { Some(read_token().ok_or_else(invalid_token)?) };
         let size = match size {
             0 => PAGE_DEFAULT,
             1..=PAGE_MAX => size,
             _ => {
-                return Err(invalid(format!(
-                    "a page of {size} items is not between 1 and {PAGE_MAX}"
-                )));
+                return Err(invalid(format!("page size {size} is not between 1 and {PAGE_MAX}")));
             }
         };
         let is_earlier = |key: &String| after.as_ref().is_some_and(|after| key <= after);

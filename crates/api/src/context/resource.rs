@@ -9,7 +9,7 @@ pub enum ResourceRef<'a> {
     User(&'a str),
     /// The owner of a credential that was looked up by ID. An empty name means the root user;
     /// unlike with `User`, other callers may be allowed to read it.
-    Holder(&'a str),
+    CredentialOwner(&'a str),
     /// A group.
     Group(&'a str),
     /// A role.
@@ -28,8 +28,12 @@ impl ResourceRef<'_> {
     /// Resolves the reference to the resource that policies are evaluated against.
     fn resolve(self, account: &AccountState) -> model::TargetResource {
         match self {
-            Self::Holder("") => model::TargetResource::from_trusted_arn(&account.root_arn()),
-            Self::User(name) | Self::Holder(name) => model::TargetResource::user(account, name),
+            Self::CredentialOwner("") => {
+                model::TargetResource::from_trusted_arn(&account.root_arn())
+            }
+            Self::User(name) | Self::CredentialOwner(name) => {
+                model::TargetResource::user(account, name)
+            }
             Self::Group(name) => model::TargetResource::group(account, name),
             Self::Role(name) => model::TargetResource::role(account, name),
             Self::Resource(kind, name) => model::TargetResource::resource(account, kind, name),

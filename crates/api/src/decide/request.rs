@@ -40,7 +40,7 @@ impl AuthorizationRequest {
     ) -> Result<tidegate_service::AuthorizationRequest<'_>, ServiceError> {
         let keys = self.context.len();
         if keys > CONTEXT_KEYS_MAX {
-            let message = format!("{keys} condition keys are more than {CONTEXT_KEYS_MAX}");
+            let message = format!("{keys} condition keys exceed the limit of {CONTEXT_KEYS_MAX}");
             return Err(ServiceError::new(Reason::TooLarge, message));
         }
         budget.spend(REQUEST_STEPS + 4 * keys * keys);
@@ -69,7 +69,8 @@ fn typed_value(name: &str, values: &[String]) -> Result<Value, ServiceError> {
         if let Some(value) = values.iter().find(|value| !expected_type.accepts(value)) {
             let quoted: String = value.chars().take(QUOTED_CHARS).collect();
             return Err(invalid(format!(
-                "the condition key {name} has the type {expected_type}, and `{quoted}` is none"
+                "condition key {name} has type {expected_type}, but `{quoted}` is not a valid \
+                 value of that type"
             )));
         }
         if !key.multivalued && values.len() > 1 {

@@ -7,7 +7,7 @@ use futures::stream;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, request::Parts};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Full, StreamBody};
-use tidegate_proto::peer::v1::{Arrival, CarriedCall, CarryResponse, Door, Header};
+use tidegate_proto::peer::v1::{Endpoint, ForwardCallResponse, ForwardedCall, Header, IngressInfo};
 use tonic::{Status, body::Body};
 
 use super::Redirect;
@@ -31,20 +31,24 @@ fn decode_headers(headers: Vec<Header>) -> Option<HeaderMap> {
 }
 
 /// Encodes a request exactly as the client sent it.
-pub fn encode_request(head: &RequestHead, body: Bytes, arrival: Option<Arrival>) -> CarriedCall {
+pub fn encode_request(
+    head: &RequestHead,
+    body: Bytes,
+    arrival: Option<IngressInfo>,
+) -> ForwardedCall {
     let protocol = match head.protocol {
-        Protocol::Aws => Door::Aws,
-        Protocol::Grpc => Door::Grpc,
-        Protocol::Browser => Door::SignIn,
+        Protocol::Aws => Endpoint::Aws,
+        Protocol::Grpc => Endpoint::Grpc,
+        Protocol::Browser => Endpoint::SignIn,
     };
-    CarriedCall {
-        door: protocol.into(),
+    ForwardedCall {
+        endpoint: protocol.into(),
         method: head.parts.method.as_str().to_owned(),
         uri: head.parts.uri.to_string(),
         headers: encode_headers(&head.parts.headers),
         body,
         source: head.source.address.to_string(),
-        arrival,
+        ingress: arrival,
     }
 }
 
@@ -63,12 +67,12 @@ pub struct ForwardedRequest {
 
 /// Reverses [`encode_request`]. `region` is that of the forwarding node. Returns `None` if the
 /// request is malformed.
-pub fn decode_request(request: CarriedCall, region: String) -> Option<ForwardedRequest> {
-    let protocol = match request.door() {
-        Door::Aws => Protocol::Aws,
-        Door::Grpc => Protocol::Grpc,
-        Door::SignIn => Protocol::Browser,
-        Door::Unspecified => return None,
+pub fn decode_request(request: ForwardedCall, region: String) -> Option<ForwardedRequest> {
+    let protocol = match request.endpoint() {
+        Endpoint::Aws => Protocol::Aws,
+        Endpoint::Grpc => Protocol::Grpc,
+        Endpoint::SignIn => Protocol::Browser,
+        Endpoint::Unspecified => return None,
     };
     let builder = Request::builder().method(request.method.as_bytes()).uri(request.uri.as_bytes());
     let (mut parts, ()) = builder.body(()).ok()?.into_parts();
@@ -78,7 +82,7 @@ pub fn decode_request(request: CarriedCall, region: String) -> Option<ForwardedR
         tls: "".into(),
         connection: None,
         permits: None,
-        forwarded: Some(Forwarded { region, arrival: request.arrival }),
+        forwarded: Some(Forwarded { region, arrival: request.ingress }),
     };
     Some(ForwardedRequest { protocol, parts, body: request.body, source })
 }
@@ -89,10 +93,10 @@ pub fn decode_request(request: CarriedCall, region: String) -> Option<ForwardedR
 /// The body's error.
 pub async fn encode_response<B: http_body::Body>(
     response: Response<B>,
-) -> Result<CarryResponse, B::Error> {
+) -> Result<ForwardCallResponse, B::Error> {
     let (parts, body) = response.into_parts();
     let collected = body.collect().await?;
-    Ok(CarryResponse {
+    Ok(ForwardCallResponse {
         status: u32::from(parts.status.as_u16()),
         headers: encode_headers(&parts.headers),
         trailers: collected.trailers().map(encode_headers).unwrap_or_default(),
@@ -116,7 +120,7 @@ pub struct ForwardedResponse {
 
 impl ForwardedResponse {
     /// Reverses [`encode_response`]. Returns `None` if the response is malformed.
-    pub fn decode(response: CarryResponse) -> Option<Self> {
+    pub fn decode(response: ForwardCallResponse) -> Option<Self> {
         Some(Self {
             status: StatusCode::from_u16(u16::try_from(response.status).ok()?).ok()?,
             headers: decode_headers(response.headers)?,

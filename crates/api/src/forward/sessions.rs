@@ -9,7 +9,7 @@ use std::time::Duration;
 use tidegate_authn::Session;
 use tidegate_cluster::{Cluster, peer_authz::is_reachable};
 use tidegate_policy::AccountId;
-use tidegate_proto::peer::v1::{CarriedCall, CarryResponse};
+use tidegate_proto::peer::v1::{ForwardCallResponse, ForwardedCall};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 
@@ -34,14 +34,14 @@ pub fn issuing_group(
     let is_local_only = |account: &_| !view.directory.issues_everywhere(cluster.me.0, *account);
     let Some(account) = account.filter(is_local_only) else { return Ok(None) };
     if is_forwarded {
-        let message = "the caller and the role have different voters: give the code of the MFA \
-                       device to GetSessionToken, and assume the role with that session";
+        let message = "the caller and the role have different voters: pass the MFA code to \
+             GetSessionToken, then assume the role with that session";
         return Err(ServiceError::new(Reason::ValidationError, message));
     }
     view.group_of(account).map(Some)
 }
 
-fn is_success(response: &CarryResponse) -> bool {
+fn is_success(response: &ForwardCallResponse) -> bool {
     let mut headers = response.headers.iter().chain(&response.trailers);
     response.status == 200 && !headers.any(|h| h.name == "grpc-status" && h.value != "0")
 }
@@ -51,9 +51,9 @@ fn is_success(response: &CarryResponse) -> bool {
 pub(super) async fn try_voters(
     cluster: &Cluster,
     group: GroupId,
-    request: &CarriedCall,
+    request: &ForwardedCall,
     timeout: Duration,
-) -> Option<CarryResponse> {
+) -> Option<ForwardCallResponse> {
     let deadline = cluster.platform.monotonic() + timeout * 3 / 4;
     let voters = cluster.candidates(group);
     let mut directory_voters = cluster.candidates(GroupId::DIRECTORY);
@@ -74,6 +74,6 @@ pub(super) async fn try_voters(
             return response;
         }
     }
-    tracing::info!(%group, "no voter has begun a session: it counts at this node alone");
+    tracing::info!(%group, "no voter issued the session; it is valid only on this node");
     None
 }

@@ -9,7 +9,7 @@ use tidegate_audit_log::DAY_MILLIS;
 use tidegate_authn::{RequestSignature, Secret, SigningKey, amz_date};
 use tidegate_cluster::{Cluster, peers::PeerCallError};
 use tidegate_policy::UnixMillis;
-use tidegate_proto::peer::v1::{CarriedCall, DayKey, GrantRequest};
+use tidegate_proto::peer::v1::{DayKey, ForwardedCall, GrantRequest};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 
@@ -49,7 +49,7 @@ fn locate(cluster: &Cluster, id: &str) -> Option<(GroupId, u64)> {
 pub(crate) async fn fetch(
     api: &Api,
     signature: &RequestSignature,
-    request: CarriedCall,
+    request: ForwardedCall,
     timeout: Duration,
 ) -> Result<(), ServiceError> {
     let cluster = &api.cluster;
@@ -81,8 +81,8 @@ pub(crate) async fn fetch(
         }
     }
     let message = format!(
-        "this node holds no secrets, has not verified access key {} in the last days, and can't \
-         ask a voter now: {cause}",
+        "this node stores no secrets, has no cached signing key for access key {}, and cannot \
+         reach a voter: {cause}",
         signature.access_key_id
     );
     Err(ServiceError::new(Reason::NotReady, message).with_detail("node", cluster.me))

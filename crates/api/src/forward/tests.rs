@@ -33,14 +33,15 @@ fn a_request_round_trips() {
 #[test]
 fn malformed_requests_are_rejected() {
     let (method, uri) = ("POST".to_owned(), "/".to_owned());
-    let valid = CarriedCall { door: Door::Aws.into(), method, uri, ..CarriedCall::default() };
+    let valid =
+        ForwardedCall { endpoint: Endpoint::Aws.into(), method, uri, ..ForwardedCall::default() };
     assert!(decode_request(valid.clone(), String::new()).is_some());
     let header = Header { name: "a\nb".to_owned(), value: Bytes::new() };
     for request in [
-        CarriedCall { door: Door::Unspecified.into(), ..valid.clone() },
-        CarriedCall { method: "PO ST".to_owned(), ..valid.clone() },
-        CarriedCall { uri: "a b".to_owned(), ..valid.clone() },
-        CarriedCall { headers: vec![header], ..valid },
+        ForwardedCall { endpoint: Endpoint::Unspecified.into(), ..valid.clone() },
+        ForwardedCall { method: "PO ST".to_owned(), ..valid.clone() },
+        ForwardedCall { uri: "a b".to_owned(), ..valid.clone() },
+        ForwardedCall { headers: vec![header], ..valid },
     ] {
         assert!(decode_request(request, String::new()).is_none());
     }
@@ -48,7 +49,7 @@ fn malformed_requests_are_rejected() {
 
 #[tokio::test]
 async fn a_response_round_trips_with_its_trailers() {
-    let encoded = CarryResponse {
+    let encoded = ForwardCallResponse {
         group: None,
         status: 200,
         headers: vec![Header { name: "a".to_owned(), value: Bytes::from_static(b"1") }],
@@ -57,5 +58,5 @@ async fn a_response_round_trips_with_its_trailers() {
     };
     let response = ForwardedResponse::decode(encoded.clone()).unwrap().into_grpc();
     assert!(encode_response(response).await.unwrap() == encoded);
-    assert!(ForwardedResponse::decode(CarryResponse { status: 70_000, ..encoded }).is_none());
+    assert!(ForwardedResponse::decode(ForwardCallResponse { status: 70_000, ..encoded }).is_none());
 }

@@ -172,7 +172,7 @@ async fn caches_keys_and_rate_limits_refetches() {
         fixture.set_time(second);
         assert_eq!(fixture.keys(&issuer, &by_old).await.unwrap().verify(&by_old), Ok(()));
     }
-    assert_eq!(server.request_count(), 2, "the document and the keys, once");
+    assert_eq!(server.request_count(), 2, "one fetch each for the discovery document and the keys");
     // The issuer rotates its key, and a token signed with the new key triggers a fetch.
     server.publish(&issuer, &[&old, &new]);
     let by_new = signed(&new, "k1");
@@ -231,7 +231,7 @@ async fn coalesces_concurrent_fetches() {
     let issuer = format!("http://{}", slow.address);
     let all = (0..40).map(|_| fixture.keys(&issuer, &token));
     let results = futures::future::join_all(all).await;
-    let throttled = results.iter().filter(|v| matches!(v, Err(FetchError::Soon))).count();
+    let throttled = results.iter().filter(|v| matches!(v, Err(FetchError::Throttled))).count();
     assert_eq!(throttled, 40 - WAITERS_MAX.0);
     assert!(results.iter().all(Result::is_err));
 }
@@ -256,7 +256,7 @@ async fn slow_providers_do_not_block_other_accounts() {
     let other = fixture.cache.keys(2, &issuer, Vec::new(), true, &token);
     tokio::select! {
         biased;
-        _ = &mut waiting => panic!("nobody waits for the slow ones"),
+        _ = &mut waiting => panic!("the other account waited for the slow providers"),
         keys = other => assert_eq!(keys.unwrap().verify(&token), Ok(())),
     }
     assert_eq!(slow.request_count(), FETCHES_PER_ACCOUNT_MAX);

@@ -123,10 +123,13 @@ mod tests {
             }
         }
         assert!(attempts.0.lock().count <= SECRETS_MAX);
-        assert!(attempts.try_attempt(account(61), "phone", PERIOD), "a newcomer is counted, too");
+        assert!(
+            attempts.try_attempt(account(61), "phone", PERIOD),
+            "a new account is still tracked"
+        );
         assert!(
             !attempts.try_attempt(account(1), "phone", PERIOD),
-            "nobody makes others' tries forgotten"
+            "a flood must not evict another account's counts"
         );
     }
 }

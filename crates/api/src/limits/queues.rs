@@ -22,7 +22,7 @@ impl Cancellation {
 
 /// Returns the error for canceled work. No client receives it.
 pub(crate) fn cancelled() -> ServiceError {
-    ServiceError::new(Reason::Overloaded, "the request was cancelled")
+    ServiceError::new(Reason::Overloaded, "the request was canceled")
 }
 
 /// One [`FairQueue`] for each [`Queue`]: an account runs one job of a kind at a time, and few jobs
@@ -120,7 +120,7 @@ mod tests {
             }
         }));
         tokio::select! {
-            _ = &mut job => panic!("the job ended before it was cancelled"),
+            _ = &mut job => panic!("the job ended before it was canceled"),
             _ = has_started => {}
         }
         assert_eq!(queues.run(Queue::Reports, other, |_| async { 1 }).await.unwrap(), 1);

@@ -53,7 +53,7 @@ pub(crate) async fn lookup_events(
     let limit = match request.page_size as usize {
         0 => PAGE_DEFAULT,
         size @ ..=PAGE_MAX => size,
-        _ => return Err(ApiError::invalid(format!("a page has at most {PAGE_MAX} events"))),
+        _ => return Err(ApiError::invalid(format!("the page size must be at most {PAGE_MAX}"))),
     };
     let search = Search {
         attributes: parse_attributes(request.lookup_attributes),
@@ -78,7 +78,10 @@ pub(crate) async fn follow_events(
     let filter = Filter { times: 0..=u64::MAX, ..reader.filter(log, &search)? };
     let (log, mut caller) = (Arc::clone(log), cx.caller()?.clone());
     let permit = log.follower_permit(caller.account.as_u64()).ok_or_else(|| {
-        ServiceError::new(Reason::Overloaded, "too many streams follow this account's trail")
+        ServiceError::new(
+            Reason::Overloaded,
+            "too many streams are following this account's audit log",
+        )
     })?;
     let mut row = log.with_archive(Archive::last_row).await?;
     Ok(Box::pin(async_stream::try_stream! {
@@ -127,7 +130,9 @@ pub(crate) async fn list_digests(
         witnesses: witnesses.iter().map(|node| format!("n{node}")).collect(),
     };
     Ok(pb::ListDigestsResponse {
-        kept_since: Some(wire::timestamp(UnixMillis(log.days_ago(cx.config().audit.keep_days)))),
+        retained_since: Some(wire::timestamp(UnixMillis(
+            log.days_ago(cx.config().audit.retention_days),
+        ))),
         digests: digests.into_iter().map(to_digest).collect(),
     })
 }
@@ -183,7 +188,7 @@ pub(crate) async fn create_sink(
     sinks::check_allowed(log, &target).map_err(ApiError::invalid)?;
     let existing = sinks::statuses(log, reader.account()).await?;
     if existing.iter().any(|(_, status)| status.account == 0 && status.name == target.name) {
-        return Err(ApiError::invalid("a sink of the operator has this name"));
+        return Err(ApiError::invalid("an operator sink with this name already exists"));
     }
     let sealed = sinks::seal(log, &resource.id, &target)?;
     let stored = AuditSink { kind: target.kind.clone(), host: target.host(), sealed };
@@ -219,7 +224,7 @@ fn to_event(log: &AuditLog, stored: &LoggedEvent) -> pb::Event {
     pb::Event {
         record: stored.record().to_string(),
         node: format!("n{}", stored.node),
-        distrusted: is_revoked,
+        node_revoked: is_revoked,
     }
 }
 

@@ -21,9 +21,9 @@ use crate::{context::Context, error::ApiError};
 
 /// The response header that lists the nodes whose latest events may be missing.
 const GAPS_HEADER: HeaderName = HeaderName::from_static("x-tidegate-gaps");
-/// The name of the trail while no sink writes files.
+/// The name of the placeholder trail that is reported when no sink writes files.
 const DEFAULT_TRAIL: &str = "tidegate";
-/// The largest page of events; the same as AWS's.
+/// Maximum events per page, as in AWS.
 const RESULTS_MAX: usize = 50;
 /// `ListTags` ignores the resources after this many.
 const TAGGED_RESOURCES: usize = 20;
@@ -40,7 +40,7 @@ pub(crate) async fn lookup_events(cx: &Context, input: &Value) -> Result<Value, 
         start: time(input, "StartTime")?,
         end: time(input, "EndTime")?.map(|second| second.saturating_add(999)),
         limit: limit.ok_or_else(|| {
-            invalid("InvalidMaxResultsException", "MaxResults lies between 1 and 50.")
+            invalid("InvalidMaxResultsException", "MaxResults must be between 1 and 50.")
         })?,
         token: text(input, "NextToken").to_owned(),
     };
@@ -48,7 +48,7 @@ pub(crate) async fn lookup_events(cx: &Context, input: &Value) -> Result<Value, 
         "" => reader.search(log, &search).await?,
         "insight" => Default::default(),
         _ => {
-            let message = "The only category is insight.";
+            let message = "EventCategory must be insight.";
             return Err(invalid("InvalidEventCategoryException", message).into());
         }
     };
@@ -139,7 +139,7 @@ pub(crate) async fn get_event_selectors(cx: &Context, input: &Value) -> Result<V
 
 pub(crate) async fn get_insight_selectors(cx: &Context, input: &Value) -> Result<Value, ApiError> {
     Trail::find(cx, trail_name(input)).await?;
-    Err(invalid("InsightNotEnabledException", "The trail has no insights.").into())
+    Err(invalid("InsightNotEnabledException", "Insights are not enabled for this trail.").into())
 }
 
 /// Rejects any change to a trail. A caller without the permission gets `AccessDenied` instead.
@@ -147,7 +147,7 @@ pub(crate) async fn reject_change(cx: &Context, input: &Value) -> Result<Value, 
     match Trail::find(cx, trail_name(input)).await {
         Err(error) if error.reason == Reason::AccessDenied => Err(error.into()),
         _ => {
-            let message = "The trail is always on, and no call changes it.";
+            let message = "Logging is always on, and trails cannot be modified.";
             Err(invalid("OperationNotPermittedException", message).into())
         }
     }
@@ -162,7 +162,7 @@ fn authorize<'cx>(
     Ok((log, AuditReader::authorize(log, cx.caller()?, "", &cx.operation().action(), resource)?))
 }
 
-/// Adds [`GAPS_HEADER`] to a successful response.
+/// Returns `output`, and sets [`GAPS_HEADER`] if any node's events may be missing.
 fn respond(cx: &Context, output: Value) -> Result<Value, ApiError> {
     let gaps = pull::gaps(&cx.api()?.audit_log);
     if !gaps.is_empty() {
@@ -243,11 +243,12 @@ fn list<'v>(input: &'v Value, name: &str) -> impl Iterator<Item = &'v Value> + u
     input.get(name).and_then(Value::as_array).into_iter().flatten()
 }
 
-/// Returns a time member in milliseconds, rounded down to a second like the times in records.
+/// Parses a timestamp field into milliseconds, truncated to whole seconds like event times.
 fn time(input: &Value, name: &str) -> Result<Option<u64>, ServiceError> {
     let parse = |value: &Value| {
         Duration::try_from_secs_f64(value.as_f64()?).ok()?.as_secs().checked_mul(1_000)
     };
-    let malformed = || invalid("InvalidTimeRangeException", format!("{name} is no time."));
+    let malformed =
+        || invalid("InvalidTimeRangeException", format!("{name} is not a valid timestamp."));
     input.get(name).map(|value| parse(value).ok_or_else(malformed)).transpose()
 }

@@ -22,10 +22,13 @@ pub(crate) async fn authorize(
     input: pb::AuthorizeRequest,
 ) -> Result<pb::AuthorizeResponse, ApiError> {
     let Decisions { mut results, metadata } =
-        decide_all(cx, to_requests(input.question), input.consistency.as_ref()).await?;
+        decide_all(cx, to_requests(input.request), input.consistency.as_ref()).await?;
     let decision = to_wire_decision(results.pop().ok_or_else(missing_request)??);
     let consistency_metadata = wire::to_wire_metadata(cx.cluster()?, metadata);
-    Ok(pb::AuthorizeResponse { answer: Some(decision), evidence: Some(consistency_metadata) })
+    Ok(pb::AuthorizeResponse {
+        decision: Some(decision),
+        consistency_metadata: Some(consistency_metadata),
+    })
 }
 
 pub(crate) async fn batch_authorize(
@@ -33,10 +36,10 @@ pub(crate) async fn batch_authorize(
     input: pb::BatchAuthorizeRequest,
 ) -> Result<pb::BatchAuthorizeResponse, ApiError> {
     let Decisions { results, metadata } =
-        decide_all(cx, to_requests(input.questions), input.consistency.as_ref()).await?;
+        decide_all(cx, to_requests(input.requests), input.consistency.as_ref()).await?;
     Ok(pb::BatchAuthorizeResponse {
-        answers: results.into_iter().map(to_wire_decision_or_error).collect(),
-        evidence: Some(wire::to_wire_metadata(cx.cluster()?, metadata)),
+        decisions: results.into_iter().map(to_wire_decision_or_error).collect(),
+        consistency_metadata: Some(wire::to_wire_metadata(cx.cluster()?, metadata)),
     })
 }
 
@@ -51,17 +54,17 @@ pub(crate) async fn explain(
     cx: &Context,
     input: pb::ExplainRequest,
 ) -> Result<pb::ExplainResponse, ApiError> {
-    let request = to_request(input.question.ok_or_else(missing_request)?);
+    let request = to_request(input.request.ok_or_else(missing_request)?);
     let ExplainedDecision { outcome, explanation, .. } = decide::explain(cx, &request).await?;
     let text = match outcome.message.as_ref().filter(|_| outcome.quarantine.is_some()) {
-        Some(quarantine) => format!("{quarantine}\n\nWithout that:\n\n{explanation}"),
+        Some(quarantine) => format!("{quarantine}\n\nWithout the quarantine:\n\n{explanation}"),
         None => explanation.to_string(),
     };
     Ok(pb::ExplainResponse {
-        answer: Some(to_wire_decision(outcome)),
+        decision: Some(to_wire_decision(outcome)),
         text,
         missing_keys: explanation.missing_keys,
-        evidence: wire::read_metadata(cx)?,
+        consistency_metadata: wire::read_metadata(cx)?,
     })
 }
 
@@ -76,16 +79,18 @@ async fn decide_all(
 }
 
 fn missing_request() -> ServiceError {
-    ServiceError::new(Reason::ValidationError, "the request holds no question")
+    ServiceError::new(Reason::ValidationError, "the message contains no authorization request")
 }
 
-fn to_request(request: pb::Question) -> AuthorizationRequest {
-    let pb::Question { principal, action, resource, context } = request;
+fn to_request(request: pb::AuthorizationRequest) -> AuthorizationRequest {
+    let pb::AuthorizationRequest { principal, action, resource, context } = request;
     let context = context.into_iter().map(|entry| (entry.key, entry.values)).collect();
     AuthorizationRequest { principal, action, resource, context }
 }
 
-fn to_requests(requests: impl IntoIterator<Item = pb::Question>) -> Vec<AuthorizationRequest> {
+fn to_requests(
+    requests: impl IntoIterator<Item = pb::AuthorizationRequest>,
+) -> Vec<AuthorizationRequest> {
     requests.into_iter().map(to_request).collect()
 }
 
@@ -101,20 +106,20 @@ fn to_statement(statement: &StatementRef) -> pb::StatementRef {
     }
 }
 
-fn to_wire_decision(outcome: AuthorizationResponse) -> pb::Answer {
+fn to_wire_decision(outcome: AuthorizationResponse) -> pb::Decision {
     let AuthorizationResponse { decision, message, quarantine, .. } = outcome;
     let effect = match decision.effect {
         Effect::Allow => pb::Effect::Allow,
         Effect::ImplicitDeny => pb::Effect::ImplicitDeny,
         Effect::ExplicitDeny => pb::Effect::ExplicitDeny,
     };
-    pb::Answer {
+    pb::Decision {
         effect: effect.into(),
         statements: decision.statements.iter().map(to_statement).collect(),
         policy_type: decision.policy_type.map(|kind| kind.to_string()).unwrap_or_default(),
         message: message.unwrap_or_default(),
         error: None,
-        quarantine: quarantine.map(|quarantine| pb::Containment {
+        quarantine: quarantine.map(|quarantine| pb::QuarantineInfo {
             quarantine_id: quarantine.id.clone(),
             reason: quarantine.reason.clone(),
             expire_date: Some(wire::timestamp(UnixMillis(quarantine.until))),
@@ -123,11 +128,11 @@ fn to_wire_decision(outcome: AuthorizationResponse) -> pb::Answer {
 }
 
 /// Converts one result of a batch or stream, where an error does not affect the others.
-fn to_wire_decision_or_error(result: Result<AuthorizationResponse, ServiceError>) -> pb::Answer {
+fn to_wire_decision_or_error(result: Result<AuthorizationResponse, ServiceError>) -> pb::Decision {
     let to_error = |error: ServiceError| {
         let (reason, retryable) = (error.reason as i32, error.is_retryable());
-        let error = pb::QuestionError { reason, retryable, message: error.message };
-        pb::Answer { error: Some(error), ..pb::Answer::default() }
+        let error = pb::DecisionError { reason, retryable, message: error.message };
+        pb::Decision { error: Some(error), ..pb::Decision::default() }
     };
     result.map_or_else(to_error, to_wire_decision)
 }

@@ -17,7 +17,7 @@ pub(crate) async fn import(
 ) -> Result<pb::ImportHardwareTokenResponse, ApiError> {
     let name = resource_name(&request.serial_number)?;
     let seed = Seed::from_base32(&Secret::new(request.base32_seed))
-        .ok_or_else(|| ApiError::invalid("a seed has 128 to 512 bits and is written in Base32"))?;
+        .ok_or_else(|| ApiError::invalid("the seed must be 128 to 512 bits, encoded in Base32"))?;
     let id = hex::encode(cx.random_id());
     let mut token = Resource { name: name.clone(), id, ..Resource::default() };
     let sealed_seed = cx.seal_secret(&cx.caller()?.state.mfa_arn(&token), seed.expose())?;
@@ -36,8 +36,9 @@ pub(crate) async fn delete(
 }
 
 fn resource_name(serial_number: &str) -> Result<String, ApiError> {
-    hardware_name(serial_number)
-        .ok_or_else(|| ApiError::invalid("a serial number has 9 to 64 letters, digits or hyphens"))
+    hardware_name(serial_number).ok_or_else(|| {
+        ApiError::invalid("the serial number must be 9 to 64 letters, digits or hyphens")
+    })
 }
 
 fn command(name: String, change: ResourceChange) -> Command {

@@ -17,7 +17,8 @@ use crate::{
 fn unknown_device() -> ApiError {
     ApiError::new(
         Code::AccessDenied,
-        "MultiFactorAuthentication failed, unable to validate MFA code.  Please verify your MFA serial number is valid and associated with this user.",
+        "MultiFactorAuthentication failed, unable to validate MFA code.  Please verify your MFA \
+         serial number is valid and associated with this user.",
     )
 }
 
@@ -61,7 +62,7 @@ pub(crate) async fn consume(cx: &Context, input: &Fields) -> Result<Option<u64>,
         return Ok(None);
     }
     if serial.is_empty() || code.is_empty() {
-        return Err(ApiError::invalid("SerialNumber and TokenCode must be given together."));
+        return Err(ApiError::invalid("SerialNumber and TokenCode must be specified together."));
     }
     let caller = cx.caller()?;
     let (account, principal) = (&caller.state, &caller.resolved.principal);

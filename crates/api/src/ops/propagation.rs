@@ -60,7 +60,7 @@ pub(crate) async fn get_replication_status(
 ) -> Result<pb::GetReplicationStatusResponse, ApiError> {
     cx.authorize("tidegate:GetReplicationStatus", "*")?;
     let (cluster, caller) = (cx.cluster()?, cx.caller()?);
-    let status = query_gossip(cluster, cx.remaining(), GossipInput::Status).await?;
+    let status = query_gossip(cluster, cx.remaining(), GossipInput::GossipStatus).await?;
     let view = cluster.views.load();
     // Only operators may learn how much other accounts write.
     let own_groups = view.groups_of(caller.account);
@@ -114,7 +114,7 @@ fn group_status(cluster: &Cluster, placement: &Placement) -> pb::GroupStatus {
 #[derive(Debug)]
 pub(super) enum Progress {
     /// The change became visible at another node.
-    Arrival(pb::Arrival),
+    Arrival(pb::NodeArrival),
     /// The last item of the stream.
     Finished(pb::Finished),
 }
@@ -204,12 +204,16 @@ fn parse_scope(view: &View, scope: Option<pb::Scope>) -> Result<CoverageScope, A
                 return Ok(CoverageScope::Region(region));
             }
             let known = Vec::from_iter(known).join(", ");
-            Err(ApiError::invalid(format!("no node is in region `{region}`; there are {known}")))
+            Err(ApiError::invalid(format!(
+                "no node is in region `{region}`; known regions: {known}"
+            )))
         }
         Some(Kind::Nodes(list)) => {
             let nodes = list.nodes.into_iter().map(NodeId);
             match nodes.clone().find(|node| view.directory.node(node.0).is_none()) {
-                Some(node) => Err(ApiError::invalid(format!("{node} is no node of this cluster"))),
+                Some(node) => {
+                    Err(ApiError::invalid(format!("{node} is not a node of this cluster")))
+                }
                 None => Ok(CoverageScope::Nodes(nodes.collect())),
             }
         }
@@ -228,17 +232,17 @@ async fn query_gossip<T>(
         receiver.await
     };
     let reply = tokio::time::timeout(timeout, reply).await.map_err(|_| {
-        ServiceError::new(Reason::Overloaded, "the gossip of this node does not answer in time")
+        ServiceError::new(Reason::Overloaded, "timed out waiting for this node's gossip task")
     })?;
-    reply.map_err(|_| ServiceError::new(Reason::Internal, "the gossip of this node has stopped"))
+    reply.map_err(|_| ServiceError::new(Reason::Internal, "gossip has stopped on this node"))
 }
 
 fn region_of(view: &View, node: NodeId) -> String {
     view.directory.node(node.0).map(|node| node.region.clone()).unwrap_or_default()
 }
 
-fn measured_arrival(event: &PropagationEvent) -> pb::Arrival {
-    pb::Arrival {
+fn measured_arrival(event: &PropagationEvent) -> pb::NodeArrival {
+    pb::NodeArrival {
         node: event.node.to_string(),
         region: event.region.to_string(),
         upper_bound: Some(wire::duration(event.upper)),
@@ -246,6 +250,6 @@ fn measured_arrival(event: &PropagationEvent) -> pb::Arrival {
     }
 }
 
-fn unmeasured_arrival(node: NodeId, region: String) -> pb::Arrival {
-    pb::Arrival { node: node.to_string(), region, upper_bound: None, estimate: None }
+fn unmeasured_arrival(node: NodeId, region: String) -> pb::NodeArrival {
+    pb::NodeArrival { node: node.to_string(), region, upper_bound: None, estimate: None }
 }

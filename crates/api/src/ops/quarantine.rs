@@ -36,10 +36,11 @@ pub(crate) async fn create(
         Some(Target::PrincipalArn(arn)) => QuarantineTarget::Principal(arn),
         Some(Target::AccessKeyId(id)) => QuarantineTarget::AccessKey(id),
         Some(Target::AccountId(id)) => QuarantineTarget::Account(id),
-        None => return Err(ApiError::invalid("the request names no target")),
+        None => return Err(ApiError::invalid("the request must specify a target")),
     };
-    let duration =
-        request.duration.ok_or_else(|| ApiError::invalid("a quarantine needs an end"))?;
+    let duration = request
+        .duration
+        .ok_or_else(|| ApiError::invalid("the request must specify the quarantine's duration"))?;
     let input = QuarantineRequest {
         duration_ms: u64::try_from(wire::parse_duration(&duration)?.as_millis())
             .unwrap_or(u64::MAX),
@@ -56,11 +57,12 @@ pub(crate) async fn create(
         quarantine = quarantine.id,
         account = quarantine.account,
         issuer = quarantine.issuer,
-        "a quarantine was taken"
+        "quarantine created"
     );
     let remaining = service::residual_access(&view, caller, &quarantine).into_iter();
-    let remaining =
-        remaining.map(|r| pb::Remaining { what: r.description, command: r.command }).collect();
+    let remaining = remaining
+        .map(|r| pb::RemainingAccess { description: r.description, command: r.command })
+        .collect();
     let accepted =
         Event::Accepted(pb::Quarantine { remaining, ..to_quarantine(&quarantine, false) });
     let progress = track(Arc::clone(cluster), position, CoverageScope::All, timeout);
@@ -91,7 +93,7 @@ pub(crate) async fn list(
     let (quarantines, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
     let groups = account.map_or_else(|| vec![GroupId::DIRECTORY], |id| view.groups_of(id));
     let consistency_metadata = wire::read_metadata_for(cx, &view, &groups)?;
-    Ok(pb::ListQuarantinesResponse { quarantines, next_page_token, evidence: consistency_metadata })
+    Ok(pb::ListQuarantinesResponse { quarantines, next_page_token, consistency_metadata })
 }
 
 pub(crate) async fn lift(
@@ -114,8 +116,8 @@ pub(crate) async fn lift(
 
 pub(crate) async fn revoke_sessions_before(
     cx: &Context,
-    request: pb::VoidSessionsRequest,
-) -> Result<pb::VoidSessionsResponse, ApiError> {
+    request: pb::RevokeSessionsBeforeRequest,
+) -> Result<pb::RevokeSessionsBeforeResponse, ApiError> {
     let before = request.issued_before.as_ref().map(wire::parse_timestamp).transpose()?;
     let (view, node, now) = (cx.cluster()?.views.load(), cx.node(), cx.now());
     let (account, revocation) =
@@ -125,11 +127,14 @@ pub(crate) async fn revoke_sessions_before(
     let cutoff =
         revocation.before.max(view.region.revoked_before(account_id, role, now.0, &is_trusted));
     // Another node may be revoked later, so only this node's own record makes the write redundant.
-    let is_own = |claim: Claim<'_>| matches!(claim, Claim::Void(writer, _) if writer == node);
+    let is_own =
+        |claim: Claim<'_>| matches!(claim, Claim::SessionRevocation(writer, _) if writer == node);
     if revocation.before > view.region.revoked_before(account_id, role, now.0, &is_own) {
-        append(cx, NodeLocalKey::Void(account_id, role.clone()), &revocation).await?;
+        append(cx, NodeLocalKey::SessionRevocation(account_id, role.clone()), &revocation).await?;
     }
-    Ok(pb::VoidSessionsResponse { issued_before: Some(wire::timestamp(UnixMillis(cutoff))) })
+    Ok(pb::RevokeSessionsBeforeResponse {
+        issued_before: Some(wire::timestamp(UnixMillis(cutoff))),
+    })
 }
 
 /// Appends a record to the node-local log and returns its position. The record is visible at this
@@ -157,7 +162,13 @@ fn quarantine_id(
         return Ok(hex::encode(cx.random_id()));
     }
     let arn = &cx.caller()?.resolved.principal.arn;
-    let hash = payload_hash(format!("quarantine v1\0{arn}\0{key}\0{target:?}").as_bytes());
+    // Retries may reach another build, so this encoding must not change.
+    let (kind, name) = match target {
+        QuarantineTarget::Principal(name) => ("principal", name),
+        QuarantineTarget::AccessKey(name) => ("access-key", name),
+        QuarantineTarget::Account(name) => ("account", name),
+    };
+    let hash = payload_hash(format!("quarantine v1\0{arn}\0{key}\0{kind}\0{name}").as_bytes());
     Ok(hash.chars().take(ID_DIGITS).collect())
 }
 
@@ -165,7 +176,7 @@ fn parse_account(text: &str) -> Result<Option<AccountId>, ApiError> {
     if text.is_empty() {
         return Ok(None);
     }
-    text.parse().map(Some).map_err(|_| ApiError::invalid("an account has 12 digits"))
+    text.parse().map(Some).map_err(|_| ApiError::invalid("an account ID must have 12 digits"))
 }
 
 fn to_quarantine(quarantine: &Quarantine, imported: bool) -> pb::Quarantine {

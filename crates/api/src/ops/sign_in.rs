@@ -53,7 +53,7 @@ pub(crate) async fn get_profile(
         account.sign_in_state(ROOT).map(|root| &root.recovery).filter(|r| r.is_open(now));
     Ok(pb::GetSignInProfileResponse {
         root_recovery_due: recovery.and_then(|recovery| timestamp(recovery.due)),
-        evidence: wire::read_metadata(cx)?,
+        consistency_metadata: wire::read_metadata(cx)?,
         ..profile
     })
 }
@@ -88,7 +88,7 @@ pub(crate) async fn list_sessions(
     Ok(pb::ListSessionsResponse {
         sessions: page.into_iter().map(|session| to_session(session, caller)).collect(),
         next_page_token,
-        evidence: wire::read_metadata(cx)?,
+        consistency_metadata: wire::read_metadata(cx)?,
     })
 }
 
@@ -99,7 +99,7 @@ pub(crate) async fn revoke_sessions(
     let is_own = own_session(cx, &request.user_name, &request.role_name)?.is_some();
     let user = user_or_caller(cx.caller()?, &request.user_name);
     let revoke = RevokeSignIns { role: request.role_name, is_own, id: request.session_id };
-    let metadata = commit(cx, user, SignInChange::Revoke(revoke)).await?;
+    let metadata = commit(cx, user, SignInChange::RevokeSignIns(revoke)).await?;
     Ok(pb::RevokeSessionsResponse { metadata })
 }
 
@@ -143,7 +143,7 @@ pub(crate) async fn get_settings(
     Ok(pb::GetSignInSettingsResponse {
         rules: if account.is_pci() { "pci" } else { "modern" }.to_owned(),
         providers: providers.collect(),
-        evidence: wire::read_metadata(cx)?,
+        consistency_metadata: wire::read_metadata(cx)?,
     })
 }
 
@@ -154,7 +154,7 @@ pub(crate) async fn set_rules(
     let is_pci = match request.rules.as_str() {
         "pci" => true,
         "modern" => false,
-        _ => return Err(ApiError::invalid("the rules are modern or pci")),
+        _ => return Err(ApiError::invalid("rules must be `modern` or `pci`")),
     };
     let metadata = commit(cx, ROOT, SignInChange::SetPci(is_pci)).await?;
     Ok(pb::SetSignInRulesResponse { metadata })
@@ -166,7 +166,7 @@ pub(crate) async fn put_provider(
 ) -> Result<pb::PutSignInProviderResponse, ApiError> {
     cx.authorize_command(&command(ROOT, SignInChange::PutProvider(NewProvider::default())))?;
     if cx.config().console.url.is_empty() {
-        return Err(ApiError::invalid(format!("{} lacks the setting console.url", cx.node())));
+        return Err(ApiError::invalid(format!("console.url is not set on {}", cx.node())));
     }
     let mut provider = SignInProvider {
         arn: request.provider_arn,
@@ -225,7 +225,7 @@ fn own_session<'cx>(
     match (user, role) {
         ("", "") => Ok(caller.state.own_session(&caller.reference, cx.now().0)),
         ("", _) | (_, "") => Ok(None),
-        _ => Err(ApiError::invalid("name a user or a role, not both")),
+        _ => Err(ApiError::invalid("specify a user or a role, not both")),
     }
 }
 
@@ -236,7 +236,7 @@ fn timestamp(millis: u64) -> Option<prost_types::Timestamp> {
 
 fn profile(account: &AccountState, user: &str, now: u64) -> pb::GetSignInProfileResponse {
     let sign_in_state = account.sign_in_state(user).cloned().unwrap_or_default();
-    let factor = |serial_number, kind: &str, label: &str, created| pb::SecondFactor {
+    let factor = |serial_number, kind: &str, label: &str, created| pb::MfaDevice {
         serial_number,
         kind: kind.to_owned(),
         label: label.to_owned(),
@@ -251,9 +251,9 @@ fn profile(account: &AccountState, user: &str, now: u64) -> pb::GetSignInProfile
     let lockout = &sign_in_state.lockout;
     pb::GetSignInProfileResponse {
         has_password: account.password(user).is_some(),
-        factors: passkeys.chain(devices).collect(),
+        mfa_devices: passkeys.chain(devices).collect(),
         recovery_codes: u32::try_from(sign_in_state.recovery_codes.len()).unwrap_or_default(),
-        wrong_tries: lockout.failed_attempts(now),
+        failed_attempts: lockout.failed_attempts(now),
         locked_until: timestamp(lockout.shared.until).filter(|_| lockout.is_locked(false, now)),
         last_sign_in: timestamp(sign_in_state.signed_in),
         ..Default::default()
@@ -304,6 +304,6 @@ pub fn device_name(user_agent: &str) -> String {
     let find = |names: &[(&str, &'static str)]| {
         names.iter().find(|(marker, _)| user_agent.contains(marker)).map(|(_, name)| *name)
     };
-    let browser = find(BROWSERS).unwrap_or("A browser");
+    let browser = find(BROWSERS).unwrap_or("Unknown browser");
     find(SYSTEMS).map_or(browser.to_owned(), |system| format!("{browser} on {system}"))
 }

@@ -36,7 +36,7 @@ fn reject_unsupported(cx: &Context, input: &Fields) -> Result<(), ApiError> {
         return Ok(());
     };
     let operation = cx.operation().name;
-    let message = format!("The parameter {name} of {operation} is not served here.");
+    let message = format!("The parameter {name} of {operation} is not supported.");
     Err(ApiError::new(Code::UnsupportedOperation, message))
 }
 
@@ -102,7 +102,8 @@ pub(crate) fn packed_size(input: &Fields) -> Result<Option<i64>, ApiError> {
         input.structures("PolicyArns").map(|d| d.text_or_empty("arn")).collect();
     if texts.len() > ARNS_MAX {
         let message = format!(
-            "The limit of ARNs for the PolicyArns parameter was exceeded. {ARNS_MAX} ARNs can be requested at most in an API request."
+            "The limit of ARNs for the PolicyArns parameter was exceeded. {ARNS_MAX} ARNs can be \
+             requested at most in an API request."
         );
         return Err(ApiError::new(Code::ValidationError, message));
     }
@@ -255,7 +256,7 @@ pub(crate) async fn decode_message(cx: &Context, input: &Fields) -> Result<Field
     let message = decode_authorization_message(key, cx.caller()?.account, &encoded);
     let message = message.map_err(|_| {
         let message =
-            "The encoded message is not valid: this cluster did not make it for this account.";
+            "The encoded message is not valid: it was not issued by this cluster for this account.";
         ApiError::new(Code::InvalidAuthorizationMessage, message)
     })?;
     Ok(Fields::new().with("DecodedMessage", message))
@@ -282,8 +283,8 @@ fn parse_root_target(text: &str) -> Option<AccountId> {
 
 pub(crate) async fn assume_root(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let principal = input.text_or_empty("TargetPrincipal");
-    let parse_root_target = parse_root_target(&principal).ok_or_else(|| {
-        let message = format!("The target {principal} is no account and no root user.");
+    let target_account = parse_root_target(&principal).ok_or_else(|| {
+        let message = format!("The target {principal} is not an account ID or a root user ARN.");
         ApiError::new(Code::ValidationError, message)
     })?;
     let task = match input.get("TaskPolicyArn") {
@@ -293,7 +294,7 @@ pub(crate) async fn assume_root(cx: &Context, input: &Fields) -> Result<Fields, 
     let view = cx.view().await?;
     let caller = cx.revalidate(&view)?;
     let request = AssumeRoot {
-        target: parse_root_target,
+        target: target_account,
         task_policy: task,
         duration_seconds: duration_seconds(input),
     };

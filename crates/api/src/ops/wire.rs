@@ -27,7 +27,8 @@ pub fn timestamp(time: UnixMillis) -> prost_types::Timestamp {
 
 /// Converts a protobuf timestamp, which must not precede the Unix epoch.
 pub(crate) fn parse_timestamp(time: &prost_types::Timestamp) -> Result<UnixMillis, ServiceError> {
-    let negative = |_| ServiceError::new(Reason::ValidationError, "a time lies before 1970");
+    let negative =
+        |_| ServiceError::new(Reason::ValidationError, "a timestamp must not be before 1970");
     let seconds = u64::try_from(time.seconds).map_err(negative)?;
     let millis = u64::try_from(time.nanos).map_err(negative)? / 1_000_000;
     Ok(UnixMillis(seconds.saturating_mul(1000).saturating_add(millis)))
@@ -67,7 +68,7 @@ pub fn consistency(
 }
 
 /// Returns the consistency metadata of a read's response: see [`Context::metadata`].
-pub fn read_metadata(cx: &Context) -> Result<Option<pb::Evidence>, ServiceError> {
+pub fn read_metadata(cx: &Context) -> Result<Option<pb::ConsistencyMetadata>, ServiceError> {
     let convert = |metadata| wire_metadata(cx.node().to_string(), cx.node_region(), metadata);
     Ok(cx.metadata()?.map(convert))
 }
@@ -77,18 +78,25 @@ pub(crate) fn read_metadata_for(
     cx: &Context,
     view: &ReadView,
     groups: &[GroupId],
-) -> Result<Option<pb::Evidence>, ServiceError> {
+) -> Result<Option<pb::ConsistencyMetadata>, ServiceError> {
     cx.note_read(view, groups);
     read_metadata(cx)
 }
 
 /// Converts consistency metadata to its protobuf message.
-pub fn to_wire_metadata(cluster: &Cluster, metadata: ConsistencyMetadata) -> pb::Evidence {
+pub fn to_wire_metadata(
+    cluster: &Cluster,
+    metadata: ConsistencyMetadata,
+) -> pb::ConsistencyMetadata {
     wire_metadata(cluster.me.to_string(), cluster.region.as_str(), metadata)
 }
 
-fn wire_metadata(node: String, region: &str, metadata: ConsistencyMetadata) -> pb::Evidence {
-    pb::Evidence {
+fn wire_metadata(
+    node: String,
+    region: &str,
+    metadata: ConsistencyMetadata,
+) -> pb::ConsistencyMetadata {
+    pb::ConsistencyMetadata {
         token: metadata.token,
         staleness_bound: metadata.staleness.map(duration),
         node,

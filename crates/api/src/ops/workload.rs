@@ -46,7 +46,7 @@ pub(crate) async fn register_instance(
     };
     let result = cx.commit(command(&id, ResourceChange::Create(instance))).await?;
     let Some(Reply::Resource(created)) = &result.reply.reply else {
-        let message = "the group gave another answer than an instance";
+        let message = "unexpected response from the Raft group: expected an instance";
         return Err(ServiceError::new(Reason::Internal, message).into());
     };
     Ok(pb::RegisterInstanceResponse {
@@ -66,15 +66,19 @@ pub(crate) async fn list_instances(
         .resources(ResourceKind::Instance)
         .map(|stored| (stored.value.name.clone(), to_instance(&account, &stored.value)));
     let (instances, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
-    Ok(pb::ListInstancesResponse { instances, next_page_token, evidence: wire::read_metadata(cx)? })
+    Ok(pb::ListInstancesResponse {
+        instances,
+        next_page_token,
+        consistency_metadata: wire::read_metadata(cx)?,
+    })
 }
 
 pub(crate) async fn deregister_instance(
     cx: &Context,
-    request: pb::EndInstanceRequest,
-) -> Result<pb::EndInstanceResponse, ApiError> {
+    request: pb::DeregisterInstanceRequest,
+) -> Result<pb::DeregisterInstanceResponse, ApiError> {
     let result = cx.commit(command(&request.instance_id, ResourceChange::Delete(true))).await?;
-    Ok(pb::EndInstanceResponse { metadata: wire::write_metadata(cx, &result)? })
+    Ok(pb::DeregisterInstanceResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
 /// Issues credentials for an instance's role. The instance secret authenticates the request.
@@ -124,7 +128,7 @@ pub(crate) async fn get_role_credentials(
             session_token: issued.token,
             expiration: Some(wire::timestamp(UnixMillis(session.expires))),
         }),
-        evidence: wire::read_metadata(cx)?,
+        consistency_metadata: wire::read_metadata(cx)?,
     })
 }
 

@@ -45,7 +45,7 @@ fn accounts_for_every_operation() {
     let (exceptions, not_yet) = (parse_list(EXCEPTIONS), parse_list(NOT_YET));
     let (excluded, planned) = (names(&exceptions), names(&not_yet));
     println!(
-        "{} operations: {} served, {} left out, {} to come",
+        "{} operations: {} served, {} excluded, {} planned",
         published.len(),
         served.len(),
         excluded.len(),

@@ -145,12 +145,13 @@ operations! {
         Tidegate Quarantine => streaming quarantine::create, Write, CustomAuthorization;
         Tidegate ListQuarantines => unary quarantine::list, Read, CustomAuthorization;
         Tidegate LiftQuarantine => unary quarantine::lift, Write, CustomAuthorization;
-        Tidegate VoidSessions => unary quarantine::revoke_sessions_before, Write, CustomAuthorization;
+        Tidegate RevokeSessionsBefore =>
+            unary quarantine::revoke_sessions_before, Write, CustomAuthorization;
     }
     workload.InstanceService {
         Tidegate RegisterInstance => unary workload::register_instance, Write;
         Tidegate ListInstances => unary workload::list_instances, Read;
-        Tidegate EndInstance => unary workload::deregister_instance, Write;
+        Tidegate DeregisterInstance => unary workload::deregister_instance, Write;
     }
     workload.WorkloadService {
         Tidegate GetRoleCredentials => unary workload::get_role_credentials,
@@ -164,7 +165,7 @@ operations! {
         Tidegate EvictNode => unary membership::evict_node, Write;
         Tidegate TransferLeader => unary membership::transfer_leader, Write;
         Tidegate AddGroup => unary membership::add_group, Write;
-        Tidegate MoveAccount => unary membership::move_account, Write;
+        Tidegate MigrateAccount => unary membership::migrate_account, Write;
         Tidegate RecoverCluster => unary membership::recover_cluster, Write;
     }
     cluster.ClusterService {

@@ -9,7 +9,7 @@ fn populated_archive(summary_steps: usize) -> (Archive, Vec<Event>) {
     for (time, length) in (2..).zip([3, 60, 3, 60, 3, 60, 3, 20]) {
         let first = u16::try_from(all.len()).unwrap();
         let events: Vec<_> = (first..first + length).map(|id| event(id, time)).collect();
-        archive.append(&blocks(1, BlockKind::Calls, events.clone()), &[], 9).unwrap();
+        archive.append(&blocks(1, BlockKind::Requests, events.clone()), &[], 9).unwrap();
         all.extend(events);
     }
     for _ in 0..summary_steps {
@@ -99,7 +99,7 @@ fn damage_to_both_index_and_block_fails_queries_but_not_writes() {
     for is_merged in [false, true] {
         let archive = Archive::in_memory().unwrap();
         let calls = |first: u16| {
-            blocks(1, BlockKind::Calls, (first..first + 64).map(|n| event(2 * n, 7)).collect())
+            blocks(1, BlockKind::Requests, (first..first + 64).map(|n| event(2 * n, 7)).collect())
         };
         archive.append(&calls(0), &[], 9).unwrap();
         let damage = "UPDATE waiting SET terms = NULL; UPDATE bodies SET bytes = x'00'";

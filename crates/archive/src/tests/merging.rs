@@ -12,7 +12,7 @@ fn empty() -> Archive {
 
 /// Returns blocks of events in account 1, with even ids starting at `2 * first`.
 fn request_blocks(first: u16, count: u16, time: u64) -> Vec<DecodedBlock> {
-    blocks(1, BlockKind::Calls, (first..first + count).map(|n| event(2 * n, time)).collect())
+    blocks(1, BlockKind::Requests, (first..first + count).map(|n| event(2 * n, time)).collect())
 }
 
 /// Runs every kind of query for these events and returns the results.
@@ -53,7 +53,13 @@ proptest! {
     #[test]
     fn index_agrees_with_blocks(
         arrivals in prop::collection::vec(
-            (1_u64..4, 0_u16..400, prop_oneof![8 => 1_u16..14, 1 => 60_u16..257], 1_u16..3, 0_usize..30),
+            (
+                1_u64..4,
+                0_u16..400,
+                prop_oneof![8 => 1_u16..14, 1 => 60_u16..257],
+                1_u16..3,
+                0_usize..30,
+            ),
             1..24,
         ),
     ) {
@@ -62,7 +68,7 @@ proptest! {
             let events: Vec<_> = (0..length).map(|n| event(first + n * step, time)).collect();
             all.extend(events.clone());
             for archive in [&indexed, &unindexed] {
-                archive.append(&blocks(node, BlockKind::Calls, events.clone()), &[], 9).unwrap();
+                archive.append(&blocks(node, BlockKind::Requests, events.clone()), &[], 9).unwrap();
             }
             for _ in 0..steps {
                 indexed.summarize().unwrap();
@@ -75,8 +81,8 @@ proptest! {
 
 #[test]
 fn staged_index_survives_restart_and_merges_with_segment() {
-    let folder = tempfile::tempdir().unwrap();
-    let open = || Archive::open(&folder.path().join("trail"), false).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Archive::open(&dir.path().join("trail"), false).unwrap();
     let attributes = vec![(Attribute::ReadOnly, "false".to_owned())];
     let changes = Filter { attributes, ..filter() };
     // Four of these blocks fill a segment.
@@ -141,7 +147,7 @@ fn block_with_many_terms_is_not_staged() {
         let resources = (0..8).map(|n| format!("arn:aws:iam::1:role/{id}-{n}")).collect();
         Event { resources, ..event(2 * id, 7) }
     };
-    archive.append(&blocks(1, BlockKind::Calls, (0..8).map(wide).collect()), &[], 9).unwrap();
+    archive.append(&blocks(1, BlockKind::Requests, (0..8).map(wide).collect()), &[], 9).unwrap();
     assert_eq!(count(&archive, "waiting"), 0);
     let attributes = vec![(Attribute::ResourceName, "3-3".to_owned())];
     assert_eq!(search_all(&archive, &Filter { attributes, ..filter() }, 9).len(), 1);

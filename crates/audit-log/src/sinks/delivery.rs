@@ -279,7 +279,7 @@ impl Delivery<'_> {
             .is_trusted_voter(log.cluster.me.0, GroupId::DIRECTORY)
         {
             return Err(format!(
-                "only a voter of the directory signs digests, and {} is none",
+                "only a directory voter can sign digests, and {} is not one",
                 log.cluster.me
             )
             .into());
@@ -291,7 +291,8 @@ impl Delivery<'_> {
             && !tokio::fs::try_exists(format!("{}/AWSLogs", target.address)).await?
         {
             return Err(format!(
-                "{} has lost its folder AWSLogs: mount it, or make it anew",
+                "the AWSLogs directory is missing from {}: mount the volume or recreate the \
+                 directory",
                 target.address
             )
             .into());
@@ -299,15 +300,15 @@ impl Delivery<'_> {
         let key = shared.key.get_or_try_init(|| digest_key(log)).await?;
         self.status.public_key = key.public_key().to_vec().into();
         let (settings, round) = (&log.cluster.config.audit, log.now() / 1_000 * 1_000);
-        let is_closing = round / settings.digests_every_ms
-            > cursor.digested / settings.digests_every_ms
+        let is_closing = round / settings.digest_interval_ms
+            > cursor.digested / settings.digest_interval_ms
             || cursor.digested > round + CLOCK_SKEW_MAX_MILLIS;
         if cursor.row < cursor.upto {
             self.deliver_logs().await?;
         } else if cursor.is_closing {
             self.deliver_digests(key).await?;
         } else if is_closing
-            || round / settings.files_every_ms != cursor.round / settings.files_every_ms
+            || round / settings.file_interval_ms != cursor.round / settings.file_interval_ms
         {
             let upto = log.with_archive(tidegate_archive::Archive::last_row).await?;
             self.save(SinkCursor { upto, round, is_closing, ..cursor }, Vec::new()).await?;
@@ -378,7 +379,11 @@ pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<DeliveryShared>, sink: S
             .unwrap_or_default();
         if failures == ALARM_AFTER_FAILURES {
             let owner = if account == 0 { log.operator() } else { account };
-            log.report(Rule::SinkFailed, owner, format!("the sink {name} fails: {}", status.error));
+            log.report(
+                Rule::SinkFailed,
+                owner,
+                format!("delivery to sink {name} is failing: {}", status.error),
+            );
         }
         if account == 0 {
             log.cluster
@@ -390,7 +395,7 @@ pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<DeliveryShared>, sink: S
         let age = log.now().abs_diff(announced.0);
         let has_changed = status.error != announced.1.error
             || *status != announced.1
-                && (announced.1.delivered == 0 || age >= log.cluster.config.audit.files_every_ms);
+                && (announced.1.delivered == 0 || age >= log.cluster.config.audit.file_interval_ms);
         if (has_changed || age >= REPORT_MILLIS)
             && delivery.announce(Vec::new(), Vec::new()).await.is_ok()
         {

@@ -34,8 +34,8 @@ fn write_file(root: &Path, key: &str, bytes: &[u8]) -> io::Result<()> {
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(temporary, &path)?;
-    let mut folders = path.ancestors().skip(1).take_while(|folder| folder.starts_with(root));
-    folders.try_for_each(|folder| fs::File::open(folder)?.sync_all())
+    let mut dirs = path.ancestors().skip(1).take_while(|dir| dir.starts_with(root));
+    dirs.try_for_each(|dir| fs::File::open(dir)?.sync_all())
 }
 
 /// Formats an event as an RFC 5424 message with RFC 5425 length framing.
@@ -52,7 +52,7 @@ fn syslog_frame(logged: &LoggedEvent) -> String {
 }
 
 async fn with_timeout(work: impl Future<Output = Result<(), String>>) -> Result<(), String> {
-    let timed_out = |_| format!("it did not answer within {} s", TIMEOUT.as_secs());
+    let timed_out = |_| format!("no response within {} s", TIMEOUT.as_secs());
     tokio::time::timeout(TIMEOUT, work).await.map_err(timed_out)?
 }
 
@@ -139,7 +139,7 @@ pub(super) async fn post(
             // everything.
             match stream.read(&mut [0]).await {
                 Ok(0) => Ok(()),
-                Ok(_) => Err("it answers, which no syslog server does".to_owned()),
+                Ok(_) => Err("the server sent a response, so it is not a syslog server".to_owned()),
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
                 Err(error) => Err(error.to_string()),
             }

@@ -29,9 +29,9 @@ pub enum JwksAction {
     /// Use these keys.
     Use(Arc<JwkSet>),
     /// Fetch the keys from the issuer, and fall back to these if that fails.
-    Ask(Option<Arc<JwkSet>>),
+    Fetch(Option<Arc<JwkSet>>),
     /// No keys are available, and it is too soon to fetch again.
-    Refuse,
+    Reject,
 }
 
 impl JwksCacheEntry {
@@ -56,9 +56,9 @@ impl JwksCacheEntry {
         let is_rate_limited =
             self.last_fetch.is_some_and(|time| now.saturating_sub(time) < policy.retry_interval);
         match (is_rate_limited, cached) {
-            (false, cached) => JwksAction::Ask(cached),
+            (false, cached) => JwksAction::Fetch(cached),
             (true, Some(keys)) => JwksAction::Use(keys),
-            (true, None) => JwksAction::Refuse,
+            (true, None) => JwksAction::Reject,
         }
     }
 
@@ -94,32 +94,32 @@ mod tests {
     fn action_at(entry: &JwksCacheEntry, time: u64, is_known: bool) -> &'static str {
         match entry.next_action(&POLICY, s(time), |_| is_known) {
             JwksAction::Use(_) => "use",
-            JwksAction::Ask(Some(_)) => "ask, or use",
-            JwksAction::Ask(None) => "ask",
-            JwksAction::Refuse => "refuse",
+            JwksAction::Fetch(Some(_)) => "fetch, or use",
+            JwksAction::Fetch(None) => "fetch",
+            JwksAction::Reject => "reject",
         }
     }
 
     #[test]
     fn uses_stale_keys_only_while_issuer_is_unreachable() {
         let mut entry = JwksCacheEntry::default();
-        assert_eq!(action_at(&entry, 0, true), "ask");
+        assert_eq!(action_at(&entry, 0, true), "fetch");
         entry.record_fetch(s(0));
-        assert_eq!(action_at(&entry, 9, true), "refuse");
-        assert_eq!(action_at(&entry, 10, true), "ask");
+        assert_eq!(action_at(&entry, 9, true), "reject");
+        assert_eq!(action_at(&entry, 10, true), "fetch");
         entry.record_fetch(s(10));
         entry.put(Arc::default(), s(10));
         assert_eq!(action_at(&entry, 11, true), "use");
         assert_eq!(action_at(&entry, 909, true), "use");
-        assert_eq!(action_at(&entry, 910, true), "ask, or use");
+        assert_eq!(action_at(&entry, 910, true), "fetch, or use");
         // While the issuer is down, cached keys are used until `max_age` and fetches are retried
         // every ten seconds.
         entry.record_fetch(s(910));
         assert_eq!(action_at(&entry, 915, true), "use");
-        assert_eq!(action_at(&entry, 86_409, true), "ask, or use");
-        assert_eq!(action_at(&entry, 86_410, true), "ask");
+        assert_eq!(action_at(&entry, 86_409, true), "fetch, or use");
+        assert_eq!(action_at(&entry, 86_410, true), "fetch");
         entry.record_fetch(s(86_410));
-        assert_eq!(action_at(&entry, 86_411, true), "refuse");
+        assert_eq!(action_at(&entry, 86_411, true), "reject");
     }
 
     #[test]
@@ -130,9 +130,9 @@ mod tests {
         assert_eq!(
             action_at(&entry, 101, false),
             "use",
-            "it will be refused: the key is not there"
+            "verification will fail with an unknown key"
         );
-        assert_eq!(action_at(&entry, 110, false), "ask, or use");
+        assert_eq!(action_at(&entry, 110, false), "fetch, or use");
         entry.record_fetch(s(110));
         assert_eq!(action_at(&entry, 111, false), "use");
         assert_eq!(action_at(&entry, 111, true), "use");

@@ -96,10 +96,10 @@ fn rejects_wrong_issuer_audience_key_or_time() {
     let issuer = Issuer::new();
     let error_for = |changes: Value| issuer.validate(&claims_with(&changes)).unwrap_err();
     assert_eq!(error_for(json!({ "iss": "https://evil.example.com/realm" })), OidcError::Issuer);
-    assert_eq!(error_for(json!({ "aud": "somebody" })), OidcError::Audience);
+    assert_eq!(error_for(json!({ "aud": "unknown" })), OidcError::Audience);
     assert_eq!(error_for(json!({ "aud": ["x", "y"] })), OidcError::Audience);
     // `azp` takes precedence over `aud`.
-    assert_eq!(error_for(json!({ "azp": "somebody" })), OidcError::Audience);
+    assert_eq!(error_for(json!({ "azp": "unknown" })), OidcError::Audience);
     let expired_at = NOW - CLOCK_SKEW_SECONDS;
     assert_eq!(
         error_for(json!({ "exp": expired_at })),
@@ -111,8 +111,14 @@ fn rejects_wrong_issuer_audience_key_or_time() {
         "Token expired: current date/time 1800000000 must be before the expiration date/time 5"
     );
     let later = NOW + CLOCK_SKEW_SECONDS + 1;
-    assert_eq!(error_for(json!({ "nbf": later })), OidcError::NotYet { now: NOW, from: later });
-    assert_eq!(error_for(json!({ "iat": later })), OidcError::NotYet { now: NOW, from: later });
+    assert_eq!(
+        error_for(json!({ "nbf": later })),
+        OidcError::NotYetValid { now: NOW, from: later }
+    );
+    assert_eq!(
+        error_for(json!({ "iat": later })),
+        OidcError::NotYetValid { now: NOW, from: later }
+    );
     for claim in ["iss", "sub", "aud", "iat", "exp"] {
         assert_eq!(error_for(json!({ claim: null })), OidcError::MissingClaim(claim));
         assert_eq!(error_for(json!({ claim: {} })), OidcError::MissingClaim(claim));

@@ -135,19 +135,32 @@ mod tests {
     /// The example from section 2.2 of the specification: the same element in two contexts.
     #[test]
     fn ignores_enclosing_context() {
-        let first = r#"<n0:local xmlns:n0="foo:bar" xmlns:n3="ftp://example.org"><n1:elem2 xmlns:n1="http://example.net" xml:lang="en"><n3:stuff xmlns:n3="ftp://example.org"/></n1:elem2></n0:local>"#;
-        let second = r#"<n2:pdu xmlns:n1="http://example.com" xmlns:n2="http://foo.example" xml:lang="fr" xml:space="retain"><n1:elem2 xmlns:n1="http://example.net" xml:lang="en"><n3:stuff xmlns:n3="ftp://example.org"/></n1:elem2></n2:pdu>"#;
-        let form = r#"<n1:elem2 xmlns:n1="http://example.net" xml:lang="en"><n3:stuff xmlns:n3="ftp://example.org"></n3:stuff></n1:elem2>"#;
+        let first = concat!(
+            r#"<n0:local xmlns:n0="foo:bar" xmlns:n3="ftp://example.org"><n1:elem2 "#,
+            r#"xmlns:n1="http://example.net" xml:lang="en"><n3:stuff "#,
+            r#"xmlns:n3="ftp://example.org"/></n1:elem2></n0:local>"#,
+        );
+        let second = concat!(
+            r#"<n2:pdu xmlns:n1="http://example.com" xmlns:n2="http://foo.example" xml:lang="fr" "#,
+            r#"xml:space="retain"><n1:elem2 xmlns:n1="http://example.net" xml:lang="en">"#,
+            r#"<n3:stuff xmlns:n3="ftp://example.org"/></n1:elem2></n2:pdu>"#,
+        );
+        let form = concat!(
+            r#"<n1:elem2 xmlns:n1="http://example.net" xml:lang="en"><n3:stuff "#,
+            r#"xmlns:n3="ftp://example.org"></n3:stuff></n1:elem2>"#,
+        );
         assert_eq!(canonical_form(first, "elem2", &[]), form);
         assert_eq!(canonical_form(second, "elem2", &[]), form);
     }
 
     #[test]
     fn declares_namespaces_on_first_use_and_sorts_attributes() {
-        let document = "<a xmlns='u:d' xmlns:x='u:x' xmlns:y='u:y'><b z='1' y:a='2' x:b='3' a='&#10;&quot;&lt;&#9;'>t&amp;&lt;&gt;&#13;\"<c xmlns=''><d/></c><x:e/></b></a>";
+        let document = "<a xmlns='u:d' xmlns:x='u:x' xmlns:y='u:y'><b z='1' y:a='2' x:b='3' \
+             a='&#10;&quot;&lt;&#9;'>t&amp;&lt;&gt;&#13;\"<c xmlns=''><d/></c><x:e/></b></a>";
         assert_eq!(
             canonical_form(document, "b", &[]),
-            "<b xmlns=\"u:d\" xmlns:x=\"u:x\" xmlns:y=\"u:y\" a=\"&#xA;&quot;&lt;&#x9;\" z=\"1\" x:b=\"3\" y:a=\"2\">t&amp;&lt;&gt;&#xD;\"<c xmlns=\"\"><d></d></c><x:e></x:e></b>"
+            "<b xmlns=\"u:d\" xmlns:x=\"u:x\" xmlns:y=\"u:y\" a=\"&#xA;&quot;&lt;&#x9;\" z=\"1\" \
+             x:b=\"3\" y:a=\"2\">t&amp;&lt;&gt;&#xD;\"<c xmlns=\"\"><d></d></c><x:e></x:e></b>"
         );
         assert_eq!(canonical_form(document, "e", &[]), "<x:e xmlns:x=\"u:x\"></x:e>");
         assert_eq!(

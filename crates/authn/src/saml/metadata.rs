@@ -94,19 +94,21 @@ impl SamlMetadata {
         let document = xml::parse(text)?;
         let root = document.root_element();
         if !xml::is_element(root, METADATA, "EntityDescriptor") {
-            return Err(malformed("it is not an EntityDescriptor"));
+            return Err(malformed("the root element is not an EntityDescriptor"));
         }
         let entity_id =
             xml::attribute(root, "entityID").filter(|id| (1..=1024).contains(&id.len()));
-        let entity_id = entity_id.ok_or(malformed("it has no entityID"))?.to_owned();
+        let entity_id = entity_id.ok_or(malformed("entityID is missing or too long"))?.to_owned();
         let date =
             |text: &str| parse_date(text).and_then(|d| u64::try_from(d).ok()).map(UnixMillis);
         let valid_until = match xml::attribute(root, "validUntil") {
-            Some(text) => Some(date(text).ok_or(malformed("its validUntil is no date"))?),
+            Some(text) => Some(date(text).ok_or(malformed("validUntil is not a valid date"))?),
             None => None,
         };
         let mut descriptors = xml::children(root, METADATA, "IDPSSODescriptor").peekable();
-        descriptors.peek().ok_or(malformed("it does not describe an identity provider"))?;
+        descriptors
+            .peek()
+            .ok_or(malformed("the metadata does not describe an identity provider"))?;
         let keys: Vec<SamlKey> = descriptors
             .flat_map(|d| xml::children(d, METADATA, "KeyDescriptor"))
             .filter(|d| xml::attribute(*d, "use").is_none_or(|purpose| purpose == "signing"))

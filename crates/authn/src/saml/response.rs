@@ -114,7 +114,7 @@ const fn malformed(reason: &'static str) -> SamlError {
 fn time(node: Node<'_, '_>, name: &str) -> Result<Option<u64>, SamlError> {
     let Some(text) = xml::attribute(node, name) else { return Ok(None) };
     let millis = parse_date(text).and_then(|d| u64::try_from(d).ok());
-    millis.map(Some).ok_or(malformed("a time can't be read"))
+    millis.map(Some).ok_or(malformed("invalid timestamp"))
 }
 
 /// Verifies a base64-encoded response and returns its contents. The identity is read only from
@@ -130,11 +130,13 @@ pub fn verify_saml(
     now: UnixMillis,
 ) -> Result<SamlIdentity, SamlError> {
     if response.len() > RESPONSE_CHARS_MAX {
-        return Err(malformed("it is too long"));
+        return Err(malformed("the response is too long"));
     }
     let compact: String = response.split_ascii_whitespace().collect();
-    let bytes = STANDARD.decode(compact).map_err(|_| malformed("it is not base64"))?;
-    let text = String::from_utf8(bytes).map_err(|_| malformed("it is not UTF-8"))?;
+    let bytes =
+        STANDARD.decode(compact).map_err(|_| malformed("the response is not valid base64"))?;
+    let text =
+        String::from_utf8(bytes).map_err(|_| malformed("the response is not valid UTF-8"))?;
     let document = xml::parse(&text)?;
     let assertion = signed_assertion(&document, metadata)?;
     let mut result = SamlIdentity::default();
@@ -167,7 +169,7 @@ fn signed_assertion<'a>(
     if !xml::is_element(root, PROTOCOL, "Response")
         || xml::attribute(root, "Version") != Some("2.0")
     {
-        return Err(malformed("it is not a response of SAML 2.0"));
+        return Err(malformed("the document is not a SAML 2.0 response"));
     }
     let mut ids: Vec<&str> = document
         .descendants()
@@ -177,19 +179,19 @@ fn signed_assertion<'a>(
         .collect();
     ids.sort_unstable();
     if ids.windows(2).any(|pair| matches!(pair, [a, b] if a == b)) {
-        return Err(malformed("an id is there twice"));
+        return Err(malformed("duplicate id"));
     }
     let count_elements =
         |name: &str| document.descendants().filter(|n| n.tag_name().name() == name).count();
     if count_elements("EncryptedAssertion") > 0 {
-        return Err(malformed("encrypted assertions are not served here"));
+        return Err(malformed("encrypted assertions are not supported"));
     }
     let assertion = xml::only_child(root, ASSERTION, "Assertion");
     let is_response_signed = is_signed(root, &metadata.keys)?;
     let Some(assertion) = assertion.filter(|_| count_elements("Assertion") == 1) else {
         // A failed authentication has no assertion, so report the status first.
         check_status(root)?;
-        return Err(malformed("it does not have one assertion"));
+        return Err(malformed("expected exactly one assertion"));
     };
     let is_assertion_signed = is_signed(assertion, &metadata.keys)?;
     if !(is_response_signed || is_assertion_signed) {
@@ -211,7 +213,7 @@ fn check_status(response: Node<'_, '_>) -> Result<(), SamlError> {
     match code {
         Some(SUCCESS) => Ok(()),
         Some(_) => Err(SamlError::Rejected),
-        None => Err(malformed("it has no status")),
+        None => Err(malformed("the status is missing")),
     }
 }
 
@@ -222,19 +224,18 @@ fn check_times(
 ) -> Result<(), SamlError> {
     let latest_allowed = now.0.saturating_add(CLOCK_SKEW_MILLIS);
     for node in [assertion, response] {
-        let issued =
-            time(node, "IssueInstant")?.ok_or(malformed("it does not say when it was issued"))?;
+        let issued = time(node, "IssueInstant")?.ok_or(malformed("IssueInstant is missing"))?;
         if issued > latest_allowed {
-            return Err(SamlError::NotYet);
+            return Err(SamlError::NotYetValid);
         }
         if now.0 > issued.saturating_add(REDEEM_MILLIS_MAX) {
             return Err(SamlError::Expired);
         }
     }
     let conditions = xml::only_child(assertion, ASSERTION, "Conditions");
-    let conditions = conditions.ok_or(malformed("its assertion has no conditions"))?;
+    let conditions = conditions.ok_or(malformed("the assertion has no conditions"))?;
     if time(conditions, "NotBefore")?.is_some_and(|from| from > latest_allowed) {
-        return Err(SamlError::NotYet);
+        return Err(SamlError::NotYetValid);
     }
     if time(conditions, "NotOnOrAfter")?.is_some_and(|until| until <= now.0) {
         return Err(SamlError::Expired);
@@ -266,7 +267,7 @@ fn check_audience_and_recipient<'a>(
         return Err(SamlError::Audience);
     }
     let subject = xml::only_child(assertion, ASSERTION, "Subject");
-    let subject = subject.ok_or(malformed("its assertion has no subject"))?;
+    let subject = subject.ok_or(malformed("the assertion has no subject"))?;
     let mut error = SamlError::Recipient;
     for confirmation in xml::children(subject, ASSERTION, "SubjectConfirmation") {
         let data = xml::only_child(confirmation, ASSERTION, "SubjectConfirmationData");
@@ -296,12 +297,12 @@ fn read_subject(
 ) -> Result<(), SamlError> {
     let name = xml::only_child(assertion, ASSERTION, "Subject")
         .and_then(|subject| xml::only_child(subject, ASSERTION, "NameID"))
-        .ok_or(malformed("its subject has no name"))?;
+        .ok_or(malformed("the subject has no NameID"))?;
     let format = xml::attribute(name, "Format").unwrap_or_default();
     format.strip_prefix(NAME_FORMAT).unwrap_or(format).clone_into(&mut result.subject_type);
     let subject = xml::text(name);
     if subject.is_empty() || subject.len() > KEY_CHARS_MAX {
-        return Err(malformed("its subject has no name, or too long a one"));
+        return Err(malformed("the subject's NameID is empty or too long"));
     }
     let qualified = format!("{}{}/{}", metadata.entity_id, expected.account, expected.provider);
     let hash = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, qualified.as_bytes());
@@ -334,7 +335,7 @@ fn read_attributes(assertion: Node<'_, '_>, result: &mut SamlIdentity) -> Result
         if let Some(aws_name) = name.strip_prefix(AWS_ATTRIBUTE_PREFIX) {
             if names.iter().any(|n| n == aws_name) && aws_name != "Role" {
                 return Err(SamlError::Attribute(format!(
-                    "{aws_name} is there twice in AuthnResponse"
+                    "{aws_name} is duplicated in AuthnResponse"
                 )));
             }
             names.push(aws_name.to_owned());
@@ -384,7 +385,7 @@ fn read_aws_attribute(
                 result.roles.push((a.trim().to_owned(), b.trim().to_owned()));
             }
             if result.roles.len() > ROLES_MAX {
-                return Err(malformed("it offers too many roles"));
+                return Err(malformed("too many roles"));
             }
         }
         "RoleSessionName" => result.session_name = one()?,

@@ -99,7 +99,17 @@ struct Provider {
     metadata: SamlMetadata,
 }
 
-const SIGNATURE: &str = r##"<ds:Signature xmlns:ds="http://www.w3.org/2000/09/xmldsig#"><ds:SignedInfo><ds:CanonicalizationMethod Algorithm="http://www.w3.org/2001/10/xml-exc-c14n#"/><ds:SignatureMethod Algorithm="http://www.w3.org/2001/04/xmldsig-more#ecdsa-sha256"/><ds:Reference URI="#ID"><ds:Transforms><ds:Transform Algorithm="http://www.w3.org/2000/09/xmldsig#enveloped-signature"/><ds:Transform Algorithm="http://www.w3.org/2001/10/xml-exc-c14n#"/></ds:Transforms><ds:DigestMethod Algorithm="http://www.w3.org/2001/04/xmlenc#sha256"/><ds:DigestValue>DIGEST</ds:DigestValue></ds:Reference></ds:SignedInfo><ds:SignatureValue>VALUE</ds:SignatureValue></ds:Signature>"##;
+const SIGNATURE: &str = concat!(
+    r##"<ds:Signature xmlns:ds="http://www.w3.org/2000/09/xmldsig#"><ds:SignedInfo>"##,
+    r##"<ds:CanonicalizationMethod Algorithm="http://www.w3.org/2001/10/xml-exc-c14n#"/>"##,
+    r##"<ds:SignatureMethod Algorithm="http://www.w3.org/2001/04/xmldsig-more#ecdsa-sha256"/>"##,
+    r##"<ds:Reference URI="#ID"><ds:Transforms><ds:Transform "##,
+    r##"Algorithm="http://www.w3.org/2000/09/xmldsig#enveloped-signature"/><ds:Transform "##,
+    r##"Algorithm="http://www.w3.org/2001/10/xml-exc-c14n#"/></ds:Transforms><ds:DigestMethod "##,
+    r##"Algorithm="http://www.w3.org/2001/04/xmlenc#sha256"/>"##,
+    "<ds:DigestValue>DIGEST</ds:DigestValue></ds:Reference></ds:SignedInfo>",
+    "<ds:SignatureValue>VALUE</ds:SignatureValue></ds:Signature>",
+);
 
 /// Marks where an assertion's signature is inserted.
 const SIGNATURE_PLACEHOLDER: &str = "<!--signature-->";
@@ -144,13 +154,39 @@ impl Provider {
 
 fn assertion(id: &str, subject: &str, signature: &str) -> String {
     format!(
-        r#"<saml:Assertion xmlns:saml="urn:oasis:names:tc:SAML:2.0:assertion" ID="{id}" Version="2.0" IssueInstant="2027-01-15T08:00:00Z"><saml:Issuer>https://idp.example.com/saml</saml:Issuer>{signature}<saml:Subject><saml:NameID>{subject}</saml:NameID><saml:SubjectConfirmation Method="urn:oasis:names:tc:SAML:2.0:cm:bearer"><saml:SubjectConfirmationData NotOnOrAfter="2027-01-15T08:05:00Z" Recipient="https://signin.aws.amazon.com/saml"/></saml:SubjectConfirmation></saml:Subject><saml:Conditions NotBefore="2027-01-15T08:00:00Z" NotOnOrAfter="2027-01-15T08:05:00Z"><saml:AudienceRestriction><saml:Audience>urn:amazon:webservices</saml:Audience></saml:AudienceRestriction></saml:Conditions><saml:AttributeStatement><saml:Attribute Name="https://aws.amazon.com/SAML/Attributes/Role"><saml:AttributeValue>arn:r,arn:p</saml:AttributeValue></saml:Attribute><saml:Attribute Name="https://aws.amazon.com/SAML/Attributes/RoleSessionName"><saml:AttributeValue>ada</saml:AttributeValue></saml:Attribute></saml:AttributeStatement></saml:Assertion>"#
+        concat!(
+            r#"<saml:Assertion xmlns:saml="urn:oasis:names:tc:SAML:2.0:assertion" ID="{id}" "#,
+            r#"Version="2.0" IssueInstant="2027-01-15T08:00:00Z">"#,
+            "<saml:Issuer>https://idp.example.com/saml</saml:Issuer>{signature}<saml:Subject>",
+            "<saml:NameID>{subject}</saml:NameID><saml:SubjectConfirmation ",
+            r#"Method="urn:oasis:names:tc:SAML:2.0:cm:bearer"><saml:SubjectConfirmationData "#,
+            r#"NotOnOrAfter="2027-01-15T08:05:00Z" "#,
+            r#"Recipient="https://signin.aws.amazon.com/saml"/></saml:SubjectConfirmation>"#,
+            r#"</saml:Subject><saml:Conditions NotBefore="2027-01-15T08:00:00Z" "#,
+            r#"NotOnOrAfter="2027-01-15T08:05:00Z"><saml:AudienceRestriction>"#,
+            "<saml:Audience>urn:amazon:webservices</saml:Audience></saml:AudienceRestriction>",
+            "</saml:Conditions><saml:AttributeStatement><saml:Attribute ",
+            r#"Name="https://aws.amazon.com/SAML/Attributes/Role">"#,
+            "<saml:AttributeValue>arn:r,arn:p</saml:AttributeValue></saml:Attribute>",
+            r#"<saml:Attribute Name="https://aws.amazon.com/SAML/Attributes/RoleSessionName">"#,
+            "<saml:AttributeValue>ada</saml:AttributeValue></saml:Attribute>",
+            "</saml:AttributeStatement></saml:Assertion>",
+        ),
+        id = id,
+        signature = signature,
+        subject = subject,
     )
 }
 
 fn response(content: &str) -> String {
     format!(
-        r#"<samlp:Response xmlns:samlp="urn:oasis:names:tc:SAML:2.0:protocol" ID="_r1" Version="2.0" IssueInstant="2027-01-15T08:00:00Z"><samlp:Status><samlp:StatusCode Value="urn:oasis:names:tc:SAML:2.0:status:Success"/></samlp:Status>{content}</samlp:Response>"#
+        concat!(
+            r#"<samlp:Response xmlns:samlp="urn:oasis:names:tc:SAML:2.0:protocol" ID="_r1" "#,
+            r#"Version="2.0" IssueInstant="2027-01-15T08:00:00Z"><samlp:Status><samlp:StatusCode "#,
+            r#"Value="urn:oasis:names:tc:SAML:2.0:status:Success"/>"#,
+            "</samlp:Status>{content}</samlp:Response>",
+        ),
+        content = content,
     )
 }
 
@@ -184,11 +220,7 @@ fn rejects_tampered_response() {
     }
     let other = Provider::new();
     assert_eq!(other.verify(&signed), Err(SamlError::Signature));
-    assert_eq!(
-        provider.verify(&unsigned_response()),
-        Err(SamlError::Signature),
-        "not signed at all"
-    );
+    assert_eq!(provider.verify(&unsigned_response()), Err(SamlError::Signature), "unsigned");
 }
 
 /// The eight signature wrapping attacks (Somorovsky et al., "On Breaking SAML", 2012), plus
@@ -256,16 +288,19 @@ fn rejects_unsupported_signature_forms() {
     let transforms = [
         // Transforms that could exclude content from the signature.
         (
-            "http://www.w3.org/2000/09/xmldsig#enveloped-signature\"/><ds:Transform Algorithm=\"http://www.w3.org/2001/10/xml-exc-c14n#",
+            "http://www.w3.org/2000/09/xmldsig#enveloped-signature\"/><ds:Transform \
+             Algorithm=\"http://www.w3.org/2001/10/xml-exc-c14n#",
             "http://www.w3.org/2001/10/xml-exc-c14n#",
         ),
         (
             "<ds:Transforms>",
-            "<ds:Transforms><ds:Transform Algorithm=\"http://www.w3.org/TR/1999/REC-xpath-19991116\"><ds:XPath>1</ds:XPath></ds:Transform>",
+            "<ds:Transforms><ds:Transform Algorithm=\"http://www.w3.org/TR/1999/\
+             REC-xpath-19991116\"><ds:XPath>1</ds:XPath></ds:Transform>",
         ),
         (
             "<ds:CanonicalizationMethod Algorithm=\"http://www.w3.org/2001/10/xml-exc-c14n#\"",
-            "<ds:CanonicalizationMethod Algorithm=\"http://www.w3.org/TR/2001/REC-xml-c14n-20010315\"",
+            "<ds:CanonicalizationMethod \
+             Algorithm=\"http://www.w3.org/TR/2001/REC-xml-c14n-20010315\"",
         ),
         ("xml-exc-c14n#\"/></ds:Transforms>", "xml-exc-c14n#WithComments\"/></ds:Transforms>"),
         (
@@ -284,7 +319,9 @@ fn rejects_unsupported_signature_forms() {
     }
     let inclusive = SIGNATURE.replacen(
         "xml-exc-c14n#\"/></ds:Transforms>",
-        "xml-exc-c14n#\"><ec:InclusiveNamespaces xmlns:ec=\"http://www.w3.org/2001/10/xml-exc-c14n#\" PrefixList=\"xs\"/></ds:Transform></ds:Transforms>",
+        "xml-exc-c14n#\"><ec:InclusiveNamespaces \
+         xmlns:ec=\"http://www.w3.org/2001/10/xml-exc-c14n#\" \
+         PrefixList=\"xs\"/></ds:Transform></ds:Transforms>",
         1,
     );
     // The prefix is not in scope, so the canonical form is unchanged.
@@ -301,7 +338,8 @@ fn rejects_wrong_audience_recipient_time_or_issuer() {
     };
     let audience = "<saml:Audience>urn:amazon:webservices";
     assert_eq!(rejected(audience, "<saml:Audience>urn:other"), SamlError::Audience);
-    let restriction = "<saml:AudienceRestriction><saml:Audience>urn:amazon:webservices</saml:Audience></saml:AudienceRestriction>";
+    let restriction = "<saml:AudienceRestriction><saml:Audience>urn:amazon:webservices</\
+         saml:Audience></saml:AudienceRestriction>";
     assert_eq!(rejected(restriction, ""), SamlError::Audience);
     let both = restriction.to_owned() + &restriction.replace("urn:amazon:webservices", "urn:other");
     assert_eq!(rejected(restriction, &both), SamlError::Audience);
@@ -330,11 +368,11 @@ fn rejects_wrong_audience_recipient_time_or_issuer() {
     );
     assert_eq!(
         rejected("NotBefore=\"2027-01-15T08:00:00Z\"", "NotBefore=\"2027-01-15T08:02:00Z\""),
-        SamlError::NotYet
+        SamlError::NotYetValid
     );
     let issued = "Version=\"2.0\" IssueInstant=\"2027-01-15T08:00:00Z\"><saml";
     assert_eq!(rejected(issued, &issued.replace("08:00", "07:54")), SamlError::Expired);
-    assert_eq!(rejected(issued, &issued.replace("08:00", "08:02")), SamlError::NotYet);
+    assert_eq!(rejected(issued, &issued.replace("08:00", "08:02")), SamlError::NotYetValid);
     let issuer = "<saml:Issuer>https://idp.example.com/saml";
     assert_eq!(rejected(issuer, "<saml:Issuer>https://evil.example.com/saml"), SamlError::Issuer);
     assert_eq!(rejected("status:Success", "status:Responder"), SamlError::Rejected);
@@ -374,7 +412,7 @@ fn rejects_hostile_xml() {
     rejected(&response(""));
     assert!(matches!(
         verify_at("%%%", &provider.metadata, ISSUED),
-        Err(SamlError::Malformed("it is not base64"))
+        Err(SamlError::Malformed("the response is not valid base64"))
     ));
     let huge = "A".repeat(100_004);
     assert!(verify_at(&huge, &provider.metadata, ISSUED).is_err());
@@ -406,7 +444,9 @@ fn reports_invalid_attributes_like_aws() {
     assert!(error_message("arn:r,arn:p", "arn:r").contains("a role and a provider"));
     let with_attribute = |name: &str, value: &str| {
         let attribute = format!(
-            "<saml:AttributeStatement><saml:Attribute Name=\"https://aws.amazon.com/SAML/Attributes/{name}\"><saml:AttributeValue>{value}</saml:AttributeValue></saml:Attribute>"
+            "<saml:AttributeStatement><saml:Attribute Name=\"https://aws.amazon.com/SAML/\
+             Attributes/{name}\"><saml:AttributeValue>{value}</saml:AttributeValue></\
+             saml:Attribute>"
         );
         error_message("<saml:AttributeStatement>", &attribute)
     };
@@ -450,7 +490,11 @@ static SIGNED: LazyLock<(SamlMetadata, Vec<u8>, SamlIdentity)> = LazyLock::new(|
 
 proptest! {
     #[test]
-    fn mutation_never_changes_identity(index in any::<Index>(), byte in any::<u8>(), cut in any::<bool>()) {
+    fn mutation_never_changes_identity(
+        index in any::<Index>(),
+        byte in any::<u8>(),
+        cut in any::<bool>(),
+    ) {
         let (metadata, signed, expected) = &*SIGNED;
         let mut changed = signed.clone();
         let index = index.index(changed.len());
@@ -465,7 +509,10 @@ proptest! {
     }
 
     #[test]
-    fn hostile_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), text in "[<>/a-c:=\"'&;!\\[\\]\\-? ]{0,80}") {
+    fn hostile_bytes_never_panic(
+        bytes in prop::collection::vec(any::<u8>(), 0..300),
+        text in "[<>/a-c:=\"'&;!\\[\\]\\-? ]{0,80}",
+    ) {
         let (metadata, ..) = &*SIGNED;
         prop_assert!(verify_at(&STANDARD.encode(&bytes), metadata, ISSUED).is_err());
         prop_assert!(verify_at(&STANDARD.encode(&text), metadata, ISSUED).is_err());

@@ -30,7 +30,7 @@ fn check_cost(text: &str) -> Result<(), SamlError> {
     let namespaces = text.matches("xmlns").count();
     let attributes = text.split('<').map(|part| part.bytes().filter(|b| *b == b'=').count()).max();
     if namespaces > NAMESPACES_MAX || attributes > Some(ATTRIBUTES_MAX) {
-        return Err(SamlError::Malformed("it has too many namespaces or attributes"));
+        return Err(SamlError::Malformed("too many namespaces or attributes"));
     }
     Ok(())
 }
@@ -44,17 +44,19 @@ pub(super) fn parse(text: &str) -> Result<Document<'_>, SamlError> {
     check_cost(text)?;
     let options = ParsingOptions { nodes_limit: NODES_MAX, ..ParsingOptions::default() };
     let document = Document::parse_with_options(text, options)
-        .map_err(|_| SamlError::Malformed("it is not well-formed XML without a DTD"))?;
+        .map_err(|_| SamlError::Malformed("the XML is not well-formed or has a DTD"))?;
     let mut depth = 0_usize;
     let mut node = document.root();
     // Traverse iteratively, so that untrusted input cannot overflow the stack.
     loop {
         if node.node_type() == NodeType::PI {
-            return Err(SamlError::Malformed("it has a processing instruction"));
+            return Err(SamlError::Malformed("processing instructions are not allowed"));
         }
         let has_long_name = node.attributes().any(|a| a.range_qname().len() > NAME_BYTES_MAX);
         if has_long_name || depth > DEPTH_MAX {
-            return Err(SamlError::Malformed("it is too deep, or has too long names"));
+            return Err(SamlError::Malformed(
+                "the XML is nested too deeply or has an overlong name",
+            ));
         }
         if let Some(child) = node.first_child() {
             (node, depth) = (child, depth + 1);

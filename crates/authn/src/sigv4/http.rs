@@ -115,10 +115,11 @@ impl SignatureParams {
         let mut parts = BTreeMap::new();
         for part in rest.split(',') {
             let (name, value) = part.trim().split_once('=').ok_or(INCOMPLETE(
-                "Authorization header requires 'Credential', 'Signature' and 'SignedHeaders' parameters",
+                "Authorization header requires 'Credential', 'Signature' and 'SignedHeaders' \
+                 parameters",
             ))?;
             if parts.insert(name, value).is_some() {
-                return Err(INCOMPLETE("a part of the Authorization header is given twice"));
+                return Err(INCOMPLETE("the Authorization header has a duplicate parameter"));
             }
         }
         let mut part =
@@ -150,9 +151,9 @@ impl SignatureParams {
                 continue;
             }
             let value = String::from_utf8(unescape(value))
-                .map_err(|_| INCOMPLETE("a query parameter of the signature is no text"))?;
+                .map_err(|_| INCOMPLETE("a signature query parameter is not valid UTF-8"))?;
             if params.insert(name, value).is_some() {
-                return Err(INCOMPLETE("a query parameter of the signature is given twice"));
+                return Err(INCOMPLETE("a signature query parameter is duplicated"));
             }
         }
         let expires = params.remove("X-Amz-Expires");
@@ -187,7 +188,8 @@ impl RequestSignature {
         let params = match (request.header)("authorization") {
             Some(_) if is_in_query => {
                 return Err(INCOMPLETE(
-                    "sign in the Authorization header or in the query, not both",
+                    "the signature must be in either the Authorization header or the query, not \
+                     both",
                 ));
             }
             Some(authorization) => SignatureParams::from_header(&authorization, request)?,
@@ -205,7 +207,7 @@ impl RequestSignature {
             ));
         }
         if params.amz_date.get(..8) != Some(date) {
-            return Err(INCOMPLETE("the date of the credential must be that of the request"));
+            return Err(INCOMPLETE("the credential's date must match the request's date"));
         }
         let mut signature = [0; 32];
         hex::decode_to_slice(&params.signature, &mut signature)
@@ -261,7 +263,7 @@ impl RequestSignature {
     fn canonical_request(&self, request: &HttpRequest<'_>) -> Result<String, AuthnError> {
         let names: Vec<&str> = self.signed_headers.split(';').collect();
         if names.len() > SIGNED_HEADERS_MAX || !names.is_sorted() {
-            return Err(INCOMPLETE("'SignedHeaders' must be at most 64 names in order"));
+            return Err(INCOMPLETE("'SignedHeaders' must be at most 64 names in sorted order"));
         }
         let covers = |name: &str| names.contains(&name);
         if !covers("host") {

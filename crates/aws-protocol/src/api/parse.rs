@@ -104,9 +104,9 @@ struct RawError {
 /// An invalid service model.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ModelError {
-    #[error("the service model is no JSON of the expected form")]
+    #[error("the service model is not JSON of the expected structure")]
     Json(#[from] serde_json::Error),
-    #[error("the service model names the shape `{0}`, which it does not have")]
+    #[error("the service model refers to undefined shape `{0}`")]
     Shape(String),
     #[error("the shape `{0}` has the unknown type `{1}`")]
     Type(String, String),

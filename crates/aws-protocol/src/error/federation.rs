@@ -13,7 +13,7 @@ impl From<OidcError> for AwsError {
             | OidcError::MissingClaim(_)
             | OidcError::Audience
             | OidcError::Issuer
-            | OidcError::NotYet { .. }
+            | OidcError::NotYetValid { .. }
             | OidcError::Claim(_)
             | OidcError::UnknownKey
             | OidcError::Signature => Code::InvalidIdentityToken,
@@ -32,7 +32,7 @@ impl From<SamlError> for AwsError {
             | SamlError::Issuer
             | SamlError::Audience
             | SamlError::Recipient
-            | SamlError::NotYet
+            | SamlError::NotYetValid
             | SamlError::Attribute(_) => Code::InvalidIdentityToken,
         };
         Self::new(code, e.to_string())

@@ -57,7 +57,8 @@ impl Violations {
         if self.messages.len() < VIOLATIONS_MAX {
             let space = if value.is_empty() { "" } else { " " };
             self.messages.push(format!(
-                "Value{space}{value} at '{path}' failed to satisfy constraint: Member must {constraint}"
+                "Value{space}{value} at '{path}' failed to satisfy constraint: Member must \
+                 {constraint}"
             ));
         }
     }
@@ -110,7 +111,8 @@ impl Violations {
         let message = match (self.messages.as_slice(), self.invalid_names.first()) {
             ([], None) => return Ok(()),
             ([], Some(path)) => format!(
-                "The specified value for {path} is invalid. It must contain only alphanumeric characters and/or the following: +=,.@_-"
+                "The specified value for {path} is invalid. It must contain only alphanumeric \
+                 characters and/or the following: +=,.@_-"
             ),
             ([one], _) => format!("1 validation error detected: {one}"),
             (all, _) => format!("{} validation errors detected: {}", all.len(), all.join("; ")),

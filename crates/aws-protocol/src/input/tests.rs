@@ -18,7 +18,8 @@ fn parse_error(operation: &str, form: &str) -> (Code, String) {
 
 #[test]
 fn parses_lists_structures_and_scalars() {
-    let form = "UserName=ada&Path=/dev/&Tags.member.2.Key=b&Tags.member.2.Value=&Tags.member.1.Key=a&Tags.member.1.Value=1&Unknown=x";
+    let form = "UserName=ada&Path=/dev/&Tags.member.2.Key=b&Tags.member.2.Value=&\
+         Tags.member.1.Key=a&Tags.member.1.Value=1&Unknown=x";
     let fields = input("CreateUser", form).unwrap();
     assert_eq!(fields.text("UserName"), Some("ada"));
     let tags: Vec<_> = fields.structures("Tags").map(|t| t.text_or_empty("Key")).collect();
@@ -30,7 +31,9 @@ fn parses_lists_structures_and_scalars() {
     assert_eq!(fields.get("Tags"), Some(&Value::List(Vec::new())));
     let fields = input(
         "SimulateCustomPolicy",
-        "PolicyInputList.member.1=x&ActionNames.member.1=iam:GetUser&ContextEntries.member.1.ContextKeyName=aws:username&ContextEntries.member.1.ContextKeyValues.member.1=a",
+        "PolicyInputList.member.1=x&ActionNames.member.1=iam:GetUser&\
+         ContextEntries.member.1.ContextKeyName=aws:username&\
+         ContextEntries.member.1.ContextKeyValues.member.1=a",
     );
     let fields = fields.unwrap();
     let entry = fields.structures("ContextEntries").next().unwrap();
@@ -45,50 +48,60 @@ fn violations_match_aws_messages() {
     check(
         "CreateUser",
         "",
-        "1 validation error detected: Value null at 'userName' failed to satisfy constraint: Member must not be null",
+        "1 validation error detected: Value null at 'userName' failed to satisfy constraint: \
+         Member must not be null",
     );
     let long = "a".repeat(65);
     check(
         "CreateUser",
         &format!("UserName={long}"),
         &format!(
-            "1 validation error detected: Value '{long}' at 'userName' failed to satisfy constraint: Member must have length less than or equal to 64"
+            "1 validation error detected: Value '{long}' at 'userName' failed to satisfy \
+             constraint: Member must have length less than or equal to 64"
         ),
     );
     check(
         "CreateUser",
         "UserName=a%20b",
-        "The specified value for userName is invalid. It must contain only alphanumeric characters and/or the following: +=,.@_-",
+        "The specified value for userName is invalid. It must contain only alphanumeric \
+         characters and/or the following: +=,.@_-",
     );
     check(
         "ListUsers",
         "MaxItems=1001",
-        "1 validation error detected: Value '1001' at 'maxItems' failed to satisfy constraint: Member must have value less than or equal to 1000",
+        "1 validation error detected: Value '1001' at 'maxItems' failed to satisfy constraint: \
+         Member must have value less than or equal to 1000",
     );
     check(
         "UpdateAccessKey",
         "AccessKeyId=AKIAIOSFODNN7EXAMPLE&Status=On",
-        "1 validation error detected: Value 'On' at 'status' failed to satisfy constraint: Member must satisfy enum value set: [Active, Inactive, Expired]",
+        "1 validation error detected: Value 'On' at 'status' failed to satisfy constraint: \
+         Member must satisfy enum value set: [Active, Inactive, Expired]",
     );
     check(
         "CreateUser",
         "UserName=ada&Tags.member.1.Value=v",
-        "1 validation error detected: Value null at 'tags.1.member.key' failed to satisfy constraint: Member must not be null",
+        "1 validation error detected: Value null at 'tags.1.member.key' failed to satisfy \
+         constraint: Member must not be null",
     );
     check(
         "CreateRole",
         "RoleName=r",
-        "1 validation error detected: Value null at 'assumeRolePolicyDocument' failed to satisfy constraint: Member must not be null",
+        "1 validation error detected: Value null at 'assumeRolePolicyDocument' failed to satisfy \
+         constraint: Member must not be null",
     );
     check(
         "CreateLoginProfile",
         "UserName=ada&Password=%01",
-        "1 validation error detected: Value at 'password' failed to satisfy constraint: Member must satisfy regular expression pattern: [\\u0009\\u000A\\u000D\\u0020-\\u00FF]+",
+        "1 validation error detected: Value at 'password' failed to satisfy constraint: Member \
+         must satisfy regular expression pattern: [\\u0009\\u000A\\u000D\\u0020-\\u00FF]+",
     );
     check(
         "CreateUser",
         "Path=x",
-        "2 validation errors detected: Value 'x' at 'path' failed to satisfy constraint: Member must satisfy regular expression pattern: (\\u002F)|(\\u002F[\\u0021-\\u007E]+\\u002F); Value null at 'userName' failed to satisfy constraint: Member must not be null",
+        "2 validation errors detected: Value 'x' at 'path' failed to satisfy constraint: Member \
+         must satisfy regular expression pattern: (\\u002F)|(\\u002F[\\u0021-\\u007E]+\\u002F); \
+         Value null at 'userName' failed to satisfy constraint: Member must not be null",
     );
 }
 
@@ -107,19 +120,25 @@ proptest! {
     #[test]
     fn never_panics_on_arbitrary_forms(
         n in 0usize..180,
-        names in proptest::collection::vec("[A-Za-z]{0,6}(\\.(member|entry|key|value|[0-9]{1,3}|Tags)){0,5}", 0..8),
+        names in proptest::collection::vec(
+            "[A-Za-z]{0,6}(\\.(member|entry|key|value|[0-9]{1,3}|Tags)){0,5}",
+            0..8,
+        ),
         value in ".{0,20}",
     ) {
         let api = Service::Iam.api();
         let operation = api.operations().nth(n).unwrap();
-        let Some(Kind::Structure(members)) = operation.input.and_then(|i| api.shape(i)).map(|s| &s.kind) else { return Ok(()) };
+        let input = operation.input.and_then(|i| api.shape(i));
+        let Some(Kind::Structure(members)) = input.map(|s| &s.kind) else { return Ok(()) };
         let value = value.bytes().map(|b| format!("%{b:02x}")).collect::<Vec<_>>().concat();
         let nested = members.iter().zip(&names).map(|(m, n)| format!("{}.{n}={value}", m.name));
         let direct = members.iter().map(|m| format!("{}={value}", m.name));
         let text: Vec<String> = nested.chain(direct).collect();
         if let Ok(form) = Form::parse(&[&text.join("&")]) {
             match parse(api, operation, &form) {
-                Ok(fields) => prop_assert!(fields.iter().all(|(n, _)| members.iter().any(|m| m.name == n))),
+                Ok(fields) => prop_assert!(
+                    fields.iter().all(|(n, _)| members.iter().any(|m| m.name == n))
+                ),
                 Err(error) => prop_assert!(!error.message.is_empty()),
             }
         }

@@ -22,7 +22,12 @@ fn writes_members_in_published_order() {
     let output = Fields::new().with("User", user());
     assert_eq!(
         operation("CreateUser").encode_xml(&output, "id-1").unwrap(),
-        "<CreateUserResponse xmlns=\"https://iam.amazonaws.com/doc/2010-05-08/\"><CreateUserResult><User><Path>/</Path><UserName>a&lt;b&gt;&amp;c</UserName><UserId>AIDA1</UserId><Arn>arn:aws:iam::000000000001:user/a</Arn><CreateDate>2025-11-24T16:00:00Z</CreateDate></User></CreateUserResult><ResponseMetadata><RequestId>id-1</RequestId></ResponseMetadata></CreateUserResponse>"
+        "<CreateUserResponse xmlns=\"https://iam.amazonaws.com/doc/2010-05-08/\
+         \"><CreateUserResult><User><Path>/</Path><UserName>a&lt;b&gt;&amp;c</\
+         UserName><UserId>AIDA1</UserId><Arn>arn:aws:iam::000000000001:user/a</\
+         Arn><CreateDate>2025-11-24T16:00:00Z</CreateDate></User></\
+         CreateUserResult><ResponseMetadata><RequestId>id-1</RequestId></ResponseMetadata></\
+         CreateUserResponse>"
     );
 }
 
@@ -50,7 +55,8 @@ fn encodes_lists_maps_documents_and_empty_results() {
     let body = operation("DeleteUser").encode_xml(&Fields::new(), "i").unwrap();
     assert_eq!(
         body,
-        "<DeleteUserResponse xmlns=\"https://iam.amazonaws.com/doc/2010-05-08/\"><ResponseMetadata><RequestId>i</RequestId></ResponseMetadata></DeleteUserResponse>"
+        "<DeleteUserResponse xmlns=\"https://iam.amazonaws.com/doc/2010-05-08/\
+         \"><ResponseMetadata><RequestId>i</RequestId></ResponseMetadata></DeleteUserResponse>"
     );
 }
 
@@ -72,6 +78,9 @@ fn error_includes_code_and_message() {
     let error = AwsError::new(Code::NoSuchEntity, "The user with name <a> cannot be found.\u{1}");
     assert_eq!(
         error.body(Some(Service::Iam), "id-2"),
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?><ErrorResponse xmlns=\"https://iam.amazonaws.com/doc/2010-05-08/\"><Error><Type>Sender</Type><Code>NoSuchEntity</Code><Message>The user with name &lt;a&gt; cannot be found.\u{fffd}</Message></Error><RequestId>id-2</RequestId></ErrorResponse>"
+        "<?xml version=\"1.0\" encoding=\"UTF-8\"?><ErrorResponse xmlns=\"https://\
+         iam.amazonaws.com/doc/2010-05-08/\"><Error><Type>Sender</Type><Code>NoSuchEntity</\
+         Code><Message>The user with name &lt;a&gt; cannot be \
+         found.\u{fffd}</Message></Error><RequestId>id-2</RequestId></ErrorResponse>"
     );
 }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tidegate_proto::{
     cluster::v1::{self as cluster, cluster_service_server as cluster_server},
-    common::v1::{Evidence, ResponseMetadata},
+    common::v1::{ConsistencyMetadata, ResponseMetadata},
     propagation::v1::{self as propagation, propagation_service_server as propagation_server},
     sts::v1::{self as sts, sts_service_server as sts_server},
 };
@@ -51,8 +51,8 @@ pub(crate) fn test_ca() -> &'static TestCa {
 /// A scripted response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Reply {
-    Done,
-    Refuse(&'static str, bool),
+    Ok,
+    Error(&'static str, bool),
 }
 
 #[derive(Default)]
@@ -93,8 +93,9 @@ impl Server {
             runtime.unwrap().block_on(async move {
                 listener.set_nonblocking(true).unwrap();
                 let listener = TcpListener::from_std(listener).unwrap();
+                let incoming = TcpListenerStream::new(listener);
                 tokio::select! {
-                    served = serving.serve_with_incoming(TcpListenerStream::new(listener)) => served.unwrap(),
+                    served = serving.serve_with_incoming(incoming) => served.unwrap(),
                     _ = stopped => {}
                 }
             });
@@ -147,12 +148,12 @@ impl Services {
         metadata: &tonic::metadata::MetadataMap,
         response: A,
     ) -> Result<Response<A>, Status> {
-        assert!(metadata.contains_key("authorization"), "every call is signed");
+        assert!(metadata.contains_key("authorization"), "every call must be signed");
         self.calls.fetch_add(1, Ordering::Relaxed);
         let mut script = self.script.lock();
         let tokens = metadata.get("x-tidegate-at-least").map(|t| t.to_str().unwrap().to_owned());
         script.tokens.push(tokens.clone());
-        if let Some(Reply::Refuse(reason, retryable)) = script.replies.pop_front() {
+        if let Some(Reply::Error(reason, retryable)) = script.replies.pop_front() {
             let metadata = [("retryable", retryable.to_string()), ("node", "n1".to_owned())];
             let metadata = metadata.map(|(k, v)| (k.to_owned(), v));
             let details = ErrorDetails::with_error_info(reason, "tidegate.dev", metadata);
@@ -173,7 +174,7 @@ fn write_metadata(request_id: String) -> Option<ResponseMetadata> {
 }
 
 fn unused<T>() -> Result<Response<T>, Status> {
-    Err(Status::unimplemented("no test calls it"))
+    Err(Status::unimplemented("not used by any test"))
 }
 
 #[tonic::async_trait]
@@ -208,12 +209,12 @@ impl cluster_server::ClusterService for Services {
         &self,
         request: Request<cluster::DescribeClusterRequest>,
     ) -> Result<Response<cluster::DescribeClusterResponse>, Status> {
-        let consistency_metadata =
-            Some(Evidence { token: "described".to_owned(), ..Evidence::default() });
-        let response = cluster::DescribeClusterResponse {
-            evidence: consistency_metadata,
-            ..Default::default()
-        };
+        let consistency_metadata = Some(ConsistencyMetadata {
+            token: "described".to_owned(),
+            ..ConsistencyMetadata::default()
+        });
+        let response =
+            cluster::DescribeClusterResponse { consistency_metadata, ..Default::default() };
         self.respond(request.metadata(), response)
     }
 
@@ -351,7 +352,7 @@ impl propagation_server::PropagationService for Services {
         self.respond(request.metadata(), ())?;
         let script = self.script.lock();
         let arrival = |node: &String| {
-            Event::Arrival(propagation::Arrival { node: node.clone(), ..Default::default() })
+            Event::Arrival(propagation::NodeArrival { node: node.clone(), ..Default::default() })
         };
         let mut events: Vec<_> = script.arrivals.iter().map(arrival).collect();
         if script.finishes {

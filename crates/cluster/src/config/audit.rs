@@ -13,9 +13,9 @@ pub use super::sink_target::SinkTarget;
 pub struct AuditConfig {
     /// The parent directory of the audit log, which is stored in `nN` for node N. Defaults to the
     /// data directory.
-    pub folder: Option<PathBuf>,
+    pub directory: Option<PathBuf>,
     /// How long records are kept, in days.
-    pub keep_days: u32,
+    pub retention_days: u32,
     /// How long records stay in the search index, in days. Older ones are found by scanning.
     pub search_days: u32,
     /// Disk space reserved for records of changes and issued credentials, in bytes.
@@ -26,9 +26,9 @@ pub struct AuditConfig {
     /// How to handle changes while this node cannot write audit records.
     pub on_failure: OnFailure,
     /// Milliseconds between log files.
-    pub files_every_ms: u64,
-    /// Milliseconds between digests. Must be at least `files_every_ms`.
-    pub digests_every_ms: u64,
+    pub file_interval_ms: u64,
+    /// Milliseconds between digests. Must be at least `file_interval_ms`.
+    pub digest_interval_ms: u64,
     /// Patterns of the hosts that accounts may deliver records to, such as `*.example.com`.
     pub account_hosts: Vec<String>,
     /// Whether those hosts may have private addresses.
@@ -44,21 +44,21 @@ pub struct AuditConfig {
 impl AuditConfig {
     /// Returns the directory of a node's audit log, if it is not the data directory.
     pub fn directory_of(&self, node: u64) -> Option<PathBuf> {
-        self.folder.as_ref().map(|directory| directory.join(format!("n{node}")))
+        self.directory.as_ref().map(|directory| directory.join(format!("n{node}")))
     }
 }
 
 impl Default for AuditConfig {
     fn default() -> Self {
         Self {
-            folder: None,
-            keep_days: 397,
+            directory: None,
+            retention_days: 397,
             search_days: 100,
             reserve_bytes: 256 << 20,
             daily_bytes_max: 8 << 30,
-            on_failure: OnFailure::Refuse,
-            files_every_ms: 300_000,
-            digests_every_ms: 3_600_000,
+            on_failure: OnFailure::Reject,
+            file_interval_ms: 300_000,
+            digest_interval_ms: 3_600_000,
             account_hosts: Vec::new(),
             private_hosts: false,
             ca: None,
@@ -73,7 +73,7 @@ impl Default for AuditConfig {
 #[serde(rename_all = "lowercase")]
 pub enum OnFailure {
     /// Reject them and raise an alarm.
-    Refuse,
+    Reject,
     /// Accept them and raise an alarm.
     Alarm,
 }
@@ -140,16 +140,16 @@ impl AuditConfig {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         let invalid =
             |key, reason: &str| Err(ConfigError::Value { key, reason: reason.to_owned() });
-        if self.search_days == 0 || self.search_days > self.keep_days {
-            return invalid("audit.search_days", "it must lie between 1 and audit.keep_days");
+        if self.search_days == 0 || self.search_days > self.retention_days {
+            return invalid("audit.search_days", "must be between 1 and audit.retention_days");
         }
         if self.daily_bytes_max < 1 << 20 {
-            return invalid("audit.daily_bytes_max", "at least 1048576 are needed");
+            return invalid("audit.daily_bytes_max", "must be at least 1048576");
         }
-        if !(1_000..=self.digests_every_ms).contains(&self.files_every_ms) {
+        if !(1_000..=self.digest_interval_ms).contains(&self.file_interval_ms) {
             return invalid(
-                "audit.files_every_ms",
-                "it must lie between 1000 and audit.digests_every_ms",
+                "audit.file_interval_ms",
+                "must be between 1000 and audit.digest_interval_ms",
             );
         }
         let mut names = BTreeSet::new();
@@ -158,7 +158,7 @@ impl AuditConfig {
                 return invalid("audit.sinks", &format!("`{}`: {reason}", sink.name));
             }
             if !names.insert(&sink.name) {
-                return invalid("audit.sinks", &format!("two sinks have the name `{}`", sink.name));
+                return invalid("audit.sinks", &format!("duplicate sink name `{}`", sink.name));
             }
         }
         Ok(())

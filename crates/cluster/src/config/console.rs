@@ -60,7 +60,10 @@ impl ConsoleConfig {
         let invalid =
             |key, reason: &str| Err(ConfigError::Value { key, reason: reason.to_owned() });
         if self.certificate.is_some() != self.key.is_some() {
-            return invalid("console.key", "a certificate and its key are named together");
+            return invalid(
+                "console.key",
+                "console.certificate and console.key must be set together",
+            );
         }
         let is_origin = Url::parse(&self.url).is_ok_and(|url| {
             (url.scheme() == "https" || self.is_plain_http())
@@ -72,7 +75,7 @@ impl ConsoleConfig {
         }
         invalid(
             "console.url",
-            "an origin such as https://iam.example.com is needed: no path, and no IP address",
+            "must be an origin such as https://iam.example.com, without a path or IP address",
         )
     }
 }
@@ -87,8 +90,8 @@ mod tests {
 
     #[test]
     fn url_must_be_canonical_secure_origin() {
-        for good in ["https://iam.example", "https://iam.example:8443", "http://localhost:7801"] {
-            assert!(with_url(good).check("[::]:1").is_ok(), "{good}");
+        for valid in ["https://iam.example", "https://iam.example:8443", "http://localhost:7801"] {
+            assert!(with_url(valid).check("[::]:1").is_ok(), "{valid}");
         }
         for bad in ["", "http://iam.example", "https://iam.example/", "https://iam.example:443"] {
             assert!(with_url(bad).check("[::]:1").is_err(), "{bad}");

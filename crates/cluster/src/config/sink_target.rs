@@ -63,16 +63,16 @@ impl SinkTarget {
             self.name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
         require(
             has_valid_chars && (3..=63).contains(&self.name.len()),
-            "a name has 3 to 63 small letters, digits and hyphens",
+            "the name must have 3 to 63 lowercase letters, digits and hyphens",
         )?;
         let texts = [&self.address, &self.region, &self.access_key_id, &self.secret];
         require(
             texts.iter().all(|text| text.len() <= TEXT_BYTES_MAX),
-            "a setting has more than 2048 bytes",
+            "each setting must be at most 2048 bytes",
         )?;
         require(
             !(self.alarms_only && self.bucket().is_some()),
-            "only syslog and webhooks can get alarms alone",
+            "only syslog and webhook sinks can be limited to alarms",
         )?;
         let url = self.url();
         let is_url = matches!(url.scheme_str(), Some("https" | "http"))
@@ -80,10 +80,14 @@ impl SinkTarget {
         match &*self.kind {
             "folder" => require(
                 !self.address.is_empty() && !self.address.contains("://"),
-                "the address of a folder is its path",
+                "the address of a folder sink must be a path",
             ),
-            "syslog" => require(url.port().is_some(), "the address of syslog is HOST:PORT"),
-            "webhook" => require(is_url, "the address of a webhook is a URL without a user"),
+            "syslog" => {
+                require(url.port().is_some(), "the address of a syslog sink must be HOST:PORT")
+            }
+            "webhook" => {
+                require(is_url, "the address of a webhook sink must be a URL without credentials")
+            }
             "s3" => {
                 let is_valid_segment = |part: &str| {
                     !part.is_empty()
@@ -97,14 +101,15 @@ impl SinkTarget {
                     && path.split('/').all(is_valid_segment);
                 require(
                     is_bucket_url,
-                    "the address of a bucket is https://HOST/BUCKET or https://HOST/BUCKET/PREFIX",
+                    "the address of an s3 sink must be https://HOST/BUCKET or \
+                     https://HOST/BUCKET/PREFIX",
                 )?;
                 require(
                     has_secret && !self.access_key_id.is_empty(),
-                    "a bucket needs an access key id and its secret",
+                    "an s3 sink requires an access key ID and its secret",
                 )
             }
-            _ => Err("the kind is folder, s3, syslog or webhook"),
+            _ => Err("the kind must be folder, s3, syslog or webhook"),
         }
     }
 }

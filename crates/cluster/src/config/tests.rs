@@ -29,7 +29,7 @@ fn example() -> NodeConfig {
             address: "127.0.0.1:7502".into(),
             grpc: String::new(),
         }],
-        founding: None,
+        bootstrap: None,
         store: StoreConfig::default(),
         raft: RaftConfig::default(),
         gossip: GossipConfig::default(),
@@ -38,8 +38,8 @@ fn example() -> NodeConfig {
         federation: FederationConfig::default(),
         links: Vec::new(),
         audit: audit::AuditConfig::default(),
-        relearn: false,
-        distrust: None,
+        resync: false,
+        revoke_node: None,
     }
 }
 
@@ -83,7 +83,7 @@ fn links_are_validated_and_require_development_mode() {
     };
     let development = |development, link: &LinkConfig| {
         let mut config = example();
-        config.founding = Some(BootstrapConfig {
+        config.bootstrap = Some(BootstrapConfig {
             development,
             groups: 4,
             voters: vec![config.node],

@@ -20,8 +20,8 @@ impl Queues {
         let turn = self.turns.next(!self.urgent.is_empty(), !self.normal.is_empty());
         let (queue, urgent) = match turn {
             SchedulerStep::Urgent => (&mut self.urgent, true),
-            SchedulerStep::Rest => (&mut self.normal, false),
-            SchedulerStep::Ends => return None,
+            SchedulerStep::Normal => (&mut self.normal, false),
+            SchedulerStep::Flush => return None,
         };
         let input = queue.try_recv().ok()?;
         self.turns.record_input(urgent, input.weight());
@@ -48,9 +48,9 @@ impl GossipInput {
     fn weight(&self) -> Weight {
         let mut weight = Weight::default();
         match self {
-            Self::Said { message, .. } => weight += message.weight(),
+            Self::Verified { message, .. } => weight += message.weight(),
             Self::Received { message, .. } => weight.bytes += message.len(),
-            Self::Appended { frame, .. } | Self::HandedOver(frame) => weight += frame.weight(),
+            Self::Appended { frame, .. } | Self::Transferred(frame) => weight += frame.weight(),
             Self::Committed { frames, .. } => {
                 frames.iter().map(Frame::weight).for_each(|frame| weight += frame);
             }

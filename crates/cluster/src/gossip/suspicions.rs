@@ -25,7 +25,7 @@ pub enum SelfCheckVerdict {
     /// The hashes began to differ while this node ran. The signer may be the corrupt one.
     Differs,
     /// The hashes have differed since this node read its store.
-    Damaged,
+    Corrupt,
 }
 
 /// A shared record of the groups in which this node's state differed from a voter's.

@@ -14,7 +14,7 @@ impl GossipDriver {
         // Do not start what cannot be stored. The sender retries, and the staleness bound reflects
         // the lag. Node-local records are small and have reserved space.
         if records && !message.is_urgent() && self.store.engine().is_nearly_full() {
-            tracing::debug!(%from, "records were set aside: the disk is nearly full");
+            tracing::debug!(%from, "dropped records: the disk is nearly full");
             return;
         }
         let records = AttestedStore { store: &self.store, attestation: &self.attestation };

@@ -24,7 +24,7 @@ pub(super) fn apply_record(view: &mut View, record: &Record) -> Result<(), BadRe
         Some(state) => AnyGroupState::Accounts(state),
         None => AnyGroupState::new(group),
     };
-    let result = state.absorb(record);
+    let result = state.apply_record(record);
     if let AnyGroupState::Accounts(state) = state {
         view.groups.insert(group.0, state);
     }
@@ -81,7 +81,7 @@ impl GossipDriver {
             }
         };
         if let Err(error) = discard() {
-            tracing::error!(%error, %group, "a group could not be fetched anew");
+            tracing::error!(%error, %group, "failed to resync Raft group");
             return;
         }
         self.digests.reset(group);
@@ -104,7 +104,7 @@ impl GossipDriver {
             self.sweep(&writer, now)
         };
         if let Err(error) = result {
-            tracing::error!(%error, "the records of nodes could not be tended");
+            tracing::error!(%error, "failed to maintain node-local records");
         }
     }
 
@@ -131,7 +131,7 @@ impl GossipDriver {
         let old = self.local_log.origin(writer);
         let incarnation =
             self.local_log.reincarnate(writer, self.replica.latest_incarnation()).await?;
-        tracing::error!(incarnation, "this node goes on under a fresh incarnation");
+        tracing::error!(incarnation, "continuing under a new incarnation");
         self.replica.set_incarnation(incarnation);
         self.has_lost_writes = false;
         let mut writes = self.local_log.inherited_writes(writer, old)?;
@@ -145,7 +145,10 @@ impl GossipDriver {
         tokio::spawn(async move {
             for part in writes.chunks(REWRITE_BATCH_SIZE) {
                 if let Err(error) = local_log.append(part.to_vec()).await {
-                    tracing::error!(%error, "what was written under the old incarnation was not written again");
+                    tracing::error!(
+                        %error,
+                        "failed to rewrite records of the previous incarnation"
+                    );
                 }
             }
         });

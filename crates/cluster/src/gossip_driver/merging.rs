@@ -15,11 +15,11 @@ const RECORDS_PER_STEP: usize = 128;
 fn split_into_steps(merges: Vec<MergeBatch>) -> Vec<Vec<MergeBatch>> {
     // The end of a full state is compared with the store, and a partial catch-up is not published.
     let needs_own_step = |merge: &MergeBatch| !merge.publish || merge.replaced.is_some();
-    let mut split_into_steps: Vec<Vec<MergeBatch>> = Vec::new();
+    let mut steps: Vec<Vec<MergeBatch>> = Vec::new();
     let mut records = 0;
     for merge in merges {
         records += merge.writes.len();
-        match split_into_steps.last_mut() {
+        match steps.last_mut() {
             Some(step)
                 if records <= RECORDS_PER_STEP
                     && !needs_own_step(&merge)
@@ -29,11 +29,11 @@ fn split_into_steps(merges: Vec<MergeBatch>) -> Vec<Vec<MergeBatch>> {
             }
             _ => {
                 records = merge.writes.len();
-                split_into_steps.push(vec![merge]);
+                steps.push(vec![merge]);
             }
         }
     }
-    split_into_steps
+    steps
 }
 
 impl GossipDriver {
@@ -77,7 +77,10 @@ impl GossipDriver {
         }
         if let Some(dot) = self.local_log.enforce_quota(&mut writes)? {
             self.metrics.alarms.inc();
-            tracing::error!(%dot, "a node writes more than `limits.written_bytes_max` allows: the rest is dropped");
+            tracing::error!(
+                %dot,
+                "a node exceeded `limits.local_log_bytes_max`; dropping its remaining records"
+            );
         }
         let (mut batch, changes) = self.store.merge(&writes, &clock, replaced.as_ref())?;
         for (proof, (origin, upto)) in &heads {

@@ -16,7 +16,7 @@ impl GossipDriver {
         match self.store.committer().try_sync().await {
             Ok(()) => {}
             Err(error @ StoreError::Full { .. }) => {
-                tracing::error!(%error, "what was merged waits for room on the disk");
+                tracing::error!(%error, "disk is full; delaying merged changes");
                 self.pending.retry_at = self.platform.monotonic() + FULL_DISK_RETRY_INTERVAL;
                 return Ok(());
             }
@@ -84,7 +84,7 @@ impl GossipDriver {
             for record in records {
                 let result = local_records::apply_record(view, record);
                 if let Err(error) = result {
-                    tracing::error!(%error, dot = %record.dot, "a record was set aside");
+                    tracing::error!(%error, dot = %record.dot, "skipped invalid record");
                     self.metrics.alarms.inc();
                 }
             }
@@ -92,7 +92,7 @@ impl GossipDriver {
         });
         for group in replaced_groups {
             if let Err(error) = joining::delete(&self.store, *group) {
-                tracing::warn!(%error, %group, "it was not written down that the group is here");
+                tracing::warn!(%error, %group, "failed to record that the resync is complete");
             }
         }
         for (origin, sequence) in positions.iter() {

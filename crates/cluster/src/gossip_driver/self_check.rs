@@ -21,7 +21,7 @@ impl GossipDriver {
     /// Checks every group before anything is merged, when a mismatch can only come from the store.
     pub(super) fn self_check_at_startup(&self) {
         for placement in self.views.load().directory.placements() {
-            self.self_check_as(GroupId(placement.group), SelfCheckVerdict::Damaged);
+            self.self_check_as(GroupId(placement.group), SelfCheckVerdict::Corrupt);
         }
     }
 
@@ -64,7 +64,11 @@ impl GossipDriver {
         };
         if known.is_none() {
             self.metrics.alarms.inc();
-            tracing::error!(%group, signer = %result.signer, "this node's state of the group is not the one that a voter has signed");
+            tracing::error!(
+                %group,
+                signer = %result.signer,
+                "local state of the Raft group does not match the hash signed by a voter"
+            );
             self.request_comparison(group);
         }
         true

@@ -108,7 +108,7 @@ async fn quarantine_overtakes_queued_changes() {
         let user = User { name: name.clone(), id: format!("AIDA{name}"), ..User::default() };
         let key = Key::User(ACCOUNT, name).encode();
         let message = push(group, sequence, key, &user);
-        gossip.send(GossipInput::Said { from: HOME, message }).await;
+        gossip.send(GossipInput::Verified { from: HOME, message }).await;
     }
     let theirs = Origin::Node { node: HOME, incarnation: 1 };
     let key = NodeLocalKey::Quarantine(ACCOUNT, "q".to_owned()).encode(theirs).unwrap();
@@ -122,13 +122,13 @@ async fn quarantine_overtakes_queued_changes() {
     };
     let message = push(theirs, 1, key, &quarantine);
     assert!(message.is_urgent());
-    gossip.send_urgent(GossipInput::Said { from: HOME, message }).await;
+    gossip.send_urgent(GossipInput::Verified { from: HOME, message }).await;
     let mut ticks = tokio::time::interval(Duration::from_secs(60));
     while views.load().region.quarantines().next().is_none() {
         assert!(driver.step(&mut queues, &mut ticks).await);
     }
     let before = views.load().positions.get(group);
-    assert!(before <= 129, "{before} changes went before it");
+    assert!(before <= 129, "{before} changes were published first");
     // The overtaken changes still arrive.
     while views.load().positions.get(group) < 10_000 {
         assert!(driver.step(&mut queues, &mut ticks).await);
@@ -143,7 +143,7 @@ async fn set_own_groups_waits_for_last_merge() {
     let group = Origin::Group { group: GroupId(1), generation: 0 };
     let user = User { name: "ada".to_owned(), id: "AIDAADA".to_owned(), ..User::default() };
     let message = push(group, 1, Key::User(ACCOUNT, user.name.clone()).encode(), &user);
-    gossip.send(GossipInput::Said { from: HOME, message }).await;
+    gossip.send(GossipInput::Verified { from: HOME, message }).await;
     let mut ticks = tokio::time::interval(Duration::from_secs(60));
     tokio::select! {
         biased;

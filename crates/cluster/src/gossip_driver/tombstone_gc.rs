@@ -91,7 +91,7 @@ mod tests {
         for second in 0..20u64 {
             let now = Duration::from_secs(second);
             if collection.is_due(now) {
-                assert_eq!(second % 2, 0, "four looks in eight seconds");
+                assert_eq!(second % 2, 0, "four samples in eight seconds");
                 collectable.extend(collection.sample(now, at(second)).map(|clock| (second, clock)));
             }
         }

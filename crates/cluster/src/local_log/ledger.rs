@@ -16,8 +16,8 @@ const QUARANTINES_KEPT: usize = (INCARNATIONS_MAX + 2) * NODE_MAX;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Category {
     Quarantines,
-    Voids,
-    Rest,
+    Revocations,
+    Other,
 }
 
 /// Stored bytes by origin and category.
@@ -44,8 +44,8 @@ impl Ledger {
             Some((NodeLocalKey::Quarantine(..), _)) => {
                 (Category::Quarantines, bytes.max(self.max_bytes / QUARANTINES_KEPT))
             }
-            Some((NodeLocalKey::Void(..), _)) => (Category::Voids, bytes),
-            _ => (Category::Rest, bytes),
+            Some((NodeLocalKey::SessionRevocation(..), _)) => (Category::Revocations, bytes),
+            _ => (Category::Other, bytes),
         }
     }
 
@@ -119,7 +119,7 @@ mod tests {
         assert_eq!((0..99).filter(|n| ledger.try_reserve(me, &last_used(1, *n), None)).count(), 14);
         assert!(
             ledger.try_reserve(me, &last_used(5, 0), Some(&last_used(5, 0))),
-            "a known cell moves on"
+            "updating an existing record still works"
         );
         assert!(ledger.try_reserve(
             me,

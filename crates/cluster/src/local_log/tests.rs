@@ -72,7 +72,7 @@ async fn append_is_published_and_survives_restart() {
     assert_eq!(
         restarted.log.incarnation().await,
         incarnation,
-        "the same store, the same incarnation"
+        "reopening a store must keep its incarnation"
     );
     let second = restarted.log.append(vec![quarantine("b", 5)]).await.unwrap();
     assert_eq!((second.origin, second.sequence), (first.origin, first.sequence + 1));
@@ -80,7 +80,7 @@ async fn append_is_published_and_survives_restart() {
     assert_eq!((page.records.len(), page.upto), (2, 2));
 
     let other = start(&(Arc::new(MemoryEngine::default()) as Arc<dyn Engine>)).await;
-    assert_ne!(other.log.incarnation().await, incarnation, "another store, another incarnation");
+    assert_ne!(other.log.incarnation().await, incarnation, "a new store gets a new incarnation");
 }
 
 #[tokio::test]
@@ -141,6 +141,6 @@ async fn sweep_removes_expired_records() {
     assert!(fixture.views.load().region.usage(u64::MAX).last_used(ACCOUNT, "AKIANEW").is_some());
     let incarnation = fixture.log.incarnation().await;
     let page = fixture.store.page(Origin::Node { node: ME, incarnation }, 0, usize::MAX).unwrap();
-    assert_eq!((page.records.len(), page.upto), (2, 1), "the position stays");
+    assert_eq!((page.records.len(), page.upto), (2, 1), "the position is unchanged");
     drop(fixture.gossip);
 }

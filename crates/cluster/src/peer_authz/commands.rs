@@ -26,7 +26,7 @@ pub(super) fn check_forwarded_command(
     envelope: &Bytes,
 ) -> Result<(), Status> {
     let decoded = Envelope::from_bytes(envelope)
-        .map_err(|e| Status::invalid_argument(format!("the command can't be read: {e}")))?;
+        .map_err(|e| Status::invalid_argument(format!("malformed command: {e}")))?;
     // Any member may append these to the log, so they must be small, rate limited and without a
     // client's request ID.
     let check_small = || {
@@ -35,7 +35,7 @@ pub(super) fn check_forwarded_command(
             && decoded.audit.is_empty();
         require(
             is_plain && envelope.len() <= SELF_COMMAND_BYTES_MAX,
-            "no node says this of itself",
+            "not a valid command for a node to issue about itself",
         )?;
         if cluster.group(group).is_some_and(|group| group.is_leading()) {
             rate_limit(cluster, peer)
@@ -62,13 +62,13 @@ pub(super) fn check_forwarded_command(
         }
         _ if !is_system => require(
             is_voter(cluster, peer, group),
-            "only voters of a group act for its clients: carry the whole call",
+            "only a Raft group's voters may act for its clients; forward the whole request instead",
         ),
         _ if is_voter(cluster, peer, GroupId::DIRECTORY) => Ok(()),
         _ => {
             let is_allowed = authoritative_group(cluster, group, &decoded)
                 .is_some_and(|authority| is_voter(cluster, peer, authority));
-            require(is_allowed, "only voters of the directory act for the cluster")?;
+            require(is_allowed, "only directory voters may act for the cluster")?;
             if group == GroupId::DIRECTORY { check_small() } else { Ok(()) }
         }
     }
@@ -91,7 +91,7 @@ fn authoritative_group(cluster: &Cluster, to: GroupId, envelope: &Envelope) -> O
         (placement.epoch == epoch && placement.previous != 0).then_some(GroupId(placement.previous))
     };
     match envelope.command.as_ref()? {
-        Command::Relocate(c) => {
+        Command::Migrate(c) => {
             let MigrationStep::Adopt(c) = c.step.as_ref()? else { return None };
             let target = view.directory.account(AccountId::from_u64(envelope.account).ok()?)?;
             source_group(envelope.account, c.epoch).filter(|_| target.group == to.0)

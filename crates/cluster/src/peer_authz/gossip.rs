@@ -1,4 +1,4 @@
-//! Bounds and verifies a gossip message, on its stream's task, before the driver sees it.
+//! Size-limits and verifies gossip messages on the stream's task, before the driver gets them.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -17,7 +17,7 @@ use crate::{
     peers::EVICTED_HEADER, signing::RejectedFrame,
 };
 
-/// How many Raft groups, or directory generations, a peer may know that this node does not.
+/// Maximum number of Raft groups or directory generations that a peer may be ahead by.
 pub(super) const MAX_UNKNOWN: usize = 64;
 
 /// Rejects gossip from an evicted node, with metadata that notifies it of the eviction.
@@ -34,7 +34,7 @@ pub(super) fn check_not_evicted(view: &View, peer: NodeId) -> Result<(), Status>
 pub fn is_known_origin(cluster: &Cluster, view: &View, origin: Origin) -> bool {
     let directory = &view.directory;
     match origin {
-        // A later generation of the directory is how a node learns of a recovery.
+        // Allow newer directory generations: they are how a node learns of a recovery.
         Origin::Group { group: GroupId::DIRECTORY, generation: theirs } => {
             theirs.saturating_sub(cluster.generation(view, GroupId::DIRECTORY)) as usize
                 <= MAX_UNKNOWN
@@ -106,7 +106,9 @@ pub fn check_frame(cluster: &Cluster, view: &View, frame: &Frame) -> Result<(), 
     };
     for record in &frame.records {
         match owns_key(directory, group, &record.key) {
-            Some(false) => return reject(Some(format!("{} has another group's key", record.dot))),
+            Some(false) => {
+                return reject(Some(format!("{} writes a key of another Raft group", record.dot)));
+            }
             None if !has_directory_voters() => return reject(None),
             _ if is_unsupported_version(cluster, record) && !has_directory_voters() => {
                 return reject(None);
@@ -207,7 +209,7 @@ pub fn admit(cluster: &Cluster, from: NodeId, bytes: Bytes) -> Result<Option<Gos
         _ => false,
     };
     Ok((!is_dropped).then(|| match check(cluster, &view, from, &mut message) {
-        Ok(()) => GossipInput::Said { from, message },
-        Err(rejection) => GossipInput::Refused { from, rejection },
+        Ok(()) => GossipInput::Verified { from, message },
+        Err(rejection) => GossipInput::Rejected { from, rejection },
     }))
 }

@@ -1,7 +1,7 @@
 //! Outgoing connections to peers, and the checks that keep different clusters apart.
 //!
-//! Every peer request names the sender's cluster id, protocol version and cluster key check value
-//! in its user agent.
+//! Every peer request includes the sender's cluster id, protocol version and cluster key check
+//! value in its user agent.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -51,8 +51,8 @@ const KEY_PREFIX: &str = "key/";
 /// The version of the peer protocol. It is part of the key check because all builds compare that,
 /// so builds with different protocols reject each other in both directions.
 const PROTOCOL: &str = "v2-";
-/// The error message with which a member rejects a caller that has another cluster key.
-pub const WRONG_CLUSTER_KEY: &str = "the cluster has another cluster key";
+/// The error message for a caller with a different cluster key.
+pub const WRONG_CLUSTER_KEY: &str = "cluster key mismatch";
 
 /// Returns the key check in a request, or an error if the caller speaks another protocol version.
 fn key_check_of(metadata: &MetadataMap) -> Result<Option<&str>, Status> {
@@ -65,14 +65,14 @@ fn key_check_of(metadata: &MetadataMap) -> Result<Option<&str>, Status> {
     token.map(|token| token.strip_prefix(PROTOCOL).ok_or_else(incompatible)).transpose()
 }
 
-/// Rejects a caller that names another protocol version or cluster key. This detects
+/// Rejects a caller with a different protocol version or cluster key. This detects
 /// misconfiguration; peers are authenticated by their certificates.
 pub fn check_key(peers: &Peers, metadata: &MetadataMap) -> Result<(), Status> {
     let theirs = key_check_of(metadata)?;
     if theirs.is_none_or(|theirs| theirs == hex::encode(peers.dialer.key_check)) {
         return Ok(());
     }
-    // Before there is a cluster, neither key is the right one.
+    // Before bootstrap, neither key is authoritative.
     let has_cluster = peers.dialer.views.load().directory.cluster().is_some();
     Err(Status::failed_precondition(if has_cluster {
         WRONG_CLUSTER_KEY
@@ -99,7 +99,7 @@ impl ClaimedCluster {
         let view = peers.dialer.views.load();
         let (theirs, ours) = (self.0.as_deref(), view.directory.cluster().map(|c| c.id.as_str()));
         if theirs.is_some() && ours.is_some() && theirs != ours {
-            return Err(Status::failed_precondition("this node is of another cluster"));
+            return Err(Status::failed_precondition("this node belongs to another cluster"));
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! One bidirectional stream per peer for the Raft messages of all groups.
 //!
-//! Responses carry the id of their request, so one group's slow fsync does not block the others.
+//! Responses include their request id, so one group's slow fsync does not block the others.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tidegate_consensus::RaftMessage;
 use tidegate_proto::peer::v1::{
     RaftRequest, RaftResponse, peer_service_client::PeerServiceClient,
-    raft_response::Result as Answer,
+    raft_response::Result as RaftResult,
 };
 use tidegate_replica::NodeId;
 use tokio::sync::{mpsc, oneshot};
@@ -46,8 +46,10 @@ impl RaftChannel {
     /// Sends a message and waits for its response. The caller must apply a timeout.
     pub(crate) async fn request(&self, message: RaftMessage) -> Result<Bytes, PeerCallError> {
         let (reply, response) = oneshot::channel();
-        self.0.try_send(QueuedRequest { message, reply }).map_err(|_| PeerCallError::Broken)?;
-        response.await.unwrap_or(Err(PeerCallError::Broken))
+        self.0
+            .try_send(QueuedRequest { message, reply })
+            .map_err(|_| PeerCallError::ConnectionLost)?;
+        response.await.unwrap_or(Err(PeerCallError::ConnectionLost))
     }
 }
 
@@ -64,7 +66,7 @@ impl RaftSender {
         while let Some(first) = requests.recv().await {
             let mut in_flight = InFlight::default();
             if let Err(error) = self.run_stream(first, &mut requests, &mut in_flight).await {
-                tracing::debug!(node = %self.node, %error, "the stream of Raft's messages broke");
+                tracing::debug!(node = %self.node, %error, "Raft stream failed");
             }
             in_flight.fail_all();
             // Fail requests immediately while the peer is unreachable. Raft has its own backoff.
@@ -74,7 +76,9 @@ impl RaftSender {
                 tokio::select! {
                     biased;
                     request = requests.recv() => match request {
-                        Some(request) => drop(request.reply.send(Err(PeerCallError::Broken))),
+                        Some(request) => {
+                            drop(request.reply.send(Err(PeerCallError::ConnectionLost)));
+                        }
                         None => return,
                     },
                     () = &mut backoff => break,
@@ -138,9 +142,9 @@ impl InFlight {
     fn complete(&mut self, response: RaftResponse) {
         let Some(reply) = self.waiting.remove(&response.number) else { return };
         let result = match response.result {
-            Some(Answer::Body(body)) => Ok(body),
-            Some(Answer::Refusal(reason)) => Err(PeerCallError::Refused(reason)),
-            None => Err(PeerCallError::Broken),
+            Some(RaftResult::Body(body)) => Ok(body),
+            Some(RaftResult::Rejection(reason)) => Err(PeerCallError::Rejected(reason)),
+            None => Err(PeerCallError::ConnectionLost),
         };
         // The caller may have timed out.
         drop(reply.send(result));
@@ -148,7 +152,7 @@ impl InFlight {
 
     fn fail_all(self) {
         for reply in self.waiting.into_values() {
-            drop(reply.send(Err(PeerCallError::Broken)));
+            drop(reply.send(Err(PeerCallError::ConnectionLost)));
         }
     }
 }
@@ -170,15 +174,16 @@ mod tests {
         let mut in_flight = InFlight::default();
         let ((one, mut first), (two, mut second)) = (queued_request(), queued_request());
         let (one, two) = (in_flight.register(one), in_flight.register(two));
-        let body = |n: &'static [u8]| Some(Answer::Body(Bytes::from_static(n)));
+        let body = |n: &'static [u8]| Some(RaftResult::Body(Bytes::from_static(n)));
         in_flight.complete(RaftResponse { number: two.number, result: body(b"2") });
-        in_flight.complete(RaftResponse { number: 99, result: body(b"nobody asked") });
-        let rejection = Some(Answer::Refusal("no".to_owned()));
+        in_flight.complete(RaftResponse { number: 99, result: body(b"unsolicited") });
+        let rejection = Some(RaftResult::Rejection("no".to_owned()));
         in_flight.complete(RaftResponse { number: one.number, result: rejection });
         assert_eq!(second.try_recv().unwrap().unwrap(), Bytes::from_static(b"2"));
-        assert!(
-            matches!(first.try_recv().unwrap(), Err(PeerCallError::Refused(reason)) if reason == "no")
-        );
+        assert!(matches!(
+            first.try_recv().unwrap(),
+            Err(PeerCallError::Rejected(reason)) if reason == "no"
+        ));
     }
 
     #[test]
@@ -187,7 +192,7 @@ mod tests {
         let (one, mut response) = queued_request();
         in_flight.register(one);
         in_flight.fail_all();
-        assert!(matches!(response.try_recv().unwrap(), Err(PeerCallError::Broken)));
+        assert!(matches!(response.try_recv().unwrap(), Err(PeerCallError::ConnectionLost)));
     }
 
     #[test]

@@ -33,7 +33,7 @@ fn default_model_has_no_delay() {
         ..ViewUpdate::default()
     };
     delay.enqueue(at(0), both.clone());
-    assert_eq!(delay.take_due(at(0)), [both], "in one step");
+    assert_eq!(delay.take_due(at(0)), [both], "published atomically");
     assert_eq!(due(&delay, at(0)), []);
 }
 
@@ -74,7 +74,7 @@ fn delays_are_deterministic_per_seed_and_node() {
     };
     assert_eq!(times(1, 4), times(1, 4));
     assert_ne!(times(1, 4), times(2, 4));
-    assert_ne!(times(1, 4), times(1, 5), "each node has its own");
+    assert_ne!(times(1, 4), times(1, 5), "delays differ between nodes");
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn preserves_order_within_group_only() {
     assert!(!late.is_empty());
     delay.enqueue(at(20), update(3, 1));
     delay.set(PropagationModel::Instant, 0);
-    assert_eq!(due(&delay, at(20)), [(3, 1)], "what waits is due at once");
+    assert_eq!(due(&delay, at(20)), [(3, 1)], "queued changes are due immediately");
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn frozen_node_publishes_only_released_changes() {
     delay.freeze(false);
     assert_eq!(due(&delay, at(100)), [(1, 3)]);
     delay.enqueue(at(101), update(1, 4));
-    assert_eq!(due(&delay, at(101)), [(1, 4)], "and is open again");
+    assert_eq!(due(&delay, at(101)), [(1, 4)], "no delay after unfreezing");
 }
 
 #[test]

@@ -28,7 +28,7 @@ pub(super) fn check(cluster: &Cluster, bytes: &Bytes) -> Result<(), ServiceError
     let crosses_accounts = lift.is_some() || matches!(envelope.command, Some(Command::SetQuota(_)));
     let unknown = || {
         if crosses_accounts {
-            Err(ServiceError::new(Reason::AccessDenied, "the caller is not known here"))
+            Err(ServiceError::new(Reason::AccessDenied, "the caller is unknown to this node"))
         } else {
             Ok(())
         }
@@ -44,7 +44,7 @@ pub(super) fn check(cluster: &Cluster, bytes: &Bytes) -> Result<(), ServiceError
     if !crosses_accounts {
         return Ok(());
     }
-    let malformed = |_| ServiceError::new(Reason::ValidationError, "the call can't be read");
+    let malformed = |_| ServiceError::new(Reason::ValidationError, "malformed request context");
     let context = envelope.context().map_err(malformed)?;
     let organization = view.organization();
     let state = Arc::clone(state);
@@ -61,7 +61,7 @@ fn check_set_quota(view: &View, caller: &Caller, account: u64) -> Result<(), Ser
     let account = AccountId::from_u64(account)
         .map_err(|e| ServiceError::new(Reason::ValidationError, e.to_string()))?;
     if !is_operator(view, caller) {
-        return Err(ServiceError::new(Reason::AccessDenied, "only operators set quotas"));
+        return Err(ServiceError::new(Reason::AccessDenied, "only operators can set quotas"));
     }
     tidegate_service::check(caller, SetQuota::ACTION, &account_arn(view, account))
 }

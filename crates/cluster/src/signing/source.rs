@@ -38,7 +38,7 @@ fn read_state_proof(
     let mut row = match store.engine().get(Tree::Meta, &key(group)) {
         Ok(row) => row?,
         Err(error) => {
-            tracing::error!(%error, %origin, "what vouches for a state can't be read");
+            tracing::error!(%error, %origin, "failed to read state proof");
             return None;
         }
     };
@@ -79,9 +79,14 @@ impl Records for AttestedStore<'_> {
 
     fn proof(&self, origin: Origin, position: u64) -> Proof {
         // Node-local records contain their own proofs.
-        let Some(group) = origin.group() else { return Proof::Unneeded };
+        let Some(group) = origin.group() else { return Proof::NotRequired };
         let view = self.attestation.views.load();
-        let is_ended = |p: &Placement| matches!(origin, Origin::Group { generation, .. } if generation < p.generation());
+        let is_ended = |p: &Placement| {
+            matches!(
+                origin,
+                Origin::Group { generation, .. } if generation < p.generation()
+            )
+        };
         if self.attestation.has_state_hashes(group) {
             if view.directory.placement(group).is_some_and(is_ended) {
                 return self.attestation.sign_ended_generation(self.store, origin, position);
@@ -97,9 +102,9 @@ impl Records for AttestedStore<'_> {
         };
         // No peer would accept the signature of a former voter.
         match read_state_proof(self.store, origin, group, position).filter(is_signer_valid) {
-            Some(proof) => Proof::There(proof),
+            Some(proof) => Proof::Present(proof),
             None if Attestation::requires_signatures(&view, group) => Proof::Missing,
-            None => Proof::Unneeded,
+            None => Proof::NotRequired,
         }
     }
 }

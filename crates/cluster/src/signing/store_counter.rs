@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use tidegate_authn::verify_signature;
-use tidegate_proto::peer::v1::{SignedHistory, StoreMark};
+use tidegate_proto::peer::v1::{SignedHistory, SignedStoreCounter};
 use tidegate_replica::GroupId;
 
 use super::{Attestation, cluster_id, key_id, proof::KEY_ID_BYTES};
@@ -12,14 +12,14 @@ const COUNTER_PURPOSE: &str = "tidegate store v1";
 /// The domain separation label for log histories.
 const HISTORY_PURPOSE: &str = "tidegate history v1";
 
-fn counter_bytes(counter: &StoreMark) -> Vec<u8> {
+fn counter_bytes(counter: &SignedStoreCounter) -> Vec<u8> {
     let fields = [
         counter.node,
         counter.count,
         counter.run,
         counter.time,
-        u64::from(counter.ends),
-        counter.began,
+        u64::from(counter.is_final),
+        counter.initial_count,
     ];
     fields.iter().flat_map(|field| field.to_be_bytes()).collect()
 }
@@ -55,13 +55,13 @@ impl Attestation {
     }
 
     /// Signs this node's store counter. Returns `None` if its key is not registered yet.
-    pub fn sign_counter(&self, counter: &StoreMark) -> Option<StoreMark> {
+    pub fn sign_counter(&self, counter: &SignedStoreCounter) -> Option<SignedStoreCounter> {
         let (key, signature) = self.sign_bytes(COUNTER_PURPOSE, &counter_bytes(counter))?;
-        Some(StoreMark { key, signature, ..*counter })
+        Some(SignedStoreCounter { key, signature, ..*counter })
     }
 
     /// Returns true if the counter is signed by the node that it names.
-    pub fn verify_counter(&self, counter: &StoreMark) -> bool {
+    pub fn verify_counter(&self, counter: &SignedStoreCounter) -> bool {
         self.verify_bytes(
             counter.node,
             &counter.key,

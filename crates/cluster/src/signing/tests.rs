@@ -151,19 +151,19 @@ fn rejects_altered_frame() {
         &|f| f.upto = 1_000,
     ];
     for change in changes {
-        assert_eq!(alter(change), "n1 has not signed it");
+        assert_eq!(alter(change), "invalid signature from n1");
     }
     let generation = |f: &mut Frame| f.origin = Origin::Group { group: GROUP, generation: 1 };
-    assert_eq!(alter(&generation), "n1 has not signed it");
+    assert_eq!(alter(&generation), "invalid signature from n1");
     // A signature over one state is invalid for another.
     let other_state = |f: &mut Frame| {
         let mut proof = BatchProof::decode(f.proof.clone().unwrap()).unwrap();
         proof.state = Bytes::copy_from_slice(&[9; 32]);
         f.proof = Some(proof.encode_to_vec().into());
     };
-    assert_eq!(alter(&other_state), "n1 has not signed it");
-    assert_eq!(alter(&|f| f.proof = None), "nobody has signed it");
-    assert_eq!(alter(&|f| f.proof = Some("x".into())), "its signature can't be read");
+    assert_eq!(alter(&other_state), "invalid signature from n1");
+    assert_eq!(alter(&|f| f.proof = None), "missing signature");
+    assert_eq!(alter(&|f| f.proof = Some("x".into())), "malformed signature");
 }
 
 /// The attacker signs with its own key, or claims that a voter signed.
@@ -175,7 +175,7 @@ fn rejects_frame_signed_by_non_voter() {
     let mut frames = [frame(0, "eve")];
     compromised.sign_frames(GROUP, &mut frames);
     let [forged] = frames;
-    let expected = "n3 signed it, which does not vote in g1";
+    let expected = "signed by n3, which is not a voter of g1";
     assert_eq!(forgery_reason(&victim, push(forged.clone())), expected);
     let mut proof = BatchProof::decode(forged.proof.clone().unwrap()).unwrap();
     proof.node = VOTER;
@@ -184,7 +184,7 @@ fn rejects_frame_signed_by_non_voter() {
     assert_eq!(rejection(&victim, push(impersonated)).unwrap().reason, None);
     proof.key = key_id(&key(VOTER).public());
     let impersonated = Frame { proof: Some(proof.encode_to_vec().into()), ..forged };
-    assert_eq!(forgery_reason(&victim, push(impersonated)), "n1 has not signed it");
+    assert_eq!(forgery_reason(&victim, push(impersonated)), "invalid signature from n1");
 }
 
 #[test]
@@ -192,36 +192,39 @@ fn state_proof_is_bound_to_position() {
     let victim = attestation(VICTIM, &ALL);
     let voter = attestation(VOTER, &ALL);
     voter.record_state_hashes(GROUP, [(5, [5; 32])]);
-    let Proof::There(proof) = voter.sign_state(GROUP, ORIGIN, 5) else { panic!("not signed") };
-    assert_eq!(voter.sign_state(GROUP, ORIGIN, 4), Proof::Missing, "it is not remembered");
+    let Proof::Present(proof) = voter.sign_state(GROUP, ORIGIN, 5) else { panic!("not signed") };
+    assert_eq!(voter.sign_state(GROUP, ORIGIN, 4), Proof::Missing, "no hash was recorded");
     let page_at = |upto, proof: Option<Bytes>| {
         let records = vec![record(1, "ada")];
         page(Frame { origin: ORIGIN, after: 0, upto, records, trace: None, proof })
     };
     assert_eq!(rejection(&victim, page_at(5, Some(proof.clone()))), None);
-    assert_eq!(forgery_reason(&victim, page_at(6, Some(proof.clone()))), "n1 has not signed it");
-    assert_eq!(forgery_reason(&victim, page_at(6, None)), "nobody has signed it");
+    assert_eq!(
+        forgery_reason(&victim, page_at(6, Some(proof.clone()))),
+        "invalid signature from n1"
+    );
+    assert_eq!(forgery_reason(&victim, page_at(6, None)), "missing signature");
     // Once the receiver has completed a frame's proof, it also attests the state after the frame.
     let mut message = push(signed_frames().remove(1));
     victim.check(NodeId(VOTER), &mut message).unwrap();
-    let Message::Push { frame, .. } = message else { panic!("another message") };
+    let Message::Push { frame, .. } = message else { panic!("unexpected message") };
     assert_eq!(signed_state_hash(frame.proof.as_ref().unwrap()).unwrap(), &[2; 32][..]);
     assert_eq!(rejection(&victim, page_at(2, frame.proof.clone())), None);
-    assert_eq!(forgery_reason(&victim, page_at(3, frame.proof)), "n1 has not signed it");
+    assert_eq!(forgery_reason(&victim, page_at(3, frame.proof)), "invalid signature from n1");
     // A far-future stamp would suppress later writes, and state hashes do not cover tombstones.
     let mut forged = record(1, "ada");
     (forged.stamp.revision, forged.value) = (1 << 60, None);
     let forged = Frame { proof: Some(proof), ..Frame { records: vec![forged], ..frame_upto(5) } };
-    assert_eq!(forgery_reason(&victim, page(forged)), "g1.0:1 has another write's stamp");
+    assert_eq!(forgery_reason(&victim, page(forged)), "g1.0:1 has the stamp of another write");
 }
 
 #[test]
 fn rejects_tombstone_in_future_epoch() {
-    let key = Key::User(7, "nobody".to_owned()).encode_at(999);
+    let key = Key::User(7, "ghost".to_owned()).encode_at(999);
     let records = vec![Record { key, value: None, ..record(1, "") }];
     assert_eq!(
         forgery_reason(&attestation(VICTIM, &ALL), page(Frame { records, ..frame_upto(5) })),
-        "g1.0:1 has another epoch's key"
+        "g1.0:1 has a key from another epoch"
     );
 }
 
@@ -274,11 +277,14 @@ fn local_records_can_be_relayed_but_not_altered() {
     let renamed = |r: &mut Record| r.key = local_record(VOTER, 4, "q9").key;
     let changes: [&dyn Fn(&mut Record); 3] = [&flip, &moved, &renamed];
     for change in changes {
-        assert_eq!(alter(change), "n1 has not signed it");
+        assert_eq!(alter(change), "invalid signature from n1");
     }
     let unsigned = |r: &mut Record| r.value = local_record(VOTER, 4, "q2").value;
     assert!(alter(&unsigned).ends_with("is not signed"));
-    assert!(alter(&|r: &mut Record| r.value = None).ends_with("which no node writes"));
+    assert!(
+        alter(&|r: &mut Record| r.value = None)
+            .ends_with("which is not allowed in a node-local log")
+    );
     // The proof must be the last field, so nothing can be appended to it.
     let longer = |r: &mut Record| {
         r.value = Some([&r.value.clone().unwrap()[..], &[10, 0]].concat().into());
@@ -286,19 +292,27 @@ fn local_records_can_be_relayed_but_not_altered() {
     assert!(alter(&longer).ends_with("is not signed"));
     // Only the writer may push its records, because a push claims that the range is complete.
     let claim = push(local_frame(vec![records[0].clone()]));
-    assert_eq!(forgery_reason(&victim, claim), "n3 sends it unasked in the name of n1");
+    assert_eq!(forgery_reason(&victim, claim), "n3 pushed records on behalf of n1");
 }
 
 #[test]
 fn accepts_unsigned_records_from_their_writer() {
     let victim = attestation(VICTIM, &[VOTER]);
     let frame = local_frame(vec![local_record(COMPROMISED, 1, "q")]);
-    assert_eq!(rejection(&victim, push(frame.clone())), None, "its certificate vouches");
-    assert_eq!(victim.check(NodeId(VOTER), &mut page(frame.clone())), Ok(()), "so does a voter");
+    assert_eq!(rejection(&victim, push(frame.clone())), None, "the writer's certificate suffices");
+    assert_eq!(
+        victim.check(NodeId(VOTER), &mut page(frame.clone())),
+        Ok(()),
+        "a voter may relay it"
+    );
     let error = victim.check(NodeId(2), &mut page(frame)).unwrap_err();
-    assert!(error.reason.unwrap().ends_with("is not signed"), "a third one's word is none");
+    assert!(error.reason.unwrap().ends_with("is not signed"), "other nodes may not relay it");
     let without_keys = attestation(VICTIM, &[]);
-    assert_eq!(rejection(&without_keys, push(self::frame(0, "ada"))), None, "nobody signs yet");
+    assert_eq!(
+        rejection(&without_keys, push(self::frame(0, "ada"))),
+        None,
+        "signing is not enabled yet"
+    );
 }
 
 #[test]
@@ -356,13 +370,13 @@ mod release {
         }
         let mut records: Vec<Record> = (1..=rounds).map(|n| local_record(VOTER, n, "q")).collect();
         let before: usize = records.iter().map(Record::size).sum();
-        time("sign a record of a node's own", &mut |n| {
+        time("sign a node-local record", &mut |n| {
             let index = usize::try_from(n).unwrap();
             voter.sign_local_records(&mut records[index..=index]);
         });
         let after: usize = records.iter().map(Record::size).sum();
         println!("proof of a record alone: {} bytes", (after - before) / records.len());
-        time("verify a record of a node's own", &mut |n| {
+        time("verify a node-local record", &mut |n| {
             let index = usize::try_from(n).unwrap();
             let message = &mut page(local_frame(vec![records[index].clone()]));
             assert_eq!(victim.check(NodeId(COMPROMISED), message), Ok(()));

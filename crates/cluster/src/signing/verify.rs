@@ -53,7 +53,7 @@ fn check_stamp(view: &View, record: &Record) -> Result<(), VerifyError> {
         account.and_then(|a| view.directory.account(a)).map_or(0, |placement| placement.epoch);
     // A tombstone under a later epoch's key would evict the account from its current group.
     if Key::decode_at(key).is_some_and(|(key_epoch, _)| key_epoch != stamp.epoch) {
-        return forged(format!("{dot} has another epoch's key"));
+        return forged(format!("{dot} has a key from another epoch"));
     }
     let placement = account.and_then(|a| view.account(a).ok()).map(|state| state.placement());
     let base = placement
@@ -66,7 +66,7 @@ fn check_stamp(view: &View, record: &Record) -> Result<(), VerifyError> {
         0 if stamp.revision == dot.sequence => Ok(()),
         1.. if stamp.epoch > epoch => Err(None),
         1.. if stamp.revision >= dot.sequence => Ok(()),
-        _ => forged(format!("{dot} has another write's stamp")),
+        _ => forged(format!("{dot} has the stamp of another write")),
     }
 }
 
@@ -144,11 +144,11 @@ impl Attestation {
             return if self.may_sign(view, group, from.0) {
                 Err(None)
             } else {
-                forged("nobody has signed it")
+                forged("missing signature")
             };
         };
         let Ok(mut proof) = BatchProof::decode(bytes.clone()) else {
-            return forged("its signature can't be read");
+            return forged("malformed signature");
         };
         if !is_bootstrap
             && !self.may_sign(view, group, proof.node)
@@ -158,7 +158,7 @@ impl Attestation {
                 self.report_unknown_signer(from, proof.node);
             }
             // The signer may have become a voter in a change that has not arrived yet.
-            let reason = format!("n{} signed it, which does not vote in {group}", proof.node);
+            let reason = format!("signed by n{}, which is not a voter of {group}", proof.node);
             return Err(self.is_directory_fresh().then_some(reason));
         }
         if page.is_none() {
@@ -168,7 +168,7 @@ impl Attestation {
         let (upto, state) = (frame.upto, &proof.state);
         let leaf = frame_leaf(frame.origin, proof.after, upto, &proof.records, state);
         let root = merkle_root(leaf, proof.index, proof.size, &proof.path);
-        let Some(root) = root else { return forged("its place among what was signed is none") };
+        let Some(root) = root else { return forged("invalid Merkle path") };
         let signed =
             ClaimedSignature { node: proof.node, key: &proof.key, signature: &proof.signature };
         if !is_bootstrap {
@@ -191,11 +191,14 @@ impl Attestation {
         let is_trusted =
             from == writer || view.directory.is_trusted_voter(from.0, GroupId::DIRECTORY);
         if is_push && from != writer {
-            return forged(format!("{from} sends it unasked in the name of {writer}"));
+            return forged(format!("{from} pushed records on behalf of {writer}"));
         }
         for record in &frame.records {
             let Some(value) = &record.value else {
-                return forged(format!("{} is a deletion, which no node writes", record.dot));
+                return forged(format!(
+                    "{} is a deletion, which is not allowed in a node-local log",
+                    record.dot
+                ));
             };
             let (payload, proof) = proof::split_proof(value);
             let Some(proof) = proof else {
@@ -207,7 +210,7 @@ impl Attestation {
             let root =
                 merkle_root(record_leaf(record, &payload), proof.index, proof.size, &proof.path);
             let Some(root) = root else {
-                return forged(format!("{} has no place among what was signed", record.dot));
+                return forged(format!("{} has an invalid Merkle path", record.dot));
             };
             let signed =
                 ClaimedSignature { node: writer.0, key: &proof.key, signature: &proof.signature };
@@ -245,7 +248,7 @@ impl Attestation {
             return Ok(());
         }
         if !verify_signature(&signing_key.public, purpose, &[&cluster_bytes, root], signature) {
-            return forged(format!("n{node} has not signed it"));
+            return forged(format!("invalid signature from n{node}"));
         }
         self.verified.lock().insert(cache_key);
         Ok(())

@@ -49,14 +49,14 @@ impl AnyGroupState {
     }
 
     /// Merges a stored or replicated record into the state.
-    pub fn absorb(&mut self, record: &Record) -> Result<(), tidegate_model::BadRecord> {
+    pub fn apply_record(&mut self, record: &Record) -> Result<(), tidegate_model::BadRecord> {
         match self {
             Self::Directory(state) => state.apply_record(record),
             Self::Accounts(state) => state.apply_record(record),
         }
     }
 
-    pub(super) fn absorb_local(
+    pub(super) fn apply_local(
         &mut self,
         key: &[u8],
         value: Option<&[u8]>,

@@ -151,8 +151,8 @@ fn rebuild_resumes_after_restart() {
     store.engine().apply(&published).unwrap();
     let after = fixture(store.clone(), 3);
     assert_eq!(after.digest(), before.digest());
-    assert_eq!(after.apply(4, &history[3]), replayed(&outcomes[2]), "what it remembers is there");
-    assert!(joining::any(&store).unwrap(), "nor does anybody count on its freshness yet");
+    assert_eq!(after.apply(4, &history[3]), replayed(&outcomes[2]), "idempotency records survive");
+    assert!(joining::any(&store).unwrap(), "the rebuild is still recorded");
 
     // A store that is ahead of its applied log is corrupt.
     let error = try_open(store, 2, &[]).err().unwrap();
@@ -196,7 +196,7 @@ fn snapshot_includes_idempotency_records() {
     let leader = fixture(store(), 0);
     let outcomes: Vec<_> = (1..).zip(&history).map(|(n, e)| leader.apply(n, e)).collect();
     assert!(!outcomes[2].is_replay);
-    assert_eq!(replayed(&outcomes[2]), outcomes[3], "a repetition gets the first outcome");
+    assert_eq!(replayed(&outcomes[2]), outcomes[3], "a retry gets the first outcome");
     let follower = fixture(store(), 0);
     let chunks = leader.machine.freeze().unwrap().chunks();
     let batch = follower.machine.restore(chunks, 4).unwrap();
@@ -204,15 +204,11 @@ fn snapshot_includes_idempotency_records() {
     follower.machine.on_persisted(EntryPosition { index: 4, term: 1, time: 0 }, false);
     assert_eq!(follower.users(), ["ada", "bob"]);
     assert_eq!(follower.digest(), leader.digest());
-    assert_eq!(
-        follower.apply(5, &history[1]),
-        replayed(&outcomes[1]),
-        "remembered over the snapshot"
-    );
+    assert_eq!(follower.apply(5, &history[1]), replayed(&outcomes[1]), "replayed after a snapshot");
     assert_eq!(
         fixture(follower.store.clone(), 5).apply(6, &history[2]),
         replayed(&outcomes[2]),
-        "and a restart"
+        "replayed after a restart"
     );
 }
 
@@ -232,10 +228,10 @@ fn rebuild_never_moves_view_backward() {
 
     let late = fixture(gossiped, 0);
     for (n, envelope) in (1..).zip(&history) {
-        assert_eq!(late.users(), ["ada", "bob"], "the view keeps what gossip brought");
+        assert_eq!(late.users(), ["ada", "bob"], "the view keeps the gossiped state");
         assert_eq!(late.views.load().positions.get(origin(GROUP)), 4);
         let outcome = late.apply(n, envelope);
-        assert!(outcome.into_result().is_ok(), "entry {n} finds no trace of its own future");
+        assert!(outcome.into_result().is_ok(), "entry {n} must not see later records");
     }
     assert_eq!(late.users(), ["ada", "bob"]);
     assert_eq!(late.digest(), leader.digest());
@@ -250,7 +246,7 @@ fn commit_is_timed_from_first_announcement() {
     announcements.record(7, at(70));
     assert_eq!(announcements.first_announcement(2), Some(at(30)), "3 covers 2");
     assert_eq!(announcements.first_announcement(4), Some(at(70)));
-    assert_eq!(announcements.first_announcement(8), None, "nobody was told");
+    assert_eq!(announcements.first_announcement(8), None, "not announced");
     for n in 0..2 * ANNOUNCEMENTS_MAX as u64 {
         announcements.record(n, at(n));
     }
@@ -314,7 +310,7 @@ fn snapshot_of_recovered_group_has_both_generations() {
         (follower.digest(), follower.store.clock().unwrap()),
         (restarted.digest(), positions)
     );
-    assert_eq!(follower.digest(), digest_after_restart(&follower), "as its rows say");
+    assert_eq!(follower.digest(), digest_after_restart(&follower), "matches the stored rows");
 
     let same = fixture(store(), 0);
     for (n, envelope) in (1..).zip(&history[..3]) {

@@ -18,11 +18,11 @@ const DELETE_BATCH_ROWS: usize = 4_096;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     /// A step timed out because a new voter is still catching up or no quorum responded.
-    #[error("the change of voters is not done in time")]
-    Late,
+    #[error("the membership change timed out")]
+    Timeout,
     /// This node is not the leader, or another change is in progress.
-    #[error("the voters can't be changed now: {0}")]
-    Refused(String),
+    #[error("cannot change the voters now: {0}")]
+    Rejected(String),
 }
 
 fn membership<T, E: core::fmt::Display>(
@@ -30,8 +30,8 @@ fn membership<T, E: core::fmt::Display>(
 ) -> Result<(), MembershipError> {
     match result {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(error)) => Err(MembershipError::Refused(error.to_string())),
-        Err(_elapsed) => Err(MembershipError::Late),
+        Ok(Err(error)) => Err(MembershipError::Rejected(error.to_string())),
+        Err(_elapsed) => Err(MembershipError::Timeout),
     }
 }
 
@@ -109,10 +109,10 @@ impl Group {
         node: NodeId,
         step: Duration,
     ) -> Result<(), MembershipError> {
-        let timeout = || MembershipError::Late;
+        let timeout = || MembershipError::Timeout;
         let confirmed =
             tokio::time::timeout(step, self.read_index()).await.map_err(|_| timeout())?;
-        let confirmed = confirmed.map_err(|e| MembershipError::Refused(e.to_string()))?;
+        let confirmed = confirmed.map_err(|e| MembershipError::Rejected(e.to_string()))?;
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
         let config_index = metrics.membership_config.log_id().as_ref().map_or(0, |id| id.index);
@@ -133,8 +133,10 @@ impl Group {
         let metrics = metrics.borrow_watched();
         let config = &metrics.membership_config;
         let applied = metrics.last_applied.map(|id| id.index);
-        matches!(&config.membership().get_joint_config()[..], [voters] if voters.contains(&self.0.me.0))
-            && applied >= config.log_id().map(|id| id.index)
+        matches!(
+            &config.membership().get_joint_config()[..],
+            [voters] if voters.contains(&self.0.me.0)
+        ) && applied >= config.log_id().map(|id| id.index)
             && applied >= self.0.server.initial_leader_commit.get().copied()
     }
 

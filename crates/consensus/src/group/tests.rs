@@ -114,7 +114,7 @@ impl Transport for LocalTransport {
                 return Err(TransportError::Unreachable("down".into()));
             };
             let response = tokio::time::timeout(deadline, group.handle(message.kind, message.body));
-            response.await.map_err(|_| TransportError::Deadline)?.map_err(TransportError::Refused)
+            response.await.map_err(|_| TransportError::Timeout)?.map_err(TransportError::Rejected)
         })
     }
 }
@@ -294,7 +294,7 @@ async fn entry_times_never_go_back_and_are_the_same_at_every_node() {
     cluster.rows(lagging, caught_up.index).await;
     assert!(
         cluster.machines[&lagging].restored.load(Ordering::Relaxed),
-        "it came back by a snapshot"
+        "the node must have been restored from a snapshot"
     );
     let last = cluster.propose("behind the snapshot").await;
     let mut seen = Vec::new();
@@ -445,11 +445,9 @@ impl StoreBuilder<Types, GroupLog, StateMachineDriver, Option<tempfile::TempDir>
         (Option<tempfile::TempDir>, GroupLog, StateMachineDriver),
         openraft::StorageError<Types>,
     > {
-        let folder = self.sled.then(|| tempfile::tempdir().unwrap());
-        let engine: Arc<dyn Engine> = match &folder {
-            Some(folder) => {
-                Arc::new(SledEngine::open(folder.path(), SledOptions::default()).unwrap())
-            }
+        let dir = self.sled.then(|| tempfile::tempdir().unwrap());
+        let engine: Arc<dyn Engine> = match &dir {
+            Some(dir) => Arc::new(SledEngine::open(dir.path(), SledOptions::default()).unwrap()),
             None => Arc::new(MemoryEngine::default()),
         };
         let committer = Committer::threaded(Arc::clone(&engine)).unwrap();
@@ -461,7 +459,7 @@ impl StoreBuilder<Types, GroupLog, StateMachineDriver, Option<tempfile::TempDir>
             Arc::new(|| false),
         )
         .unwrap();
-        Ok((folder, GroupLog::new(GroupId(1), store), driver))
+        Ok((dir, GroupLog::new(GroupId(1), store), driver))
     }
 }
 
@@ -505,16 +503,16 @@ async fn survivor_restarts_after_its_last_entry() {
     assert!(base + 1 >= last.index);
 
     crate::reinitialize_at(GroupId(1), &store, survivor, base, 7).await.unwrap();
-    let began = crate::log_end(GroupId(1), &store).unwrap();
-    assert!(began.term > end.term && (began.last, began.applied) == (base, base));
+    let reinit = crate::log_end(GroupId(1), &store).unwrap();
+    assert!(reinit.term > end.term && (reinit.last, reinit.applied) == (base, base));
     let others: BTreeSet<NodeId> = VOTERS.into_iter().filter(|n| *n != survivor).collect();
     for node in &others {
         cluster.engines.insert(*node, Arc::default());
         cluster.start_node(*node).await;
     }
     cluster.start_node(survivor).await;
-    let first = cluster.propose("anew").await;
-    assert!(first.index > base, "indexes go on behind the base");
+    let first = cluster.propose("restarted").await;
+    assert!(first.index > base, "indexes continue after the base");
     for _ in 0..50 {
         let group = cluster.group(survivor);
         if group.change_voters(&VOTERS.into(), Duration::from_secs(5)).await == Ok(true) {
@@ -526,6 +524,6 @@ async fn survivor_restarts_after_its_last_entry() {
         let rows = cluster.rows(node, after.index).await;
         let texts: Vec<&[u8]> = rows.iter().map(|(_, _, b)| &**b).collect();
         assert!(texts.len() >= 22 && texts.contains(&&b"a19"[..]), "{node}");
-        assert!(texts.ends_with(&[b"by three"]) && texts.contains(&&b"anew"[..]), "{node}");
+        assert!(texts.ends_with(&[b"by three"]) && texts.contains(&&b"restarted"[..]), "{node}");
     }
 }

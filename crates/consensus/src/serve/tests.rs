@@ -44,7 +44,7 @@ impl Transport for Idle {
         _message: RaftMessage,
         _deadline: Duration,
     ) -> core::pin::Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send>> {
-        Box::pin(async { Err(TransportError::Deadline) })
+        Box::pin(async { Err(TransportError::Timeout) })
     }
 }
 
@@ -112,7 +112,7 @@ async fn rejects_overwrite_of_committed_entries() {
     w.vote = Some(VoteProto { term: 2, node: 3, committed: true });
     w.entries[2].log_id = Some(LogIdProto { term: 2, node: 3, index: 2 });
     let error = group.handle(wire::APPEND, w.encode_to_vec().into()).await.unwrap_err();
-    assert!(error.contains("another entry at 2"), "{error}");
+    assert!(error.contains("different entry at index 2"), "{error}");
     group.shutdown().await;
 }
 
@@ -120,7 +120,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn survives_arbitrary_messages(messages in prop::collection::vec((1..7u32, prop::collection::vec(any::<u8>(), 0..48)), 1..20)) {
+    fn survives_arbitrary_messages(
+        messages in prop::collection::vec(
+            (1..7u32, prop::collection::vec(any::<u8>(), 0..48)),
+            1..20,
+        ),
+    ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let group = follower().await;

@@ -6,16 +6,16 @@ use futures::future::join_all;
 use tidegate_doctor::{Finding, Level, NodeInfo, Sample, diagnose};
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, DescribeNodeResponse};
 
-use super::map::STATUS;
+use super::propagation::STATUS;
 use crate::{
     audit_log,
     command::Command,
-    frame::{DetailPage, Page},
+    context::PageContext,
     html::Html,
+    humanize::{self, count, from_proto_timestamp},
+    layout::{DetailPage, Page},
     node::{ConsoleError, Member, TargetNode},
     section::{Row, Section},
-    visit::PageContext,
-    words::{self, count, from_proto_timestamp},
 };
 
 /// Delay before a lagging node is sampled again, to distinguish slow from stuck.
@@ -23,16 +23,22 @@ const RESAMPLE_DELAY: Duration = Duration::from_secs(1);
 
 /// The recommended first response to each audit alarm.
 const ADVICE: [(&str, &str); 10] = [
-    ("TokenReused", "Somebody has copied a file of tokens. Examine the device of its owner."),
-    ("RootRecovery", "If the owner has not asked for it, cancel it and replace the recovery key."),
-    ("RootUsed", "If nobody expected it, replace the root user’s credentials."),
-    ("SinkFailed", "See its error with tidegate sink list."),
-    ("RecordsLost", "Look at the node’s disk and log."),
-    ("AdministratorChanged", "Check that the change was meant."),
-    ("ManyRefusals", "Look at the denied calls under Audit, and quarantine a leaked key."),
-    ("ManyNamesTried", "Block the network if it is not yours."),
-    ("DormantKeyUsed", "Ask the key’s owner, and turn it off if in doubt."),
-    ("Quarantine", "Remove the cause before the quarantine ends."),
+    ("TokenReused", "A token cache was copied. Inspect its owner’s device."),
+    (
+        "RootRecovery",
+        "If the account owner did not request this, cancel it and rotate the recovery key.",
+    ),
+    ("RootUsed", "If this was unexpected, rotate the root user’s credentials."),
+    ("SinkFailed", "Run tidegate sink list to see the error."),
+    ("RecordsLost", "Check the node’s disk and logs."),
+    ("AdministratorChanged", "Confirm that the change was intended."),
+    (
+        "ManyAccessDenials",
+        "Review the denied requests on the Audit page, and quarantine any leaked key.",
+    ),
+    ("CredentialSpraying", "Block the source network if you do not recognize it."),
+    ("DormantKeyUsed", "Check with the key’s owner, and deactivate the key if in doubt."),
+    ("Quarantine", "Fix the cause before the quarantine expires."),
 ];
 
 pub(super) fn method(name: &str) -> String {
@@ -40,8 +46,8 @@ pub(super) fn method(name: &str) -> String {
 }
 
 async fn sample(ctx: &PageContext<'_>, member: &Member) -> Result<Sample, ConsoleError> {
-    if member.silent.is_some() && !ctx.viewer.is_development {
-        return Err(ConsoleError::new("ServiceUnavailable", ctx.pulse.age_of(member)));
+    if member.unreachable_for.is_some() && !ctx.viewer.is_development {
+        return Err(ConsoleError::new("ServiceUnavailable", ctx.replication.member_status(member)));
     }
     let target = TargetNode::Node(member.node);
     let status = ctx.grpc_at(target, STATUS, &()).await?;
@@ -53,7 +59,7 @@ async fn sample(ctx: &PageContext<'_>, member: &Member) -> Result<Sample, Consol
         offset_ms: node.now.map(|now| millis(now).saturating_sub((sent + half_trip).cast_signed())),
         offset_error: Duration::from_millis(half_trip),
         certificate_expires_ms: node.certificate_expires.map(millis),
-        ca_expires_ms: node.authority_expires.map(millis),
+        ca_expires_ms: node.ca_expires.map(millis),
         links: Vec::new(),
         node,
     };
@@ -62,14 +68,15 @@ async fn sample(ctx: &PageContext<'_>, member: &Member) -> Result<Sample, Consol
 
 /// Returns whether the console may send the user's session credentials to this node.
 fn can_query(ctx: &PageContext<'_>, member: &Member) -> bool {
-    member.is_voter || member.node == ctx.pulse.node || ctx.viewer.is_development
+    member.is_voter || member.node == ctx.replication.node || ctx.viewer.is_development
 }
 
 async fn run_checks(
     ctx: &PageContext<'_>,
     cluster: &DescribeClusterResponse,
 ) -> (Vec<Sample>, Vec<Finding>) {
-    let queried: Vec<&Member> = ctx.pulse.members.iter().filter(|m| can_query(ctx, m)).collect();
+    let queried: Vec<&Member> =
+        ctx.replication.members.iter().filter(|m| can_query(ctx, m)).collect();
     let (mut samples, mut unreachable, mut later) = (Vec::new(), Vec::new(), Vec::new());
     for (member, response) in
         queried.iter().zip(join_all(queried.iter().map(|m| sample(ctx, m))).await)
@@ -79,7 +86,10 @@ async fn run_checks(
             Err(error) => unreachable.push((format!("n{}", member.node), error.message)),
         }
     }
-    if queried.iter().any(|member| member.silent.is_none() && member.lag >= Some(RESAMPLE_DELAY)) {
+    if queried
+        .iter()
+        .any(|member| member.unreachable_for.is_none() && member.lag >= Some(RESAMPLE_DELAY))
+    {
         ctx.node.sleep(RESAMPLE_DELAY).await;
         let resampled = join_all(queried.iter().map(|m| sample(ctx, m))).await;
         later.extend(resampled.into_iter().flatten().map(|sample| (sample.name, sample.status)));
@@ -112,7 +122,10 @@ async fn run_checks(
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     if !ctx.viewer.is_operator {
-        return Err(ConsoleError::new("AccessDenied", "This page is for the operator’s account."));
+        return Err(ConsoleError::new(
+            "AccessDenied",
+            "This page is available only to the operator account.",
+        ));
     }
     let cluster: DescribeClusterResponse = ctx.grpc(&method("DescribeCluster"), &()).await?;
     ctx.require("tidegate:GetReplicationStatus", "*")?;
@@ -126,12 +139,10 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         .collect();
     problems.body = Html::render(&Command::new("tidegate doctor --all"));
     let heading = match findings.first().map(|finding| finding.level) {
-        Some(Level::Ok) if samples.len() < cluster.nodes.len() => {
-            "The nodes that were asked are well"
-        }
-        Some(Level::Ok) => "The cluster is well",
-        Some(Level::Warn) => "The cluster deserves a look",
-        _ => "The cluster is not well",
+        Some(Level::Ok) if samples.len() < cluster.nodes.len() => "All queried nodes are healthy",
+        Some(Level::Ok) => "The cluster is healthy",
+        Some(Level::Warn) => "The cluster has warnings",
+        _ => "The cluster is unhealthy",
     };
     let lead = format!(
         "{} of {} passed, on {} of {}.",
@@ -141,7 +152,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         count(cluster.nodes.len(), "node")
     );
     let sections = vec![
-        problems.into_html_or("Nothing to do."),
+        problems.into_html_or("No problems found."),
         alarms(ctx).await,
         nodes(ctx, &samples),
         groups(&cluster, &samples),
@@ -153,15 +164,19 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
 
 /// Merges identical findings about several nodes or Raft groups into one row.
 fn finding_row(similar: &[&Finding]) -> Option<Row> {
-    let Finding { level, check, message: means, advice, .. } = similar.first()?;
+    let Finding { level, check, message, advice, .. } = similar.first()?;
     let subjects =
         similar.iter().map(|finding| finding.subject.as_str()).collect::<Vec<_>>().join(", ");
-    let text = format!("{subjects}: {means}. What to do: {advice}.").replace('`', "");
-    Some(Row::new(*check, text).warning_if(*level == Level::Bad, "Bad."))
+    let text = format!("{subjects}: {message}. To fix: {advice}.").replace('`', "");
+    Some(
+        Row::new(*check, text)
+            .warning_if(*level == Level::Warn, "Warning.")
+            .error_if(*level == Level::Fail, "Failed."),
+    )
 }
 
 async fn alarms(ctx: &PageContext<'_>) -> Html {
-    let mut section = Section::new("Latest alarms");
+    let mut section = Section::new("Recent alarms");
     let found = section.or_note(
         audit_log::search(ctx, audit_log::lookup_request(&[("EventName", "Alarm")], 50)).await,
     );
@@ -177,49 +192,54 @@ async fn alarms(ctx: &PageContext<'_>) -> Html {
                     rule,
                     format!("{}, {}. {advice}", message.trim_end_matches('.'), event.ago(ctx)),
                 )
-                .linked(event.page()),
+                .linked(event.page_url()),
             );
         }
     }
-    section.into_html_or("None in this account’s trail.")
+    section.into_html_or("No alarms in this account’s audit log.")
 }
 
 fn nodes(ctx: &PageContext<'_>, samples: &[Sample]) -> Html {
     let mut section = Section::new("Nodes");
-    for member in &ctx.pulse.members {
+    for member in &ctx.replication.members {
         let name = format!("n{}", member.node);
-        let summary =
-            match samples.iter().find(|sample| sample.name == name).map(|sample| &sample.info.node)
-            {
-                Some(node) => format!(
-                    "Version {}, up for {}",
-                    node.version,
-                    words::duration(words::from_proto_duration(node.uptime).unwrap_or_default())
-                ),
-                None if can_query(ctx, member) => "No answer".to_owned(),
-                None => "Only tidegate doctor asks it".to_owned(),
-            };
+        let summary = match samples
+            .iter()
+            .find(|sample| sample.name == name)
+            .map(|sample| &sample.info.node)
+        {
+            Some(node) => format!(
+                "Version {}, up for {}",
+                node.version,
+                humanize::duration(humanize::from_proto_duration(node.uptime).unwrap_or_default())
+            ),
+            None if can_query(ctx, member) => "No response".to_owned(),
+            None => "Not queried (run tidegate doctor)".to_owned(),
+        };
         let row = Row::new(
             format!("{name} {}", member.region),
-            format!("{summary}; {}.", ctx.pulse.age_of(member)),
+            format!("{summary}; {}.", ctx.replication.member_status(member)),
         );
-        section.rows.push(row.warning_if(member.silent.is_some(), "Cut off."));
+        section.rows.push(
+            row.success_if(member.unreachable_for.is_none(), "Reachable.")
+                .warning_if(member.unreachable_for.is_some(), "Unreachable."),
+        );
     }
     section.into_html()
 }
 
 fn groups(cluster: &DescribeClusterResponse, samples: &[Sample]) -> Html {
-    let mut section = Section::new("Groups");
+    let mut section = Section::new("Raft groups");
     for group in &cluster.groups {
         let mut statuses = samples.iter().flat_map(|sample| &sample.status.groups);
         let leader = statuses.find(|s| s.group == group.id && !s.leader.is_empty());
         let leader = leader
-            .map_or_else(|| "No leader is known".to_owned(), |s| format!("{} leads", s.leader));
+            .map_or_else(|| "No known leader".to_owned(), |s| format!("Leader: {}", s.leader));
         let voters: Vec<String> = group.voters.iter().map(|voter| format!("n{voter}")).collect();
-        let name = format!("g{}{}", group.id, if group.id == 0 { ", the directory" } else { "" });
+        let name = format!("g{}{}", group.id, if group.id == 0 { " (directory)" } else { "" });
         section.rows.push(
             Row::new(name, format!("{leader}. Voters in {}: {}.", group.region, voters.join(", ")))
-                .warning_if(group.changing, "Voters change."),
+                .warning_if(group.changing, "Membership change in progress."),
         );
     }
     section.into_html()
@@ -227,25 +247,24 @@ fn groups(cluster: &DescribeClusterResponse, samples: &[Sample]) -> Html {
 
 fn certificates(findings: &[Finding]) -> Html {
     let mut section = Section::new("Certificates");
-    let found =
-        findings.iter().filter(|finding| matches!(finding.check, "certificate" | "authority"));
+    let found = findings.iter().filter(|finding| matches!(finding.check, "certificate" | "ca"));
     section.rows = found
         .map(|f| {
             Row::new(format!("{}: {}", f.subject, f.check), &f.message)
                 .warning_if(f.level != Level::Ok, "Renew:")
         })
         .collect();
-    section.into_html_or("No node has told of one.")
+    section.into_html_or("No node reported a certificate.")
 }
 
 fn backups(ctx: &PageContext<'_>, samples: &[Sample]) -> Html {
     let mut section = Section::new("Backups");
     for sample in samples {
         if let Some(time) = sample.info.node.last_backup.map(from_proto_timestamp) {
-            let ago = words::ago(time, ctx.node.system_time());
-            section.rows.push(Row::new(&sample.name, format!("Gave a backup {ago}.")));
+            let ago = humanize::ago(time, ctx.node.system_time());
+            section.rows.push(Row::new(&sample.name, format!("Last backup {ago}.")));
         }
     }
     section.body = Html::render(&Command::new("tidegate backup create --to backups"));
-    section.into_html_or("None of the nodes that answered has ever given one.")
+    section.into_html_or("No responding node has been backed up.")
 }

@@ -4,12 +4,12 @@ use tidegate_proto::audit::v1::LookupEventsRequest;
 
 use crate::{
     audit_log::{self, Event},
+    context::PageContext,
     form::{Field, Form, Input},
-    frame::{DetailPage, Page},
     html::Html,
+    humanize,
+    layout::{DetailPage, Page},
     section::{Row, Section},
-    visit::PageContext,
-    words,
     xml::Xml,
 };
 
@@ -19,7 +19,8 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     let listed =
         section.or_note(ctx.iam_if_permitted("ListAccessKeys", arn, &[("UserName", user)]).await);
     let keys = listed.list("AccessKeyMetadata");
-    let form = |operation, label| Form::iam(operation, label).on(arn).with("UserName", user);
+    let form =
+        |operation, label| Form::iam(operation, label).resource(arn).hidden("UserName", user);
     let mut creations = Vec::new();
     if !keys.is_empty() {
         let search = audit_log::lookup_request(
@@ -31,33 +32,37 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     for key in keys {
         let id = key.get("AccessKeyId");
         let toggle = if key.get("Status") == "Active" {
-            form("UpdateAccessKey", "Turn off").with("Status", "Inactive").dialog(
-                "Turn this key off?",
-                "Programs that use it stop working. You can turn it on again.",
+            form("UpdateAccessKey", "Deactivate").hidden("Status", "Inactive").dialog(
+                "Deactivate this access key?",
+                "Applications that use it will stop working. You can reactivate it later.",
             )
         } else {
-            form("UpdateAccessKey", "Turn on")
-                .with("Status", "Active")
-                .dialog("Turn this key on?", "Everybody who has its secret can use it again.")
+            form("UpdateAccessKey", "Activate").hidden("Status", "Active").dialog(
+                "Activate this access key?",
+                "Anyone who has the secret access key will be able to use it again.",
+            )
         };
-        let delete = form("DeleteAccessKey", "Delete")
-            .dialog("Delete this key?", "Programs that use it stop working. This can’t be undone.");
+        let delete = form("DeleteAccessKey", "Delete").dialog(
+            "Delete this access key?",
+            "Applications that use it will stop working. This can’t be undone.",
+        );
         let [toggle, delete] =
-            [toggle, delete].map(|form| form.with("AccessKeyId", id).into_html(ctx));
-        let is_creation =
-            |e: &&Event| !e.is_distrusted && e.get("/responseElements/accessKey/accessKeyId") == id;
+            [toggle, delete].map(|form| form.hidden("AccessKeyId", id).into_html(ctx));
+        let is_creation = |e: &&Event| {
+            !e.is_from_revoked_node && e.get("/responseElements/accessKey/accessKeyId") == id
+        };
         if !creations.iter().any(|event| is_creation(&event)) {
             creations.extend(creation_events_near(ctx, key).await);
         }
         let creation = creations.iter().find(is_creation);
         section.rows.push(key_row(ctx, arn, key, creation).await.action(toggle).action(delete));
     }
-    let create = form("CreateAccessKey", "Make a key").dialog(
-        "Make an access key?",
-        "It works until somebody turns it off. Its secret is shown once.",
+    let create = form("CreateAccessKey", "Create access key").dialog(
+        "Create an access key?",
+        "The key works until it is deactivated or deleted. Its secret is shown only once.",
     );
     section.actions.push(create.into_html(ctx));
-    section.into_html_or("No access key.")
+    section.into_html_or("No access keys.")
 }
 
 /// Searches for a key's creation event by time. A search by name misses it after a rename or many
@@ -78,41 +83,46 @@ async fn key_row(ctx: &PageContext<'_>, arn: &str, key: &Xml, creation: Option<&
     let mut details = Vec::new();
     if created.is_some() {
         let creator = match creation {
-            Some(event) => format!(" by {}", event.who()),
-            None if ctx.may("cloudtrail:LookupEvents", "*") => {
-                "; the trail does not show by whom".to_owned()
+            Some(event) => format!(" by {}", event.caller_name()),
+            None if ctx.is_allowed("cloudtrail:LookupEvents", "*") => {
+                " (creator not found in the audit log)".to_owned()
             }
             None => String::new(),
         };
-        details.push(format!("Made {}{creator}.", ctx.ago(created)));
+        details.push(format!("Created {}{creator}.", ctx.ago(created)));
     }
     if let Ok(response) =
         ctx.iam_if_permitted("GetAccessKeyLastUsed", arn, &[("AccessKeyId", id)]).await
     {
         let used = response.child("AccessKeyLastUsed");
         details.push(match used.time("LastUsedDate") {
-            None => "No use is known.".to_owned(),
-            time => format!("Used {} for {}.", ctx.ago(time), used.get("ServiceName")),
+            None => "No recorded use.".to_owned(),
+            time => format!("Last used {} with {}.", ctx.ago(time), used.get("ServiceName")),
         });
     }
     Row::new(id, details.join(" "))
-        .linked(creation.map(Event::page).unwrap_or_default())
-        .warning_if(created.is_some_and(|time| words::is_old(time, ctx.viewer.now)), "Old.")
-        .warning_if(key.get("Status") != "Active", "Turned off.")
+        .linked(creation.map(Event::page_url).unwrap_or_default())
+        .warning_if(
+            created.is_some_and(|time| humanize::is_old(time, ctx.viewer.now)),
+            "Over 90 days old.",
+        )
+        .warning_if(key.get("Status") != "Active", "Inactive.")
 }
 
 /// Shows the secret of a newly created access key.
 pub(crate) fn new_key_page(ctx: &PageContext<'_>, result: &Xml, token: &str) -> Page {
     let key = result.child("AccessKey");
-    let mut section = Section::new("The new key");
+    let mut section = Section::new("New access key");
     section.rows = vec![
         Row::new("Access key ID", key.get("AccessKeyId")),
         Row::new("Secret access key", key.get("SecretAccessKey")),
     ];
     DetailPage {
-        heading: "Copy the secret now".to_owned(),
-        lead: "It is shown only once. If it gets lost, delete the key and make another.".to_owned(),
-        links: vec![(ctx.request.with("saved", token), "I have copied it".to_owned())],
+        heading: "Copy the secret access key now".to_owned(),
+        lead: "This is the only time it is shown. If you lose it, delete the key and create a \
+             new one."
+            .to_owned(),
+        links: vec![(ctx.request.url_with("saved", token), "Done".to_owned())],
         sections: vec![section.into_html()],
         ..DetailPage::default()
     }
@@ -121,31 +131,40 @@ pub(crate) fn new_key_page(ctx: &PageContext<'_>, result: &Xml, token: &str) -> 
 
 pub(crate) async fn password(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     let mut section = Section::new("Password");
-    let form = |operation, label| Form::iam(operation, label).on(arn).with("UserName", user);
+    let form =
+        |operation, label| Form::iam(operation, label).resource(arn).hidden("UserName", user);
     let password_form = |operation, label| {
         form(operation, label)
-            .dialog(format!("Set the password of {user}"), "It opens the console and aws login.")
+            .dialog(
+                format!("Set password for {user}"),
+                "The password is used for the console and for aws login.",
+            )
             .field(Field::new("Password", "Password", Input::Password))
-            .field(Field::checked("PasswordResetRequired", "Must be changed at the next sign-in"))
+            .field(Field::checked(
+                "PasswordResetRequired",
+                "Require a new password at next sign-in",
+            ))
             .into_html(ctx)
     };
     match ctx.iam_if_permitted("GetLoginProfile", arn, &[("UserName", user)]).await {
         Ok(response) => {
             let profile = response.child("LoginProfile");
-            let remove = form("DeleteLoginProfile", "Remove")
-                .dialog(format!("Remove the password of {user}?"), "Access keys go on working.");
+            let remove = form("DeleteLoginProfile", "Remove").dialog(
+                format!("Remove the password for {user}?"),
+                "Access keys will continue to work.",
+            );
             let row = Row::new(
-                "Has a password",
-                format!("First set {}.", ctx.ago(profile.time("CreateDate"))),
+                "Console password",
+                format!("Created {}.", ctx.ago(profile.time("CreateDate"))),
             )
-            .warning_if(profile.get("PasswordResetRequired") == "true", "Must be changed.");
+            .warning_if(profile.get("PasswordResetRequired") == "true", "Reset required.");
             section.rows.push(
                 row.action(password_form("UpdateLoginProfile", "Reset"))
                     .action(remove.into_html(ctx)),
             );
         }
         Err(error) if error.status() == 404 => {
-            section.actions.push(password_form("CreateLoginProfile", "Set a password"));
+            section.actions.push(password_form("CreateLoginProfile", "Set password"));
         }
         Err(error) => section.notes.push(error.message),
     }

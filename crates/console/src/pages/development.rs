@@ -9,15 +9,15 @@ use tidegate_proto::cluster::v1::{self as pb, Link};
 use super::cluster::method;
 use crate::{
     command::Command,
+    context::PageContext,
     form::{Field, Form},
-    frame::{DetailPage, Page},
     html::Html,
+    humanize,
+    layout::{DetailPage, Page},
     node::{ConsoleError, Member, TargetNode},
     outcome::Outcome,
-    pulse::region_of,
+    replication::region_of,
     section::{Row, Section},
-    visit::PageContext,
-    words,
 };
 
 const PERMISSION: &str = "tidegate:ConfigureLinkModel";
@@ -28,8 +28,8 @@ const LATENCIES: [(&str, u64); 6] =
 const CLOCK_STEPS: [(&str, u64); 4] = [
     ("5min", 300_000),
     ("1h", 3_600_000),
-    ("1day", words::DAY_MILLIS),
-    ("91days", 91 * words::DAY_MILLIS),
+    ("1day", humanize::DAY_MILLIS),
+    ("91days", 91 * humanize::DAY_MILLIS),
 ];
 /// Maximum number of held changes listed per region.
 const MAX_HELD_CHANGES_SHOWN: usize = 20;
@@ -52,15 +52,16 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     if !ctx.viewer.is_development {
         return Err(ConsoleError::new(
             "NoSuchEntity",
-            "Only a development cluster has these controls.",
+            "These controls are available only in development mode.",
         ));
     }
     let (links, mut sections) = (links(ctx).await?, Vec::new());
     ctx.require("tidegate:GetReplicationStatus", "*")?;
-    for member in ctx.pulse.regions().filter_map(<[Member]>::first) {
-        if member.region != ctx.pulse.home {
+    for member in ctx.replication.regions().filter_map(<[Member]>::first) {
+        if member.region != ctx.replication.home {
             let mut section = Section::new(&member.region);
-            section.rows = link_rows(ctx, &link_between(&links, &ctx.pulse.home, &member.region));
+            section.rows =
+                link_rows(ctx, &link_between(&links, &ctx.replication.home, &member.region));
             let held = section.or_note(held_rows(ctx, member).await);
             section.rows.extend(held);
             sections.push(section.into_html());
@@ -70,10 +71,11 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     clock.rows = clock.or_note(clock_rows(ctx).await);
     sections.push(clock.into_html());
     Ok(DetailPage {
-        heading: "Make things go wrong".to_owned(),
-        lead: "Move a region away, cut it off, or hold its changes. Then change something."
+        heading: "Fault injection".to_owned(),
+        lead: "Add latency, partition a region or hold its changes. Then make a change and watch \
+             it propagate."
             .to_owned(),
-        links: vec![("/map".to_owned(), "Watch it on the map".to_owned())],
+        links: vec![("/propagation".to_owned(), "View propagation".to_owned())],
         sections,
         ..DetailPage::default()
     }
@@ -87,10 +89,10 @@ fn action_button(
     region: &str,
     (action, label, subcommand): (&str, &str, &str),
 ) -> Html {
-    let command = Command::new("tidegate cluster").words(subcommand).value("", region);
+    let command = Command::new("tidegate cluster").literal(subcommand).value("", region);
     Form::new(action, PERMISSION, label)
-        .on("*")
-        .with("region", region)
+        .resource("*")
+        .hidden("region", region)
         .command(command)
         .into_html(ctx)
 }
@@ -103,32 +105,35 @@ fn link_rows(ctx: &PageContext<'_>, link: &Link) -> Vec<Row> {
             .value("", to)
             .field("--delay ", "time", "120ms")
     };
-    let form = Form::new("Distance", PERMISSION, "Set the distance")
-        .on("*")
-        .with("region", region)
+    let form = Form::new("Latency", PERMISSION, "Set latency")
+        .resource("*")
+        .hidden("region", region)
         .dialog(
-            format!("How far away is {region}?"),
-            "Messages to and from every other region take at least this long.",
+            format!("Set latency for {region}"),
+            "Messages to and from all other regions will take at least this long.",
         )
-        .field(Field::choice("time", "One way", &LATENCIES.map(|(label, _)| label)).value("120ms"))
+        .field(
+            Field::choice("time", "One-way latency", &LATENCIES.map(|(label, _)| label))
+                .value("120ms"),
+        )
         .command(command(home, region))
         .command(command(region, home));
-    let latency = words::duration(words::from_proto_duration(link.delay).unwrap_or_default());
+    let latency = humanize::duration(humanize::from_proto_duration(link.delay).unwrap_or_default());
     let connection = if link.partitioned {
-        Row::new("Link", "").warning_if(true, "Cut off").action(action_button(
+        Row::new("Link", "").warning_if(true, "Partitioned").action(action_button(
             ctx,
             region,
-            ("Heal", "Connect", "heal"),
+            ("Heal", "Reconnect", "heal"),
         ))
     } else {
-        Row::new("Link", "Connected").action(action_button(
+        Row::new("Link", "").success_if(true, "Connected").action(action_button(
             ctx,
             region,
-            ("Cut", "Cut off", "partition"),
+            ("Partition", "Partition", "partition"),
         ))
     };
     vec![
-        Row::new("Distance", format!("{latency} from home")).action(form.into_html(ctx)),
+        Row::new("Latency", format!("{latency} from the home region")).action(form.into_html(ctx)),
         connection,
     ]
 }
@@ -139,7 +144,7 @@ async fn held_rows(ctx: &PageContext<'_>, member: &Member) -> Result<Vec<Row>, C
     let held: pb::ListHeldChangesResponse =
         ctx.grpc_at(target, &method("ListHeldChanges"), &()).await?;
     let state = if node.propagation_frozen {
-        Row::new("Changes", words::count(held.changes.len(), "change"))
+        Row::new("Changes", humanize::count(held.changes.len(), "change"))
             .warning_if(true, "Held:")
             .action(action_button(ctx, region, ("Thaw", "Release changes", "thaw --at")))
     } else {
@@ -153,28 +158,29 @@ async fn held_rows(ctx: &PageContext<'_>, member: &Member) -> Result<Vec<Row>, C
         .changes
         .iter()
         .take(MAX_HELD_CHANGES_SHOWN)
-        .map(|change| Row::new("Waiting", change.what.join("; ")));
+        .map(|change| Row::new("Waiting", change.summaries.join("; ")));
     Ok([state].into_iter().chain(waiting).collect())
 }
 
 async fn clock_rows(ctx: &PageContext<'_>) -> Result<Vec<Row>, ConsoleError> {
     let cluster: pb::DescribeClusterResponse = ctx.grpc(&method("DescribeCluster"), &()).await?;
-    let form = |action, label| Form::new(action, "tidegate:SetClock", label).on("*");
+    let form = |action, label| Form::new(action, "tidegate:SetClock", label).resource("*");
     let command = Command::new("tidegate cluster set-clock");
-    let advance = form("AdvanceClock", "Move it forward")
+    let advance = form("AdvanceClock", "Advance clock")
         .dialog(
-            "Move the clock forward?",
-            "It never goes back. A step of 15 minutes or more signs everybody out, you too.",
+            "Advance the clock?",
+            "The clock cannot be set back. Advancing it by 15 minutes or more signs out all \
+             users, including you.",
         )
         .field(Field::choice("time", "By", &CLOCK_STEPS.map(|(label, _)| label)))
         .command(command.clone().field("--advance ", "time", "5min"));
     let (state, toggle) = if cluster.clock.is_some_and(|clock| clock.frozen) {
-        ("Stands still", form("StartClock", "Let it run").command(command.words("--thaw")))
+        ("Frozen", form("StartClock", "Resume").command(command.literal("--thaw")))
     } else {
-        ("Runs", form("StopClock", "Stop it").command(command.words("--freeze")))
+        ("Running", form("StopClock", "Freeze").command(command.literal("--freeze")))
     };
     Ok(vec![
-        Row::new("Time", words::date(ctx.viewer.now)).action(advance.into_html(ctx)),
+        Row::new("Time", humanize::date(ctx.viewer.now)).action(advance.into_html(ctx)),
         Row::new("State", state).action(toggle.into_html(ctx)),
     ])
 }
@@ -202,12 +208,14 @@ pub(crate) async fn handle_form(
         return Ok(Outcome::back(ctx, &response.metadata.unwrap_or_default().token));
     }
     let links = links(ctx).await?;
-    let region = ctx.pulse.regions().find(|region| region_of(region) == ctx.posted("region"));
-    let region = region.ok_or_else(|| ConsoleError::invalid("There is no such region."))?;
+    let region = ctx.replication.regions().find(|region| region_of(region) == ctx.posted("region"));
+    let region = region.ok_or_else(|| ConsoleError::invalid("Unknown region."))?;
     match action {
         "Freeze" | "Thaw" => call_each(ctx, region, &format!("{action}Propagation"), &()).await?,
-        "Cut" | "Heal" | "Distance" => update_links(ctx, &links, region_of(region), action).await?,
-        _ => return Err(ConsoleError::invalid("The console has no such form.")),
+        "Partition" | "Heal" | "Latency" => {
+            update_links(ctx, &links, region_of(region), action).await?;
+        }
+        _ => return Err(ConsoleError::invalid("Unknown form action.")),
     }
     Ok(Outcome::back(ctx, ""))
 }
@@ -219,25 +227,30 @@ async fn update_links(
     region: &str,
     action: &str,
 ) -> Result<(), ConsoleError> {
-    for other in ctx.pulse.regions().map(region_of) {
+    for other in ctx.replication.regions().map(region_of) {
         if other == region {
             continue;
         }
         // Preserve the other region's own latency and partition relative to the home region.
-        let other_home_link = link_between(links, &ctx.pulse.home, other);
+        let other_home_link = link_between(links, &ctx.replication.home, other);
         for mut link in [link_between(links, region, other), link_between(links, other, region)] {
-            if action == "Distance" {
+            if action == "Latency" {
                 let delay = core::cmp::max_by_key(
                     selected_duration(ctx, &LATENCIES),
                     other_home_link.delay,
-                    |d| words::from_proto_duration(*d),
+                    |d| humanize::from_proto_duration(*d),
                 );
                 link = Link { delay, delay_max: None, sigma: 0.0, ..link };
             } else {
-                link.partitioned = action == "Cut" || other_home_link.partitioned;
+                link.partitioned = action == "Partition" || other_home_link.partitioned;
             }
-            call_each(ctx, &ctx.pulse.members, "SetLink", &pb::SetLinkRequest { link: Some(link) })
-                .await?;
+            call_each(
+                ctx,
+                &ctx.replication.members,
+                "SetLink",
+                &pb::SetLinkRequest { link: Some(link) },
+            )
+            .await?;
         }
     }
     Ok(())

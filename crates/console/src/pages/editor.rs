@@ -15,10 +15,10 @@ use tidegate_policy_analysis::{Finding, lint_text};
 use self::{impact::Impact, target::Target};
 use crate::{
     code,
-    frame::{DetailPage, Page},
+    context::PageContext,
+    layout::{DetailPage, Page},
     node::{ConsoleError, PermissionHint},
     section::Section,
-    visit::PageContext,
 };
 
 /// Maximum number of findings shown.
@@ -29,37 +29,37 @@ const CONFLICT_CODE: &str = "ConcurrentModification";
 #[derive(Template)]
 #[template(path = "editor.html")]
 struct Editor<'a> {
-    visit: &'a PageContext<'a>,
+    ctx: &'a PageContext<'a>,
     target: Target,
     draft: String,
     /// Fingerprint of the text that the draft is based on.
     base: String,
     findings: Vec<Finding>,
     impact: Impact,
-    may_save: bool,
+    can_save: bool,
 }
 
-fn level(finding: &Finding) -> &'static str {
+fn level_label(finding: &Finding) -> &'static str {
     match finding.code.level() {
         LintLevel::Error => "Error",
-        LintLevel::SecurityWarning => "Risk",
+        LintLevel::SecurityWarning => "Security warning",
         LintLevel::Warning => "Warning",
-        LintLevel::Suggestion => "Hint",
+        LintLevel::Suggestion => "Suggestion",
     }
 }
 
 /// Identifies a finding by code and offset, so that a stale fix does nothing once the text has
 /// changed.
-fn name(finding: &Finding) -> String {
+fn finding_id(finding: &Finding) -> String {
     format!("{}@{}", finding.code, finding.span.start)
 }
 
-fn remedy(finding: &Finding) -> Option<String> {
+fn fix_label(finding: &Finding) -> Option<String> {
     let replacement = finding.fix.as_ref()?.replacement.trim().replace('"', "");
     Some(if replacement.is_empty() {
-        "Remove it".to_owned()
+        "Remove".to_owned()
     } else {
-        format!("Write {replacement}")
+        format!("Replace with {replacement}")
     })
 }
 
@@ -73,7 +73,7 @@ fn is_too_long(draft: &str) -> bool {
 /// Applies the fix identified by `fix`, if any, and returns the text with its findings.
 fn fix_and_lint(mut draft: String, kind: PolicyKind, fix: &str) -> (String, Vec<Finding>) {
     let mut findings = lint_text(&draft, kind);
-    if let Some(fix) = findings.iter().find(|f| name(f) == fix).and_then(|f| f.fix.as_ref()) {
+    if let Some(fix) = findings.iter().find(|f| finding_id(f) == fix).and_then(|f| f.fix.as_ref()) {
         draft = fix.apply(&draft);
         findings = lint_text(&draft, kind);
     }
@@ -98,65 +98,66 @@ pub(crate) async fn check_base(ctx: &PageContext<'_>) -> Result<(), ConsoleError
     let message = match &target.existing_name {
         _ if base == fingerprint(&target) => return Ok(()),
         Some(existing) => format!(
-            "A policy with the name {existing} exists. Choose another name, or save again to replace it."
+            "A policy named {existing} already exists. Choose another name, or save again to \
+             replace it."
         ),
         None if target.name_field.is_some() => return Ok(()),
-        None => "Somebody has changed this policy since you opened it. The gains and losses below \
-                 compare your draft with the new text. Save again to replace that text."
+        None => "This policy has changed since you opened it. The access changes below compare \
+             your draft with the latest version. Save again to overwrite it."
             .to_owned(),
     };
     Err(ConsoleError::new(CONFLICT_CODE, message))
 }
 
 /// Shows the user's draft when the policy can no longer be read, so that the text is not lost.
-fn unsaved_draft_page(ctx: &PageContext<'_>, refusal: ConsoleError) -> Result<Page, ConsoleError> {
+fn unsaved_draft_page(ctx: &PageContext<'_>, error: ConsoleError) -> Result<Page, ConsoleError> {
     let mut texts = ctx.request.form.iter().filter(|(field, _)| field.ends_with("PolicyDocument"));
     let Some((_, draft)) = texts.next().filter(|(_, draft)| !is_too_long(draft)) else {
-        return Err(refusal);
+        return Err(error);
     };
     let mut section = Section::new("Your draft");
     section.body = code::listing(draft, |_| false);
-    let sheet = DetailPage {
-        heading: "The draft is not saved".to_owned(),
-        lead: refusal.into_user_facing().message,
+    let page = DetailPage {
+        heading: "Your draft was not saved".to_owned(),
+        lead: error.into_user_facing().message,
         sections: vec![section.into_html()],
         ..DetailPage::default()
     };
-    Ok(sheet.into())
+    Ok(page.into())
 }
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let target = match Target::read(ctx).await {
         Ok(target) => target,
-        Err(refusal) => return unsaved_draft_page(ctx, refusal),
+        Err(error) => return unsaved_draft_page(ctx, error),
     };
     let saved = code::indent_if_minified(&target.text);
     let posted = ctx.request.form.iter().find(|(field, _)| *field == target.text_field);
     let draft = posted.map_or_else(|| saved.clone(), |(_, text)| text.to_owned());
     let can_save =
         ctx.node.permission_hint(&format!("iam:{}", target.operation), target.arn.as_deref())
-            != PermissionHint::Refused;
+            != PermissionHint::Denied;
     let (kind, fix) = (target.kind(), ctx.posted("fix").to_owned());
     let (draft, findings, impact) = if is_too_long(&draft) {
-        (draft, Vec::new(), Impact::unknown("The text is too long for a policy."))
+        (draft, Vec::new(), Impact::unknown("The policy exceeds the maximum size."))
     } else if !can_save && draft != saved {
         return Err(ConsoleError::missing_permission(&format!("iam:{}", target.operation)));
     } else {
         let (draft, findings) = ctx.compute(move || fix_and_lint(draft, kind, &fix)).await?;
         let impact = if draft == saved && target.name_field.is_none() {
-            Impact::none("Nothing is changed yet.")
+            Impact::none("No changes yet.")
         } else if ctx.request.form.has("findings_only") {
             Impact::unknown("Not compared yet.")
         } else {
             Impact::compute(ctx, &target, &draft)
                 .await
-                .unwrap_or_else(|refusal| Impact::unknown(&refusal.message))
+                .unwrap_or_else(|error| Impact::unknown(&error.message))
         };
         (draft, findings, impact)
     };
     let saw_conflict = ctx.failure.as_ref().is_some_and(|failure| failure.code == CONFLICT_CODE);
     let base = Some(ctx.posted("base")).filter(|base| !base.is_empty() && !saw_conflict);
     let base = base.map_or_else(|| fingerprint(&target), str::to_owned);
-    let editor = Editor { visit: ctx, target, draft, base, findings, impact, may_save: can_save };
+    let editor = Editor { ctx, target, draft, base, findings, impact, can_save };
     Ok(Page::new(&editor.target.heading, &editor))
 }

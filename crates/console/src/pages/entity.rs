@@ -6,24 +6,24 @@ use tidegate_policy::catalog;
 use super::{credentials, quarantine, user_security};
 use crate::{
     audit_log, code,
+    context::PageContext,
     form::{Field, Form, Input},
-    frame::{DetailPage, Page},
     html::Html,
+    humanize::{self, short_name},
     kind::Kind,
+    layout::{DetailPage, Page},
     node::ConsoleError,
     request::link,
     section::{Link, Row, Section},
-    visit::PageContext,
-    words::{self, short},
     xml::Xml,
 };
 
 /// The entity shown on a page.
 pub(crate) struct Entity<'a> {
-    pub(crate) visit: &'a PageContext<'a>,
+    pub(crate) ctx: &'a PageContext<'a>,
     pub(crate) kind: Kind,
     /// The response of `GetUser`, `GetGroup`, `GetRole` or `GetPolicy`.
-    answer: Xml,
+    response: Xml,
 }
 
 pub(crate) async fn user(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
@@ -62,19 +62,18 @@ impl<'a> Entity<'a> {
     /// Loads the entity named in the query string.
     pub(crate) async fn get(ctx: &'a PageContext<'a>, kind: Kind) -> Result<Self, ConsoleError> {
         if ctx.query("name").is_empty() {
-            return Err(ConsoleError::invalid(format!("The address names no {}.", kind.word())));
+            return Err(ConsoleError::invalid(format!(
+                "The URL does not specify a {}.",
+                kind.as_str()
+            )));
         }
         let marker = if kind == Kind::Group { ctx.query("after") } else { "" };
         let input = [(kind.parameter(), ctx.query("name")), ("Marker", marker)];
-        Ok(Self {
-            visit: ctx,
-            kind,
-            answer: ctx.iam(&format!("Get{}", kind.title()), &input).await?,
-        })
+        Ok(Self { ctx, kind, response: ctx.iam(&format!("Get{}", kind.title()), &input).await? })
     }
 
     pub(crate) fn details(&self) -> &Xml {
-        self.answer.child(self.kind.title())
+        self.response.child(self.kind.title())
     }
 
     pub(crate) fn arn(&self) -> &str {
@@ -82,7 +81,7 @@ impl<'a> Entity<'a> {
     }
 
     pub(crate) fn name(&self) -> &str {
-        short(self.arn())
+        short_name(self.arn())
     }
 
     /// Returns the name or ARN that identifies the entity in requests.
@@ -94,21 +93,21 @@ impl<'a> Entity<'a> {
     /// kind.
     pub(crate) fn form(&self, operation: &str, label: &str) -> Form {
         Form::iam(&operation.replace('*', self.kind.title()), label)
-            .on(self.arn())
-            .with(self.kind.parameter(), self.identifier())
+            .resource(self.arn())
+            .hidden(self.kind.parameter(), self.identifier())
     }
 
     /// Calls a list operation whose results quotas limit to one page.
     pub(crate) async fn list(&self, operation: &str) -> Result<Xml, ConsoleError> {
         let input = [(self.kind.parameter(), self.identifier()), ("MaxItems", "1000")];
-        self.visit
+        self.ctx
             .iam_if_permitted(&operation.replace('*', self.kind.title()), self.arn(), &input)
             .await
     }
 
     /// Builds the page from `sections` plus the sections common to all entities.
     pub(crate) async fn page(&self, mut sections: Vec<Html>) -> Page {
-        let (ctx, name, arn, details) = (self.visit, self.name(), self.arn(), self.details());
+        let (ctx, name, arn, details) = (self.ctx, self.name(), self.arn(), self.details());
         let mut timeline = Section::new("Timeline");
         timeline.body = audit_log::timeline(ctx, arn, &audit_log::changes(ctx, arn).await);
         sections.push(timeline.into_html());
@@ -117,9 +116,9 @@ impl<'a> Entity<'a> {
             sections.push(self.settings());
         }
         let lead = format!(
-            "A {}{}, made {}. {}",
-            self.kind.word(),
-            if self.is_aws_managed() { " of AWS" } else { "" },
+            "IAM {}{}, created {}. {}",
+            self.kind.as_str(),
+            if self.is_aws_managed() { " managed by AWS" } else { "" },
             ctx.ago(details.time("CreateDate")),
             details.get("Description")
         );
@@ -127,20 +126,20 @@ impl<'a> Entity<'a> {
             DetailPage { heading: name.to_owned(), lead, sections, ..DetailPage::default() };
         if matches!(self.kind, Kind::User | Kind::Role) {
             let panel = quarantine::QuarantinePanel::load(self).await;
-            let mut quarantine_label = format!("Stop {name} now");
+            let mut quarantine_label = format!("Quarantine {name}");
             if panel.is_quarantined() {
-                "See or lift the quarantine".clone_into(&mut quarantine_label);
+                "View or lift the quarantine".clone_into(&mut quarantine_label);
                 page.heading = format!("{name} is quarantined");
             }
             page.aside = Html::render(&panel);
             page.links = vec![
                 (
-                    link("/why", &[("who", &format!("{}/{name}", self.kind.word()))]),
-                    "Why is something allowed or refused?".to_owned(),
+                    link("/simulator", &[("principal", &format!("{}/{name}", self.kind.as_str()))]),
+                    "Simulate a request".to_owned(),
                 ),
                 (
-                    link("/audit", &[("who", arn), ("show", "all")]),
-                    format!("What has {name} done?"),
+                    link("/audit", &[("principal", arn), ("show", "all")]),
+                    format!("View activity of {name}"),
                 ),
                 ("#quarantine".to_owned(), quarantine_label),
             ];
@@ -153,86 +152,90 @@ impl<'a> Entity<'a> {
     }
 
     async fn policies(&self) -> Html {
-        let (ctx, name) = (self.visit, self.name());
+        let (ctx, name) = (self.ctx, self.name());
         let mut section = Section::new("Policies");
-        let warning = "Its allows and its denies both end.";
+        let warning = "Both its Allow and Deny statements will stop applying.";
         for policy in
             section.or_note(self.list("ListAttached*Policies").await).list("AttachedPolicies")
         {
             let (arn, policy) = (policy.get("PolicyArn"), policy.get("PolicyName"));
             let detach = self
                 .form("Detach*Policy", "Detach")
-                .with("PolicyArn", arn)
+                .hidden("PolicyArn", arn)
                 .dialog(format!("Detach {policy} from {name}?"), warning);
             section.rows.push(
                 Row::new(policy, "Attached")
-                    .linked(Kind::Policy.page(arn))
+                    .linked(Kind::Policy.page_url(arn))
                     .action(detach.into_html(ctx)),
             );
         }
         let editor = |inline: &str| {
-            link("/edit", &[("kind", self.kind.word()), ("name", name), ("inline", inline)])
+            link("/edit", &[("kind", self.kind.as_str()), ("name", name), ("inline", inline)])
         };
         for policy in section.or_note(self.list("List*Policies").await).list("PolicyNames") {
             let policy = &policy.text;
             let delete = self
                 .form("Delete*Policy", "Delete")
-                .with("PolicyName", policy)
+                .hidden("PolicyName", policy)
                 .dialog(format!("Delete {policy}?"), warning);
             section.rows.push(
                 Row::new(policy, "Inline").linked(editor(policy)).action(delete.into_html(ctx)),
             );
         }
         let attach = self
-            .form("Attach*Policy", "Attach a policy")
-            .dialog(format!("Attach a policy to {name}"), "Type a part of its name, and pick it.")
-            .field(Field::new("PolicyArn", "Policy", Input::Suggested("policy")));
+            .form("Attach*Policy", "Attach policy")
+            .dialog(
+                format!("Attach a policy to {name}"),
+                "Start typing a name, then select the policy.",
+            )
+            .field(Field::new("PolicyArn", "Policy", Input::Autocomplete("policy")));
         let put = format!("iam:Put{}Policy", self.kind.title());
         section.actions = vec![
             attach.into_html(ctx),
-            Link::new("Write an inline policy", editor(""))
+            Link::new("Create inline policy", editor(""))
                 .requiring(ctx, &put, Some(self.arn()))
                 .into_html(),
         ];
         if self.kind != Kind::Group {
             self.add_boundary(&mut section);
         }
-        section.into_html_or("No policy of its own.")
+        section.into_html_or("No attached or inline policies.")
     }
 
     fn add_boundary(&self, section: &mut Section) {
         let arn = self.details().child("PermissionsBoundary").get("PermissionsBoundaryArn");
         if !arn.is_empty() {
-            let remove = self
-                .form("Delete*PermissionsBoundary", "Remove")
-                .dialog("Remove the boundary?", "The other policies then count in full.");
+            let remove = self.form("Delete*PermissionsBoundary", "Remove").dialog(
+                "Remove the permissions boundary?",
+                "The other policies will apply without this limit.",
+            );
             section.rows.push(
-                Row::new(short(arn), "Boundary: never more than this")
-                    .linked(Kind::Policy.page(arn))
-                    .action(remove.into_html(self.visit)),
+                Row::new(short_name(arn), "Permissions boundary")
+                    .linked(Kind::Policy.page_url(arn))
+                    .action(remove.into_html(self.ctx)),
             );
         }
         let set = self
-            .form("Put*PermissionsBoundary", "Set a boundary")
+            .form("Put*PermissionsBoundary", "Set permissions boundary")
             .dialog(
-                format!("Set the boundary of {}", self.name()),
-                "No other policy can allow more than this one does.",
+                format!("Set the permissions boundary for {}", self.name()),
+                "The boundary sets the maximum permissions that other policies can grant.",
             )
-            .field(Field::new("PermissionsBoundary", "Policy", Input::Suggested("policy")));
-        section.actions.push(set.into_html(self.visit));
+            .field(Field::new("PermissionsBoundary", "Policy", Input::Autocomplete("policy")));
+        section.actions.push(set.into_html(self.ctx));
     }
 
     fn remove_from_group_form(&self, user: &str, group: &Xml) -> Html {
         let name = group.get("GroupName");
-        Form::iam("RemoveUserFromGroup", "Take out")
-            .on(group.get("Arn"))
-            .with("GroupName", name)
-            .with("UserName", user)
+        Form::iam("RemoveUserFromGroup", "Remove")
+            .resource(group.get("Arn"))
+            .hidden("GroupName", name)
+            .hidden("UserName", user)
             .dialog(
-                format!("Take {user} out of {name}?"),
-                "The group’s policies no longer count for this user.",
+                format!("Remove {user} from {name}?"),
+                "The group’s policies will no longer apply to this user.",
             )
-            .into_html(self.visit)
+            .into_html(self.ctx)
     }
 
     async fn groups(&self) -> Html {
@@ -240,78 +243,79 @@ impl<'a> Entity<'a> {
         for group in section.or_note(self.list("ListGroupsForUser").await).list("Groups") {
             let name = group.get("GroupName");
             section.rows.push(
-                Row::new(name, "Its policies count, too")
-                    .linked(Kind::Group.page(name))
+                Row::new(name, "The group’s policies apply")
+                    .linked(Kind::Group.page_url(name))
                     .action(self.remove_from_group_form(self.name(), group)),
             );
         }
-        let add = Form::iam("AddUserToGroup", "Add to a group")
-            .with("UserName", self.name())
+        let add = Form::iam("AddUserToGroup", "Add to group")
+            .hidden("UserName", self.name())
             .dialog(
                 format!("Add {} to a group", self.name()),
-                "The group’s policies then count for this user.",
+                "The group’s policies will apply to this user.",
             )
-            .field(Field::new("GroupName", "Group", Input::Suggested("group")));
-        section.actions.push(add.into_html(self.visit));
-        section.into_html_or("In no group.")
+            .field(Field::new("GroupName", "Group", Input::Autocomplete("group")));
+        section.actions.push(add.into_html(self.ctx));
+        section.into_html_or("Not a member of any group.")
     }
 
     fn members(&self) -> Html {
         let mut section = Section::new("Members");
-        for user in self.answer.list("Users") {
+        for user in self.response.list("Users") {
             let name = user.get("UserName");
             section.rows.push(
                 Row::new(name, "")
-                    .linked(Kind::User.page(name))
+                    .linked(Kind::User.page_url(name))
                     .action(self.remove_from_group_form(name, self.details())),
             );
         }
         let add = self
-            .form("AddUserToGroup", "Add a user")
+            .form("AddUserToGroup", "Add user")
             .dialog(
                 format!("Add a user to {}", self.name()),
-                "The group’s policies then count for this user.",
+                "The group’s policies will apply to this user.",
             )
-            .field(Field::new("UserName", "User", Input::Suggested("user")));
-        section.actions = vec![add.into_html(self.visit), self.next_page_link(&self.answer)];
-        section.into_html_or("No member.")
+            .field(Field::new("UserName", "User", Input::Autocomplete("user")));
+        section.actions = vec![add.into_html(self.ctx), self.next_page_link(&self.response)];
+        section.into_html_or("No members.")
     }
 
     /// Returns a link to the next page of a list, if there is one.
     pub(crate) fn next_page_link(&self, list: &Xml) -> Html {
         match list.get("Marker") {
             "" => Html::default(),
-            marker => Link::new("Show the next ones", self.visit.request.with("after", marker))
-                .into_html(),
+            marker => {
+                Link::new("Next page", self.ctx.request.url_with("after", marker)).into_html()
+            }
         }
     }
 
     fn trust(&self) -> Html {
-        let mut section = Section::new("Who may use it");
+        let mut section = Section::new("Trust policy");
         section.body = code::listing(
             &code::indent_if_minified(&self.details().document("AssumeRolePolicyDocument")),
             |_| false,
         );
         let edit = Link::new(
-            "Edit the trust policy",
+            "Edit trust policy",
             link("/edit", &[("kind", "trust"), ("name", self.name())]),
         );
         section.actions.push(
-            edit.requiring(self.visit, "iam:UpdateAssumeRolePolicy", Some(self.arn())).into_html(),
+            edit.requiring(self.ctx, "iam:UpdateAssumeRolePolicy", Some(self.arn())).into_html(),
         );
         section.into_html()
     }
 
     async fn last_use(&self) -> Html {
-        let mut section = Section::new("Last use");
+        let mut section = Section::new("Last accessed");
         section.rows = section.or_note(self.used_services().await);
-        section.into_html_or("No use is known. Nodes report uses with a delay.")
+        section.into_html_or("No recorded activity. Recent activity can take a moment to appear.")
     }
 
     /// Returns service last accessed data without generating a stored report on every page view.
     async fn used_services(&self) -> Result<Vec<Row>, ConsoleError> {
-        let (ctx, generate) = (self.visit, "iam:GenerateServiceLastAccessedDetails");
-        if !ctx.may(generate, self.arn()) {
+        let (ctx, generate) = (self.ctx, "iam:GenerateServiceLastAccessedDetails");
+        if !ctx.is_allowed(generate, self.arn()) {
             return Err(ConsoleError::missing_permission(generate));
         }
         ctx.require("iam:GetServiceLastAccessedDetails", "*")?;
@@ -321,7 +325,7 @@ impl<'a> Entity<'a> {
             let time = snapshot.last_used(&last_access_key(id, service.prefix, None))?;
             Some(
                 Row::new(service.prefix, ctx.ago(Some(time)))
-                    .warning_if(words::is_old(time, ctx.viewer.now), "Idle."),
+                    .warning_if(humanize::is_old(time, ctx.viewer.now), "Unused."),
             )
         };
         Ok(catalog::services().iter().filter_map(used).collect())
@@ -329,52 +333,52 @@ impl<'a> Entity<'a> {
 
     /// Lists a role's recent sessions. Sessions are not stored, so they come from the audit log.
     async fn recent_sessions(&self) -> Html {
-        let mut section = Section::new("Assumed lately");
+        let mut section = Section::new("Recent sessions");
         let search = audit_log::lookup_request(
             &[("EventSource", "sts.amazonaws.com"), ("ResourceName", self.arn())],
             8,
         );
-        for event in section.or_note(audit_log::search(self.visit, search).await).events {
-            let text = format!("{}, from {}", event.ago(self.visit), event.get("/sourceIPAddress"));
+        for event in section.or_note(audit_log::search(self.ctx, search).await).events {
+            let text = format!("{}, from {}", event.ago(self.ctx), event.get("/sourceIPAddress"));
             section.rows.push(
-                Row::new(event.who(), text)
-                    .linked(event.page())
-                    .warning_if(!event.error().is_empty(), "Refused."),
+                Row::new(event.caller_name(), text)
+                    .linked(event.page_url())
+                    .error_if(!event.error().is_empty(), "Failed."),
             );
         }
         section.actions.push(quarantine::revoke_sessions_form(self));
-        section.into_html_or("The trail shows nobody who has assumed it.")
+        section.into_html_or("The audit log has no sessions for this role.")
     }
 
     fn tags(&self) -> Html {
         let mut section = Section::new("Tags");
-        let warning = "Policies with conditions on this tag may then decide otherwise.";
+        let warning = "This can change the result of policies that have conditions on this tag.";
         for tag in self.details().list("Tags") {
             let key = tag.get("Key");
             let remove = self
                 .form("Untag*", "Remove")
-                .with("TagKeys.member.1", key)
-                .dialog(format!("Remove the tag {key}?"), warning);
-            section.rows.push(Row::new(key, tag.get("Value")).action(remove.into_html(self.visit)));
+                .hidden("TagKeys.member.1", key)
+                .dialog(format!("Remove tag {key}?"), warning);
+            section.rows.push(Row::new(key, tag.get("Value")).action(remove.into_html(self.ctx)));
         }
         let set = self
-            .form("Tag*", "Set a tag")
-            .dialog(format!("Set a tag on {}", self.name()), warning)
+            .form("Tag*", "Add tag")
+            .dialog(format!("Add or update a tag on {}", self.name()), warning)
             .field(Field::text("Tags.member.1.Key", "Key"))
             .field(Field::text("Tags.member.1.Value", "Value").optional());
-        section.actions.push(set.into_html(self.visit));
-        section.into_html_or("No tag.")
+        section.actions.push(set.into_html(self.ctx));
+        section.into_html_or("No tags.")
     }
 
     fn settings(&self) -> Html {
         let (name, details) = (self.name(), self.details());
-        let mut section = Section::new(&format!("This {}", self.kind.word()));
+        let mut section = Section::new(&format!("Manage {}", self.kind.as_str()));
         section.notes.push(self.arn().to_owned());
         let rename = |field| {
             self.form("Update*", "Rename")
                 .dialog(
                     format!("Rename {name}"),
-                    "Its ARN changes. Check the policies that name the old one.",
+                    "This changes the ARN. Update any policies that refer to the old one.",
                 )
                 .field(Field::text(field, "New name").value(name))
         };
@@ -382,26 +386,27 @@ impl<'a> Entity<'a> {
             Kind::User => Some(rename("NewUserName")),
             Kind::Group => Some(rename("NewGroupName")),
             Kind::Role => Some(
-                self.form("Update*", "Change")
-                    .dialog(format!("Change {name}"), "Running sessions keep their length.")
+                self.form("Update*", "Edit")
+                    .dialog(format!("Edit {name}"), "Active sessions keep their current duration.")
                     .field(
                         Field::text("Description", "Description")
                             .value(details.get("Description"))
                             .optional(),
                     )
                     .field(
-                        Field::text("MaxSessionDuration", "Longest session, in seconds")
+                        Field::text("MaxSessionDuration", "Maximum session duration (seconds)")
                             .value(details.get("MaxSessionDuration")),
                     ),
             ),
             Kind::Policy => None,
         };
-        let delete = self.form("Delete*", &format!("Delete the {}", self.kind.word())).dialog(
+        let delete = self.form("Delete*", &format!("Delete {}", self.kind.as_str())).dialog(
             format!("Delete {name}?"),
-            "This can’t be undone. IAM refuses while anything is attached to it or belongs to it.",
+            "This can’t be undone. Remove everything that is attached to it or belongs to it \
+             first.",
         );
         section.actions =
-            change.into_iter().chain([delete]).map(|form| form.into_html(self.visit)).collect();
+            change.into_iter().chain([delete]).map(|form| form.into_html(self.ctx)).collect();
         section.into_html()
     }
 }

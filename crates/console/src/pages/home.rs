@@ -7,37 +7,41 @@ use super::{credentials, user_security};
 use crate::{
     audit_log,
     command::Command,
-    frame::{DetailPage, Page},
+    context::PageContext,
     html::Html,
     kind::page_url_for_arn,
+    layout::{DetailPage, Page},
     node::ConsoleError,
     section::{Row, Section},
-    visit::PageContext,
 };
 
 /// Links to common tasks: path, label and description.
 const SHORTCUTS: [(&str, &str, &str); 4] = [
-    ("/users", "Make or stop a user", "Passwords, keys and policies, and the quarantine"),
-    ("/why", "Why is it refused?", "The statement that decided, and what would change it"),
-    ("/map", "Has a change arrived?", "Every region, with the time of arrival"),
-    ("/audit", "Who did that?", "Every change and every refusal"),
+    ("/users", "Manage users", "Passwords, access keys, policies and quarantines"),
+    (
+        "/simulator",
+        "Troubleshoot access",
+        "See which statement allows or denies a request, and how to fix it",
+    ),
+    ("/propagation", "Track propagation", "See when a change reached each region"),
+    ("/audit", "Search the audit log", "All changes and denied requests"),
 ];
 
 #[derive(Template)]
-#[template(path = "parts/lately.html")]
+#[template(path = "parts/recent_changes.html")]
 struct RecentChanges {
     timeline: Html,
 }
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let (principal, account) = (&ctx.viewer.principal, ctx.viewer.account.as_str());
-    let mut identity = Section::new("Who I am");
+    let mut identity = Section::new("Identity");
     identity.rows.push(
         Row::new(ctx.name(), &*principal.arn)
             .linked(page_url_for_arn(&principal.principal_arn, account)),
     );
     identity.body = Html::render(&Command::new("aws sts get-caller-identity"));
-    let mut shortcuts = Section::new("Start here");
+    let mut shortcuts = Section::new("Common tasks");
     shortcuts.rows =
         SHORTCUTS.map(|(path, label, text)| Row::new(label, text).linked(path.to_owned())).into();
     let mut sections = vec![identity.into_html()];
@@ -49,14 +53,15 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     sections.push(shortcuts.into_html());
     let lead = match principal.kind {
         PrincipalKind::Root => {
-            "No policy limits the root user. For daily work, make a user.".to_owned()
+            "Policies do not restrict the root user. Create an IAM user for everyday work."
+                .to_owned()
         }
-        PrincipalKind::AssumedRole => format!("You use a role of account {account}."),
-        _ => format!("A user of account {account}."),
+        PrincipalKind::AssumedRole => format!("Role session in account {account}."),
+        _ => format!("IAM user in account {account}."),
     };
     let timeline = audit_log::timeline(ctx, "", &audit_log::changes(ctx, "").await);
     Ok(DetailPage {
-        heading: format!("You are {}", ctx.name()),
+        heading: format!("Signed in as {}", ctx.name()),
         lead,
         links: Vec::new(),
         sections,

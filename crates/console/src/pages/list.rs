@@ -8,22 +8,22 @@ use tidegate_policy::{UnixMillis, aws_managed};
 
 use crate::{
     command::Command,
+    context::PageContext,
     form::{Field, Form, Input},
-    frame::Page,
     html::Html,
+    humanize,
     kind::Kind,
+    layout::Page,
     managed_policies::{STARTER_POLICIES, policy_arn},
     node::{ConsoleError, Snapshot},
     section::Link,
-    visit::PageContext,
-    words,
 };
 
 /// Rows per page.
 const ROWS_MAX: usize = 50;
 /// Filters for the user list: form field and label.
 const USER_FILTERS: [(&str, &str); 2] =
-    [("no_factor", "Without second factor"), ("old_key", "Key over 90 days")];
+    [("no_mfa", "No MFA device"), ("old_key", "Access key older than 90 days")];
 
 /// An entity, limited to the fields that its list operation returns.
 pub(super) struct ListEntry<'a> {
@@ -41,7 +41,7 @@ impl ListEntry<'_> {
     }
 
     fn arn(&self, ctx: &PageContext<'_>, kind: Kind) -> String {
-        ctx.arn(&format!("{}{}{}", kind.word(), self.path, self.name))
+        ctx.arn(&format!("{}{}{}", kind.as_str(), self.path, self.name))
     }
 
     /// Returns the name or ARN that identifies the entity in requests.
@@ -90,7 +90,7 @@ pub(super) fn find<'a>(account: &'a AccountState, kind: Kind, text: &str) -> Vec
             name: &p.name,
             path: &p.path,
             id: "",
-            created: words::parse_time(&p.create_date),
+            created: humanize::parse_time(&p.create_date),
             is_aws_managed: true,
         }));
         all.sort_by_cached_key(ListEntry::sort_key);
@@ -136,25 +136,24 @@ impl<'a> CredentialReport<'a> {
 
 impl CredentialSummary {
     fn has_old_key(self, ctx: &PageContext<'_>) -> bool {
-        self.oldest_key.is_some_and(|time| words::is_old(time, ctx.viewer.now))
+        self.oldest_key.is_some_and(|time| humanize::is_old(time, ctx.viewer.now))
     }
 
     fn passes_filters(self, ctx: &PageContext<'_>) -> bool {
         let query = &ctx.request.query;
-        (!query.has("no_factor") || !self.has_mfa)
-            && (!query.has("old_key") || self.has_old_key(ctx))
+        (!query.has("no_mfa") || !self.has_mfa) && (!query.has("old_key") || self.has_old_key(ctx))
     }
 }
 
 struct Cell {
     column: &'static str,
     text: String,
-    is_alarming: bool,
+    is_warning: bool,
 }
 
 struct TableRow<'a> {
     name: &'a str,
-    address: String,
+    url: String,
     is_quarantined: bool,
     cells: Vec<Cell>,
 }
@@ -162,13 +161,13 @@ struct TableRow<'a> {
 #[derive(Template)]
 #[template(path = "list.html")]
 struct ListPage<'a> {
-    visit: &'a PageContext<'a>,
+    ctx: &'a PageContext<'a>,
     kind: Kind,
     heading: String,
     filters: &'a [(&'a str, &'a str)],
-    lines: Vec<TableRow<'a>>,
+    rows: Vec<TableRow<'a>>,
     next: Option<String>,
-    make: Html,
+    create_button: Html,
 }
 
 /// Returns an entity's table cells. Data that the list operation does not return requires its own
@@ -182,38 +181,44 @@ fn cells(
 ) -> Vec<Cell> {
     let (account, name) = (&snapshot.account, entry.name);
     let arn = entry.arn(ctx, kind);
-    let cell = |column, text| Cell { column, text, is_alarming: false };
+    let cell = |column, text| Cell { column, text, is_warning: false };
     let guarded = |column, action, text| {
-        cell(column, if ctx.may(action, &arn) { text } else { format!("needs {action}") })
+        cell(column, if ctx.is_allowed(action, &arn) { text } else { format!("requires {action}") })
     };
     let mut cells = vec![match kind {
         Kind::User => {
             let groups = account.groups_of(name).filter_map(|group| account.group(group));
             let names: Vec<_> = groups.map(|group| &group.value.name).collect();
-            guarded("Groups", "iam:ListGroupsForUser", words::several(&names))
+            guarded("Groups", "iam:ListGroupsForUser", humanize::join_names(&names))
         }
         Kind::Group => {
-            let names: Vec<_> =
-                account.attached(EntityKind::Group, name).map(|arn| words::short(arn)).collect();
-            guarded("Attached policies", "iam:ListAttachedGroupPolicies", words::several(&names))
+            let names: Vec<_> = account
+                .attached(EntityKind::Group, name)
+                .map(|arn| humanize::short_name(arn))
+                .collect();
+            guarded(
+                "Attached policies",
+                "iam:ListAttachedGroupPolicies",
+                humanize::join_names(&names),
+            )
         }
         Kind::Role => guarded("Last used", "iam:GetRole", ctx.ago(snapshot.last_used(entry.id))),
         Kind::Policy => {
-            cell("Written by", if entry.is_aws_managed { "AWS" } else { "this account" }.to_owned())
+            cell("Managed by", if entry.is_aws_managed { "AWS" } else { "Customer" }.to_owned())
         }
     }];
     if let Some(user) = report.map(|report| report.for_user(entry)) {
         let key_age = |time| if user.oldest_key.is_some() { ctx.ago(time) } else { String::new() };
         cells.extend([
-            cell("Second factor", if user.has_mfa { "yes" } else { "none" }.to_owned()),
+            cell("MFA", if user.has_mfa { "Enabled" } else { "None" }.to_owned()),
             Cell {
-                is_alarming: user.has_old_key(ctx),
-                ..cell("Oldest key", key_age(user.oldest_key))
+                is_warning: user.has_old_key(ctx),
+                ..cell("Oldest access key", key_age(user.oldest_key))
             },
             cell("Key last used", key_age(user.key_used)),
         ]);
     }
-    cells.extend([cell("Path", entry.path.to_owned()), cell("Made", ctx.ago(entry.created))]);
+    cells.extend([cell("Path", entry.path.to_owned()), cell("Created", ctx.ago(entry.created))]);
     cells
 }
 
@@ -222,7 +227,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>, kind: Kind) -> Result<Page, Cons
     let has_report = kind == Kind::User
         && ["iam:GenerateCredentialReport", "iam:GetCredentialReport"]
             .iter()
-            .all(|action| ctx.may(action, "*"))
+            .all(|action| ctx.is_allowed(action, "*"))
         && ctx.node.snapshot("GetCredentialReport", None).await.is_ok();
     let report = has_report.then(|| CredentialReport::new(&snapshot));
     let mut found = find(&snapshot.account, kind, ctx.query("q"));
@@ -238,58 +243,61 @@ pub(crate) async fn page(ctx: &PageContext<'_>, kind: Kind) -> Result<Page, Cons
     let quarantined: BTreeSet<_> = quarantines.into_iter().map(|q| q.principal_id).collect();
     let rows = found.iter().skip(start).take(ROWS_MAX).map(|entry| TableRow {
         name: entry.name,
-        address: kind.page(&entry.identifier(ctx, kind)),
+        url: kind.page_url(&entry.identifier(ctx, kind)),
         is_quarantined: quarantined.contains(entry.id),
         cells: cells(ctx, &snapshot, kind, entry, report.as_ref()),
     });
     let number = if found.is_empty() {
-        format!("No {}", kind.word())
+        format!("No {} found", kind.as_str())
     } else {
-        words::count(found.len(), kind.word())
+        humanize::count(found.len(), kind.as_str())
     };
     let list = ListPage {
-        visit: ctx,
+        ctx,
         kind,
         heading: match ctx.query("q") {
             "" => number,
-            text => format!("{number} with “{text}”"),
+            text => format!("{number} matching “{text}”"),
         },
         filters: if has_report { &USER_FILTERS } else { &[] },
-        lines: rows.collect(),
-        next: last.map(|last| ctx.request.with("after", &last.sort_key())),
-        make: make(ctx, kind),
+        rows: rows.collect(),
+        next: last.map(|last| ctx.request.url_with("after", &last.sort_key())),
+        create_button: create_button(ctx, kind),
     };
     Ok(Page::new(kind.list_operation().trim_start_matches("List"), &list))
 }
 
-fn make(ctx: &PageContext<'_>, kind: Kind) -> Html {
+fn create_button(ctx: &PageContext<'_>, kind: Kind) -> Html {
     let editor = |label, url: &str, action| {
         Link::new(label, url.to_owned()).requiring(ctx, action, None).into_html()
     };
     match kind {
         Kind::User => create_user_form(ctx).into_html(ctx),
-        Kind::Group => Form::iam("CreateGroup", "Make a group")
-            .dialog("Make a group", "Its members get the policies that you attach to it.")
+        Kind::Group => Form::iam("CreateGroup", "Create group")
+            .dialog(
+                "Create group",
+                "Members of the group inherit the policies that you attach to it.",
+            )
             .field(Field::text("GroupName", "Name"))
             .into_html(ctx),
-        Kind::Role => editor("Make a role", "/edit?kind=trust", "iam:CreateRole"),
-        Kind::Policy => editor("Make a policy", "/edit?kind=policy", "iam:CreatePolicy"),
+        Kind::Role => editor("Create role", "/edit?kind=trust", "iam:CreateRole"),
+        Kind::Policy => editor("Create policy", "/edit?kind=policy", "iam:CreatePolicy"),
     }
 }
 
 fn create_user_form(ctx: &PageContext<'_>) -> Form {
     let command = |operation| Command::iam(operation).field("--user-name ", "UserName", "");
-    let mut form = Form::iam("CreateUser", "Make a user")
+    let mut form = Form::iam("CreateUser", "Create user")
         .dialog(
-            "Make a user",
-            &format!("A user with a password signs in to account {}.", ctx.viewer.account),
+            "Create user",
+            &format!("With a password, the user can sign in to account {}.", ctx.viewer.account),
         )
         .field(Field::text("UserName", "Name"))
-        .field(Field::new("password", "First password (optional)", Input::Password).optional())
-        .field(Field::checked("must_change", "Must be changed at the first sign-in"))
+        .field(Field::new("password", "Initial password (optional)", Input::Password).optional())
+        .field(Field::checked("must_change", "Require a new password at first sign-in"))
         .command(
             command("CreateLoginProfile")
-                .words("--password \"$PASSWORD\"")
+                .literal("--password \"$PASSWORD\"")
                 .field("", "must_change", "--password-reset-required")
                 .only_with("password"),
         );
@@ -299,8 +307,8 @@ fn create_user_form(ctx: &PageContext<'_>) -> Form {
     }
     let document: String = super::user_security::SELF_SERVICE_POLICY.split_whitespace().collect();
     let put = command("PutUserPolicy")
-        .words("--policy-name OwnSignIn")
+        .literal("--policy-name OwnSignIn")
         .value("--policy-document ", &document);
-    form.field(Field::checked("may_keep_factors", "May change own password and second factors"))
-        .command(put.only_with("may_keep_factors"))
+    form.field(Field::checked("allow_own_mfa", "Allow managing own password and MFA devices"))
+        .command(put.only_with("allow_own_mfa"))
 }

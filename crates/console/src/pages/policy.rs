@@ -6,14 +6,14 @@ use super::entity::Entity;
 use crate::{
     code,
     command::Command,
-    frame::Page,
+    context::PageContext,
     html::Html,
+    humanize,
     kind::Kind,
+    layout::Page,
     node::ConsoleError,
     request::link,
     section::{Link, Row, Section},
-    visit::PageContext,
-    words,
 };
 
 pub(crate) async fn document(
@@ -30,12 +30,11 @@ pub(crate) async fn document(
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let policy = Entity::get(ctx, Kind::Policy).await?;
     let (arn, default_version) = (policy.arn(), policy.details().get("DefaultVersionId"));
-    let mut text = Section::new("What it says");
+    let mut text = Section::new("Policy document");
     let policy_text = text.or_note(document(ctx, arn, default_version).await);
     text.body = code::listing(&code::indent_if_minified(&policy_text), |_| false);
     if !policy.is_aws_managed() {
-        let edit =
-            Link::new("Edit the policy", link("/edit", &[("kind", "policy"), ("name", arn)]));
+        let edit = Link::new("Edit policy", link("/edit", &[("kind", "policy"), ("name", arn)]));
         text.actions.push(edit.requiring(ctx, "iam:CreatePolicyVersion", Some(arn)).into_html());
     }
     let sections = vec![
@@ -47,45 +46,44 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
 }
 
 async fn attached_entities(policy: &Entity<'_>) -> Html {
-    let mut section = Section::new("Who has it");
+    let mut section = Section::new("Attached to");
     let input =
-        [("PolicyArn", policy.arn()), ("Marker", policy.visit.query("after")), ("MaxItems", "20")];
-    let found = section.or_note(
-        policy.visit.iam_if_permitted("ListEntitiesForPolicy", policy.arn(), &input).await,
-    );
+        [("PolicyArn", policy.arn()), ("Marker", policy.ctx.query("after")), ("MaxItems", "20")];
+    let found = section
+        .or_note(policy.ctx.iam_if_permitted("ListEntitiesForPolicy", policy.arn(), &input).await);
     for kind in [Kind::Group, Kind::Role, Kind::User] {
         for entity in found.list(&format!("Policy{}s", kind.title())) {
             let name = entity.get(kind.parameter());
-            section.rows.push(Row::new(name, kind.title()).linked(kind.page(name)));
+            section.rows.push(Row::new(name, kind.title()).linked(kind.page_url(name)));
         }
     }
     section.actions.push(policy.next_page_link(&found));
-    section.into_html_or("Nobody. Attach it on the page of a user, a group or a role.")
+    section.into_html_or("Not attached. You can attach it from the page of a user, group or role.")
 }
 
 async fn version_list(policy: &Entity<'_>, default_version: &str) -> Html {
-    let (ctx, mut section) = (policy.visit, Section::new("Versions"));
+    let (ctx, mut section) = (policy.ctx, Section::new("Versions"));
     for version in section.or_note(policy.list("ListPolicyVersions").await).list("Versions") {
         let (id, saved) = (version.get("VersionId"), ctx.ago(version.time("CreateDate")));
         if id == default_version {
-            section.rows.push(Row::new(id, format!("In force. Saved {saved}.")));
+            section.rows.push(Row::new(id, format!("Default version. Created {saved}.")));
             continue;
         }
         let compare = Link::new(
             "Compare",
             link("/versions", &[("name", policy.arn()), ("left", id), ("right", default_version)]),
         );
-        let restore = policy.form("SetDefaultPolicyVersion", "Put in force").dialog(
-            format!("Put {id} in force?"),
-            "It then decides for everybody who has this policy.",
+        let restore = policy.form("SetDefaultPolicyVersion", "Set as default").dialog(
+            format!("Set {id} as the default version?"),
+            "It will apply to every user, group and role that uses this policy.",
         );
         let delete = policy
             .form("DeletePolicyVersion", "Delete")
-            .dialog(format!("Delete {id}?"), "No decision changes. This can’t be undone.");
+            .dialog(format!("Delete {id}?"), "Permissions will not change. This can’t be undone.");
         let [restore, delete] =
-            [restore, delete].map(|form| form.with("VersionId", id).into_html(ctx));
+            [restore, delete].map(|form| form.hidden("VersionId", id).into_html(ctx));
         section.rows.push(
-            Row::new(id, format!("Saved {saved}."))
+            Row::new(id, format!("Created {saved}."))
                 .action(compare.into_html())
                 .action(restore)
                 .action(delete),
@@ -110,10 +108,10 @@ pub(crate) async fn versions(ctx: &PageContext<'_>) -> Result<Page, ConsoleError
     let lead = match &diff {
         Some([removed, added]) => format!(
             "From {left} to {right}: {} removed, {} added.",
-            words::count(removed.len(), "line"),
+            humanize::count(removed.len(), "line"),
             added.len()
         ),
-        None => "These versions are too long to mark their differences.".to_owned(),
+        None => "These versions are too long to highlight their differences.".to_owned(),
     };
     let [removed, added] = diff.unwrap_or_default();
     let sides = [

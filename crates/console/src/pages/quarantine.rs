@@ -9,14 +9,14 @@ use tidegate_proto::region::v1::{self as pb, quarantine_response::Event, target:
 use super::entity::Entity;
 use crate::{
     command::Command,
+    context::PageContext,
     form::{Field, Form},
-    frame::DetailPage,
     html::Html,
+    humanize::{self, short_name},
+    layout::DetailPage,
     node::{ConsoleError, Member, TargetNode},
     outcome::Outcome,
     section::{Row, Section},
-    visit::PageContext,
-    words::{self, short},
 };
 
 const SERVICE: &str = "/tidegate.region.v1.QuarantineService";
@@ -31,9 +31,9 @@ const RECEIPT_WAIT: Duration = Duration::from_secs(2);
 pub(crate) struct QuarantinePanel<'a> {
     name: &'a str,
     members: &'a [Member],
-    standing: Vec<ActiveQuarantine>,
+    active: Vec<ActiveQuarantine>,
     /// The error message, if listing quarantines failed.
-    unknown: Option<String>,
+    list_error: Option<String>,
     form: Html,
 }
 
@@ -49,15 +49,19 @@ impl ActiveQuarantine {
     }
 }
 
-fn terms(quarantine: &pb::Quarantine) -> String {
+fn describe(quarantine: &pb::Quarantine) -> String {
     let until =
-        words::date(words::from_proto_timestamp(quarantine.expire_date.unwrap_or_default()));
-    format!("“{}” Set by {}, until {until}.", quarantine.reason, short(&quarantine.issued_by))
+        humanize::date(humanize::from_proto_timestamp(quarantine.expire_date.unwrap_or_default()));
+    format!(
+        "“{}” Issued by {}, expires {until}.",
+        quarantine.reason,
+        short_name(&quarantine.issued_by)
+    )
 }
 
 impl<'a> QuarantinePanel<'a> {
     pub(crate) async fn load(entity: &'a Entity<'a>) -> Self {
-        let (ctx, name, arn) = (entity.visit, entity.name(), entity.arn());
+        let (ctx, name, arn) = (entity.ctx, entity.name(), entity.arn());
         let mut active = Vec::new();
         let listed = list_active(ctx).await;
         let list_error = listed.as_ref().err().map(|error| error.message.clone());
@@ -67,40 +71,42 @@ impl<'a> QuarantinePanel<'a> {
             listed.unwrap_or_default().into_iter().filter(|q| q.principal_id == entity_id)
         {
             let id = &quarantine.quarantine_id;
-            let lift =
-                Form::new("LiftQuarantine", "tidegate:LiftQuarantine", "Lift the quarantine")
-                    .on(arn)
-                    .with("id", id)
-                    .dialog(
-                        format!("Lift the quarantine of {name}?"),
-                        "Its keys work again. Turn off the ones that have leaked first.",
-                    )
-                    .command(Command::new("tidegate quarantine lift").value("", id));
+            let lift = Form::new("LiftQuarantine", "tidegate:LiftQuarantine", "Lift quarantine")
+                .resource(arn)
+                .hidden("id", id)
+                .dialog(
+                    format!("Lift the quarantine on {name}?"),
+                    "Its credentials will work again. Deactivate any leaked access keys first.",
+                )
+                .command(Command::new("tidegate quarantine lift").value("", id));
             active
                 .push(ActiveQuarantine { lift: can_lift.then(|| lift.into_html(ctx)), quarantine });
         }
         let form = Form::new("Quarantine", "tidegate:Quarantine", &format!("Quarantine {name}"))
-            .on(arn)
-            .with("arn", arn)
-            .field(Field::text("reason", "Reason; its target can read it"))
-            .field(Field::choice("length", "For", &DURATIONS.map(|(label, _)| label)).value("4h"))
+            .resource(arn)
+            .hidden("arn", arn)
+            .field(Field::text("reason", "Reason (visible to the target)"))
+            .field(
+                Field::choice("duration", "Duration", &DURATIONS.map(|(label, _)| label))
+                    .value("4h"),
+            )
             .command(
                 Command::new("tidegate quarantine add")
                     .value("", arn)
                     .field("--reason ", "reason", "")
-                    .field("--for ", "length", "4h"),
+                    .field("--for ", "duration", "4h"),
             );
         Self {
             name,
-            members: &ctx.pulse.members,
-            standing: active,
-            unknown: list_error,
+            members: &ctx.replication.members,
+            active,
+            list_error,
             form: form.into_html(ctx),
         }
     }
 
     pub(crate) fn is_quarantined(&self) -> bool {
-        !self.standing.is_empty()
+        !self.active.is_empty()
     }
 }
 
@@ -125,7 +131,7 @@ pub(super) async fn list_active(
 }
 
 pub(crate) async fn create(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
-    let duration = DURATIONS.iter().find(|(label, _)| *label == ctx.posted("length"));
+    let duration = DURATIONS.iter().find(|(label, _)| *label == ctx.posted("duration"));
     let request = pb::QuarantineRequest {
         request_id: String::new(),
         target: Some(pb::Target {
@@ -136,37 +142,41 @@ pub(crate) async fn create(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
         timeout: RECEIPT_WAIT.try_into().ok(),
     };
     let responses =
-        ctx.stream(TargetNode::Here, &format!("{SERVICE}/Quarantine"), &request).await?;
+        ctx.stream(TargetNode::Local, &format!("{SERVICE}/Quarantine"), &request).await?;
     Ok(Outcome::Show(receipt(ctx, responses).into()))
 }
 
 fn receipt(ctx: &PageContext<'_>, responses: Vec<pb::QuarantineResponse>) -> DetailPage {
     let (mut quarantine, mut missing) = (pb::Quarantine::default(), Vec::new());
-    let mut nodes = Section::new("Node by node");
+    let mut nodes = Section::new("Status by node");
     for event in responses.into_iter().filter_map(|response| response.event) {
         match event {
             Event::Accepted(accepted) => quarantine = accepted,
             Event::Acknowledged(arrival) => {
-                let after = words::from_proto_duration(arrival.estimate)
-                    .map(|time| format!(" after {}", words::duration(time)));
-                nodes.rows.push(Row::new(
-                    format!("{} {}", arrival.node, arrival.region),
-                    format!("Denies{}", after.unwrap_or_default()),
-                ));
+                let after = humanize::from_proto_duration(arrival.estimate)
+                    .map(|time| format!(" after {}", humanize::duration(time)));
+                nodes.rows.push(
+                    Row::new(
+                        format!("{} {}", arrival.node, arrival.region),
+                        after.unwrap_or_default(),
+                    )
+                    .success_if(true, "Enforced"),
+                );
             }
             Event::Finished(finished) => missing = finished.missing,
         }
     }
-    let (name, reached) = (short(&quarantine.target_arn), nodes.rows.len());
+    let (name, reached) = (short_name(&quarantine.target_arn), nodes.rows.len());
     let retry_command = Command::new("tidegate quarantine add")
         .value("", &quarantine.target_arn)
         .value("--reason ", &quarantine.reason)
-        .value("--for ", ctx.posted("length"));
+        .value("--for ", ctx.posted("duration"));
     for node in &missing {
         nodes.rows.push(
             Row::new(
                 node,
-                "It gets the quarantine once it is reached. The command below sets one there now.",
+                "It will apply the quarantine once it is reachable. To apply it there now, run \
+                 the command below.",
             )
             .warning_if(true, "Not confirmed."),
         );
@@ -175,26 +185,33 @@ fn receipt(ctx: &PageContext<'_>, responses: Vec<pb::QuarantineResponse>) -> Det
         .iter()
         .map(|node| Html::render(&retry_command.clone().value("--at ", node)))
         .collect();
-    let mut next = Section::new("What to do next");
+    let mut next = Section::new("Next steps");
     next.rows = quarantine
         .remaining
         .iter()
         .map(|access| {
-            Row::new("Still open", format!("{} End it with: {}", access.what, access.command))
+            Row::new(
+                "Still valid",
+                format!("{} To revoke it, run: {}", access.description, access.command),
+            )
         })
         .collect();
-    next.notes.push("Use the time: turn keys off, reset the password, or detach policies. Then lift the quarantine.".to_owned());
-    let mut receipt_section = Section::new("Receipt");
+    next.notes.push(
+        "Deactivate access keys, reset the password or detach policies as needed. \
+         Then lift the quarantine."
+            .to_owned(),
+    );
+    let mut receipt_section = Section::new("Quarantine ID");
     receipt_section.notes.push(quarantine.quarantine_id.clone());
     DetailPage {
         heading: match missing.len() {
-            0 => format!("{name} is denied everywhere"),
+            0 => format!("{name} is quarantined on all nodes"),
             unconfirmed => {
-                format!("{name} is denied on {reached} of {} nodes", reached + unconfirmed)
+                format!("{name} is quarantined on {reached} of {} nodes", reached + unconfirmed)
             }
         },
-        lead: terms(&quarantine),
-        links: vec![(ctx.request.with("saved", ""), format!("Back to {name}"))],
+        lead: describe(&quarantine),
+        links: vec![(ctx.request.url_with("saved", ""), format!("Back to {name}"))],
         sections: vec![nodes.into_html(), next.into_html(), receipt_section.into_html()],
         ..DetailPage::default()
     }
@@ -211,33 +228,36 @@ pub(crate) async fn lift(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError>
 }
 
 pub(crate) fn revoke_sessions_form(role: &Entity<'_>) -> Html {
-    Form::new("VoidSessions", "tidegate:VoidSessions", "Void all sessions")
-        .on(role.arn())
-        .with("arn", role.arn())
+    Form::new("RevokeSessionsBefore", "tidegate:RevokeSessionsBefore", "Revoke active sessions")
+        .resource(role.arn())
+        .hidden("arn", role.arn())
         .dialog(
-            format!("Void all sessions of {}?", role.name()),
-            "They are refused from their next call on. The role can be assumed again.",
+            format!("Revoke all active sessions for {}?", role.name()),
+            "Existing sessions will be denied from their next request. The role can still be \
+             assumed.",
         )
-        .command(Command::new("tidegate quarantine void-sessions").value("", role.arn()))
-        .into_html(role.visit)
+        .command(Command::new("tidegate quarantine revoke-sessions").value("", role.arn()))
+        .into_html(role.ctx)
 }
 
 pub(crate) async fn revoke_sessions(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
-    let request =
-        pb::VoidSessionsRequest { role_arn: ctx.posted("arn").to_owned(), issued_before: None };
-    let response: pb::VoidSessionsResponse =
-        ctx.grpc(&format!("{SERVICE}/VoidSessions"), &request).await?;
+    let request = pb::RevokeSessionsBeforeRequest {
+        role_arn: ctx.posted("arn").to_owned(),
+        issued_before: None,
+    };
+    let response: pb::RevokeSessionsBeforeResponse =
+        ctx.grpc(&format!("{SERVICE}/RevokeSessionsBefore"), &request).await?;
     let (name, before) = (
-        short(&request.role_arn),
-        words::from_proto_timestamp(response.issued_before.unwrap_or_default()),
+        short_name(&request.role_arn),
+        humanize::from_proto_timestamp(response.issued_before.unwrap_or_default()),
     );
     let page = DetailPage {
-        heading: format!("The sessions of {name} are void"),
+        heading: format!("Sessions for {name} were revoked"),
         lead: format!(
-            "Every node that hears of it refuses those from before {}.",
-            words::date(before)
+            "Each node rejects sessions issued before {} as soon as the revocation reaches it.",
+            humanize::date(before)
         ),
-        links: vec![(ctx.request.with("saved", ""), format!("Back to {name}"))],
+        links: vec![(ctx.request.url_with("saved", ""), format!("Back to {name}"))],
         ..DetailPage::default()
     };
     Ok(Outcome::Show(page.into()))

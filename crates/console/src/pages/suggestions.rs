@@ -4,7 +4,9 @@ use askama::Template;
 use tidegate_policy::catalog;
 
 use super::list;
-use crate::{frame::Page, kind::Kind, node::ConsoleError, visit::PageContext, words::short};
+use crate::{
+    context::PageContext, humanize::short_name, kind::Kind, layout::Page, node::ConsoleError,
+};
 
 /// Maximum number of suggestions per kind.
 const SUGGESTIONS_MAX: usize = 20;
@@ -17,11 +19,11 @@ struct Suggestions {
 
 async fn entities(ctx: &PageContext<'_>, kind: Kind) -> Result<Vec<String>, ConsoleError> {
     let operation = kind.list_operation();
-    if !ctx.may(&format!("iam:{operation}"), &ctx.arn(&format!("{}/*", kind.word()))) {
+    if !ctx.is_allowed(&format!("iam:{operation}"), &ctx.arn(&format!("{}/*", kind.as_str()))) {
         return Ok(Vec::new());
     }
     let snapshot = ctx.node.snapshot(operation, Some(kind.collection())).await?;
-    let found = list::find(&snapshot.account, kind, short(ctx.query("q")));
+    let found = list::find(&snapshot.account, kind, short_name(ctx.query("q")));
     Ok(found.iter().take(SUGGESTIONS_MAX).map(|entry| entry.identifier(ctx, kind)).collect())
 }
 

@@ -5,15 +5,15 @@ use tidegate_proto::iam::v1 as pb;
 
 use crate::{
     command::Command,
+    context::PageContext,
     form::Form,
     html::Html,
+    humanize::{self, from_proto_timestamp},
     kind::Kind,
     node::ConsoleError,
     outcome::Outcome,
     request::link,
     section::{Link, Row, Section},
-    visit::PageContext,
-    words::{self, from_proto_timestamp},
 };
 
 const SERVICE: &str = "/tidegate.iam.v1.SignInService";
@@ -24,7 +24,12 @@ pub(crate) const SELF_SERVICE_POLICY: &str = r#"{
   "Version": "2012-10-17",
   "Statement": {
     "Effect": "Allow",
-    "Action": ["iam:ChangePassword", "iam:CreateVirtualMFADevice", "iam:EnableMFADevice", "iam:DeactivateMFADevice"],
+    "Action": [
+      "iam:ChangePassword",
+      "iam:CreateVirtualMFADevice",
+      "iam:EnableMFADevice",
+      "iam:DeactivateMFADevice"
+    ],
     "Resource": [
       "arn:*:iam::*:user/${aws:username}",
       "arn:*:iam::*:mfa/${aws:username}",
@@ -57,16 +62,30 @@ pub(crate) async fn sessions(ctx: &PageContext<'_>, kind: Kind, name: &str, arn:
         let parts = [("", user), ("--role ", role), ("--session ", id)]
             .into_iter()
             .filter(|(_, value)| !value.is_empty());
-        Form::new("RevokeSessions", if name.is_empty() { "" } else { "tidegate:RevokeSessions" }, label)
-            .on(arn).with("user", user).with("role", role).with("session", id)
-            .dialog(title, "Its credentials stop working, with every role that was assumed from them. Access keys and a new sign-in still work: a quarantine stops those too.")
-            .command(parts.fold(Command::new("tidegate sign-in revoke"), |command, (prefix, value)| command.value(prefix, value)))
-            .into_html(ctx)
+        Form::new(
+            "RevokeSessions",
+            if name.is_empty() { "" } else { "tidegate:RevokeSessions" },
+            label,
+        )
+        .resource(arn)
+        .hidden("user", user)
+        .hidden("role", role)
+        .hidden("session", id)
+        .dialog(
+            title,
+            "The session’s credentials stop working, as do any roles assumed with \
+                 them. Access keys and new sign-ins still work; use a quarantine to block those \
+                 too.",
+        )
+        .command(parts.fold(Command::new("tidegate sign-in revoke"), |command, (prefix, value)| {
+            command.value(prefix, value)
+        }))
+        .into_html(ctx)
     };
     for session in &listed.sessions {
         let label = if session.client == "cli" { "Command line" } else { &session.device };
-        let subject = if session.is_current { "This one." } else { &session.subject };
-        let mfa_note = if session.factor.is_empty() { "" } else { " with a second factor" };
+        let subject = if session.is_current { "Current session." } else { &session.subject };
+        let mfa_note = if session.factor.is_empty() { "" } else { " with MFA" };
         let text = format!(
             "{subject} Signed in {}{mfa_note}, from {}.",
             ctx.ago(session.signed_in.map(from_proto_timestamp)),
@@ -76,18 +95,18 @@ pub(crate) async fn sessions(ctx: &PageContext<'_>, kind: Kind, name: &str, arn:
         section.rows.push(if session.is_current {
             row
         } else {
-            row.action(revoke_form("End", "End this session?", &session.session_id))
+            row.action(revoke_form("Revoke", "Revoke this session?", &session.session_id))
         });
     }
     if !listed.next_page_token.is_empty() {
-        section
-            .notes
-            .push("There are more. The command tidegate sign-in sessions lists all.".to_owned());
+        section.notes.push(
+            "More sessions exist. Run tidegate sign-in sessions to list all of them.".to_owned(),
+        );
     }
     if listed.sessions.len() > 1 {
-        section.actions.push(revoke_form("End all sessions", "End each of these sessions?", ""));
+        section.actions.push(revoke_form("Revoke all sessions", "Revoke all sessions?", ""));
     }
-    section.into_html_or("Nobody is signed in.")
+    section.into_html_or("No active sessions.")
 }
 
 async fn profile(
@@ -98,8 +117,8 @@ async fn profile(
     ctx.grpc(&format!("{SERVICE}/GetSignInProfile"), &request).await
 }
 
-fn mfa_device_row(ctx: &PageContext<'_>, device: &pb::SecondFactor) -> Row {
-    let kind = if device.kind == "passkey" { "Passkey" } else { "Codes of" };
+fn mfa_device_row(ctx: &PageContext<'_>, device: &pb::MfaDevice) -> Row {
+    let kind = if device.kind == "passkey" { "Passkey" } else { "MFA device" };
     Row::new(
         format!("{kind} “{}”", device.label),
         format!("Added {}.", ctx.ago(device.created.map(from_proto_timestamp))),
@@ -108,58 +127,61 @@ fn mfa_device_row(ctx: &PageContext<'_>, device: &pb::SecondFactor) -> Row {
 
 fn lockout_row(profile: &pb::GetSignInProfileResponse) -> Option<Row> {
     let until = profile.locked_until.map(|until| {
-        format!(" New browsers are locked out until {}.", words::date(from_proto_timestamp(until)))
+        format!(
+            " Unrecognized browsers are locked out until {}.",
+            humanize::date(from_proto_timestamp(until))
+        )
     });
-    let text = format!("{} of 10 are spent.{}", profile.wrong_tries, until.unwrap_or_default());
-    (profile.wrong_tries > 0).then(|| {
-        Row::new("Wrong tries", text).warning_if(profile.locked_until.is_some(), "Locked.")
+    let text = format!("{} of 10.{}", profile.failed_attempts, until.unwrap_or_default());
+    (profile.failed_attempts > 0).then(|| {
+        Row::new("Failed attempts", text).warning_if(profile.locked_until.is_some(), "Locked.")
     })
 }
 
 /// Shows a user's MFA devices and lockout status to an administrator.
 pub(crate) async fn mfa_devices(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
-    let mut section = Section::new("Second factors");
+    let mut section = Section::new("MFA devices");
     let read = async {
         ctx.require("iam:ListMFADevices", arn)?;
         profile(ctx, user).await
     };
     let profile = section.or_note(read.await);
-    for device in &profile.factors {
+    for device in &profile.mfa_devices {
         let remove = Form::iam("DeactivateMFADevice", "Remove")
-            .on(arn)
-            .with("UserName", user)
-            .with("SerialNumber", &device.serial_number)
+            .resource(arn)
+            .hidden("UserName", user)
+            .hidden("SerialNumber", &device.serial_number)
             .dialog(
-                format!("Remove this factor of {user}?"),
-                "Make sure that it is really this person who asks.",
+                format!("Remove this MFA device from {user}?"),
+                "Verify the identity of the requester before you continue.",
             );
         section.rows.push(mfa_device_row(ctx, device).action(remove.into_html(ctx)));
     }
     let unlock = Form::new("UnlockUser", "tidegate:UnlockUser", "Unlock")
-        .on(arn)
-        .with("user", user)
+        .resource(arn)
+        .hidden("user", user)
         .dialog(
             format!("Unlock {user}?"),
-            "The wrong tries are forgotten, also those of a stranger.",
+            "This resets the count of failed sign-in attempts, including any made by an attacker.",
         )
         .command(Command::new("tidegate sign-in unlock").value("", user));
     section.rows.extend(lockout_row(&profile).map(|row| row.action(unlock.into_html(ctx))));
-    section.into_html_or("No second factor.")
+    section.into_html_or("No MFA devices.")
 }
 
 fn root_recovery(ctx: &PageContext<'_>, due: prost_types::Timestamp) -> Html {
     let mut section = Section::new("Root user");
     let text = format!(
-        "It takes effect from {} on. Only the root user can cancel it.",
-        words::date(from_proto_timestamp(due))
+        "The recovery can be completed after {}. Only the root user can cancel it.",
+        humanize::date(from_proto_timestamp(due))
     );
     section.rows.push(
         Row::new("Recovery", text)
-            .warning_if(true, "The operator has signed an order to recover the root user."),
+            .warning_if(true, "The operator has started a root user recovery."),
     );
     if ctx.viewer.principal.kind == PrincipalKind::Root {
-        let cancel = Form::new("CancelRootRecovery", "", "Cancel the order")
-            .dialog("Cancel the order?", "Its code stops working.");
+        let cancel = Form::new("CancelRootRecovery", "", "Cancel recovery")
+            .dialog("Cancel the root user recovery?", "Its recovery code will stop working.");
         section
             .actions
             .push(cancel.command(Command::new("tidegate sign-in cancel-recovery")).into_html(ctx));
@@ -170,7 +192,7 @@ fn root_recovery(ctx: &PageContext<'_>, due: prost_types::Timestamp) -> Html {
 /// Returns the signed-in user's sections for the home page. The sign-in endpoint serves the pages
 /// that change MFA devices.
 pub(crate) async fn own_sections(ctx: &PageContext<'_>) -> Vec<Html> {
-    let (mut section, arn) = (Section::new("Signing in"), &*ctx.viewer.principal.arn);
+    let (mut section, arn) = (Section::new("Sign-in credentials"), &*ctx.viewer.principal.arn);
     let profile = section.or_note(profile(ctx, "").await);
     let mut all: Vec<Html> =
         profile.root_recovery_due.map(|due| root_recovery(ctx, due)).into_iter().collect();
@@ -181,16 +203,14 @@ pub(crate) async fn own_sections(ctx: &PageContext<'_>) -> Vec<Html> {
     let action_link = |label, url: &str, action| {
         Link::new(label, url.to_owned()).requiring(ctx, action, Some(arn)).into_html()
     };
-    let password = Row::new("Password", "").warning_if(
-        profile.has_password && profile.factors.is_empty(),
-        "No second factor guards it.",
-    );
+    let password = Row::new("Password", "")
+        .warning_if(profile.has_password && profile.mfa_devices.is_empty(), "MFA is not enabled.");
     section.rows.push(password.action(action_link(
         "Change password",
         "/me/password",
         "iam:ChangePassword",
     )));
-    for device in &profile.factors {
+    for device in &profile.mfa_devices {
         let url = link("/me/remove", &[("serial", &device.serial_number)]);
         section.rows.push(mfa_device_row(ctx, device).action(action_link(
             "Remove",
@@ -198,21 +218,21 @@ pub(crate) async fn own_sections(ctx: &PageContext<'_>) -> Vec<Html> {
             "iam:DeactivateMFADevice",
         )));
     }
-    if !profile.factors.is_empty() {
+    if !profile.mfa_devices.is_empty() {
         let codes = Row::new(
             "Recovery codes",
-            format!("You have {}.", words::count(profile.recovery_codes, "unused code")),
+            format!("You have {}.", humanize::count(profile.recovery_codes, "unused code")),
         );
         section.rows.push(codes.action(action_link(
-            "Make recovery codes",
+            "Generate recovery codes",
             "/me/recovery-codes",
             "iam:EnableMFADevice",
         )));
     }
     section.rows.extend(lockout_row(&profile));
     section.actions = vec![
-        action_link("Add a passkey", "/me/passkey", "iam:EnableMFADevice"),
-        action_link("Add codes from an app", "/me/app", "iam:EnableMFADevice"),
+        action_link("Add passkey", "/me/passkey", "iam:EnableMFADevice"),
+        action_link("Add authenticator app", "/me/app", "iam:EnableMFADevice"),
     ];
     all.push(section.into_html());
     all

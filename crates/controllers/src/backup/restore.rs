@@ -39,29 +39,30 @@ pub enum RestoreError {
     #[error(transparent)]
     Settings(#[from] OpenError),
     /// The data directory already contains a store.
-    #[error("`{0}` holds a store already: a backup makes a new cluster, in an empty folder")]
-    There(PathBuf),
-    /// The backup was created during an account migration.
     #[error(
-        "account {0:012} was being moved between groups when the backup was made: take another one"
+        "`{0}` already contains a store; a restore creates a new cluster and needs an empty \
+         directory"
     )]
-    Moving(u64),
+    StoreExists(PathBuf),
+    /// The backup was created during an account migration.
+    #[error("account {0:012} was being migrated when the backup was created; use another backup")]
+    MigrationInProgress(u64),
     /// The new store failed.
-    #[error("the new store can't be written")]
+    #[error("failed to write the new store")]
     Store(#[from] StoreError),
     /// A group's log could not be written.
-    #[error("the new store can't be written")]
+    #[error("failed to write the new store")]
     Io(#[from] std::io::Error),
 }
 
 impl Backup {
     /// Decodes the directory from the backup.
     pub(super) fn directory(&self) -> Result<DirectoryState, BackupError> {
-        let image = self.images.get(&GroupId::DIRECTORY.0).ok_or(BackupError::Missing(0))?;
+        let image = self.images.get(&GroupId::DIRECTORY.0).ok_or(BackupError::MissingGroup(0))?;
         let mut directory = DirectoryState::default();
         for record in read_chunks(image.chunks.clone())?.0 {
             let read = directory.apply_record(&record);
-            read.map_err(|e| BackupError::Unknown(e.to_string()))?;
+            read.map_err(|e| BackupError::Unsupported(e.to_string()))?;
         }
         Ok(directory)
     }
@@ -156,7 +157,7 @@ async fn write_group(
         |candidate| candidate == origin || past.iter().any(|(past, _)| *past == candidate);
     if let Some(record) = records.iter().find(|record| !is_known(record.dot.origin)) {
         let detail = format!("{} is newer than the directory", record.dot.origin);
-        return Err(BackupError::Mixed(detail).into());
+        return Err(BackupError::MismatchedParts(detail).into());
     }
     for records in records.chunks(RECORDS_PER_BATCH) {
         let (batch, _) = store.merge(records, &Clock::default(), None)?;
@@ -186,7 +187,7 @@ pub async fn restore(config: &NodeConfig, reader: impl Read) -> Result<Backup, R
     let mut backup = Backup::read(reader, &key)?;
     let directory = backup.directory()?;
     if let Some(account) = directory.migrating().next() {
-        return Err(RestoreError::Moving(account.account));
+        return Err(RestoreError::MigrationInProgress(account.account));
     }
     let mut id = [0; 16];
     platform.entropy(&mut id);
@@ -199,7 +200,7 @@ pub async fn restore(config: &NodeConfig, reader: impl Read) -> Result<Backup, R
     let engine: Arc<dyn Engine> = Arc::new(SledEngine::open(&config.data, config.store.options())?);
     let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine))?;
     if !store.is_blank()? {
-        return Err(RestoreError::There(config.data.clone()));
+        return Err(RestoreError::StoreExists(config.data.clone()));
     }
     // After an interrupted restore, the next start wipes the store and does not bootstrap.
     store.mark_for_wipe().await?;

@@ -45,7 +45,7 @@ fn rejects_truncated_or_modified_backup() {
     let read = |bytes: &[u8]| Backup::read(bytes, &key());
     assert_eq!(read(&intact).unwrap().header().cluster_id, "one");
     for end in 0..intact.len() {
-        assert!(read(&intact[..end]).is_err(), "cut at {end}");
+        assert!(read(&intact[..end]).is_err(), "truncated at {end}");
     }
     for offset in 0..intact.len() {
         let mut altered = intact.clone();
@@ -53,14 +53,14 @@ fn rejects_truncated_or_modified_backup() {
         assert!(read(&altered).is_err(), "byte {offset}");
     }
     let other = ClusterKey::new(1, &[8; 32]).unwrap();
-    assert!(matches!(Backup::read(&*intact, &other), Err(BackupError::Sealed(_))));
+    assert!(matches!(Backup::read(&*intact, &other), Err(BackupError::Decrypt(_))));
 }
 
 #[test]
 fn rejects_mismatched_parts() {
     for second in [file(2, "one"), file(2, "two")] {
         let both = [file(1, "one"), second].concat();
-        assert!(matches!(Backup::read(&*both, &key()), Err(BackupError::Mixed(_))));
+        assert!(matches!(Backup::read(&*both, &key()), Err(BackupError::MismatchedParts(_))));
     }
 }
 
@@ -73,5 +73,5 @@ fn rejects_other_formats() {
     assert!(matches!(read("tidegate backup 1\n"), BackupError::ObsoleteFormat));
     assert!(matches!(read("tidegate backup 3\n"), BackupError::NewerFormat));
     assert!(matches!(read("tidegate backup 10\n"), BackupError::NewerFormat));
-    assert!(matches!(read("something else entirely\n"), BackupError::Foreign));
+    assert!(matches!(read("something else entirely\n"), BackupError::NotABackup));
 }

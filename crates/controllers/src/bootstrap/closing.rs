@@ -1,4 +1,4 @@
-//! Account closure: the account's group erases it in batches, and then the directory removes it.
+//! Account closure: the account's Raft group erases it in batches, then the directory removes it.
 
 use tidegate_cluster::Cluster;
 use tidegate_model::{
@@ -11,7 +11,7 @@ use tidegate_service::Reason;
 
 use super::{STEP_TIMEOUT, log_failure, system_caller};
 
-/// Records erased per log entry. They are gossiped together and must fit a peer message.
+/// Records erased per log entry. They are gossiped together and must fit in a peer message.
 const RECORDS_MAX: u32 = 1_000;
 
 fn envelope(account: u64, command: Command) -> Envelope {
@@ -36,14 +36,14 @@ pub(super) async fn erase(cluster: &Cluster, account: &AccountPlacement) {
             // It is already erased.
             Err(error) if error.reason == Reason::AccountNotFound => break,
             Err(error) => {
-                tracing::debug!(%error, account = number, "an account is not erased yet");
+                tracing::debug!(%error, account = number, "failed to erase account; will retry");
                 return;
             }
         }
     }
     let forget = Command::ForgetAccount(ForgetAccount { account: number });
     log_failure(
-        "an account can't be forgotten",
+        "failed to remove account from the directory",
         cluster.propose(GroupId::DIRECTORY, &envelope(number, forget), STEP_TIMEOUT).await,
     );
 }

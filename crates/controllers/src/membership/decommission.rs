@@ -87,7 +87,7 @@ impl Controller for Decommission {
 
 async fn status(cluster: &Cluster) -> Option<GossipStatus> {
     let (reply, status) = oneshot::channel();
-    cluster.gossip.send(GossipInput::Status(reply)).await;
+    cluster.gossip.send(GossipInput::GossipStatus(reply)).await;
     status.await.ok()
 }
 
@@ -105,7 +105,7 @@ pub async fn before_stop(cluster: &Cluster) {
         }
     };
     if tokio::time::timeout(TRANSFER_TIMEOUT, all).await.is_err() {
-        tracing::warn!("not every group was handed over in time: the others elect a leader");
+        tracing::warn!("leadership transfer timed out; the remaining voters will hold an election");
     }
 }
 
@@ -127,8 +127,7 @@ pub async fn wait_for_leadership_transfer(
         }
     });
     tokio::time::timeout(timeout, join_all(waits)).await.map(drop).map_err(|_| {
-        let message =
-            format!("{node} is drained, and has not handed over all its groups yet: ask again");
+        let message = format!("{node} is drained but still leads some Raft groups; retry");
         ServiceError::new(Reason::NotReady, message)
     })
 }
@@ -144,7 +143,7 @@ fn set_leaving(cluster: &Cluster, is_leaving: bool) {
         let is_changed =
             matches!(current, NodeStatus::Serving | NodeStatus::Leaving) && *current != new_status;
         if is_changed {
-            tracing::warn!(?new_status, "this node takes part otherwise");
+            tracing::warn!(?new_status, "node status changed");
             *current = new_status;
         }
         is_changed
@@ -182,9 +181,9 @@ async fn transfer_all(cluster: &Cluster, view: &View, status: &GossipStatus) {
             return;
         };
         match transfer_leader_here(cluster, group, successor).await {
-            Ok(leader) => tracing::info!(%group, ?leader, "a group is handed over"),
+            Ok(leader) => tracing::info!(%group, ?leader, "transferred leadership"),
             Err(error) => {
-                tracing::info!(%group, %successor, error, "a group is not handed over yet");
+                tracing::info!(%group, %successor, error, "leadership transfer failed; will retry");
             }
         }
     });
@@ -221,8 +220,8 @@ async fn remove_departed(
             ..Envelope::default()
         };
         match cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await {
-            Ok(_) => tracing::info!(node, "a node has left"),
-            Err(error) => tracing::info!(node, %error, "a node could not leave yet"),
+            Ok(_) => tracing::info!(node, "node left the cluster"),
+            Err(error) => tracing::info!(node, %error, "failed to remove leaving node; will retry"),
         }
     }
 }
@@ -242,7 +241,7 @@ pub async fn transfer_leader_here(
         return Ok(handle.leader());
     }
     if !handle.status().voters.contains(&to) {
-        return Err(format!("{to} does not vote in {group}"));
+        return Err(format!("{to} is not a voter of {group}"));
     }
     handle.transfer_leader(to).await.map_err(|e| e.to_string())?;
     let transfers = async {
@@ -273,7 +272,7 @@ pub async fn transfer_leader(
                     .peers
                     .call(node, remaining, |mut c| async move { c.transfer_leader(request).await });
                 match response.await {
-                    Ok(response) if !response.refusal.is_empty() => Err(response.refusal),
+                    Ok(response) if !response.error.is_empty() => Err(response.error),
                     Ok(response) => Ok((response.leader != 0).then_some(NodeId(response.leader))),
                     Err(_) => continue,
                 }
@@ -289,6 +288,6 @@ pub async fn transfer_leader(
         }
         tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
     }
-    let message = format!("{to} does not lead {group} yet: look again, or ask again");
+    let message = format!("{to} is not the leader of {group} yet; check again or retry");
     Err(ServiceError::new(Reason::NoQuorum, message))
 }

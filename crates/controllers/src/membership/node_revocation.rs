@@ -29,31 +29,33 @@ fn command(node: u64) -> Envelope {
     }
 }
 
-/// Checks at startup that the directory would accept `--distrust`.
+/// Checks at startup that the directory would accept `--revoke-node`.
 pub fn check(config: &NodeConfig, view: &View) -> Result<(), String> {
-    let Some(node) = config.distrust else { return Ok(()) };
+    let Some(node) = config.revoke_node else { return Ok(()) };
     if node == config.node || !view.directory.is_trusted_voter(config.node, GroupId::DIRECTORY) {
-        return Err("give it to a voter of the directory, and name another node".to_owned());
+        return Err(
+            "use this flag on a voter of the directory, and specify a different node".to_owned()
+        );
     }
     let dry_run = view.directory.clone().apply(0, 0, &command(node));
     dry_run.outcome.into_result().map(drop).map_err(|rejection| rejection.message)
 }
 
-/// Revokes the node named by `--distrust`.
+/// Revokes the node named by `--revoke-node`.
 pub(crate) struct NodeRevocation;
 
 impl Controller for NodeRevocation {
     const NAME: &'static str = "node_revocation";
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        if let Some(node) = cluster.config.distrust {
+        if let Some(node) = cluster.config.revoke_node {
             cluster.propose(GroupId::DIRECTORY, &command(node), STEP_TIMEOUT).await?;
-            tracing::warn!(node, "the node is distrusted");
+            tracing::warn!(node, "node revoked");
         }
         Ok(Requeue::Done)
     }
 
     fn log_error(&self, error: &ControllerError) {
-        tracing::warn!(%error, "the node is not distrusted yet");
+        tracing::warn!(%error, "failed to revoke node; will retry");
     }
 }

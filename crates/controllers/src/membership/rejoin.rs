@@ -16,7 +16,7 @@ use tidegate_model::{
     command::caller_kind,
     membership::{MembershipChange, ReadmitNode},
 };
-use tidegate_proto::peer::v1::{ComeBackRequest, ComeBackResponse, NodeStanding, OriginPosition};
+use tidegate_proto::peer::v1::{MembershipStatus, OriginPosition, RejoinRequest, RejoinResponse};
 use tidegate_replica::{Clock, Frame, GroupId, Message, NodeId, Origin};
 use tidegate_service::ServiceError;
 use tidegate_store::{NodeStore, StoreError};
@@ -41,14 +41,15 @@ const FRAME_BYTES: usize = 256 << 10;
 #[derive(Debug, thiserror::Error)]
 enum RejoinError {
     #[error(
-        "no voter of the directory answers: if all were replaced, start this node with --relearn"
+        "no voter of the directory is reachable; if all were replaced, start this node with \
+         --resync"
     )]
-    Nobody,
-    #[error("the peer does not answer")]
+    NoVoterReachable,
+    #[error("request to peer failed")]
     Call(#[from] PeerCallError),
-    #[error("the store can't be read or written")]
+    #[error("store operation failed")]
     Store(#[from] StoreError),
-    #[error("this node was taken out for good")]
+    #[error("this node was permanently removed from the cluster")]
     Removed,
 }
 
@@ -69,7 +70,7 @@ impl Controller for Rejoin {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let result = step(cluster, &cluster.store).await;
-        if *cluster.status.borrow() == NodeStatus::Void {
+        if *cluster.status.borrow() == NodeStatus::RestartRequired {
             return Ok(Requeue::Done);
         }
         result.map_err(|error| ControllerError::Other(error.into()))?;
@@ -77,28 +78,28 @@ impl Controller for Rejoin {
     }
 
     fn log_error(&self, error: &ControllerError) {
-        tracing::warn!(%error, "a peer says that this node was evicted");
+        tracing::warn!(%error, "a peer reports that this node was evicted, but rejoining failed");
     }
 }
 
-fn base_request(cluster: &Cluster) -> ComeBackRequest {
-    ComeBackRequest { node: cluster.me.0, ..ComeBackRequest::default() }
+fn base_request(cluster: &Cluster) -> RejoinRequest {
+    RejoinRequest { node: cluster.me.0, ..RejoinRequest::default() }
 }
 
 async fn send_request(
     cluster: &Cluster,
     peer: NodeId,
-    base_request: ComeBackRequest,
-) -> Result<ComeBackResponse, PeerCallError> {
+    base_request: RejoinRequest,
+) -> Result<RejoinResponse, PeerCallError> {
     cluster
         .peers
-        .call(peer, REQUEST_TIMEOUT, |mut c| async move { c.come_back(base_request).await })
+        .call(peer, REQUEST_TIMEOUT, |mut c| async move { c.rejoin(base_request).await })
         .await
 }
 
 /// Returns true if a peer's response may cause this node to wipe its store: the peer votes in the
 /// directory, or shows a signed recovery command that replaced the directory and made it a voter.
-fn is_trusted(cluster: &Cluster, peer: NodeId, response: &ComeBackResponse) -> bool {
+fn is_trusted(cluster: &Cluster, peer: NodeId, response: &RejoinResponse) -> bool {
     let view = cluster.views.load();
     let voters = view.directory.placement(GroupId::DIRECTORY);
     if cluster.attestation.is_bootstrap_peer(peer)
@@ -110,7 +111,7 @@ fn is_trusted(cluster: &Cluster, peer: NodeId, response: &ComeBackResponse) -> b
     let generation = cluster.generation(&view, GroupId::DIRECTORY);
     let Some(key) = &cluster.recovery_key else { return false };
     let signed =
-        SignedPlan { plan: response.order.clone(), signature: response.order_signature.clone() };
+        SignedPlan { plan: response.plan.clone(), signature: response.plan_signature.clone() };
     signed_plan::verify(key, &Cluster::cluster_id(&view), &signed).is_ok_and(|plan| {
         plan.voters.contains(&peer.0)
             && plan
@@ -131,25 +132,23 @@ async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
     let responses = responses.filter(|(peer, response)| is_trusted(cluster, *peer, response));
     // Voters that a recovery replaced still know each other, and know nothing of the recovery.
     let mut conclusive: Vec<_> =
-        responses.filter(|(_, a)| a.standing() != NodeStanding::Unspecified).collect();
+        responses.filter(|(_, a)| a.status() != MembershipStatus::Unspecified).collect();
     let newest = conclusive.iter().map(|(_, response)| response.generation).max();
     conclusive.retain(|(_, response)| Some(response.generation) == newest);
-    let mut result = Err(RejoinError::Nobody);
+    let mut result = Err(RejoinError::NoVoterReachable);
     for (peer, response) in conclusive {
-        result = match response.standing() {
-            NodeStanding::Unspecified => Err(RejoinError::Nobody),
-            NodeStanding::Member if has_discarded_entries(cluster, store)? => {
-                tracing::error!(
-                    "this node has what was dropped when a group was recovered; it begins anew"
-                );
+        result = match response.status() {
+            MembershipStatus::Unspecified => Err(RejoinError::NoVoterReachable),
+            MembershipStatus::Member if has_discarded_entries(cluster, store)? => {
+                tracing::error!("this node has entries that a recovery discarded; resyncing");
                 mark_for_wiping(cluster, store).await
             }
-            NodeStanding::Member => Ok(()),
-            NodeStanding::Removed => {
+            MembershipStatus::Member => Ok(()),
+            MembershipStatus::Removed => {
                 cluster.status.send_replace(NodeStatus::Evicted);
                 return Err(RejoinError::Removed);
             }
-            NodeStanding::Evicted => resync(cluster, store, peer, &response.positions).await,
+            MembershipStatus::Evicted => resync(cluster, store, peer, &response.positions).await,
         };
         if result.is_ok() {
             if let Some(refill) = cluster.peer_authz.resync.lock().as_mut() {
@@ -182,8 +181,8 @@ pub(crate) fn has_discarded_entries(
 async fn mark_for_wiping(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
     cluster.status.send_replace(NodeStatus::Evicted);
     store.mark_for_wipe().await?;
-    tracing::error!("this node's store is emptied, and it begins anew");
-    cluster.status.send_replace(NodeStatus::Void);
+    tracing::error!("wiping this node's store to resync");
+    cluster.status.send_replace(NodeStatus::RestartRequired);
     Ok(())
 }
 
@@ -233,13 +232,13 @@ async fn resync(
     positions: &[OriginPosition],
 ) -> Result<(), RejoinError> {
     if store.clock()?.is_empty() {
-        let base_request = ComeBackRequest { readmit: true, ..base_request(cluster) };
+        let base_request = RejoinRequest { readmit: true, ..base_request(cluster) };
         let response = send_request(cluster, peer, base_request).await?;
-        tracing::warn!(standing = ?response.standing(), "this node begins anew");
+        tracing::warn!(status = ?response.status(), "rejoining with an empty store");
         return Ok(());
     }
     cluster.status.send_replace(NodeStatus::Evicted);
-    tracing::error!(%peer, "this node was evicted while it was away; it hands over what it alone may have");
+    tracing::error!(%peer, "this node was evicted while offline; uploading its node-local records");
     // This waits for any local write in progress.
     cluster.local_log.incarnation().await;
     let local_clock = node_local(&store.clock()?);
@@ -250,7 +249,7 @@ async fn resync(
         send_request(
             cluster,
             peer,
-            ComeBackRequest { frames: missing_frames, ..base_request(cluster) },
+            RejoinRequest { frames: missing_frames, ..base_request(cluster) },
         )
         .await?;
     }
@@ -264,25 +263,27 @@ fn unavailable(error: &ServiceError) -> Status {
 /// Handles the request of a node that may have been evicted.
 pub async fn handle(
     cluster: &Cluster,
-    base_request: ComeBackRequest,
-) -> Result<ComeBackResponse, Status> {
+    base_request: RejoinRequest,
+) -> Result<RejoinResponse, Status> {
     let confirmed = cluster.read_index(GroupId::DIRECTORY, RESPONSE_TIMEOUT).await;
     let confirmed = confirmed.map_err(|e| unavailable(&e))?;
     let view = cluster.views.wait_for(&confirmed, RESPONSE_TIMEOUT).await;
-    let view = view.ok_or_else(|| Status::unavailable("the directory has not arrived here"))?;
+    let view = view.ok_or_else(|| {
+        Status::unavailable("the directory has not been replicated to this node yet")
+    })?;
     let directory = &view.directory;
     let mut membership =
         match (directory.node(base_request.node), directory.departed(base_request.node)) {
-            (Some(_), _) => NodeStanding::Member,
-            (None, Some(departed)) if departed.can_rejoin => NodeStanding::Evicted,
-            (None, Some(_)) => NodeStanding::Removed,
-            (None, None) => NodeStanding::Unspecified,
+            (Some(_), _) => MembershipStatus::Member,
+            (None, Some(departed)) if departed.can_rejoin => MembershipStatus::Evicted,
+            (None, Some(_)) => MembershipStatus::Removed,
+            (None, None) => MembershipStatus::Unspecified,
         };
-    if membership == NodeStanding::Evicted {
+    if membership == MembershipStatus::Evicted {
         merge_frames(cluster, NodeId(base_request.node), base_request.frames).await?;
         if base_request.readmit {
             readmit(cluster, base_request.node).await.map_err(|e| unavailable(&e))?;
-            membership = NodeStanding::Member;
+            membership = MembershipStatus::Member;
         }
     }
     let positions = node_local(&cluster.views.load().positions);
@@ -292,12 +293,12 @@ pub async fn handle(
     };
     let positions = positions.iter().map(position).collect();
     let row = cluster.recoveries.row(GroupId::DIRECTORY).unwrap_or_default();
-    Ok(ComeBackResponse {
-        standing: membership.into(),
+    Ok(RejoinResponse {
+        status: membership.into(),
         positions,
         generation: cluster.generation(&view, GroupId::DIRECTORY),
-        order: row.plan,
-        order_signature: row.plan_signature,
+        plan: row.plan,
+        plan_signature: row.plan_signature,
     })
 }
 
@@ -313,7 +314,11 @@ async fn merge_frames(
     for bytes in missing_frames {
         let mut frame = match Message::decode(bytes) {
             Ok(Message::Push { frame, .. }) if frame.origin.group().is_none() => frame,
-            _ => return Err(Status::invalid_argument("what is handed over is none of a node's")),
+            _ => {
+                return Err(Status::invalid_argument(
+                    "uploaded frame is not from a node-local log",
+                ));
+            }
         };
         let (origin, offered) = (frame.origin, frame.upto);
         let is_accepted = !view.positions.supersedes(origin)
@@ -321,15 +326,15 @@ async fn merge_frames(
             && peer_authz::gossip::check_frame(cluster, &view, &frame).is_ok()
             && cluster.attestation.check_transferred(from, &mut frame);
         if !is_accepted || frame.upto < offered {
-            tracing::warn!(%from, %origin, "not all that a node hands over is proven");
+            tracing::warn!(%from, %origin, "skipping uploaded records that cannot be verified");
         }
         if is_accepted {
             reached.advance(origin, frame.upto);
-            cluster.gossip.send_urgent(GossipInput::HandedOver(frame)).await;
+            cluster.gossip.send_urgent(GossipInput::Transferred(frame)).await;
         }
     }
     let merged = cluster.views.wait_for(&reached, RESPONSE_TIMEOUT).await;
-    merged.map(drop).ok_or_else(|| Status::unavailable("what was handed over is not merged yet"))
+    merged.map(drop).ok_or_else(|| Status::unavailable("the uploaded frames are not merged yet"))
 }
 
 async fn readmit(cluster: &Cluster, node: u64) -> Result<(), ServiceError> {

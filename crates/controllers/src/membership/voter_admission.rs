@@ -54,23 +54,22 @@ const WARN_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 enum AdmissionBlocked {
     #[error(
-        "a new cluster needs a `recovery_key` in the settings of its nodes: docs/guides/recovery.md says how to make one"
+        "a new cluster requires `recovery_key` in each node's configuration; see \
+         docs/guides/recovery.md"
     )]
-    Unkeyed,
-    #[error("a new cluster begins once n{0} answers: it may know one that exists")]
-    Silent(u64),
-    #[error("n{0} knows a cluster, and this node's store is new: it waits to hear of it")]
-    Known(u64),
-    #[error("this node's store is new, and no quorum of the directory answers")]
-    Unconfirmed,
-    #[error(
-        "this node's store is new: it votes in {0} once their leaders have taken it out and in"
-    )]
+    NoRecoveryKey,
+    #[error("waiting for n{0} before bootstrapping, in case it belongs to an existing cluster")]
+    PeerUnreachable(u64),
+    #[error("n{0} belongs to an existing cluster; waiting to receive its directory")]
+    ClusterExists(u64),
+    #[error("this node's store is new and the directory has no reachable quorum")]
+    NoQuorum,
+    #[error("this node's store is new; waiting for the leaders of {0} to remove and re-add it")]
     Waiting(String),
-    #[error("another node runs under the same number, and keeps it")]
-    Runs,
-    #[error("this node's store was an older copy, and it has not heard yet what that lacks")]
-    Behind,
+    #[error("another node is already running with this node ID")]
+    DuplicateNode,
+    #[error("this node's store was restored from an old copy and has not caught up yet")]
+    CatchingUp,
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -79,10 +78,10 @@ enum AdmissionBlocked {
 #[derive(Debug, thiserror::Error)]
 pub enum StartupError {
     /// The peers reject this node's cluster key.
-    #[error("the other nodes have another one")]
+    #[error("the other nodes use a different cluster key")]
     WrongClusterKey,
     /// A running node already uses this node's ID.
-    #[error("another node runs as {0}")]
+    #[error("another node is already running as {0}")]
     DuplicateNode(NodeId),
     /// The local store failed.
     #[error(transparent)]
@@ -102,9 +101,14 @@ async fn check_key(cluster: &Cluster) -> Result<(), StartupError> {
         )
     });
     let responses = join_all(requested).await;
-    let rejects_key = |a: &Result<_, _>| matches!(a, Err(PeerCallError::Status(s)) if s.message() == WRONG_CLUSTER_KEY);
+    let rejects_key = |a: &Result<_, _>| {
+        matches!(
+            a,
+            Err(PeerCallError::Status(s)) if s.message() == WRONG_CLUSTER_KEY
+        )
+    };
     if responses.iter().any(rejects_key)
-        && !responses.iter().flatten().any(|response| response.knows)
+        && !responses.iter().flatten().any(|response| response.has_cluster)
     {
         return Err(StartupError::WrongClusterKey);
     }
@@ -125,7 +129,8 @@ pub async fn check_at_startup(
         StoreCheck::DuplicateNode => Err(StartupError::DuplicateNode(cluster.me)),
         StoreCheck::RolledBack if admissions.is_admitted() => {
             tracing::error!(
-                "this node's store was put back from an older copy: it votes again once the groups have taken it out and in"
+                "this node's store was restored from an old copy; it will vote again once each \
+                 Raft group has removed and re-added it"
             );
             Ok(admissions.mark_rolled_back().await?)
         }
@@ -176,7 +181,7 @@ impl Controller for VoterAdmission {
         if let Err(reason) = &result
             && now.saturating_sub(self.last_warning) > WARN_INTERVAL
         {
-            tracing::warn!(%reason, "this node does not vote yet");
+            tracing::warn!(%reason, "this node cannot vote yet");
             self.last_warning = now;
         }
         match result {
@@ -194,7 +199,7 @@ impl Controller for VoterAdmission {
 
 /// Returns the lowest configured voter, which bootstraps a new cluster.
 fn bootstrap_node(cluster: &Cluster) -> Option<u64> {
-    cluster.config.founding.as_ref()?.voters.iter().min().copied()
+    cluster.config.bootstrap.as_ref()?.voters.iter().min().copied()
 }
 
 fn leads_bootstrap(cluster: &Cluster) -> bool {
@@ -209,32 +214,34 @@ async fn introduce(
     let request = IntroduceRequest { node: cluster.me.0, ..request };
     let call =
         cluster.peers.call(to, RESPONSE_TIMEOUT, |mut c| async move { c.introduce(request).await });
-    call.await.inspect_err(|error| tracing::debug!(%to, %error, "an introduction")).ok()
+    call.await.inspect_err(|error| tracing::debug!(%to, %error, "Introduce request failed")).ok()
 }
 
 /// Bootstraps a cluster if no configured node knows an existing one.
 async fn bootstrap(cluster: &Cluster, admissions: &Admissions) -> Result<(), AdmissionBlocked> {
     let peers = cluster.peers.known();
     let initial_voters =
-        cluster.config.founding.as_ref().map(|f| f.voters.clone()).unwrap_or_default();
+        cluster.config.bootstrap.as_ref().map(|f| f.voters.clone()).unwrap_or_default();
     // Query every node before starting any.
     for begin in [false, true] {
         let is_production = cluster
             .config
-            .founding
+            .bootstrap
             .as_ref()
             .is_some_and(|bootstrap_config| !bootstrap_config.development);
         if begin && is_production && cluster.recovery_key.is_none() {
-            return Err(AdmissionBlocked::Unkeyed);
+            return Err(AdmissionBlocked::NoRecoveryKey);
         }
         let to = peers.iter().filter(|peer| !begin || initial_voters.contains(&peer.0));
-        let request = || IntroduceRequest { begin, ..IntroduceRequest::default() };
+        let request = || IntroduceRequest { bootstrap: begin, ..IntroduceRequest::default() };
         let responses =
             to.map(|peer| async { (*peer, introduce(cluster, *peer, request()).await) });
         for (peer, response) in join_all(responses).await {
             match response {
-                None => return Err(AdmissionBlocked::Silent(peer.0)),
-                Some(response) if response.knows => return Err(AdmissionBlocked::Known(peer.0)),
+                None => return Err(AdmissionBlocked::PeerUnreachable(peer.0)),
+                Some(response) if response.has_cluster => {
+                    return Err(AdmissionBlocked::ClusterExists(peer.0));
+                }
                 Some(_) => {}
             }
         }
@@ -251,18 +258,18 @@ async fn discover_memberships(
     counters: &StoreCounters,
 ) -> Result<(), AdmissionBlocked> {
     let confirmed = cluster.read_index(GroupId::DIRECTORY, RESPONSE_TIMEOUT).await;
-    let confirmed = confirmed.map_err(|_| AdmissionBlocked::Unconfirmed)?;
+    let confirmed = confirmed.map_err(|_| AdmissionBlocked::NoQuorum)?;
     let view = cluster
         .views
         .wait_for(&confirmed, RESPONSE_TIMEOUT)
         .await
-        .ok_or(AdmissionBlocked::Unconfirmed)?;
+        .ok_or(AdmissionBlocked::NoQuorum)?;
     // Otherwise the groups would remove the node that legitimately has this ID.
     let check = rollback_detection::check_store(cluster, counters).await;
     if check == StoreCheck::DuplicateNode {
         // The next start knows the directory, and fails with the reason.
-        cluster.status.send_replace(NodeStatus::Void);
-        return Err(AdmissionBlocked::Runs);
+        cluster.status.send_replace(NodeStatus::RestartRequired);
+        return Err(AdmissionBlocked::DuplicateNode);
     }
     let votes = view.directory.placements().filter(|p| p.members().any(|n| n == cluster.me.0));
     let waiting = |group: u32| PendingAdmission {
@@ -274,7 +281,7 @@ async fn discover_memberships(
     if !preexisting.is_empty() {
         tracing::warn!(
             groups = preexisting.len(),
-            "this node votes in the cluster, and its store is new: it was replaced, or lost"
+            "this node is a voter but its store is new; the previous store was replaced or lost"
         );
     }
     // Clients already know a node that had a store, so it must not serve a partial state.
@@ -323,7 +330,7 @@ async fn catch_up(
     view: &View,
 ) -> Result<(), AdmissionBlocked> {
     if admissions.state().is_rolled_back && !is_caught_up(cluster, admissions, view) {
-        return Err(AdmissionBlocked::Behind);
+        return Err(AdmissionBlocked::CatchingUp);
     }
     rollback_detection::skip_ahead(cluster, counters).await?;
     let row = admissions.state();
@@ -369,9 +376,9 @@ async fn request_readmission(
         // If no voter has any data for the group, none can be lost.
         let is_empty =
             !voters.is_empty() && !has_data && count_reports(|a| &a.empty) == voters.len();
-        if count_reports(|a| &a.out) > 0 || !votes {
+        if count_reports(|a| &a.removed_from) > 0 || !votes {
             admissions.finish_waiting(group, true).await?;
-            tracing::info!(%group, "this node begins in the group with nothing");
+            tracing::info!(%group, "rejoining Raft group with an empty log");
         } else if is_empty {
             admissions.finish_waiting(group, false).await?;
         } else {
@@ -396,9 +403,11 @@ pub async fn handle(
     let view = cluster.views.load();
     let running: Vec<_> = cluster.groups.read().values().cloned().collect();
     let knows_cluster = view.directory.cluster().is_some() || running.iter().any(Group::has_log);
-    if request.begin && !knows_cluster && admissions.is_new() {
+    if request.bootstrap && !knows_cluster && admissions.is_new() {
         if bootstrap_node(cluster) != Some(request.node) {
-            return Err(Status::permission_denied("another node begins the cluster"));
+            return Err(Status::permission_denied(
+                "only the lowest configured voter may bootstrap the cluster",
+            ));
         }
         let result = admissions.write(Admission::default()).await;
         result.map_err(|e| Status::unavailable(e.to_string()))?;
@@ -414,8 +423,13 @@ pub async fn handle(
     let responses = requested.map(|group| async move {
         let is_removed = if group.is_leading() {
             let removal = group.remove_member(NodeId(request.node), RESPONSE_TIMEOUT).await;
-            let log =
-                |error: &_| tracing::info!(group = %group.id(), %error, "a voter with a new store");
+            let log = |error: &_| {
+                tracing::info!(
+                    group = %group.id(),
+                    %error,
+                    "failed to remove voter with a new store"
+                );
+            };
             removal.inspect_err(log).is_ok()
         } else {
             false
@@ -427,8 +441,8 @@ pub async fn handle(
         responses.iter().filter(|a| pick(a)).map(|(group, ..)| *group).collect()
     };
     Ok(IntroduceResponse {
-        knows: knows_cluster,
-        out: groups_where(|a| a.1),
+        has_cluster: knows_cluster,
+        removed_from: groups_where(|a| a.1),
         empty: groups_where(|a| a.2),
     })
 }

@@ -102,7 +102,7 @@ async fn reconcile_group(
         remove_learners(cluster, &group, placement, settled).await
     };
     if let Err(error) = work.await {
-        tracing::info!(group = placement.group, %error, "a change of voters goes on");
+        tracing::info!(group = placement.group, %error, "voter change failed; will retry");
     }
 }
 
@@ -119,15 +119,15 @@ async fn restore_voters(
     }
     // This leader's directory may be older than the previous leader's.
     let confirmed = cluster.read_index(GroupId::DIRECTORY, STEP_TIMEOUT).await;
-    let rejected = |reason: String| MembershipError::Refused(reason);
+    let rejected = |reason: String| MembershipError::Rejected(reason);
     let confirmed = confirmed.map_err(|e| rejected(e.to_string()))?;
     let view =
-        cluster.views.wait_for(&confirmed, STEP_TIMEOUT).await.ok_or(MembershipError::Late)?;
+        cluster.views.wait_for(&confirmed, STEP_TIMEOUT).await.ok_or(MembershipError::Timeout)?;
     if view.directory.placement(group.id()) != Some(placement) {
         return Ok(());
     }
     group.change_voters(&desired, STEP_TIMEOUT).await?;
-    tracing::info!(group = %group.id(), ?desired, "all voters vote again");
+    tracing::info!(group = %group.id(), ?desired, "restored all voters");
     Ok(())
 }
 
@@ -147,10 +147,10 @@ async fn change_voters(
     {
         // A remaining voter leads the change, so the leader always counts towards the quorum.
         let result = group.transfer_leader(successor).await;
-        return result.map_err(|e| MembershipError::Refused(e.to_string()));
+        return result.map_err(|e| MembershipError::Rejected(e.to_string()));
     }
     if !group.change_voters(&desired, STEP_TIMEOUT).await? {
-        tracing::info!(group = %group.id(), ?desired, "the voters are changed");
+        tracing::info!(group = %group.id(), ?desired, "changed voters");
     }
     let caller = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
     let completion = VotersChanged { group: placement.group, change: placement.changes };
@@ -160,7 +160,7 @@ async fn change_voters(
         ..Envelope::default()
     };
     let result = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await;
-    result.map(drop).map_err(|e| MembershipError::Refused(e.to_string()))
+    result.map(drop).map_err(|e| MembershipError::Rejected(e.to_string()))
 }
 
 /// Stops replicating to former voters. Those of the directory can learn of their removal only from
@@ -178,7 +178,7 @@ async fn remove_learners(
     }
     if group.id() == GroupId::DIRECTORY {
         let (reply, status) = oneshot::channel();
-        cluster.gossip.send(GossipInput::Status(reply)).await;
+        cluster.gossip.send(GossipInput::GossipStatus(reply)).await;
         let Ok(status) = status.await else { return Ok(()) };
         let has_seen_removal = |node: &NodeId| {
             let peer = status.peers.iter().find(|p| p.node == *node);

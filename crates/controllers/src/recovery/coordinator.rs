@@ -79,13 +79,14 @@ async fn step(
     signed: &SignedPlan,
 ) -> Result<Vec<RecoveryState>, String> {
     let SignedPlan { plan: order, signature: order_signature } = signed.clone();
-    let request = RecoverRequest { step: step.into(), groups, order, order_signature };
+    let request =
+        RecoverRequest { step: step.into(), groups, plan: order, plan_signature: order_signature };
     let response = if node == local.cluster.me.0 {
         steps::handle(local.cluster, local.admissions, local.lock, request)
             .await
             .map_err(|e| e.message().to_owned())
     } else {
-        let timeout = if step == RecoveryStep::Look { INSPECT_TIMEOUT } else { STEP_TIMEOUT };
+        let timeout = if step == RecoveryStep::Inspect { INSPECT_TIMEOUT } else { STEP_TIMEOUT };
         let call = local
             .cluster
             .peers
@@ -104,10 +105,12 @@ async fn run_on_nodes(
 ) -> Result<(), ServiceError> {
     let steps = groups_by_node.into_iter().map(|(node, groups)| async move {
         let states = step(local, node, kind, groups, signed).await;
-        let states =
-            states.map_err(|reason| not_ready(format!("n{node} does not go along: {reason}")))?;
-        match states.into_iter().find(|s| !s.refusal.is_empty()) {
-            Some(state) => Err(not_ready(format!("n{node} refuses: {}", state.refusal))),
+        let states = states
+            .map_err(|reason| not_ready(format!("recovery step failed on n{node}: {reason}")))?;
+        match states.into_iter().find(|s| !s.error.is_empty()) {
+            Some(state) => {
+                Err(not_ready(format!("n{node} rejected the recovery step: {}", state.error)))
+            }
             None => Ok(()),
         }
     });
@@ -118,7 +121,7 @@ async fn survey(local: &Coordinator<'_>) -> Survey {
     let view = local.cluster.views.load();
     let nodes: Vec<u64> = view.directory.nodes().map(|n| n.id).collect();
     let inspections = nodes.iter().map(|node| async move {
-        (*node, step(local, *node, RecoveryStep::Look, Vec::new(), &SignedPlan::default()).await)
+        (*node, step(local, *node, RecoveryStep::Inspect, Vec::new(), &SignedPlan::default()).await)
     });
     let mut survey =
         Survey { states: BTreeMap::new(), reachable: BTreeSet::new(), lost: Vec::new() };
@@ -131,7 +134,7 @@ async fn survey(local: &Coordinator<'_>) -> Survey {
                 }
             }
             Err(reason) => {
-                tracing::info!(node, reason, "a node can't be reached for a recovery");
+                tracing::info!(node, reason, "node is unreachable for recovery");
                 survey.lost.push(node);
             }
         }
@@ -155,7 +158,7 @@ async fn plans(cluster: &Cluster, survey: &Survey, voters: &[u64]) -> Vec<GroupP
     let found: Vec<GroupPlan> = found.collect();
     // The voters may be unreachable only from here, so each node also checks for itself.
     let is_healthy = found.iter().map(|plan| async {
-        plan.source != BaseSource::Before
+        plan.source != BaseSource::EarlierAttempt
             && cluster.read_index(GroupId(plan.group), INSPECT_TIMEOUT).await.is_ok()
     });
     let is_healthy = futures::future::join_all(is_healthy).await;
@@ -181,7 +184,8 @@ fn check_one_history(survey: &Survey) -> Result<(), ServiceError> {
         format!("{} at position {position}", format_nodes(nodes))
     };
     let message = format!(
-        "g{group} has two histories, and these nodes hold different states: {}. Choose the state to keep, stop the other nodes, and ask again",
+        "g{group} has forked, and these nodes have different states: {}. Choose the state to \
+         keep, stop the other nodes, and retry",
         branches.iter().map(side).collect::<Vec<_>>().join("; ")
     );
     Err(ServiceError::new(Reason::ValidationError, message))
@@ -192,17 +196,19 @@ fn losses(cluster: &Cluster, plans: &[GroupPlan], lost: &[u64]) -> Vec<String> {
     let mut losses = Vec::new();
     for fork in forks::describe(cluster) {
         losses.push(format!(
-            "every change of g{} from position {} on that only the other history has",
+            "all changes to g{} from position {} onward that exist only in the other history",
             fork.group, fork.position
         ));
     }
     if !lost.is_empty() {
         losses.push(format!(
-            "changes of the last moments that were acknowledged and reached nobody but {}: whoever holds a token of one is told that it was dropped",
+            "recently acknowledged changes that reached only {}; their consistency tokens will \
+             be reported as dropped",
             format_nodes(lost)
         ));
         losses.push(format!(
-            "everything that {} do by themselves from now on: they are evicted, and their stores are set aside when they come back",
+            "anything that {} write from now on; they are evicted, and their stores are set \
+             aside when they return",
             format_nodes(lost)
         ));
     }
@@ -211,7 +217,7 @@ fn losses(cluster: &Cluster, plans: &[GroupPlan], lost: &[u64]) -> Vec<String> {
     if !wiped.is_empty() {
         let wiped: Vec<u64> = wiped.into_iter().collect();
         losses.push(format!(
-            "changes of the last moments that were acknowledged and stood only in the stores that {} had before",
+            "recently acknowledged changes that existed only in the previous stores of {}",
             format_nodes(&wiped)
         ));
     }
@@ -222,21 +228,23 @@ fn losses(cluster: &Cluster, plans: &[GroupPlan], lost: &[u64]) -> Vec<String> {
     let gossip = groups_with_source(BaseSource::Gossip);
     if !gossip.is_empty() {
         losses.push(format!(
-            "the memory of request ids in {}: a change that is sent again under its id may be made twice",
+            "idempotency records in {}; a retried request may be applied twice",
             gossip.join(", ")
         ));
     }
     let log = groups_with_source(BaseSource::Log);
     if !log.is_empty() {
         losses.push(format!(
-            "nothing of what the surviving voters have in {}; changes there that were never acknowledged take effect now",
+            "nothing that the surviving voters have in {}; their unacknowledged changes will \
+             take effect",
             log.join(", ")
         ));
     }
     let moving = cluster.views.load().directory.migrating().count();
     if moving > 0 {
         losses.push(format!(
-            "{moving} accounts are being moved: look with `tidegate cluster moves` whether they arrive"
+            "{moving} accounts are being migrated; check that they complete with `tidegate \
+             cluster migrations`"
         ));
     }
     losses
@@ -276,21 +284,21 @@ fn response(
         source: match plan.source {
             BaseSource::Log => "log",
             BaseSource::Gossip => "gossip",
-            BaseSource::Before => "an earlier try",
+            BaseSource::EarlierAttempt => "an earlier attempt",
         }
         .to_owned(),
         lost_voters: plan.lost_voters.clone(),
-        otherwise: plan.fallback.0,
+        fallback_seed: plan.fallback.0,
     };
     let view = cluster.views.load();
     RecoverClusterResponse {
         groups: plans.iter().map(group).collect(),
         lost: lost.to_vec(),
         losses: losses(cluster, plans, lost),
-        done,
+        executed: done,
         cluster_id: view.directory.cluster().map(|c| c.id.clone()).unwrap_or_default(),
-        conductor: cluster.me.0,
-        needs_order: cluster.recovery_key.is_some(),
+        coordinator: cluster.me.0,
+        requires_signed_plan: cluster.recovery_key.is_some(),
     }
 }
 
@@ -321,7 +329,10 @@ fn check_signed_plan(
         })
     });
     allowed.map_err(|reason| {
-        ServiceError::new(Reason::AccessDenied, format!("{} refuses: {reason}", cluster.me))
+        ServiceError::new(
+            Reason::AccessDenied,
+            format!("{} rejected the recovery: {reason}", cluster.me),
+        )
     })
 }
 
@@ -338,7 +349,8 @@ pub async fn recover(
     check_one_history(&survey)?;
     let mut plans = plans(&cluster, &survey, &request.voters).await;
     if plans.is_empty() {
-        let message = "every group has more than half of its voters, or nobody has anything of it: there is nothing to recover";
+        let message =
+            "nothing to recover: every Raft group either has a quorum or has no surviving data";
         return Err(ServiceError::new(Reason::ValidationError, message));
     }
     // Dry-run the final command now, because the steps before it cannot be undone.
@@ -349,14 +361,17 @@ pub async fn recover(
         return Ok(response(&cluster, &plans, &survey.lost, false));
     }
     check_signed_plan(&cluster, &request, &plans)?;
-    tracing::warn!(groups = plans.len(), lost = ?survey.lost, "groups whose voters are lost are being recovered");
+    tracing::warn!(
+        groups = plans.len(),
+        lost = ?survey.lost,
+        "recovering Raft groups that lost their quorum"
+    );
     halt(&local, &mut plans, &request.signed).await?;
-    level(&local, &survey.reachable, &mut plans).await?;
+    wait_for_convergence(&local, &survey.reachable, &mut plans).await?;
     close(&local, &survey.reachable, &plans, &request.signed).await?;
     open(&local, &plans, &request.signed).await?;
     let elected = cluster.read_index(GroupId::DIRECTORY, ELECTION_TIMEOUT).await;
-    elected
-        .map_err(|e| not_ready(format!("the directory has not begun anew yet: {e}; ask again")))?;
+    elected.map_err(|e| not_ready(format!("the directory has not restarted yet: {e}; retry")))?;
     let command = envelope(&request, &plans, &survey.lost);
     let (index, _) = cluster.propose(GroupId::DIRECTORY, &command, ELECTION_TIMEOUT).await?;
     let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
@@ -371,7 +386,7 @@ async fn halt(
     signed: &SignedPlan,
 ) -> Result<(), ServiceError> {
     let mut halts: BTreeMap<u64, Vec<RecoverGroup>> = BTreeMap::new();
-    for plan in plans.iter().filter(|p| p.source != BaseSource::Before) {
+    for plan in plans.iter().filter(|p| p.source != BaseSource::EarlierAttempt) {
         let target = RecoverGroup { group: plan.group, ..RecoverGroup::default() };
         for survivor in
             plan.survivors.iter().filter(|n| plan.source == BaseSource::Gossip || **n != plan.seed)
@@ -388,19 +403,22 @@ async fn halt(
         harvests.entry(plan.seed).or_default().push(target);
     }
     for (node, target) in harvests {
-        let states = step(local, node, RecoveryStep::Harvest, target, signed).await;
-        let states =
-            states.map_err(|reason| not_ready(format!("n{node} does not go along: {reason}")))?;
-        for state in states.iter().filter(|s| !s.refusal.is_empty()) {
+        let states = step(local, node, RecoveryStep::Salvage, target, signed).await;
+        let states = states
+            .map_err(|reason| not_ready(format!("recovery step failed on n{node}: {reason}")))?;
+        for state in states.iter().filter(|s| !s.error.is_empty()) {
             let Some(plan) = plans.iter_mut().find(|p| p.group == state.group) else { continue };
             if plan.check.is_none() {
-                return Err(not_ready(format!("n{node} refuses: {}", state.refusal)));
+                return Err(not_ready(format!(
+                    "n{node} rejected the recovery step: {}",
+                    state.error
+                )));
             }
             tracing::warn!(
                 group = plan.group,
                 node,
-                reason = state.refusal,
-                "its log does not count"
+                reason = state.error,
+                "discarding the surviving voter's log"
             );
             (plan.seed, plan.base) = plan.fallback;
             plan.source = BaseSource::Gossip;
@@ -410,7 +428,7 @@ async fn halt(
 }
 
 /// Waits until all reachable nodes have the same state of each group as its seed.
-async fn level(
+async fn wait_for_convergence(
     local: &Coordinator<'_>,
     reachable: &BTreeSet<u64>,
     plans: &mut [GroupPlan],
@@ -419,25 +437,30 @@ async fn level(
     loop {
         let current = survey(local).await;
         if let Some(missing) = reachable.difference(&current.reachable).next() {
-            return Err(not_ready(format!("n{missing} does not answer any more; ask again")));
+            return Err(not_ready(format!("n{missing} is no longer reachable; retry")));
         }
         let is_forked =
             current.states.values().flat_map(StatesByNode::values).any(|state| state.fork > 0);
         if let Some(returned) = current.reachable.difference(reachable).next().filter(|_| is_forked)
         {
             return Err(not_ready(format!(
-                "n{returned} is back, perhaps with the other history: stop it, and ask again"
+                "n{returned} became reachable and may have the other history; stop it and retry"
             )));
         }
         let mut behind = None;
         for plan in plans.iter_mut() {
             let empty = StatesByNode::new();
             let states = current.states.get(&plan.group).unwrap_or(&empty);
-            if plan.source != BaseSource::Before {
+            if plan.source != BaseSource::EarlierAttempt {
                 // The seed fetches any entries found since the plan was made.
                 plan.base = states.get(&plan.seed).map_or(plan.base, |s| s.merged);
                 if let Some((node, ahead)) = states.iter().find(|(_, s)| s.merged > plan.base) {
-                    tracing::warn!(group = plan.group, node, merged = ahead.merged, "has more");
+                    tracing::warn!(
+                        group = plan.group,
+                        node,
+                        merged = ahead.merged,
+                        "node is ahead of the recovery base"
+                    );
                     (plan.base, plan.source) = (ahead.merged, BaseSource::Gossip);
                 }
             }
@@ -449,7 +472,8 @@ async fn level(
         let Some((group, node, position, base)) = behind else { return Ok(()) };
         if local.cluster.platform.monotonic() >= deadline {
             return Err(not_ready(format!(
-                "n{node} has g{group} up to {position} and does not come to {base}: ask again, or stop that node if it is to count as lost"
+                "n{node} is stuck at position {position} of g{group} and cannot reach {base}; \
+                 retry, or stop that node to treat it as lost"
             )));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -16,7 +16,7 @@ pub(super) enum BaseSource {
     /// State replicated by gossip.
     Gossip,
     /// An earlier attempt that got as far as closing the group.
-    Before,
+    EarlierAttempt,
 }
 
 /// The plan for one group.
@@ -63,7 +63,7 @@ pub(super) fn plan(
 ) -> Option<GroupPlan> {
     let (group, generation) = (placement.group, placement.generation());
     let old_voters: BTreeSet<u64> = placement.voters.iter().copied().collect();
-    let votes = |voter: &u64| states.get(voter).is_some_and(|state| !state.forgot);
+    let votes = |voter: &u64| states.get(voter).is_some_and(|state| !state.lost_state);
     let lost_voters: Vec<u64> = old_voters.iter().copied().filter(|v| !votes(v)).collect();
     // A fork also freezes read replicas, and the halt unfreezes them.
     let is_forked = states.values().any(|state| state.fork > 0);
@@ -96,7 +96,12 @@ pub(super) fn plan(
     let open = trusted().find(|(_, s)| s.open && s.ended.len() > placement.generation_ends.len());
     if let Some((_, state)) = open.or(earlier_attempt) {
         let base = state.ended.last().copied().unwrap_or_default();
-        return Some(GroupPlan { base, seed: state.seed, source: BaseSource::Before, ..plan });
+        return Some(GroupPlan {
+            base,
+            seed: state.seed,
+            source: BaseSource::EarlierAttempt,
+            ..plan
+        });
     }
     let best = trusted().filter(|(_, s)| s.voter).max_by_key(|(_, s)| (s.term, s.last));
     let Some((voter, log)) = best.filter(|(_, log)| log.last >= fallback.1) else {
@@ -136,7 +141,7 @@ mod tests {
 
     #[test]
     fn wiped_voters_do_not_count_toward_quorum() {
-        let wiped = RecoveryState { forgot: true, ..gossiped(0) };
+        let wiped = RecoveryState { lost_state: true, ..gossiped(0) };
         let one = [(1, log(1, 9, 9)), (2, log(1, 9, 9)), (3, wiped.clone())];
         assert_eq!(plan(&placement(), &states(&one), &[4]), None);
         let two = [(1, log(1, 9, 9)), (2, wiped.clone()), (3, wiped)];
@@ -191,7 +196,7 @@ mod tests {
         let open = RecoveryState { open: true, seed: 5, ended: vec![12], ..closed.clone() };
         let two = states(&[(4, closed.clone()), (5, gossiped(11))]);
         let found = plan(&placement(), &two, &[4]).unwrap();
-        assert_eq!((found.seed, found.base, found.source), (4, 11, BaseSource::Before));
+        assert_eq!((found.seed, found.base, found.source), (4, 11, BaseSource::EarlierAttempt));
         let found = plan(&placement(), &states(&[(4, closed), (5, open)]), &[5]).unwrap();
         assert_eq!((found.seed, found.base), (5, 12));
     }

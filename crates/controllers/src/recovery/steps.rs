@@ -60,9 +60,9 @@ pub async fn handle(
     request: RecoverRequest,
 ) -> Result<RecoverResponse, Status> {
     let step = request.step();
-    let signed = SignedPlan { plan: request.order, signature: request.order_signature };
+    let signed = SignedPlan { plan: request.plan, signature: request.plan_signature };
     let mut target = request.groups;
-    if step == RecoveryStep::Look && target.is_empty() {
+    if step == RecoveryStep::Inspect && target.is_empty() {
         let view = cluster.views.load();
         let all = view.directory.placements().map(|p| p.group);
         target = all.map(|group| RecoverGroup { group, ..RecoverGroup::default() }).collect();
@@ -70,7 +70,7 @@ pub async fn handle(
     // A read-only step never waits for the lock, or this node would count as lost. Nor can a peer
     // without a signed command block the operator.
     let rejection = target.iter().find_map(|group| authorize(cluster, step, group, &signed).err());
-    let is_mutating = step != RecoveryStep::Look && rejection.is_none();
+    let is_mutating = step != RecoveryStep::Inspect && rejection.is_none();
     let guard = if is_mutating { Some(lock.0.lock().await) } else { None };
     let quorums = target.iter().map(|g| async {
         // Never end a working Raft group, unless this recovery restarted it.
@@ -83,7 +83,7 @@ pub async fn handle(
     let mut groups = Vec::new();
     for (target, is_healthy) in target.iter().zip(quorums) {
         let rejection = if is_healthy {
-            format!("a quorum of g{} answers: there is nothing to recover", target.group)
+            format!("g{} has a quorum; there is nothing to recover", target.group)
         } else if let Some(reason) =
             rejection.clone().or_else(|| authorize(cluster, step, target, &signed).err())
         {
@@ -92,7 +92,7 @@ pub async fn handle(
             run_step(cluster, step, target, &signed).await?
         };
         groups.push(RecoveryState {
-            refusal: rejection,
+            error: rejection,
             ..inspect(cluster, admissions, GroupId(target.group))?
         });
     }
@@ -107,9 +107,7 @@ fn check_unsigned(group: u32, outage: Duration) -> Result<(), String> {
     if remaining == 0 {
         return Ok(());
     }
-    Err(format!(
-        "a quorum of g{group} was there a short while ago: without a recovery key ask again in {remaining} s"
-    ))
+    Err(format!("g{group} had a quorum recently; without a recovery key, retry in {remaining} s"))
 }
 
 /// Checks that a step is authorized. The error is a message for the operator.
@@ -119,7 +117,7 @@ fn authorize(
     target: &RecoverGroup,
     signed: &SignedPlan,
 ) -> Result<(), String> {
-    if step == RecoveryStep::Look {
+    if step == RecoveryStep::Inspect {
         return Ok(());
     }
     let view = cluster.views.load();
@@ -174,8 +172,8 @@ fn inspect(
         term: log.term,
         last: log.last,
         applied: log.applied,
-        refusal: String::new(),
-        forgot: !admissions.may_vote(cluster, &view, group),
+        error: String::new(),
+        lost_state: !admissions.may_vote(cluster, &view, group),
         fork: cluster.forks.fork_index(origin).unwrap_or_default(),
     })
 }
@@ -190,17 +188,17 @@ async fn run_step(
     let group = GroupId(target.group);
     let view = cluster.views.load();
     let Some(placement) = view.directory.placement(group) else {
-        return Ok(format!("{group} is not known here"));
+        return Ok(format!("{group} is unknown to this node"));
     };
     let generation = placement.generation();
     let row = cluster.recoveries.in_progress(&view, group);
     let current_phase = row.as_ref().map_or(0, |row| row.phase);
     match step {
-        RecoveryStep::Halt | RecoveryStep::Harvest if current_phase >= phase::CLOSED => {
+        RecoveryStep::Halt | RecoveryStep::Salvage if current_phase >= phase::CLOSED => {
             Ok(String::new())
         }
         RecoveryStep::Halt => halt(cluster, group, generation, current_phase).await,
-        RecoveryStep::Harvest => {
+        RecoveryStep::Salvage => {
             let rejection = halt(cluster, group, generation, current_phase).await?;
             if !rejection.is_empty() {
                 return Ok(rejection);
@@ -209,7 +207,7 @@ async fn run_step(
         }
         RecoveryStep::Close => close(cluster, group, generation, row, target, signed).await,
         RecoveryStep::Open => open(cluster, group, row, target).await,
-        RecoveryStep::Look | RecoveryStep::Unspecified => Ok(String::new()),
+        RecoveryStep::Inspect | RecoveryStep::Unspecified => Ok(String::new()),
     }
 }
 
@@ -226,7 +224,7 @@ async fn halt(
     }
     let handle = cluster.groups.write().remove(&group);
     if let Some(handle) = handle {
-        tracing::warn!(%group, "this node speaks in the group no more: it is being recovered");
+        tracing::warn!(%group, "stopped voting: Raft group is in recovery");
         handle.shutdown().await;
         cluster.attestation.clear_state_hashes(group);
         let origin = cluster.origin(group);
@@ -258,7 +256,7 @@ async fn commit_log(
         let reaches = entries.last().is_some_and(|entry| entry.position.index == target.position);
         if !reaches || machine.digest_after(&entries).map_err(internal)? != *target.digest {
             return Ok(format!(
-                "the log of {} contradicts what other nodes have at {}: it was never committed",
+                "the log of {} conflicts with other nodes at index {}, so it was never committed",
                 cluster.me, target.position
             ));
         }
@@ -267,7 +265,7 @@ async fn commit_log(
     cluster.recoveries.write(&cluster.store, group, row).await.map_err(internal)?;
     cluster.reconcile_now.notify_one();
     let last = commit_tail(group, &cluster.store, shared()).await.map_err(internal)?;
-    tracing::warn!(%group, applied, last, "what the log of a lost group held counts as committed");
+    tracing::warn!(%group, applied, last, "committed the remaining log of the lost Raft group");
     Ok(String::new())
 }
 
@@ -289,19 +287,19 @@ async fn close(
         return Ok(String::new());
     }
     if closed.is_some_and(|row| row.phase >= phase::OPEN) {
-        return Ok(format!("{group} has begun anew already, from another base"));
+        return Ok(format!("{group} has already restarted from a different base"));
     }
     let (past, _) = generations(group, &target.ended);
     let Some((origin, base)) = past.last().copied() else {
-        return Ok("a close names no end".to_owned());
+        return Ok("the close step does not specify an end position".to_owned());
     };
     let local_position = cluster.store.position(origin).map_err(internal)?;
     if past.len() != usize::try_from(generation).unwrap_or(usize::MAX).saturating_add(1) {
-        return Ok(format!("{group} is in generation {generation} here"));
+        return Ok(format!("{group} is in generation {generation} on this node"));
     }
     if local_position != base {
         return Ok(format!(
-            "{} has {origin} up to {local_position}, and the base is {base}",
+            "{} has {origin} up to {local_position}, but the base is {base}",
             cluster.me
         ));
     }
@@ -331,20 +329,20 @@ async fn open(
     target: &RecoverGroup,
 ) -> Result<String, Status> {
     let Some(row) = row.filter(|row| row.phase >= phase::CLOSED && row.seed == cluster.me.0) else {
-        return Ok(format!("{} does not begin {group}", cluster.me));
+        return Ok(format!("{} is not the seed of {group}", cluster.me));
     };
     if row.phase >= phase::OPEN {
         return Ok(String::new());
     }
     let base = row.ended.last().copied().unwrap_or_default();
     if row.ended != target.ended {
-        return Ok(format!("{group} was closed at {base} here"));
+        return Ok(format!("{group} was closed at {base} on this node"));
     }
     let now = cluster.platform.wall().0;
     reinitialize_at(group, &cluster.store, cluster.me, base, now).await.map_err(internal)?;
     let row = RecoveryRecord { phase: phase::OPEN, ..row };
     cluster.recoveries.write(&cluster.store, group, row).await.map_err(internal)?;
-    tracing::warn!(%group, base, "this node begins a lost group anew");
+    tracing::warn!(%group, base, "restarting lost Raft group on this node");
     cluster.reconcile_now.notify_one();
     Ok(String::new())
 }

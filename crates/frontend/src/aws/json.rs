@@ -70,8 +70,9 @@ impl Codec for JsonCodec {
 
     fn decode(&self, cx: &Context, payload: Payload) -> Result<Value, ApiError> {
         let input = serde_json::from_slice(&payload.bytes()).ok().filter(Value::is_object);
-        let input = input
-            .ok_or_else(|| invalid("SerializationException", "The body is no JSON object."))?;
+        let input = input.ok_or_else(|| {
+            invalid("SerializationException", "The request body is not a JSON object.")
+        })?;
         cx.audit().request(|redactor| {
             let redact = |member: &&str| {
                 let name = redaction::member_name(member);
@@ -91,8 +92,8 @@ impl Codec for JsonCodec {
             let route = self.route.ok_or_else(|| {
                 invalid(
                     "UnsupportedOperationException",
-                    "Tidegate does not serve this operation. `tidegate sink create` adds a place \
-                     for the records.",
+                    "Tidegate does not support this operation. Use `tidegate sink create` to add \
+                     a destination for audit records.",
                 )
             })?;
             let output = (route.handler)(cx, &input).await?;

@@ -117,7 +117,7 @@ impl Codec for QueryCodec {
         Box::pin(async move {
             let route = self.route.ok_or_else(|| {
                 let message =
-                    format!("The operation {} is not served here.", operation_ref.operation.name);
+                    format!("The operation {} is not supported.", operation_ref.operation.name);
                 ApiError::new(Code::UnsupportedOperation, message)
             })?;
             let output = (route.handler)(cx, &input).await?;

@@ -94,7 +94,7 @@ impl Node for ConsoleAgent<'_> {
         Box::pin(self.explain_request(request, positions))
     }
 
-    fn pulse<'a>(&'a self, token: &'a str) -> BoxFuture<'a, ReplicationState> {
+    fn replication_state<'a>(&'a self, token: &'a str) -> BoxFuture<'a, ReplicationState> {
         Box::pin(self.replication_status(token))
     }
 
@@ -104,7 +104,7 @@ impl Node for ConsoleAgent<'_> {
             if let Err(error) =
                 queues.run(Queue::Analysis, account, |_| async move { work() }).await
             {
-                tracing::error!(%error, "the console's computation has failed");
+                tracing::error!(%error, "console computation failed");
             }
         })
     }

@@ -31,7 +31,7 @@ impl ConsoleAgent<'_> {
             }
             // The actual request has a higher limit.
             Err(_) if limit.budget().is_exhausted() => PermissionHint::Depends,
-            Ok(_) | Err(_) => PermissionHint::Refused,
+            Ok(_) | Err(_) => PermissionHint::Denied,
         }
     }
 }

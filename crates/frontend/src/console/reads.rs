@@ -114,7 +114,7 @@ impl Codec for Explain {
             let members = [("principal", principal), ("action", action), ("resource", resource)]
                 .into_iter()
                 .filter_map(|(name, text)| Some((name, redactor.filter_text(name, text)?)));
-            [("question".to_owned(), members.collect())].into_iter().collect()
+            [("request".to_owned(), members.collect())].into_iter().collect()
         });
         Ok(())
     }
@@ -125,13 +125,13 @@ impl Codec for Explain {
         (): (),
     ) -> BoxFuture<'a, Result<ExplainedDecision, ApiError>> {
         Box::pin(async move {
-            let decide::ExplainedDecision { outcome: answered, explanation, view, caller } =
+            let decide::ExplainedDecision { outcome, explanation, view, caller } =
                 decide::explain(cx, &self.request).await?;
             let decision_at =
                 |&position: &u64| Some((position, self.was_allowed(cx, &view, &caller, position)?));
             let earlier: BTreeMap<u64, bool> =
                 self.positions.iter().filter_map(decision_at).collect();
-            Ok(ExplainedDecision { result: answered, explanation, allowed_at: earlier })
+            Ok(ExplainedDecision { result: outcome, explanation, allowed_at: earlier })
         })
     }
 }
@@ -154,10 +154,10 @@ impl Explain {
             caller.resolved = caller.state.resolve(&caller.reference, cx.now().0).ok()?;
         }
         match decide::explain_in(cx, &earlier, &caller, &self.request) {
-            Ok((answered, explanation)) => {
+            Ok((outcome, explanation)) => {
                 let is_allowed = explanation.decision.is_allowed();
                 // The lagging node may or may not know of the quarantine, or of its end.
-                (!is_allowed || answered.quarantine.is_none()).then_some(is_allowed)
+                (!is_allowed || outcome.quarantine.is_none()).then_some(is_allowed)
             }
             Err(error) => (error.reason == Reason::NoSuchEntity).then_some(false),
         }

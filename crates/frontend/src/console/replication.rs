@@ -14,14 +14,14 @@ use tidegate_cluster::{
     peer_authz::time_since_last_gossip,
 };
 
-/// How long a page waits for the user's own change, and for the gossip status.
+/// How long a page waits for the user's last write to become visible, and for the gossip status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that has sent nothing for this long is shown as partitioned.
 const PARTITIONED_AFTER: Duration = Duration::from_secs(3);
 
 pub(super) async fn gossip_status(cluster: &Cluster) -> Option<GossipStatus> {
     let (reply, status) = oneshot::channel();
-    cluster.gossip.try_send(GossipInput::Status(reply));
+    cluster.gossip.try_send(GossipInput::GossipStatus(reply));
     tokio::time::timeout(STATUS_TIMEOUT, status).await.ok()?.ok()
 }
 
@@ -41,7 +41,7 @@ impl ConsoleAgent<'_> {
         let mut summary = ReplicationState {
             node: cluster.me.0,
             region: cluster.region.to_string(),
-            age: cluster.gossip.staleness(now, &view.groups_of(caller.account)),
+            staleness: cluster.gossip.staleness(now, &view.groups_of(caller.account)),
             has_saved_change: saved.as_ref().map(|saved| covers(&view.positions, saved)),
             ..ReplicationState::default()
         };
@@ -78,7 +78,7 @@ impl ConsoleAgent<'_> {
             node: peer.node.0,
             region: view.directory.node(peer.node.0)?.region.clone(),
             is_voter: view.directory.is_trusted_voter(peer.node.0, group),
-            silent: Some(time_since_last_gossip(cluster, peer.node))
+            unreachable_for: Some(time_since_last_gossip(cluster, peer.node))
                 .filter(|time| !is_local && *time >= PARTITIONED_AFTER),
             lag: behind,
             position,

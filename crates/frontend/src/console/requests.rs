@@ -16,7 +16,7 @@ use tidegate_aws_protocol::GLOBAL_REGION;
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{ConsoleError, IamResponse, TargetNode};
 use tidegate_net::platform::random_id;
-use tidegate_proto::peer::v1::{Arrival, CarryRequest};
+use tidegate_proto::peer::v1::{ForwardCallRequest, IngressInfo};
 use tidegate_replica::NodeId;
 use tonic::{Code, Status, body::Body};
 use tonic_types::StatusExt as _;
@@ -133,10 +133,10 @@ impl ConsoleAgent<'_> {
         if !Cluster::is_development(&view)
             && !view.directory.is_authoritative_for(node.0, self.user.caller.account)
         {
-            return Err(unavailable(format!("The console does not show your session to {node}.")));
+            return Err(unavailable(format!("The console cannot forward your session to {node}.")));
         }
         let source = self.source();
-        let arrival = Arrival {
+        let arrival = IngressInfo {
             event_id: random_id(cluster.platform.as_ref()).to_vec().into(),
             time: self.api.audit_log.now(),
             tls: source.tls.to_string(),
@@ -145,7 +145,7 @@ impl ConsoleAgent<'_> {
         let operation = Operation::unsupported(Service::Tidegate, None);
         let head = RequestHead::new(Protocol::Grpc, operation, parts, source);
         let request =
-            CarryRequest { call: Some(forward::encode_request(&head, body, Some(arrival))) };
+            ForwardCallRequest { call: Some(forward::encode_request(&head, body, Some(arrival))) };
         let response = cluster.peers.forward_without_faults(node, FORWARD_TIMEOUT, request).await;
         let response = ForwardedResponse::decode(response.map_err(unavailable)?);
         Ok(response

@@ -34,7 +34,7 @@ pub(super) fn has_members(descriptor: &MessageDescriptor) -> bool {
 
 /// Consistency tokens are recorded in `additionalEventData` instead.
 fn is_member(field: &FieldDescriptor) -> bool {
-    !matches!(field.name(), "metadata" | "evidence" | "consistency")
+    !matches!(field.name(), "metadata" | "consistency_metadata" | "consistency")
 }
 
 /// Converts messages to `CloudTrail`'s format.

@@ -63,7 +63,7 @@ async fn next_message(
     loop {
         if let Some(length) = message_length(buffer)? {
             if length > bytes_max {
-                let message = format!("a message of more than {bytes_max} bytes is too large");
+                let message = format!("message exceeds the limit of {bytes_max} bytes");
                 return Err(ServiceError::new(Reason::TooLarge, message).into());
             }
             if buffer.len() - PREFIX_BYTES >= length {
@@ -78,7 +78,7 @@ async fn next_message(
                 return Err(ApiError::invalid(format!("the stream failed: {}", status.message())));
             }
             None if buffer.is_empty() => return Ok(None),
-            None => return Err(ApiError::invalid("the stream ended within a message")),
+            None => return Err(ApiError::invalid("the stream ended in the middle of a message")),
         }
     }
 }

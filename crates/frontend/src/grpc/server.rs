@@ -69,7 +69,7 @@ pub async fn serve(
         biased;
         never = health::report(&frontend.api.cluster, reporter) => match never {},
         result = server => if let Err(error) = result {
-            tracing::error!(%error, "clients are served no more");
+            tracing::error!(%error, "the gRPC listener failed");
         },
     }
 }
@@ -83,7 +83,7 @@ fn with_reflection(routes: Routes) -> Routes {
     match (builder().build_v1(), builder().build_v1alpha()) {
         (Ok(v1), Ok(v1alpha)) => routes.add_service(v1).add_service(v1alpha),
         (Err(error), _) | (_, Err(error)) => {
-            tracing::error!(%error, "reflection is not served");
+            tracing::error!(%error, "failed to start the reflection service");
             routes
         }
     }

@@ -17,7 +17,7 @@ fn code(reason: Reason) -> Code {
         | Reason::InvalidClientTokenId
         | Reason::RequestTimeTooSkewed
         | Reason::ExpiredToken
-        | Reason::SessionVoid => Code::Unauthenticated,
+        | Reason::SessionRevoked => Code::Unauthenticated,
         Reason::AccessDenied | Reason::Quarantined | Reason::InvalidAuthenticationCode => {
             Code::PermissionDenied
         }

@@ -120,10 +120,10 @@ pub(super) fn response(
     {
         set(&mut response, &field, from_typed(&field, &metadata)?)?;
     }
-    if let Some(field) = descriptor.get_field_by_name("evidence")
-        && let Some(evidence) = wire::read_metadata(cx)?
+    if let Some(field) = descriptor.get_field_by_name("consistency_metadata")
+        && let Some(metadata) = wire::read_metadata(cx)?
     {
-        set(&mut response, &field, from_typed(&field, &evidence)?)?;
+        set(&mut response, &field, from_typed(&field, &metadata)?)?;
     }
     Ok(response)
 }

@@ -10,7 +10,7 @@ use tidegate_api::{
     request::{Protocol, RequestHead},
 };
 use tidegate_net::fair_limiter::FairLimiter;
-use tidegate_proto::peer::v1::{CarriedCall, CarryResponse, DayKey};
+use tidegate_proto::peer::v1::{DayKey, ForwardCallResponse, ForwardedCall};
 use tidegate_replica::NodeId;
 use tokio::sync::Semaphore;
 use tonic::{Status, body::Body};
@@ -27,7 +27,7 @@ pub(super) struct ForwardedRequests {
 
 impl ForwardedRequests {
     pub(super) fn new(frontend: Arc<Frontend>) -> Self {
-        let limit = frontend.api.cluster.config.limits.calls_max;
+        let limit = frontend.api.cluster.config.limits.requests_max;
         Self {
             frontend,
             total: Arc::new(Semaphore::new(limit)),
@@ -38,7 +38,7 @@ impl ForwardedRequests {
     fn admit(
         &self,
         peer: NodeId,
-        request: Option<CarriedCall>,
+        request: Option<ForwardedCall>,
     ) -> Result<ForwardedRequest, Status> {
         let total = Arc::clone(&self.total).try_acquire_owned().ok();
         let permits =
@@ -59,8 +59,8 @@ impl ForwardedRequests {
     pub(super) async fn handle(
         &self,
         peer: NodeId,
-        request: Option<CarriedCall>,
-    ) -> Result<CarryResponse, Status> {
+        request: Option<ForwardedCall>,
+    ) -> Result<ForwardCallResponse, Status> {
         let ForwardedRequest { protocol, parts, body, source } = self.admit(peer, request)?;
         let api = &self.frontend.api;
         let response = match protocol {
@@ -83,13 +83,15 @@ impl ForwardedRequests {
     pub(super) async fn grant(
         &self,
         peer: NodeId,
-        request: Option<CarriedCall>,
+        request: Option<ForwardedCall>,
     ) -> Result<Vec<DayKey>, Status> {
         let ForwardedRequest { protocol, parts, body, source } = self.admit(peer, request)?;
         let operation = match protocol {
             Protocol::Aws => aws::signed_service(&parts, &body),
             Protocol::Grpc => Operation::unsupported(Service::Tidegate, None),
-            Protocol::Browser => return Err(Status::invalid_argument("a sign-in is not signed")),
+            Protocol::Browser => {
+                return Err(Status::invalid_argument("sign-in requests are not signed"));
+            }
         };
         let (api, head) =
             (&self.frontend.api, RequestHead::new(protocol, operation, parts, source));
@@ -97,6 +99,6 @@ impl ForwardedRequests {
         let (_, signature) =
             verified.map_err(|error| Status::unauthenticated(error.to_string()))?;
         signing_keys::derive(&api.cluster, &signature)
-            .ok_or_else(|| Status::failed_precondition("this node does not hold the secret either"))
+            .ok_or_else(|| Status::failed_precondition("this node does not have the secret either"))
     }
 }

@@ -46,9 +46,9 @@ pub(super) fn identity(state: &AccountState, user: &str) -> Identity {
 }
 
 /// Records the request parameters that are not empty.
-pub(super) fn record_parameters(req: &StepContext<'_>, record_parameters: &[(&str, &str)]) {
+pub(super) fn record_parameters(req: &StepContext<'_>, parameters: &[(&str, &str)]) {
     req.cx.audit().request(|redactor| {
-        record_parameters
+        parameters
             .iter()
             .filter(|(_, text)| !text.is_empty())
             .filter_map(|(name, text)| {

@@ -15,7 +15,7 @@ use tidegate_service::{ServiceError, sign_in};
 
 use super::{
     audit,
-    factors::recovery_hash,
+    credentials::recovery_hash,
     reply::{HandlerError, HandlerResult, Reply, internal, page},
     request::{Cookie, Request, hash},
     session::NewSession,
@@ -112,7 +112,7 @@ impl Candidate {
         req: &StepContext<'_>,
         attempt: SignInAttempt,
     ) -> Result<bool, ServiceError> {
-        req.submit(self.state.id(), SignInStep::Attempt(attempt)).await
+        req.submit(self.state.id(), SignInStep::SignInAttempt(attempt)).await
     }
 
     /// Submits an attempt with all required credentials, and responds with a session or a prompt
@@ -142,7 +142,7 @@ impl Candidate {
             audit::record_password_updated(req);
         }
         let attempt = SignInAttempt { session: Some(session.session.clone()), ..attempt };
-        let Some(token) = req.commit(account, SignInStep::Attempt(attempt)).await? else {
+        let Some(token) = req.commit(account, SignInStep::SignInAttempt(attempt)).await? else {
             return Ok(None);
         };
         req.frontend.sign_in_queue.note_success(&self.source(req), account.as_u64());
@@ -204,7 +204,7 @@ impl Candidate {
         page(&NewPassword {
             name: SignInName { is_root, account: account.as_str(), user: &self.user, email },
             ticket,
-            problem: error_message,
+            error: error_message,
         })
     }
 

@@ -36,9 +36,9 @@ use super::{
 const REQUEST_LIFETIME_MS: u64 = 10 * 60_000;
 /// Maximum number of roles that are evaluated for one sign-in.
 const CANDIDATE_ROLES_MAX: usize = 200;
-const ALREADY_USED: &str = "This answer of your identity provider was used before. Sign in again.";
-const NO_ROLE: &str = "Your identity provider knows you, but no role of this account trusts you. \
-    Ask an administrator.";
+const ALREADY_USED: &str = "This identity provider response has already been used. Sign in again.";
+const NO_ROLE: &str = "You were authenticated by your identity provider, but no role in this \
+     account trusts your identity. Contact your administrator.";
 
 /// The identity provider that a request refers to.
 struct SelectedProvider {
@@ -63,7 +63,7 @@ struct Assertion<'a> {
 }
 
 fn rejected(reason: impl core::fmt::Display) -> ServiceError {
-    denied(format!("The answer of your identity provider was refused: {reason}."))
+    denied(format!("The identity provider's response was rejected: {reason}."))
 }
 
 impl SelectedProvider {
@@ -82,7 +82,7 @@ impl SelectedProvider {
 
     /// Returns the provider that the path ends with. Forwards to a voter of its account.
     async fn from_path(req: &StepContext<'_>) -> Result<Self, ServiceError> {
-        let unknown = || invalid("No identity provider answers to this address.");
+        let unknown = || invalid("No identity provider is configured for this URL.");
         let mut parts = req.parts.uri.path().rsplit('/');
         let (name, account) = parts
             .next()
@@ -109,7 +109,7 @@ impl SelectedProvider {
         {
             return Ok(());
         }
-        Err(rejected("this browser has not asked for it in the last ten minutes"))
+        Err(rejected("this browser did not request it in the last ten minutes"))
     }
 
     /// Returns the URL that starts a new request at the provider.
@@ -137,9 +137,11 @@ impl SelectedProvider {
             sign_in_url.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
         let request = format!(
             r#"<p:AuthnRequest xmlns:p="urn:oasis:names:tc:SAML:2.0:protocol" Version="2.0"
- ID="{id}" IssueInstant="{now}" Destination="{destination}" AssertionConsumerServiceURL="{redirect_url}"
+ ID="{id}" IssueInstant="{now}" Destination="{destination}"
+ AssertionConsumerServiceURL="{redirect_url}"
  ProtocolBinding="urn:oasis:names:tc:SAML:2.0:bindings:HTTP-POST"
-><a:Issuer xmlns:a="urn:oasis:names:tc:SAML:2.0:assertion">{redirect_url}</a:Issuer></p:AuthnRequest>"#
+><a:Issuer xmlns:a="urn:oasis:names:tc:SAML:2.0:assertion"
+>{redirect_url}</a:Issuer></p:AuthnRequest>"#
         );
         with_query(
             sign_in_url,
@@ -238,7 +240,7 @@ impl SelectedProvider {
         };
         let new_session = NewSession::prepare(req, credentials, owner)?;
         let federated = FederatedSignIn { assertion: name, session: new_session.session.clone() };
-        match req.commit(self.state.id(), SignInStep::Federated(federated)).await? {
+        match req.commit(self.state.id(), SignInStep::FederatedSignIn(federated)).await? {
             Some(token) => new_session.respond(req, token).await,
             None => self.reject(req, subject, ALREADY_USED),
         }
@@ -251,7 +253,7 @@ impl SelectedProvider {
         thumbprints: &[String],
     ) -> Result<String, ServiceError> {
         if req.field("code").is_empty() {
-            return Err(denied("Your identity provider has not signed you in."));
+            return Err(denied("Your identity provider did not sign you in."));
         }
         let (cluster, SignInProvider { client_id, sealed_secret, token_url, .. }) =
             (req.cluster, &self.provider);
@@ -288,11 +290,13 @@ impl SelectedProvider {
                 Cluster::is_development(&cluster.views.load()),
             )
             .await;
-        if response == Err(FetchError::Soon) {
+        if response == Err(FetchError::Throttled) {
             return Err(busy());
         }
         let response = response.map_err(|reason| {
-            rejected(format!("its code is used, or the client secret is wrong ({reason})"))
+            rejected(format!(
+                "the authorization code was already used, or the client secret is wrong ({reason})"
+            ))
         })?;
         let response: Value = serde_json::from_slice(&response).unwrap_or_default();
         response
@@ -337,10 +341,10 @@ pub(super) async fn saml(req: &StepContext<'_>) -> HandlerResult {
     let (state, arn, now) = (&selected.state, &selected.provider.arn, UnixMillis(req.now()));
     let resource = find_in_iam(state, arn)?.clone();
     let Some(ResourceBody::SamlProvider(provider)) = resource.body else {
-        return Err(rejected("it speaks OIDC").into());
+        return Err(rejected("the provider uses OIDC, not SAML").into());
     };
     if now.0 >= provider.valid_until {
-        return Err(rejected("its metadata has expired").into());
+        return Err(rejected("the provider's metadata has expired").into());
     }
     let (text, account) = (req.field("SAMLResponse").to_owned(), state.id());
     let recipients = [selected.redirect_url.clone(), "urn:amazon:webservices".to_owned()];
@@ -363,7 +367,12 @@ pub(super) async fn saml(req: &StepContext<'_>) -> HandlerResult {
     match &response.in_response_to {
         Some(id) => selected.check_request(req, id)?,
         None if selected.provider.allows_unsolicited => {}
-        None => return Err(rejected("nobody asked for it. Begin at the sign-in page").into()),
+        None => {
+            return Err(rejected(
+                "unsolicited responses are not allowed. Start from the sign-in page",
+            )
+            .into());
+        }
     }
     let roles = response
         .roles
@@ -400,7 +409,7 @@ pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
         Some(ResourceBody::OidcProvider(provider)) if provider.client_ids.contains(client_id) => {
             provider
         }
-        _ => return Err(rejected("the account no longer has this client id").into()),
+        _ => return Err(rejected("the client ID is no longer registered in the account").into()),
     };
     let text = match req.open("id token v1", req.field("token")) {
         Some(text) => text,
@@ -408,7 +417,7 @@ pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
     };
     let token = IdentityToken::parse(&text).map_err(rejected)?;
     if token.issuer() != issuer || token.nonce() != Some(id) {
-        return Err(rejected("it answers another request").into());
+        return Err(rejected("its issuer or nonce does not match the request").into());
     }
     let validated = token
         .check(&resource.name, core::slice::from_ref(client_id), UnixMillis(req.now()))

@@ -27,13 +27,13 @@ use crate::sign_in_queue::Source;
 
 /// A failure is reported this long after its check, which hides whether anything was committed.
 const RESPONSE_DELAY: Duration = Duration::from_millis(250);
-const INVALID_CREDENTIALS: &str = "That did not match. The account, name, password or second factor is wrong; \
-    we don’t say which. After five wrong tries you may have to wait 30 minutes.";
-const PAGE_EXPIRED: &str = "That page was open too long. Try again.";
-const NO_COOKIES: &str = "Your browser keeps no cookies of this page. Allow them. Safari keeps \
-    none of a development cluster: use Chrome or Firefox there.";
+const INVALID_CREDENTIALS: &str = "Your account, user name, password or MFA code is incorrect. \
+     After five failed attempts, you may be locked out for 30 minutes.";
+const PAGE_EXPIRED: &str = "The page has expired. Try again.";
+const NO_COOKIES: &str = "Cookies are blocked for this site. Enable them and try again. Safari \
+     does not store cookies for a development cluster; use Chrome or Firefox instead.";
 const NEEDS_PASSWORD: &str =
-    "This passkey asks for no finger, face or PIN. Give your password first.";
+    "This passkey does not verify you with a biometric or PIN. Enter your password first.";
 
 fn submitted_name<'r>(req: &'r Request<'_>) -> SignInName<'r> {
     SignInName {
@@ -51,11 +51,11 @@ pub(super) fn form(req: &StepContext<'_>) -> impl Future<Output = HandlerResult>
 fn first_page(req: &Request<'_>, error_message: &str) -> HandlerResult {
     session::remember_next(req)?;
     let lead = match req.field("why") {
-        "idle" => "You were away for more than 15 minutes.",
+        "idle" => "You were signed out after 15 minutes of inactivity.",
         "ended" => "Your session has ended.",
         "out" => "You are signed out.",
-        "fresh" => "This change needs a sign-in of the last five minutes.",
-        "changed" => "The password is changed, and all its sessions have ended.",
+        "fresh" => "This change requires a sign-in within the last five minutes.",
+        "changed" => "Your password has been changed and your sessions have ended.",
         _ => "",
     };
     let mut submitted_name = submitted_name(req);
@@ -65,7 +65,7 @@ fn first_page(req: &Request<'_>, error_message: &str) -> HandlerResult {
     page(&PasswordStep {
         name: submitted_name,
         lead,
-        problem: error_message,
+        error: error_message,
         ceremony: passkeys::request_options(req),
     })
 }
@@ -271,7 +271,7 @@ pub(super) async fn new_password(req: &StepContext<'_>) -> HandlerResult {
         fail_with(error, form)
     };
     if req.field("new") != req.field("again") {
-        return retry_form(invalid("The two passwords differ"));
+        return retry_form(invalid("The passwords do not match"));
     }
     let remembered = candidate.state.password_history_len(&candidate.user).max(1);
     let hashed =

@@ -84,7 +84,7 @@ fn callback_port(req: &StepContext<'_>) -> Result<Option<u16>, ServiceError> {
     {
         return Ok(port);
     }
-    Err(invalid("This link was not made by `aws login` for this console. Nobody was let in."))
+    Err(invalid("This is not a valid `aws login` link for this console. No access was granted."))
 }
 
 /// Creates the CLI's session, which expires with the browser's, and returns its authorization code.
@@ -117,7 +117,7 @@ async fn grant(req: &StepContext<'_>, signed_in: SignedIn) -> Result<String, Ser
     });
     req.commit(
         caller.account,
-        SignInStep::Authorize(AuthorizeCli { browser: browser.name(), session }),
+        SignInStep::AuthorizeCli(AuthorizeCli { browser: browser.name(), session }),
     )
     .await?
     .ok_or_else(|| denied("Your session has ended."))?;
@@ -141,8 +141,8 @@ fn consent_page(
         port,
         hours: session.expires.saturating_sub(req.now()).div_ceil(3_600_000),
         session: &session.id,
-        other: &with_query("/signin", &[("next", current_url)]),
-        problem: denial.as_ref().map_or("", |error| &error.message),
+        switch_user_url: &with_query("/signin", &[("next", current_url)]),
+        error: denial.as_ref().map_or("", |error| &error.message),
     };
     match port {
         Some(port) => page_allowing(&consent, "form-action", &format!("http://127.0.0.1:{port}")),
@@ -176,7 +176,7 @@ pub(super) async fn authorize(req: &StepContext<'_>) -> HandlerResult {
     let pasted = STANDARD.encode(with_query("", &[state, ("code", &code)]).trim_start_matches('?'));
     page(&Notice {
         heading: "Paste this code into your own terminal",
-        text: "Give it to nobody. It works once, within five minutes.",
+        text: "Do not share this code. It can be used once and expires in five minutes.",
         secrets: &[pasted],
     })
 }
@@ -194,7 +194,7 @@ struct TokenRequest {
 
 /// Returns an error with one of the codes that the AWS CLI has a message for.
 fn sign_in_ended(code: &str) -> ServiceError {
-    denied("The sign-in has ended. Sign in again.").with_detail("error", code)
+    denied("Your session has expired. Sign in again.").with_detail("error", code)
 }
 
 /// A token request with a valid `DPoP` proof.
@@ -291,7 +291,11 @@ impl TokenExchange {
         let rotated = req
             .commit(
                 state.id(),
-                SignInStep::Rotate(RotateGrant { session: session.name(), from: presented, grant }),
+                SignInStep::RotateGrant(RotateGrant {
+                    session: session.name(),
+                    from: presented,
+                    grant,
+                }),
             )
             .await?;
         Ok(rotated.map(|_| response))
@@ -310,7 +314,7 @@ impl TokenExchange {
         req.cx.audit().fail(&error.clone().into());
         req.commit(state.id(), SignInStep::End(session.name())).await?;
         let message = format!(
-            "{} showed a used {} of {arn}: two parties had it, so the session {} was ended",
+            "{} reused a {} of {arn}, which suggests that it was stolen; session {} was revoked",
             req.address, self.request.grant_type, session.id
         );
         req.frontend.api.audit_log.report(Rule::TokenReused, self.handle.account, message);
@@ -345,13 +349,13 @@ impl TokenExchange {
 
 pub(super) async fn token(req: &StepContext<'_>) -> HandlerResult {
     let request: TokenRequest = serde_json::from_slice(req.body)
-        .map_err(|_| invalid("The body is no request for a token."))?;
+        .map_err(|_| invalid("The request body is not a valid token request."))?;
     let handle: Handle = match &*request.grant_type {
         CODE => req.open(CODE, &request.code).ok_or_else(|| sign_in_ended("AUTHCODE_EXPIRED")),
         REFRESH => {
             req.open(REFRESH, &request.refresh_token).ok_or_else(|| sign_in_ended("TOKEN_EXPIRED"))
         }
-        _ => Err(invalid(format!("grantType is {CODE} or {REFRESH}."))),
+        _ => Err(invalid(format!("grantType must be {CODE} or {REFRESH}."))),
     }?;
     req.note_account(handle.account);
     let url = format!("{}/v1/token", req.origin());
@@ -363,7 +367,8 @@ pub(super) async fn token(req: &StepContext<'_>) -> HandlerResult {
     let key = key
         .ok_or_else(|| {
             invalid(format!(
-                "The header DPoP holds no proof for {url}, or the clock of this device is wrong."
+                "The DPoP header does not contain a valid proof for {url}, or this device's \
+                 clock is wrong."
             ))
         })?
         .to_vec();

@@ -51,8 +51,8 @@ pub fn check_console_name(config: &NodeConfig, view: &View) -> Result<(), String
         .map(|passkey| &passkey.console);
     match names.find(|old| **old != name && !config.console.former_names.contains(old)) {
         Some(old) if !name.is_empty() => Err(format!(
-            "people have passkeys for `{old}`, which no browser offers to `{name}`: set \
-             console.url back, or have them make recovery codes first and then set \
+            "users have passkeys for `{old}`, which browsers will not offer to `{name}`: restore \
+             console.url, or have users generate recovery codes and then set \
              console.former_names = [\"{old}\"]"
         )),
         _ => Ok(()),
@@ -193,10 +193,10 @@ pub(super) fn register(
         req,
         account,
         user,
-        challenge_time(req).ok_or_else(|| rejected(&"the page was too old"))?,
+        challenge_time(req).ok_or_else(|| rejected(&"the page has expired"))?,
     )?;
     let response = serde_json::from_str(req.field("credential"))
-        .map_err(|_| rejected(&"the browser has sent none"))?;
+        .map_err(|_| rejected(&"the browser sent no credential"))?;
     let created = verifier(req)?
         .register_credential(&response, &serde_json::from_value(state).map_err(internal)?, None)
         .map_err(|e| rejected(&e))?;

@@ -20,7 +20,7 @@ use super::{
     step::StepContext,
 };
 
-const ALREADY_USED: &str = "The order was used before.";
+const ALREADY_USED: &str = "This recovery request has already been used.";
 
 /// Commits a step together with its event. An attacker who has taken over the account must not be
 /// able to prevent this by exhausting its audit budget.
@@ -38,7 +38,7 @@ pub(super) async fn request(req: &StepContext<'_>) -> HandlerResult {
     let cluster = req.cluster;
     let state = req.read_at_voter(req.field("account").parse().unwrap_or_default()).await?;
     let key = cluster.recovery_key.ok_or_else(|| {
-        denied("The cluster has no recovery key: give every voter the setting recovery_key.")
+        denied("The cluster has no recovery key. Set recovery_key on every voter.")
     })?;
     let signed = [
         &cluster.config.console.host(),
@@ -53,15 +53,15 @@ pub(super) async fn request(req: &StepContext<'_>) -> HandlerResult {
         verify_signature(&key, ROOT_RECOVERY_PURPOSE, &signed, &signature)
     };
     if !req.cx.limits().parsers.run(req.address, verify).await.ok_or_else(busy)? {
-        return Err(denied("The recovery key of this cluster has not signed the order.").into());
+        return Err(denied("The request is not signed with this cluster's recovery key.").into());
     }
     let is_recent = |time: &u64| cluster.platform.real_wall().0.abs_diff(*time) < FRESH_MILLIS;
     let requested_at = req.field("time").parse().ok().filter(is_recent);
     let requested_at = requested_at
-        .ok_or_else(|| denied("The order is older than five minutes, or a clock is wrong."))?;
+        .ok_or_else(|| denied("The request is more than five minutes old, or a clock is wrong."))?;
     let state = state
         .filter(|state| state.id().as_str() == req.field("account"))
-        .ok_or_else(|| invalid("There is no such account. Give its twelve digits."))?;
+        .ok_or_else(|| invalid("No such account. Specify the 12-digit account ID."))?;
     // The Raft group checks this too, but a replay must not get the exemption from audit limits.
     if state.sign_in_state("").is_some_and(|root| requested_at <= root.recovery.requested_at) {
         return Err(denied(ALREADY_USED).into());
@@ -69,13 +69,13 @@ pub(super) async fn request(req: &StepContext<'_>) -> HandlerResult {
     let due = UnixMillis(req.now() + DAY_MILLIS).to_string();
     req.cx.audit().note(alarms::RECOVERY_DUE, &due);
     let recovery = RootRecovery { requested_at, code: req.field("code_hash").into(), due: 0 };
-    commit(req, &state, SignInStep::OrderRecovery(recovery)).await?;
+    commit(req, &state, SignInStep::StartRecovery(recovery)).await?;
     Ok(reply::json(&json!({ "due": due })))
 }
 
 pub(super) async fn complete(req: &StepContext<'_>) -> HandlerResult {
     let form = |error_message: &str| {
-        page(&RecoverRoot { account: req.field("account"), problem: error_message })
+        page(&RecoverRoot { account: req.field("account"), error: error_message })
     };
     if !req.is_post() {
         return form("");
@@ -91,15 +91,18 @@ pub(super) async fn complete(req: &StepContext<'_>) -> HandlerResult {
         state.as_ref().and_then(|state| state.sign_in_state("")).map(|root| &root.recovery);
     let recovery = recovery.filter(|recovery| recovery.is_open(req.now()) && recovery.code == code);
     let Some((state, recovery)) = state.as_ref().zip(recovery) else {
-        let message = "That did not match. The order may have been cancelled, replaced or used";
+        let message = "Incorrect account or code. The recovery request may have been canceled, \
+             replaced or used";
         return retry_form(denied(message));
     };
     if req.now() < recovery.due {
         let due = UnixMillis(recovery.due);
-        return retry_form(denied(format!("The waiting time ends at {due}. Come back then")));
+        return retry_form(denied(format!(
+            "The waiting period ends at {due}. Try again after that"
+        )));
     }
     if req.field("new") != req.field("again") {
-        return retry_form(invalid("The two passwords differ"));
+        return retry_form(invalid("The passwords do not match"));
     }
     let password = match passwords::hash(req.cx, state, "", req.field("new"), 1).await {
         Err(error) if error.reason == Reason::PasswordPolicyViolation => return retry_form(error),
@@ -108,7 +111,7 @@ pub(super) async fn complete(req: &StepContext<'_>) -> HandlerResult {
     commit(
         req,
         state,
-        SignInStep::Recover(tidegate_model::sign_in::RecoverRoot { code, password }),
+        SignInStep::RecoverRoot(tidegate_model::sign_in::RecoverRoot { code, password }),
     )
     .await?;
     Ok(redirect("/signin?as=root&why=changed"))

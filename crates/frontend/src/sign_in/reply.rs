@@ -56,7 +56,9 @@ impl SignInReason {
             Self::Idle | Self::Ended => {
                 ServiceError::new(Reason::ExpiredToken, "the session has ended")
             }
-            Self::NotRecent => denied("This change needs a sign-in of the last five minutes."),
+            Self::NotRecent => {
+                denied("This change requires a sign-in within the last five minutes.")
+            }
         }
     }
 }
@@ -70,7 +72,7 @@ pub(super) fn denied(message: impl Into<String>) -> ServiceError {
 }
 
 pub(super) fn busy() -> ServiceError {
-    let message = "Too many people try to sign in now. Try again in a moment.";
+    let message = "Too many sign-in attempts are in progress. Try again in a moment.";
     ServiceError::new(Reason::Overloaded, message)
 }
 
@@ -169,31 +171,29 @@ pub(super) fn error_page(path: &str, region: &str, error: &ServiceError) -> Repl
             StatusCode::FORBIDDEN,
             "AccessDeniedException",
             "INSUFFICIENT_PERMISSIONS",
-            "That was refused",
+            "Access denied",
         ),
         reason if error.is_retryable() || matches!(reason, Reason::Internal | Reason::DiskFull) => {
             (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "InternalServerException",
                 "server_error",
-                "That can’t be done now",
+                "Service unavailable",
             )
         }
-        _ => {
-            (StatusCode::BAD_REQUEST, "ValidationException", "INVALID_REQUEST", "That did not work")
-        }
+        _ => (StatusCode::BAD_REQUEST, "ValidationException", "INVALID_REQUEST", "Invalid request"),
     };
     let mut text = error.message.clone();
     if path == "/signout" {
         heading = "You are signed out in this browser only";
-        let explanation = "The home of your account can’t be reached. The session ends by itself \
-            after 15 idle minutes.";
+        let explanation = "Your account's home region is unreachable. The session will expire \
+             after 15 minutes of inactivity.";
         explanation.clone_into(&mut text);
     } else if error.reason == Reason::NoQuorum {
-        heading = "Nobody can sign in here now";
+        heading = "Sign-in is unavailable in this region";
         text = format!(
-            "{region} can’t reach the home of your account, which checks each sign-in. Who is \
-             signed in stays signed in."
+            "{region} cannot reach your account's home region, which verifies every sign-in. \
+             Existing sessions are not affected."
         );
     }
     let mut reply = if matches!(path, "/v1/token" | "/v1/root-recovery") {

@@ -72,7 +72,7 @@ pub(super) fn check_host(config: &NodeConfig, parts: &Parts) -> Result<(), Servi
     if config.console.is_own_origin(&origin(config, parts)) {
         return Ok(());
     }
-    Err(invalid("This address is not the one in the setting console.url."))
+    Err(invalid("The request's host does not match the console.url setting."))
 }
 
 pub(super) struct Request<'a> {

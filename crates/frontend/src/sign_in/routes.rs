@@ -15,7 +15,7 @@ use tidegate_api::{
 };
 
 use super::{
-    factors, federation, login, oauth, recovery,
+    credentials, federation, login, oauth, recovery,
     reply::{self, HandlerResult, Reply},
     request::check_host,
     session,
@@ -51,16 +51,16 @@ routes! {
     GET "/signin/oidc/" => CONSOLE_LOGIN, federation::oidc;
     POST "/signin/oidc/" => CONSOLE_LOGIN, federation::oidc;
     POST "/signout" => CONSOLE_LOGOUT, session::sign_out;
-    GET "/me/passkey" => GET_SIGN_IN_PAGE, factors::add_passkey;
-    POST "/me/passkey" => ENABLE_MFA_DEVICE, factors::add_passkey;
-    GET "/me/app" => GET_SIGN_IN_PAGE, factors::add_authenticator_app;
-    POST "/me/app" => ENABLE_MFA_DEVICE, factors::add_authenticator_app;
-    GET "/me/recovery-codes" => GET_SIGN_IN_PAGE, factors::recovery_codes;
-    POST "/me/recovery-codes" => RECOVERY_CODES_UPDATED, factors::recovery_codes;
-    GET "/me/remove" => GET_SIGN_IN_PAGE, factors::remove_mfa_device;
-    POST "/me/remove" => DEACTIVATE_MFA_DEVICE, factors::remove_mfa_device;
-    GET "/me/password" => GET_SIGN_IN_PAGE, factors::change_password;
-    POST "/me/password" => CHANGE_PASSWORD, factors::change_password;
+    GET "/me/passkey" => GET_SIGN_IN_PAGE, credentials::add_passkey;
+    POST "/me/passkey" => ENABLE_MFA_DEVICE, credentials::add_passkey;
+    GET "/me/app" => GET_SIGN_IN_PAGE, credentials::add_authenticator_app;
+    POST "/me/app" => ENABLE_MFA_DEVICE, credentials::add_authenticator_app;
+    GET "/me/recovery-codes" => GET_SIGN_IN_PAGE, credentials::recovery_codes;
+    POST "/me/recovery-codes" => RECOVERY_CODES_UPDATED, credentials::recovery_codes;
+    GET "/me/remove" => GET_SIGN_IN_PAGE, credentials::remove_mfa_device;
+    POST "/me/remove" => DEACTIVATE_MFA_DEVICE, credentials::remove_mfa_device;
+    GET "/me/password" => GET_SIGN_IN_PAGE, credentials::change_password;
+    POST "/me/password" => CHANGE_PASSWORD, credentials::change_password;
     GET "/v1/authorize" => GET_SIGN_IN_PAGE, oauth::authorize;
     POST "/v1/authorize" => AUTHORIZE_OAUTH2_ACCESS, oauth::authorize;
     POST "/v1/token" => CREATE_OAUTH2_TOKEN, oauth::token;

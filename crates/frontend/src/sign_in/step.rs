@@ -40,8 +40,8 @@ impl<'a> StepContext<'a> {
         Self { cx, request: Request::new(frontend, &head.parts, body, head.source.address, region) }
     }
 
-    /// Notes the account that the request names. If it exists, a request that ends before its
-    /// caller is identified gets an event there, and is not merely counted.
+    /// Attributes the request to `account`, if it exists, so that a request that fails before
+    /// authentication is written to that account's audit log instead of only being counted.
     pub(super) fn note_account(&self, account: u64) {
         if self.cx.audit().is_attributed() || self.account(account).is_none() {
             return;
@@ -74,7 +74,7 @@ impl<'a> StepContext<'a> {
         Ok(self.account(account))
     }
 
-    /// Submits a step together with the audit event as described so far, and returns whether the
+    /// Submits a step together with the audit event built so far, and returns whether the
     /// Raft group accepted it. If not, the handler must fail. The response does not reveal that
     /// anything was committed.
     pub(super) async fn submit(
@@ -108,7 +108,8 @@ impl<'a> StepContext<'a> {
         // Unauthenticated clients must not evict the account's idempotency records.
         let is_unauthenticated = matches!(
             &step,
-            SignInStep::Attempt(attempt) if attempt.session.is_none() && attempt.factor.is_none()
+            SignInStep::SignInAttempt(attempt)
+                if attempt.session.is_none() && attempt.factor.is_none()
         );
         let envelope = Envelope {
             request_id: if is_unauthenticated { String::new() } else { self.random_secret() },

@@ -14,8 +14,8 @@ fn event(session: u32, node: u64, (start, end): (u64, u64), kind: EventKind) -> 
 }
 
 fn write(session: u32, time: (u64, u64), id: WriteId, revision: u64) -> Event {
-    let state = State::Of(id);
-    let kind = EventKind::Wrote {
+    let state = State::WrittenBy(id);
+    let kind = EventKind::Write {
         register: 0,
         id,
         state,
@@ -30,7 +30,7 @@ fn write_state(time: (u64, u64), id: WriteId, state: State, revision: u64) -> Ev
         1,
         1,
         time,
-        EventKind::Wrote { register: 0, id, state, denies: false, revision: Some(revision) },
+        EventKind::Write { register: 0, id, state, denies: false, revision: Some(revision) },
     )
 }
 
@@ -62,7 +62,7 @@ fn detects_stale_read_at_token() {
     };
     let mut events = noise();
     events.push(write(1, (2, 3), 3, 10));
-    events.push(read(2, 5, (4, 5), State::Of(1), ReadConsistency::AtLeast(vec![3])));
+    events.push(read(2, 5, (4, 5), State::WrittenBy(1), ReadConsistency::AtLeast(vec![3])));
     assert_violations(events, &[(Guarantee::TokenFloor, &[0, 2, 3])]);
     let mut events = noise();
     events.push(write(2, (2, 3), 3, 10));
@@ -72,12 +72,12 @@ fn detects_stale_read_at_token() {
 
 #[test]
 fn detects_lost_write() {
-    let last = |state| event(0, 2, (9, 10), EventKind::Last { register: 0, state });
+    let last = |state| event(0, 2, (9, 10), EventKind::FinalRead { register: 0, state });
     assert_violations(
         vec![write(1, (0, 1), 1, 5), last(State::Absent)],
         &[(Guarantee::AcknowledgedWritesSurvive, &[0, 1])],
     );
-    assert_violations(vec![write(1, (0, 1), 1, 5), last(State::Of(1))], &[]);
+    assert_violations(vec![write(1, (0, 1), 1, 5), last(State::WrittenBy(1))], &[]);
 }
 
 #[test]
@@ -86,10 +86,10 @@ fn detects_vanishing_deny() {
         vec![
             write(1, (0, 1), 1, 5),
             write(1, (2, 3), 2, 6),
-            read(3, 4, (4, 5), State::Of(2), ReadConsistency::Eventual),
-            read(4, 4, (6, 7), State::Of(1), ReadConsistency::Eventual),
+            read(3, 4, (4, 5), State::WrittenBy(2), ReadConsistency::Eventual),
+            read(4, 4, (6, 7), State::WrittenBy(1), ReadConsistency::Eventual),
         ],
-        &[(Guarantee::NodesNeverGoBack, &[0, 1, 2, 3]), (Guarantee::DenyStays, &[0, 1, 2, 3])],
+        &[(Guarantee::MonotonicReads, &[0, 1, 2, 3]), (Guarantee::DenyPersists, &[0, 1, 2, 3])],
     );
 }
 
@@ -99,7 +99,7 @@ fn detects_resurrected_entity() {
         vec![
             write(1, (0, 1), 1, 5),
             write_state((2, 3), 3, State::Absent, 6),
-            read(1, 2, (4, 5), State::Of(1), ReadConsistency::Strong),
+            read(1, 2, (4, 5), State::WrittenBy(1), ReadConsistency::Strong),
         ],
         &[(Guarantee::StrongReads, &[0, 1, 2]), (Guarantee::DeletedStaysDeleted, &[0, 1, 2])],
     );
@@ -107,8 +107,8 @@ fn detects_resurrected_entity() {
 
 #[test]
 fn handles_ambiguous_values() {
-    let on = || State::Word("on");
-    let off = || State::Word("off");
+    let on = || State::Literal("on");
+    let off = || State::Literal("off");
     let ops = |last: Event| {
         vec![
             write_state((0, 1), 1, on(), 5),
@@ -126,22 +126,23 @@ fn handles_ambiguous_values() {
     );
     assert_violations(
         vec![read(1, 2, (0, 1), on(), ReadConsistency::Eventual)],
-        &[(Guarantee::NothingInvented, &[0])],
+        &[(Guarantee::NoPhantomValues, &[0])],
     );
 }
 
 #[test]
 fn unacknowledged_write_is_not_a_violation() {
     let mut lost = write(1, (2, 3), 3, 0);
-    if let EventKind::Wrote { revision, .. } = &mut lost.kind {
+    if let EventKind::Write { revision, .. } = &mut lost.kind {
         *revision = None;
     }
-    let last = event(0, 2, (9, 10), EventKind::Last { register: 0, state: State::Of(3) });
+    let last =
+        event(0, 2, (9, 10), EventKind::FinalRead { register: 0, state: State::WrittenBy(3) });
     assert_violations(
         vec![
             write(1, (0, 1), 1, 5),
             lost,
-            read(1, 2, (4, 5), State::Of(3), ReadConsistency::Strong),
+            read(1, 2, (4, 5), State::WrittenBy(3), ReadConsistency::Strong),
             last,
         ],
         &[],
@@ -161,14 +162,14 @@ fn detects_staleness_propagation_and_order_violations() {
         vec![write(1, (0, 1), 1, 5), event(1, 2, (9, 10), bounded(1))],
         &[(Guarantee::StalenessBound, &[0, 1])],
     );
-    let propagated = event(1, 1, (2, 3), EventKind::Arrived { id: 1 });
+    let propagated = event(1, 1, (2, 3), EventKind::Propagated { id: 1 });
     assert_violations(
         vec![
             write(1, (0, 1), 1, 5),
             propagated,
             read(1, 3, (4, 5), State::Absent, ReadConsistency::Eventual),
         ],
-        &[(Guarantee::ArrivedIsVisible, &[0, 1, 2])],
+        &[(Guarantee::PropagatedIsVisible, &[0, 1, 2])],
     );
     assert_violations(
         vec![write(1, (0, 1), 1, 6), write(1, (2, 3), 3, 5)],
@@ -180,11 +181,11 @@ fn detects_staleness_propagation_and_order_violations() {
 fn detects_node_regressions() {
     let status = |node, time, position: u64, digest: &str| {
         let groups = BTreeMap::from([(1, (position, digest.to_owned()))]);
-        event(0, node, time, EventKind::Looked { groups })
+        event(0, node, time, EventKind::Status { groups })
     };
     assert_violations(
         vec![status(1, (0, 1), 7, "a"), status(1, (2, 3), 6, "b")],
-        &[(Guarantee::NodesNeverGoBack, &[0, 1])],
+        &[(Guarantee::MonotonicReads, &[0, 1])],
     );
     assert_violations(
         vec![status(1, (0, 1), 7, "a"), status(2, (2, 3), 7, "b")],
@@ -193,20 +194,20 @@ fn detects_node_regressions() {
     assert_violations(
         vec![
             read(1, 2, (0, 1), State::Absent, ReadConsistency::Eventual),
-            event(1, 2, (2, 3), EventKind::TokenRefused { issued_at: 0 }),
+            event(1, 2, (2, 3), EventKind::TokenRejected { issued_at: 0 }),
         ],
-        &[(Guarantee::NodesNeverGoBack, &[0, 1])],
+        &[(Guarantee::MonotonicReads, &[0, 1])],
     );
 }
 
 #[test]
 fn counts_only_exercised_guarantees() {
-    let strong = read(1, 2, (4, 5), State::Of(1), ReadConsistency::Strong);
+    let strong = read(1, 2, (4, 5), State::WrittenBy(1), ReadConsistency::Strong);
     let verdict = check_events(vec![write(1, (0, 1), 1, 5), strong]);
     assert_eq!(verdict.exercised.get(&Guarantee::StrongReads), Some(&1));
     assert_eq!(verdict.exercised.get(&Guarantee::TokenFloor), None);
     let mut log = Log { events: vec![write(1, (0, 1), 1, 5)], ..Log::default() };
-    assert_eq!(check(&log).findings.len(), 1, "nobody saw the nodes become equal");
+    assert_eq!(check(&log).findings.len(), 1, "convergence was never observed");
     log.converged = Some(at(1));
     assert!(check(&log).findings.is_empty());
 }

@@ -7,11 +7,11 @@ fn op(start: u64, end: u64, kind: OpKind) -> Op {
 }
 
 fn issued(start: u64, end: u64) -> Op {
-    op(start, end, OpKind::Taken { id: "q1".to_owned(), target: 0, node: 3 })
+    op(start, end, OpKind::Issued { id: "q1".to_owned(), target: 0, node: 3 })
 }
 
 fn authorize(at: u64, node: u64, denied_by: Option<&str>) -> Op {
-    op(at, at + 1, OpKind::Asked { target: 0, node, denied_by: denied_by.map(str::to_owned) })
+    op(at, at + 1, OpKind::Authorize { target: 0, node, denied_by: denied_by.map(str::to_owned) })
 }
 
 fn lifted(start: u64, end: u64, acknowledged: bool) -> Op {
@@ -29,17 +29,17 @@ fn issuing_node_must_enforce() {
     assert!(violated_rules(vec![issued(0, 1), authorize(5, 3, Some("q1"))]).is_empty());
     assert!(
         violated_rules(vec![issued(0, 1), authorize(5, 4, None)]).is_empty(),
-        "another node need not know"
+        "other nodes may not have it yet"
     );
     assert!(
         violated_rules(vec![issued(0, 6), authorize(5, 3, None)]).is_empty(),
-        "it is under way"
+        "the quarantine request is still in flight"
     );
 }
 
 #[test]
 fn propagated_quarantine_must_be_enforced_everywhere() {
-    let propagated = || op(1, 2, OpKind::Arrived { id: "q1".to_owned() });
+    let propagated = || op(1, 2, OpKind::Propagated { id: "q1".to_owned() });
     assert_eq!(
         violated_rules(vec![issued(0, 1), propagated(), authorize(5, 4, None)]),
         [rule::PROPAGATED]
@@ -74,11 +74,11 @@ fn enforcement_is_optional_once_lift_starts() {
 
 #[test]
 fn denial_must_cite_quarantine_of_target() {
-    let other = op(0, 1, OpKind::Taken { id: "q2".to_owned(), target: 7, node: 3 });
+    let other = op(0, 1, OpKind::Issued { id: "q2".to_owned(), target: 7, node: 3 });
     assert_eq!(violated_rules(vec![other, authorize(5, 3, Some("q2"))]), [rule::ATTRIBUTED]);
     assert!(
         violated_rules(vec![authorize(5, 3, Some("q9"))]).is_empty(),
-        "taken, and nobody was told"
+        "issued but not acknowledged"
     );
 }
 
@@ -91,9 +91,12 @@ fn final_state_must_match_active_quarantines() {
         check(&history).violations.into_iter().map(|v| v.node).collect::<Vec<_>>()
     };
     assert!(end(vec![issued(0, 1)], [&["q1"], &["q1"]], &[]).is_empty());
-    assert_eq!(end(vec![issued(0, 1)], [&[], &[]], &[]), [4, 5], "it is lost");
-    assert!(end(vec![issued(0, 1)], [&[], &[]], &[3]).is_empty(), "with the disk of who took it");
-    assert_eq!(end(vec![], [&["q7"], &[]], &[]), [5], "they differ");
+    assert_eq!(end(vec![issued(0, 1)], [&[], &[]], &[]), [4, 5], "the quarantine was lost");
+    assert!(
+        end(vec![issued(0, 1)], [&[], &[]], &[3]).is_empty(),
+        "lost with the issuing node's disk"
+    );
+    assert_eq!(end(vec![], [&["q7"], &[]], &[]), [5], "the nodes disagree");
     assert_eq!(end(vec![issued(0, 1), lifted(2, 3, true)], [&["q1"], &["q1"]], &[]), [4, 5]);
     assert!(end(vec![issued(0, 1), lifted(2, 3, false)], [&["q1"], &["q1"]], &[]).is_empty());
 }

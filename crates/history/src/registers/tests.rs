@@ -34,7 +34,7 @@ fn violations(ops: Vec<Op>) -> Vec<&'static str> {
         .map(|v| match v {
             Violation::Missed { rule, .. } => *rule,
             Violation::Order { .. } => "order",
-            Violation::Fabricated { .. } => "fabricated",
+            Violation::Phantom { .. } => "fabricated",
             Violation::Lost { .. } => "lost",
             Violation::Diverged { .. } => "diverged",
         })
@@ -80,16 +80,16 @@ fn detects_non_monotonic_reads() {
     let at = |node, seen| Read { seen, node, ..PLAIN };
     let ops =
         |node| vec![write(0, 1, 1, 10), read(2, 3, at(5, Some(1))), read(4, 5, at(node, None))];
-    assert_eq!(violations(ops(5)), ["a node never goes back"]);
+    assert_eq!(violations(ops(5)), ["monotonic reads"]);
     assert!(violations(ops(4)).is_empty());
 }
 
 #[test]
 fn propagated_write_must_be_visible() {
-    let propagated = op(2, 3, OpKind::Arrived { id: 1 });
+    let propagated = op(2, 3, OpKind::Propagated { id: 1 });
     assert_eq!(
         violations(vec![write(0, 1, 1, 10), propagated, read(4, 5, PLAIN)]),
-        ["arrived everywhere"]
+        ["propagated write is visible"]
     );
 }
 
@@ -124,7 +124,10 @@ fn final_states_must_be_equal_and_complete() {
     assert!(lost.contains(&Violation::Diverged { node: 2, other: 1 }), "{lost:?}");
     assert!(lost.contains(&Violation::Lost { node: 2, user: "ada".to_owned() }), "{lost:?}");
     let old = check(&history(end(&["ada"], None), end(&["ada"], None)));
-    assert!(matches!(old.as_slice(), [Violation::Missed { rule: "the end", .. }, _]), "{old:?}");
+    assert!(
+        matches!(old.as_slice(), [Violation::Missed { rule: "final state", .. }, _]),
+        "{old:?}"
+    );
 }
 
 #[test]
@@ -138,17 +141,17 @@ fn ambiguous_read_does_not_constrain_later_reads() {
             read(4, 5, at(Some(1))),
         ]
     };
-    assert_eq!(violations(ops()), ["a node never goes back"]);
+    assert_eq!(violations(ops()), ["monotonic reads"]);
     let history =
         History { ops: ops(), ambiguous_reads: BTreeSet::from([2]), ..History::default() };
     assert!(check(&history).is_empty());
     // An ambiguous read still counts as having seen what it was required to see.
     let mut ops = ops();
-    ops.insert(2, op(1, 1, OpKind::Arrived { id: 1 }));
+    ops.insert(2, op(1, 1, OpKind::Propagated { id: 1 }));
     ops.push(read(6, 7, PLAIN));
     let history = History { ops, ambiguous_reads: BTreeSet::from([3]), ..History::default() };
     let rules: Vec<_> = check(&history).into_iter().map(|v| v.to_string()).collect();
-    assert!(rules.iter().any(|r| r.starts_with("a node never goes back")), "{rules:?}");
+    assert!(rules.iter().any(|r| r.starts_with("monotonic reads")), "{rules:?}");
 }
 
 #[test]

@@ -21,7 +21,7 @@ const SWEEP_MAX: usize = 64;
 
 /// Returns the same error for every failure, so that it reveals nothing about the cause.
 fn sign_in_failed() -> Rejection {
-    Rejection::new(RejectionKind::AccessDenied, "The sign-in was refused.")
+    Rejection::new(RejectionKind::AccessDenied, "Sign-in failed.")
 }
 
 fn require(condition: bool) -> Result<(), Rejection> {
@@ -89,13 +89,13 @@ impl ApplyContext<'_> {
     /// lockout.
     pub(super) fn sign_in(&mut self, c: &SignIn) -> ApplyResult {
         match c.step.as_ref().ok_or_else(kind_mismatch)? {
-            SignInStep::Attempt(c) => return self.attempt(c),
-            SignInStep::Federated(c) => self.federated(c)?,
-            SignInStep::Authorize(c) => {
+            SignInStep::SignInAttempt(c) => return self.attempt(c),
+            SignInStep::FederatedSignIn(c) => self.federated(c)?,
+            SignInStep::AuthorizeCli(c) => {
                 require(self.account.sign_in_session(&c.browser, self.time).is_some())?;
                 self.start_session(&c.session, false);
             }
-            SignInStep::Rotate(c) => {
+            SignInStep::RotateGrant(c) => {
                 let old = self
                     .account
                     .sign_in_session(&c.session, self.time)
@@ -108,13 +108,13 @@ impl ApplyContext<'_> {
                 );
             }
             SignInStep::End(name) => require(self.end_sessions(|s| s.name() == *name) > 0)?,
-            SignInStep::OrderRecovery(plan) => {
+            SignInStep::StartRecovery(plan) => {
                 let mut root = self.account.sign_in_state("").cloned().unwrap_or_default();
                 require(plan.requested_at > root.recovery.requested_at)?;
                 root.recovery = RootRecovery { due: self.time + DAY_MILLIS, ..plan.clone() };
-                self.put_body(ROOT_ENTITY, ResourceBody::Person(Box::new(root)));
+                self.put_body(ROOT_ENTITY, ResourceBody::SignInState(Box::new(root)));
             }
-            SignInStep::Recover(c) => self.recover(c)?,
+            SignInStep::RecoverRoot(c) => self.recover(c)?,
         }
         Ok(Reply::Done(true))
     }
@@ -123,23 +123,23 @@ impl ApplyContext<'_> {
         let (account, now) = (self.account, self.time);
         let user = account.user_name(&c.entity).ok_or_else(sign_in_failed)?;
         let password = &account.password(user).ok_or_else(sign_in_failed)?.hash;
-        let mut person = account.sign_in_state(user).cloned().unwrap_or_default();
-        let is_known = person.is_known_device(&c.device);
+        let mut state = account.sign_in_state(user).cloned().unwrap_or_default();
+        let is_known = state.is_known_device(&c.device);
         let pending_proven =
-            person.pending_sign_in(&c.ticket, now).map(|pending| pending.is_authenticated);
+            state.pending_sign_in(&c.ticket, now).map(|pending| pending.is_authenticated);
         let by_passkey = matches!(&c.factor, Some(Factor::Passkey(used)) if used.is_user_verified);
         let is_proven = by_passkey || pending_proven == Some(true);
         // A lockout hides the result, so concurrent attempts gain no extra guesses.
-        require(is_proven || !person.lockout.is_locked(is_known, now))?;
-        person.pending.retain(|p| p.ticket != c.ticket && now < p.time + FRESH_MILLIS);
+        require(is_proven || !state.lockout.is_locked(is_known, now))?;
+        state.pending.retain(|p| p.ticket != c.ticket && now < p.time + FRESH_MILLIS);
         require(c.is_failure || is_proven || pending_proven.is_some() || c.password == *password)?;
-        if c.is_failure || !self.use_factor(user, &mut person, c.factor.as_ref())? {
-            person.lockout.record_failure(is_known, now);
-            self.put_body(&c.entity, ResourceBody::Person(Box::new(person)));
+        if c.is_failure || !self.use_factor(user, &mut state, c.factor.as_ref())? {
+            state.lockout.record_failure(is_known, now);
+            self.put_body(&c.entity, ResourceBody::SignInState(Box::new(state)));
             return Ok(Reply::Done(false));
         }
         if c.factor.is_some() {
-            person.lockout.reset(by_passkey || !account.is_pci(), now);
+            state.lockout.reset(by_passkey || !account.is_pci(), now);
         }
         let is_complete = is_proven || c.factor.is_some() || account.factor_count(user) == 0;
         if let Some(pending) = &c.pending {
@@ -147,27 +147,27 @@ impl ApplyContext<'_> {
             // An attacker who has only the password must not be able to evict the tickets of known
             // devices.
             let mut same_class =
-                person.pending.extract_if(.., |p| p.is_known_device == is_known).collect();
+                state.pending.extract_if(.., |p| p.is_known_device == is_known).collect();
             push_bounded(
                 &mut same_class,
                 PendingSignIn { time: now, is_known_device: is_known, ..pending.clone() },
             );
-            person.pending.extend(same_class);
+            state.pending.extend(same_class);
         }
         if let Some(session) = &c.session {
             require(is_complete)?;
             if !c.new_password.is_empty() {
-                self.set_new_password(user, &mut person, c)?;
+                self.set_new_password(user, &mut state, c)?;
             }
-            person.devices.retain(|known| *known != c.device);
-            push_bounded(&mut person.devices, c.device.clone());
-            person.signed_in = now;
+            state.devices.retain(|known| *known != c.device);
+            push_bounded(&mut state.devices, c.device.clone());
+            state.signed_in = now;
             self.start_session(
                 &SignInSession { device: c.device.clone(), ..session.clone() },
                 !c.new_password.is_empty(),
             );
         }
-        self.put_body(&c.entity, ResourceBody::Person(Box::new(person)));
+        self.put_body(&c.entity, ResourceBody::SignInState(Box::new(state)));
         Ok(Reply::Done(true))
     }
 
@@ -176,7 +176,7 @@ impl ApplyContext<'_> {
     fn use_factor(
         &mut self,
         user: &str,
-        person: &mut SignInState,
+        state: &mut SignInState,
         factor: Option<&Factor>,
     ) -> Result<bool, Rejection> {
         Ok(match factor {
@@ -186,10 +186,10 @@ impl ApplyContext<'_> {
                     && self.use_mfa_code(code).is_ok()
             }
             Some(Factor::RecoveryCode(hash)) => {
-                person.recovery_codes.extract_if(.., |code| code == hash).count() > 0
+                state.recovery_codes.extract_if(.., |code| code == hash).count() > 0
             }
             Some(Factor::Passkey(used)) => {
-                let passkey = person
+                let passkey = state
                     .passkeys
                     .iter_mut()
                     .find(|p| p.id == used.id)
@@ -207,15 +207,15 @@ impl ApplyContext<'_> {
     fn set_new_password(
         &mut self,
         user: &str,
-        person: &mut SignInState,
+        state: &mut SignInState,
         c: &SignInAttempt,
     ) -> Result<(), Rejection> {
-        person.pending.clear();
-        person.devices.clear();
+        state.pending.clear();
+        state.devices.clear();
         self.creators = vec![c.entity.clone()];
         self.inherit_creators(user);
         if user.is_empty() {
-            self.set_root_password(person, &c.new_password);
+            self.set_root_password(state, &c.new_password);
             return Ok(());
         }
         let old_hash =
@@ -240,7 +240,12 @@ impl ApplyContext<'_> {
         let (account, now, kind) = (self.account, self.time, ResourceKind::UsedAssertion);
         require(account.resource(ResourceKind::SignInProvider, &c.session.provider).is_some())?;
         require(account.resource(kind, &c.assertion).is_none())?;
-        let is_unexpired = |r: &Resource| matches!(&r.body, Some(ResourceBody::UsedAssertion(used)) if now < used.expires);
+        let is_unexpired = |r: &Resource| {
+            matches!(
+                &r.body,
+                Some(ResourceBody::UsedAssertion(used)) if now < used.expires
+            )
+        };
         let (quota, max) = kind.quota();
         if account
             .owned_by(kind, split_owned_name(&c.assertion).0)
@@ -279,7 +284,7 @@ impl ApplyContext<'_> {
             ..SignInState::default()
         };
         self.set_root_password(&mut root, &c.password);
-        self.put_body(ROOT_ENTITY, ResourceBody::Person(Box::new(root)));
+        self.put_body(ROOT_ENTITY, ResourceBody::SignInState(Box::new(root)));
         self.end_sessions(|session| session.entity == ROOT_ENTITY);
         for key in account.access_keys("") {
             self.changes.delete(Key::AccessKey(self.account_id, key.id.clone()));

@@ -12,11 +12,11 @@ use crate::{
 pub(crate) fn check_batch(envelope: &Envelope, batch: &Batch) -> Result<(), Rejection> {
     let is_system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
     if !is_system {
-        let message = "Only the cluster itself may do this.";
+        let message = "Only the cluster itself can perform this operation.";
         return Err(Rejection::new(RejectionKind::AccessDenied, message));
     }
     if batch.commands.iter().any(|e| matches!(e.command, Some(Command::Batch(_)))) {
-        return Err(Rejection::invalid("A batch holds no other."));
+        return Err(Rejection::invalid("Batches cannot be nested."));
     }
     Ok(())
 }

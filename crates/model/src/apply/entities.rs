@@ -108,9 +108,7 @@ impl ApplyContext<'_> {
             Some(ObjectKind::Entity(EntityKind::Group)) => self.delete_group(c),
             Some(ObjectKind::Entity(EntityKind::Role)) => self.delete_role(c),
             Some(ObjectKind::Policy) => self.delete_policy(c),
-            Some(ObjectKind::Resource(_)) | None => {
-                Err(Rejection::invalid("The kind of entity is not known."))
-            }
+            Some(ObjectKind::Resource(_)) | None => Err(Rejection::invalid("Unknown entity type.")),
         }
     }
 
@@ -274,7 +272,7 @@ impl ApplyContext<'_> {
             _ => {
                 return Err(Rejection::new(
                     RejectionKind::InvalidInput,
-                    "Only users and roles have a permissions boundary.",
+                    "Only users and roles can have a permissions boundary.",
                 ));
             }
         }

@@ -28,9 +28,9 @@ impl AccountState {
             )
             .chain(self.memberships.iter().map(move |(u, g)| Key::Member(a, text(g), text(u))))
             .chain(self.resources.keys().map(move |(kind, n)| Key::Resource(a, *kind, text(n))))
-            .chain(self.imported.keys().map(move |id| Key::Imported(a, text(id))))
+            .chain(self.imported.keys().map(move |id| Key::ImportedQuarantine(a, text(id))))
             .chain(self.lifted.keys().map(move |id| Key::Lift(a, text(id))))
-            .chain(self.revocations.keys().map(move |id| Key::Void(a, text(id))))
+            .chain(self.revocations.keys().map(move |id| Key::SessionRevocation(a, text(id))))
             .chain(self.outbound.iter().map(move |_| Key::Outbound(a)))
     }
 

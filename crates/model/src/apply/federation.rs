@@ -27,7 +27,7 @@ impl ApplyContext<'_> {
                 let is_complete =
                     |k: &OutboundKey| !k.id.is_empty() && !k.sealed.is_empty() && !k.jwk.is_empty();
                 if c.keys.is_empty() || !c.keys.iter().all(is_complete) || c.issuer.is_empty() {
-                    return Err(Rejection::invalid("A key is needed to sign with, and an issuer."));
+                    return Err(Rejection::invalid("A signing key and an issuer are required."));
                 }
                 let new_keys =
                     c.keys.iter().cloned().map(|k| OutboundKey { created: self.time, ..k });

@@ -50,7 +50,10 @@ pub(super) fn check_device_owner(
     if uses_own_identity && caller_name.is_some() && caller_name == user {
         return Ok(());
     }
-    Err(Rejection::new(RejectionKind::AccessDenied, "The MFA device is not the caller's own."))
+    Err(Rejection::new(
+        RejectionKind::AccessDenied,
+        "The MFA device does not belong to the caller.",
+    ))
 }
 
 /// Rejects an attempt to change another user's password.
@@ -62,7 +65,7 @@ pub(super) fn check_own_password(
     if caller_name.is_some_and(|name| name.eq_ignore_ascii_case(&command.user)) {
         return Ok(());
     }
-    Err(Rejection::new(RejectionKind::AccessDenied, "Users change their own password alone."))
+    Err(Rejection::new(RejectionKind::AccessDenied, "Users can change only their own password."))
 }
 
 impl LoginProfile {
@@ -103,7 +106,8 @@ impl ApplyContext<'_> {
         let (resource, device) = self.mfa_device(name, id)?;
         if device.user.as_deref() != Some(user) {
             let serial = self.account.mfa_serial(&resource);
-            let message = format!("MFA Device with serial number {serial} is not of this user.");
+            let message =
+                format!("MFA Device with serial number {serial} is not assigned to this user.");
             return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
         }
         Ok((resource, device))
@@ -196,7 +200,7 @@ impl ApplyContext<'_> {
         if login.hash != c.old_hash || c.hash.is_empty() {
             return Err(Rejection::new(
                 RejectionKind::EntityTemporarilyUnmodifiable,
-                format!("Login Profile for User {name} was changed meanwhile. Try again."),
+                format!("Login Profile for User {name} was modified concurrently. Try again."),
             ));
         }
         login.archive_hash();
@@ -204,8 +208,8 @@ impl ApplyContext<'_> {
         login.changed = self.time;
         login.reset_required = Some(false);
         let body = Some(ResourceBody::LoginProfile(login));
-        let makers = self.creators.clone();
-        let changed = Resource { body, creators: makers, ..found.unwrap_or_default() };
+        let creators = self.creators.clone();
+        let changed = Resource { body, creators, ..found.unwrap_or_default() };
         self.changes
             .put(Key::Resource(self.account_id, kind, c.user.to_ascii_lowercase()), &changed);
         Ok(Reply::Done(true))

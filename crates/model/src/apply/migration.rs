@@ -22,16 +22,16 @@ use crate::{
 type StepResult = Result<(Vec<Record>, Vec<LocalRow>), Rejection>;
 
 fn account_elsewhere(message: impl Into<String>) -> Rejection {
-    Rejection::new(RejectionKind::AccountElsewhere, message)
+    Rejection::new(RejectionKind::AccountMigrated, message)
 }
 
 /// Decodes the key of a migrated row and checks that it is a data row of `account`.
 fn decode_account_key(bytes: &[u8], account: u64) -> Result<Key, Rejection> {
     let key = Key::decode(bytes).filter(|key| {
-        let is_migration_key = matches!(key, Key::Home(..) | Key::Fence(..));
+        let is_migration_key = matches!(key, Key::MigrationSource(..) | Key::Fence(..));
         !is_migration_key && Key::account(bytes) == Some(account)
     });
-    key.ok_or_else(|| Rejection::invalid("A row of a move is not one of the account's."))
+    key.ok_or_else(|| Rejection::invalid("A migrated row does not belong to the account."))
 }
 
 impl GroupState {
@@ -42,11 +42,14 @@ impl GroupState {
         if let Some(fence) = &placement.fence {
             let to = fence.to;
             return Some(account_elsewhere(format!(
-                "The account {account:012} was moved to group g{to}."
+                "The account {account:012} was moved to Raft group g{to}."
             )));
         }
-        let in_transit =
-            || account_elsewhere(format!("The account {account:012} is on its way to this group."));
+        let in_transit = || {
+            account_elsewhere(format!(
+                "The account {account:012} is still migrating to this Raft group."
+            ))
+        };
         (!placement.is_installed()).then(in_transit)
     }
 
@@ -76,7 +79,7 @@ impl GroupState {
 
     fn run_migration_step(&mut self, index: u64, envelope: &Envelope, c: &Migrate) -> StepResult {
         if envelope.caller.as_ref().is_none_or(|c| c.kind != caller_kind::SYSTEM) {
-            let message = "Only the cluster itself may do this.";
+            let message = "Only the cluster itself can perform this operation.";
             return Err(Rejection::new(RejectionKind::AccessDenied, message));
         }
         let account = envelope.account;
@@ -85,7 +88,7 @@ impl GroupState {
             Some(MigrationStep::Fence(c)) => self.fence(index, id, c),
             Some(MigrationStep::Adopt(c)) => self.adopt(index, id, c),
             Some(MigrationStep::Release(c)) => self.release(index, id, c),
-            None => Err(Rejection::invalid("The request holds no command.")),
+            None => Err(Rejection::invalid("The request contains no command.")),
         }
     }
 
@@ -93,14 +96,16 @@ impl GroupState {
         let placement = self.account(id).map(|account| account.placement().clone());
         let placement = placement.ok_or_else(|| super::account_not_found(id.as_u64()))?;
         if placement.epoch.checked_add(1) != Some(c.epoch) {
-            return Err(Rejection::invalid("The account is here in another placement epoch."));
+            return Err(Rejection::invalid(
+                "The account has a different placement epoch in this Raft group.",
+            ));
         }
         match &placement.fence {
             // A retry of the same step.
             Some(fence) if fence.to == c.to => return Ok((Vec::new(), Vec::new())),
             Some(fence) => {
                 return Err(account_elsewhere(format!(
-                    "The account was moved to group g{}.",
+                    "The account was moved to Raft group g{}.",
                     fence.to
                 )));
             }
@@ -118,27 +123,27 @@ impl GroupState {
             placement.unwrap_or(LocalPlacement { epoch: c.epoch, ..LocalPlacement::default() });
         let upto = placement.source.as_ref().map(|home| home.up_to.as_slice()).unwrap_or_default();
         if c.epoch == 0 || placement.epoch > c.epoch {
-            return Err(Rejection::invalid("The account has been moved again since."));
+            return Err(Rejection::invalid("This migration was superseded by a later one."));
         }
         if placement.is_installed() || upto != c.after {
             // This chunk is a duplicate, or the previous chunk is missing.
             return Ok((Vec::new(), Vec::new()));
         }
         if c.up_to <= c.after && !c.is_last {
-            return Err(Rejection::invalid("A part of a move ends before it begins."));
+            return Err(Rejection::invalid("The migration chunk has an invalid key range."));
         }
         // Later revisions are offset from the base and must be greater than those of all migrated
         // rows.
         let is_base_valid = c.base < u64::MAX / 4
             && placement.source.as_ref().is_none_or(|home| home.base <= c.base);
         if !is_base_valid {
-            return Err(Rejection::invalid("The revisions of a move can't go on from its base."));
+            return Err(Rejection::invalid("The migration has an invalid base revision."));
         }
         let dot = Dot { origin: origin(self.group), sequence: index };
         let mut adopted = Vec::with_capacity(c.rows.len() + 1);
         for row in &c.rows {
             if row.revision > c.base {
-                return Err(Rejection::invalid("A row of a move is newer than its fence."));
+                return Err(Rejection::invalid("A migrated row is newer than the fence."));
             }
             let key = decode_account_key(&row.key, id.as_u64())?.encode_at(c.epoch);
             let stamp = Stamp { epoch: c.epoch, revision: row.revision };
@@ -153,7 +158,7 @@ impl GroupState {
             installed: c.is_last,
         };
         let stamp = Stamp { epoch: c.epoch, revision: c.base + index };
-        let key = Key::Home(id.as_u64(), c.epoch).encode();
+        let key = Key::MigrationSource(id.as_u64(), c.epoch).encode();
         adopted.push(Record { key, value: Some(home.encode_to_vec().into()), stamp, dot });
         let mut local = Vec::with_capacity(c.requests.len());
         for row in &c.requests {
@@ -168,7 +173,7 @@ impl GroupState {
         let ended =
             placement.epoch > c.epoch || (placement.epoch == c.epoch && placement.fence.is_some());
         if !ended {
-            return Err(Rejection::invalid("The account lives here."));
+            return Err(Rejection::invalid("The account is still active in this Raft group."));
         }
         let tombstone = |key: &Vec<u8>| Ok((decode_account_key(key, id.as_u64())?, None));
         let writes = c.keys.iter().map(tombstone).collect::<Result<Vec<_>, Rejection>>()?;

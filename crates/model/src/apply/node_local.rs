@@ -38,8 +38,9 @@ pub(super) fn check_not_quarantined_or_revoked(
         && is_session_revoked(None, account, &caller.id, caller.issued, u64::MAX, &|_| true)
     {
         return Err(Rejection::new(
-            RejectionKind::SessionVoid,
-            "The session was issued before the time from which sessions of its role are good.",
+            RejectionKind::SessionRevoked,
+            "The session has been revoked: it was issued before the role's session revocation \
+             time.",
         ));
     }
     Ok(())
@@ -66,12 +67,13 @@ impl ApplyContext<'_> {
             let is_newer = self.account.imported.get(id).is_none_or(|q| **q < *quarantine);
             let is_expired = is_quarantine_obsolete(quarantine.until, self.time);
             if is_valid && is_newer && !is_expired && !self.account.lifted.contains_key(id) {
-                self.changes.put(Key::Imported(self.account_id, id.to_owned()), quarantine);
+                self.changes
+                    .put(Key::ImportedQuarantine(self.account_id, id.to_owned()), quarantine);
             }
         }
         for id in &c.withdrawn {
             if self.account.has_imported(id) && !c.quarantines.iter().any(|q| q.id == *id) {
-                self.changes.delete(Key::Imported(self.account_id, id.clone()));
+                self.changes.delete(Key::ImportedQuarantine(self.account_id, id.clone()));
             }
         }
         for revocation in &c.revocations {
@@ -84,7 +86,10 @@ impl ApplyContext<'_> {
                 && !revocation.role.is_empty()
                 && !is_revocation_obsolete(revocation.before, self.time)
             {
-                self.changes.put(Key::Void(self.account_id, revocation.role.clone()), revocation);
+                self.changes.put(
+                    Key::SessionRevocation(self.account_id, revocation.role.clone()),
+                    revocation,
+                );
             }
         }
         self.delete_expired();
@@ -95,14 +100,14 @@ impl ApplyContext<'_> {
     pub(super) fn lift_quarantine(&mut self, c: &LiftQuarantine, access_key: &str) -> ApplyResult {
         if !(1..=LIFTS_PER_COMMAND_MAX).contains(&c.quarantines.len()) {
             return Err(Rejection::invalid(format!(
-                "A lift names 1 to {LIFTS_PER_COMMAND_MAX} quarantines."
+                "A request must lift between 1 and {LIFTS_PER_COMMAND_MAX} quarantines."
             )));
         }
         for quarantine in &c.quarantines {
             check_quarantine(quarantine)?;
             if quarantine.account != self.account_id {
                 return Err(Rejection::invalid(format!(
-                    "The quarantine {} is of another account.",
+                    "The quarantine {} belongs to another account.",
                     quarantine.id
                 )));
             }
@@ -116,7 +121,7 @@ impl ApplyContext<'_> {
             let lift = Lift { until, time: self.time, access_key: access_key.to_owned() };
             self.changes.put(Key::Lift(self.account_id, id.clone()), &lift);
             if self.account.imported.contains_key(id.as_str()) {
-                self.changes.delete(Key::Imported(self.account_id, id));
+                self.changes.delete(Key::ImportedQuarantine(self.account_id, id));
             }
         }
         self.delete_expired();
@@ -130,11 +135,12 @@ impl ApplyContext<'_> {
         let lifted = lifted.map(|(id, _)| Key::Lift(number, id.to_string())).collect();
         let imported =
             account.imported.iter().filter(|(_, q)| is_quarantine_obsolete(q.until, time));
-        let imported = imported.map(|(id, _)| Key::Imported(number, id.to_string())).collect();
+        let imported =
+            imported.map(|(id, _)| Key::ImportedQuarantine(number, id.to_string())).collect();
         let revocations =
             account.revocations.iter().filter(|(_, v)| is_revocation_obsolete(v.before, time));
         let revocations =
-            revocations.map(|(role, _)| Key::Void(number, role.to_string())).collect();
+            revocations.map(|(role, _)| Key::SessionRevocation(number, role.to_string())).collect();
         let writes = &mut self.changes.writes;
         for (key, value) in
             tombstones(lifted).chain(tombstones(imported)).chain(tombstones(revocations))

@@ -105,7 +105,8 @@ impl ApplyContext<'_> {
         Self::check_managed(&c.document)?;
         if policy.versions.len() >= VERSIONS_MAX {
             let message = format!(
-                "A managed policy can have up to {VERSIONS_MAX} versions. Before you create a new version, you must delete an existing version."
+                "A managed policy can have up to {VERSIONS_MAX} versions. Before you create a \
+                 new version, you must delete an existing version."
             );
             return Err(Rejection::new(RejectionKind::LimitExceeded, message));
         }
@@ -164,7 +165,9 @@ impl ApplyContext<'_> {
             ));
         }
         if policy.versions.len() > 1 {
-            let message = "This policy has more than one version. Before you delete a policy, you must delete the policy's versions. The default version is deleted with the policy.";
+            let message = "This policy has more than one version. Before you delete a policy, \
+                 you must delete the policy's versions. The default version is deleted with the \
+                 policy.";
             return Err(Rejection::new(RejectionKind::DeleteConflict, message));
         }
         let lower = policy.meta.name.to_ascii_lowercase();
@@ -183,7 +186,7 @@ impl ApplyContext<'_> {
         kind: Option<EntityKind>,
         name: &str,
     ) -> Result<(EntityKind, String), Rejection> {
-        let kind = kind.ok_or_else(|| Rejection::invalid("The kind of entity is not known."))?;
+        let kind = kind.ok_or_else(|| Rejection::invalid("Unknown entity type."))?;
         let exists = match kind {
             EntityKind::User => self.account.user(name).is_some(),
             EntityKind::Group => self.account.group(name).is_some(),

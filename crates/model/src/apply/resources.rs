@@ -81,7 +81,7 @@ pub(super) fn already_exists(kind: ResourceKind, name: &str) -> Rejection {
 }
 
 pub(super) fn kind_mismatch() -> Rejection {
-    Rejection::invalid("The change does not fit the kind of resource.")
+    Rejection::invalid("The change is not valid for this resource type.")
 }
 
 fn check_lists(body: &ResourceBody) -> Result<(), Rejection> {
@@ -162,8 +162,10 @@ fn check_instance(account: &AccountState, new: &Resource) -> Result<(), Rejectio
     if trusts_service(account, &role.value, EC2, &arn, Context::default()) {
         return Ok(());
     }
-    let message =
-        format!("The trust policy of the role {} does not let {EC2} assume it.", role.value.name);
+    let message = format!(
+        "The trust policy of the role {} does not allow {EC2} to assume it.",
+        role.value.name
+    );
     Err(Rejection::invalid(message))
 }
 
@@ -206,8 +208,10 @@ impl ApplyContext<'_> {
             self.set_timestamps(body, new.body.as_ref());
         }
         check_lists(body)?;
-        if matches!(change, ResourceChange::Update(Resource { body: Some(new), .. }) if new.has_new_secret())
-        {
+        if matches!(
+            change,
+            ResourceChange::Update(Resource { body: Some(new), .. }) if new.has_new_secret()
+        ) {
             resource.creators.clone_from(&self.creators);
         }
         Ok(self.put_resource(kind, resource))
@@ -278,8 +282,8 @@ impl ApplyContext<'_> {
             ResourceKind::Instance => new.path.clone(),
             _ => String::new(),
         };
-        let makers = if body.has_new_secret() { self.creators.clone() } else { Vec::new() };
-        let mut resource = Resource { path, created: self.time, creators: makers, ..new.clone() };
+        let creators = if body.has_new_secret() { self.creators.clone() } else { Vec::new() };
+        let mut resource = Resource { path, created: self.time, creators, ..new.clone() };
         if let Some(ResourceBody::Instance(instance)) = resource.body.as_mut() {
             let entity = instance_entity_id(self.account, instance);
             instance.entity_id = entity.unwrap_or_default().to_owned();
@@ -372,7 +376,12 @@ impl ApplyContext<'_> {
 
     /// Checks that the role is not in any instance profile.
     pub(crate) fn check_not_in_instance_profile(&self, role: &str) -> Result<(), Rejection> {
-        let has_role = |r: &Resource| matches!(&r.body, Some(ResourceBody::InstanceProfile(p)) if p.role == role);
+        let has_role = |r: &Resource| {
+            matches!(
+                &r.body,
+                Some(ResourceBody::InstanceProfile(p)) if p.role == role
+            )
+        };
         if self.account.resources(ResourceKind::InstanceProfile).any(|r| has_role(&r.value)) {
             return Err(Rejection::conflict("must remove roles from instance profile first"));
         }

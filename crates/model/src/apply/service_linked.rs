@@ -20,7 +20,8 @@ pub(super) fn check_unprotected(role: &Role) -> Result<(), Rejection> {
         return Ok(());
     }
     let message = format!(
-        "Cannot perform the operation on the protected role '{}' - this role is only modifiable by AWS",
+        "Cannot perform the operation on the protected role '{}' - this role is only modifiable \
+         by AWS",
         role.name
     );
     Err(Rejection::new(RejectionKind::UnmodifiableEntity, message))
@@ -46,7 +47,8 @@ impl ApplyContext<'_> {
         let lower = validate::name("roleName", &template.name, 64)?;
         if self.account.role(&lower).is_some() {
             let message = format!(
-                "Service role name {} has been taken in this account, please try a different suffix.",
+                "Service role name {} has been taken in this account, please try a different \
+                 suffix.",
                 template.name
             );
             return Err(Rejection::new(RejectionKind::InvalidInput, message));

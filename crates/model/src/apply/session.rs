@@ -28,7 +28,7 @@ pub(super) fn check_command(caller: &CallerRef, command: &Command) -> Result<(),
     }
     Err(Rejection::new(
         RejectionKind::InvalidClientTokenId,
-        "The session may not call IAM: it was made without a code of an MFA device, or for a federated user.",
+        "The session cannot call IAM: it was created without MFA or for a federated user.",
     ))
 }
 

@@ -35,7 +35,7 @@ pub(super) fn check_caller_is_root(c: &ChangeSignIn, caller: &CallerRef) -> Resu
     {
         return Err(Rejection::new(
             RejectionKind::AccessDenied,
-            "Only the root user itself may do this.",
+            "Only the root user can perform this operation.",
         ));
     }
     Ok(())
@@ -82,14 +82,21 @@ pub(super) fn check_recent_sign_in(
         _ => false,
     };
     if changes_factor && !session.is_fresh(now) {
-        let message = "This change needs a sign-in of the last five minutes. Sign in again.";
+        let message = "This change requires a sign-in within the last five minutes. Sign in again.";
         return Err(Rejection::new(RejectionKind::AccessDenied, message));
     }
     Ok(())
 }
 
 pub(super) fn ends_own_sessions(command: &Command) -> bool {
-    matches!(command, Command::ChangeSignIn(ChangeSignIn { change: Some(SignInChange::Revoke(request)), .. }) if request.is_own)
+    matches!(
+        command,
+        Command::ChangeSignIn(ChangeSignIn {
+            change: Some(SignInChange::RevokeSignIns(request)),
+            ..
+        })
+            if request.is_own
+    )
 }
 
 pub(super) fn clear_generated(c: &mut ChangeSignIn) {
@@ -111,7 +118,7 @@ impl ApplyContext<'_> {
         let login = account.resource(ResourceKind::LoginProfile, user).map(|r| &r.value.creators);
         let inherited = login
             .into_iter()
-            .chain(account.sign_in_state(user).map(|person| &person.password_creators))
+            .chain(account.sign_in_state(user).map(|state| &state.password_creators))
             .chain(account.passkeys(user).iter().map(|passkey| &passkey.creators))
             .chain(account.mfa_devices_of(user).map(|(device, _)| &device.creators));
         let mut all = Vec::new();
@@ -144,52 +151,52 @@ impl ApplyContext<'_> {
         let account = self.account;
         let entity = account.user_id(&c.user).ok_or_else(|| Rejection::no_such("user", &c.user))?;
         let before = account.sign_in_state(&c.user).cloned().unwrap_or_default();
-        let mut person = before.clone();
+        let mut state = before.clone();
         match c.change.as_ref().ok_or_else(kind_mismatch)? {
             SignInChange::AddPasskey(_) | SignInChange::AddDevice(_)
                 if account.factor_count(&c.user) >= MFA_DEVICES_PER_USER_MAX =>
             {
                 return Err(Rejection::limit("MFADevicesPerUser", MFA_DEVICES_PER_USER_MAX));
             }
-            SignInChange::AddPasskey(new) if person.passkeys.iter().any(|old| old.id == new.id) => {
+            SignInChange::AddPasskey(new) if state.passkeys.iter().any(|old| old.id == new.id) => {
                 return Err(Rejection::exists("Passkey", &new.label));
             }
             SignInChange::AddPasskey(new) => {
-                person.passkeys.push(Passkey {
+                state.passkeys.push(Passkey {
                     created: self.time,
                     creators: self.creators.clone(),
                     ..new.clone()
                 });
             }
             SignInChange::RemovePasskey(id) => {
-                let removed = person.passkeys.extract_if(.., |key| key.id == *id).next();
+                let removed = state.passkeys.extract_if(.., |key| key.id == *id).next();
                 removed.ok_or_else(|| Rejection::no_such("passkey", id))?;
-                self.on_factor_removed(&c.user, &mut person, access_key);
+                self.on_factor_removed(&c.user, &mut state, access_key);
             }
             SignInChange::AddDevice(new) => self.add_device(&c.user, new)?,
             SignInChange::SetRecoveryCodes(_) if account.factor_count(&c.user) == 0 => {
                 return Err(Rejection::invalid(
-                    "Recovery codes stand in for a second factor. Add one first.",
+                    "Recovery codes require an MFA device. Add one first.",
                 ));
             }
             SignInChange::SetRecoveryCodes(codes) => {
-                person.recovery_codes.clone_from(&codes.hashes);
+                state.recovery_codes.clone_from(&codes.hashes);
             }
             SignInChange::SetRootPassword(_) if entity != ROOT_ENTITY => {
                 return Err(kind_mismatch());
             }
             SignInChange::SetRootPassword(hash) => {
-                self.set_root_password(&mut person, hash);
-                self.untrust_other_devices(&mut person, access_key);
-                person.lockout = Lockout::default();
+                self.set_root_password(&mut state, hash);
+                self.untrust_other_devices(&mut state, access_key);
+                state.lockout = Lockout::default();
                 self.end_sessions(|session| session.entity == entity);
             }
-            SignInChange::Unlock(_) => person.lockout = Lockout::default(),
-            SignInChange::Revoke(request) => {
+            SignInChange::Unlock(_) => state.lockout = Lockout::default(),
+            SignInChange::RevokeSignIns(request) => {
                 self.revoke(entity, request, access_key)?;
                 // A pending sign-in could otherwise still complete and create a session.
                 if !request.is_own && request.id.is_empty() && request.role.is_empty() {
-                    person.pending.clear();
+                    state.pending.clear();
                 }
             }
             SignInChange::SetPci(is_pci) => {
@@ -200,15 +207,15 @@ impl ApplyContext<'_> {
             }
             SignInChange::PutProvider(new) => self.put_provider(new)?,
             SignInChange::DeleteProvider(name) => self.delete_provider(name)?,
-            SignInChange::CancelRecovery(_) if !person.recovery.is_open(self.time) => {
+            SignInChange::CancelRecovery(_) if !state.recovery.is_open(self.time) => {
                 return Err(Rejection::invalid(
-                    "No order to recover this account's root user is open.",
+                    "No root user recovery is in progress for this account.",
                 ));
             }
-            SignInChange::CancelRecovery(_) => person.recovery.code.clear(),
+            SignInChange::CancelRecovery(_) => state.recovery.code.clear(),
         }
-        if person != before {
-            self.put_body(entity, ResourceBody::Person(Box::new(person)));
+        if state != before {
+            self.put_body(entity, ResourceBody::SignInState(Box::new(state)));
         }
         Ok(Reply::Done(true))
     }
@@ -257,7 +264,7 @@ impl ApplyContext<'_> {
         let is_valid_char = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         if !new.name.chars().all(is_valid_char) {
             return Err(Rejection::invalid(
-                "A provider's name has small letters, digits and hyphens.",
+                "A provider name can contain only lowercase letters, digits and hyphens.",
             ));
         }
         let name = validate::name("name", &new.name, 32)?;
@@ -321,43 +328,43 @@ impl ApplyContext<'_> {
     pub(super) fn apply_sign_in_effects(&mut self, command: &Command, access_key: &str) {
         let account = self.account;
         match command {
-            Command::ChangePassword(c) => self.on_password_changed(&c.user, |step, person| {
-                step.untrust_other_devices(person, access_key);
+            Command::ChangePassword(c) => self.on_password_changed(&c.user, |step, state| {
+                step.untrust_other_devices(state, access_key);
             }),
             Command::ChangeResource(c) if c.kind() == Some(ResourceKind::LoginProfile) => {
                 match &c.change {
                     Some(ResourceChange::Update(Resource { body: Some(body), .. }))
                         if !body.has_new_secret() => {}
                     Some(ResourceChange::Delete(_)) => {
-                        self.on_password_changed(&c.name, |_, person| {
-                            person.devices.clear();
-                            person.recovery_codes.clear();
-                            (person.root_password, person.password_creators) = (None, Vec::new());
+                        self.on_password_changed(&c.name, |_, state| {
+                            state.devices.clear();
+                            state.recovery_codes.clear();
+                            (state.root_password, state.password_creators) = (None, Vec::new());
                         });
                     }
                     // A password reset by an administrator unlocks the user.
-                    _ => self.on_password_changed(&c.name, |_, person| {
-                        person.lockout = Lockout::default();
+                    _ => self.on_password_changed(&c.name, |_, state| {
+                        state.lockout = Lockout::default();
                     }),
                 }
             }
             Command::Delete(c) if c.kind() == Some(EntityKind::User.into()) => {
                 if let Some(entity) = account.sign_in_state(&c.name).and(account.user_id(&c.name)) {
-                    self.delete_named(ResourceKind::Person, entity);
+                    self.delete_named(ResourceKind::SignInState, entity);
                 }
             }
             Command::DeactivateMfaDevice(c) => {
-                if let Some((mut person, entity)) =
+                if let Some((mut state, entity)) =
                     account.sign_in_state(&c.user).cloned().zip(account.user_id(&c.user))
                 {
-                    self.on_factor_removed(&c.user, &mut person, access_key);
-                    self.put_body(entity, ResourceBody::Person(Box::new(person)));
+                    self.on_factor_removed(&c.user, &mut state, access_key);
+                    self.put_body(entity, ResourceBody::SignInState(Box::new(state)));
                 }
             }
             Command::ChangeResource(c) if matches!(c.change, Some(ResourceChange::Delete(_))) => {
                 self.on_provider_deleted(c);
             }
-            Command::ImportRegion(c) => self.end_quarantined_sessions(&c.quarantines),
+            Command::ImportLocalRecords(c) => self.end_quarantined_sessions(&c.quarantines),
             // A lift can be committed before the quarantine is imported.
             Command::LiftQuarantine(c) => self.end_quarantined_sessions(&c.quarantines),
             _ => {}
@@ -366,34 +373,34 @@ impl ApplyContext<'_> {
 
     /// Forgets all remembered devices except the calling session's. The others may belong to an
     /// attacker who knew the old password.
-    fn untrust_other_devices(&self, person: &mut SignInState, access_key: &str) {
+    fn untrust_other_devices(&self, state: &mut SignInState, access_key: &str) {
         let current_session =
             self.account.sign_in_sessions().find(|session| session.id == access_key);
-        person
+        state
             .devices
             .retain(|device| current_session.is_some_and(|session| session.device == *device));
     }
 
     /// Deletes the user's recovery codes and ends all sign-ins except the calling one. If an
     /// attacker added the removed MFA device, they may also have those.
-    fn on_factor_removed(&mut self, user: &str, person: &mut SignInState, access_key: &str) {
+    fn on_factor_removed(&mut self, user: &str, state: &mut SignInState, access_key: &str) {
         let account = self.account;
-        person.recovery_codes.clear();
-        person.pending.clear();
+        state.recovery_codes.clear();
+        state.pending.clear();
         self.end_sessions(|s| account.user_id(user) == Some(&s.entity) && s.id != access_key);
     }
 
     /// Ends the user's sign-ins and applies `change` to their sign-in state.
     fn on_password_changed(&mut self, user: &str, change: impl FnOnce(&Self, &mut SignInState)) {
         let account = self.account;
-        let Some((mut person, entity)) =
+        let Some((mut state, entity)) =
             account.sign_in_state(user).cloned().zip(account.user_id(user))
         else {
             return;
         };
-        person.pending.clear();
-        change(self, &mut person);
-        self.put_body(entity, ResourceBody::Person(Box::new(person)));
+        state.pending.clear();
+        change(self, &mut state);
+        self.put_body(entity, ResourceBody::SignInState(Box::new(state)));
         self.end_sessions(|session| session.entity == entity);
     }
 

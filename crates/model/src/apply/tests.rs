@@ -26,7 +26,10 @@ use crate::{
 pub(super) const ACCOUNT: u64 = 123_456_789_012;
 const POLICY: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"iam:*","Resource":"*"}}"#;
-pub(super) const TRUST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"Action":"sts:AssumeRole"}}"#;
+pub(super) const TRUST: &str = concat!(
+    r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"#,
+    r#""Action":"sts:AssumeRole"}}"#,
+);
 
 pub(super) struct World {
     pub(super) state: GroupState,
@@ -89,7 +92,7 @@ impl World {
             self.state.apply(self.index, self.time_offset + 1_000 + self.index, &envelope);
         if matches!(applied.outcome.result, Some(OutcomeResult::Rejection(_))) {
             assert!(applied.records.is_empty());
-            assert_eq!(self.state, before, "a refusal changes nothing");
+            assert_eq!(self.state, before, "a rejected command must not change the state");
         }
         self.records.extend(applied.records);
         applied.outcome.into_result()
@@ -223,7 +226,9 @@ fn enforces_user_policies_and_rejects_deleted_key() {
     let rejection = world.apply_as(ada.clone(), "", create_user("bob")).unwrap_err();
     assert_eq!(
         rejection.message,
-        "User: arn:aws:iam::123456789012:user/ada is not authorized to perform: iam:CreateUser on resource: arn:aws:iam::123456789012:user/bob because no identity-based policy allows the iam:CreateUser action"
+        "User: arn:aws:iam::123456789012:user/ada is not authorized to perform: iam:CreateUser \
+         on resource: arn:aws:iam::123456789012:user/bob because no identity-based policy allows \
+         the iam:CreateUser action"
     );
     let put = PutInline::new(EntityKind::User, owned("ada"), owned("all"), owned(POLICY));
     world.root(Command::PutInline(put)).unwrap();
@@ -260,7 +265,7 @@ fn replays_retry_and_rejects_reused_request_id() {
         .state
         .local_rows()
         .for_each(|r| restored.apply_local_row(&r.key, r.value.as_deref()).unwrap());
-    assert_eq!(restored, world.state, "a snapshot carries what is remembered");
+    assert_eq!(restored, world.state, "a snapshot includes the idempotency records");
 }
 
 #[test]

@@ -24,9 +24,9 @@ impl ApplyContext<'_> {
         policy: &PolicyDocument,
         external: &[TrustedPrincipal],
     ) -> Result<Vec<TrustedPrincipal>, Rejection> {
-        let mut resolve_trusted_principals: Vec<TrustedPrincipal> = Vec::new();
+        let mut trusted: Vec<TrustedPrincipal> = Vec::new();
         for name in policy.aws_principals().filter(|name| is_entity(name)) {
-            if resolve_trusted_principals.iter().any(|known| known.name == name) {
+            if trusted.iter().any(|known| known.name == name) {
                 continue;
             }
             let is_own_account = account_of(name) == Some(self.account.id());
@@ -35,7 +35,7 @@ impl ApplyContext<'_> {
                 || external_id.map(|other| other.id.clone()).filter(|id| is_entity(id));
             match self.account.id_of_principal(name).or_else(external_id) {
                 Some(id) => {
-                    resolve_trusted_principals.push(TrustedPrincipal { name: name.to_owned(), id });
+                    trusted.push(TrustedPrincipal { name: name.to_owned(), id });
                 }
                 None if self.is_seeding => {}
                 None => {
@@ -44,6 +44,6 @@ impl ApplyContext<'_> {
                 }
             }
         }
-        Ok(resolve_trusted_principals)
+        Ok(trusted)
     }
 }

@@ -59,7 +59,7 @@ pub(super) fn updated_body(
 fn check_properties_count(body: &ResourceBody) -> Result<(), Rejection> {
     match body {
         ResourceBody::AccountProperties(p) if p.properties.len() > PROPERTIES_MAX => {
-            let message = format!("An account has at most {PROPERTIES_MAX} properties.");
+            let message = format!("An account can have at most {PROPERTIES_MAX} properties.");
             Err(Rejection::new(RejectionKind::InvalidInput, message))
         }
         _ => Ok(()),
@@ -77,12 +77,16 @@ pub(super) fn check_properties(body: &ResourceBody) -> Result<(), Rejection> {
             [namespace, name] if !namespace.is_empty() && !name.is_empty() => {
                 namespaces.push(namespace);
             }
-            _ => return reject(format!("The property key {key} is not Namespace/PropertyName.")),
+            _ => {
+                return reject(format!(
+                    "The property key {key} must have the form Namespace/PropertyName."
+                ));
+            }
         }
     }
     namespaces.dedup();
     match namespaces.as_slice() {
-        [] => reject("At least one property is needed.".to_owned()),
+        [] => reject("At least one property is required.".to_owned()),
         [_] => check_properties_count(body),
         _ => reject("All properties must belong to the same namespace.".to_owned()),
     }
@@ -139,7 +143,13 @@ impl ApplyContext<'_> {
     ) -> Result<(), Rejection> {
         match body {
             ResourceBody::SigningCertificate(new) => {
-                let same = |r: &Resource| matches!(&r.body, Some(ResourceBody::SigningCertificate(old)) if old.fingerprint == new.fingerprint);
+                let same = |r: &Resource| {
+                    matches!(
+                        &r.body,
+                        Some(ResourceBody::SigningCertificate(old))
+                            if old.fingerprint == new.fingerprint
+                    )
+                };
                 if self.account.resources(kind).any(|r| same(&r.value)) {
                     let message =
                         "The certificate is already associated with an IAM user of the account.";
@@ -147,7 +157,12 @@ impl ApplyContext<'_> {
                 }
             }
             ResourceBody::SshPublicKey(new) => {
-                let same = |r: &Resource| matches!(&r.body, Some(ResourceBody::SshPublicKey(old)) if old.key == new.key);
+                let same = |r: &Resource| {
+                    matches!(
+                        &r.body,
+                        Some(ResourceBody::SshPublicKey(old)) if old.key == new.key
+                    )
+                };
                 if self.account.owned_by(kind, user).any(|r| same(&r.value)) {
                     let message =
                         "The SSH public key is already associated with the specified IAM user.";

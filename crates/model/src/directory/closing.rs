@@ -17,14 +17,15 @@ impl DirectoryState {
     ) -> Result<Reply, Rejection> {
         let placement = self.require_account(account)?;
         if self.cluster().is_some_and(|c| c.operator == account) {
-            let message = "The operator's account can't be deleted: nobody could make another.";
+            let message = "The operator account cannot be deleted, because it is required to \
+                 create accounts.";
             return Err(Rejection::invalid(message));
         }
         if placement.previous != 0 {
-            return Err(Rejection::conflict("must wait until the account has moved"));
+            return Err(Rejection::conflict("must wait until the account migration has finished"));
         }
         if !placement.active {
-            return Err(Rejection::conflict("must wait until the account is made"));
+            return Err(Rejection::conflict("must wait until the account has been created"));
         }
         let placement = AccountPlacement { closing: true, ..placement.clone() };
         changes.put(Key::AccountPlacement(account), &placement);
@@ -46,7 +47,7 @@ impl DirectoryState {
             changes.delete(Key::Alias(alias.to_string()));
         }
         for id in self.keys_of(account) {
-            changes.delete(Key::ChosenKey(id.to_owned()));
+            changes.delete(Key::CustomKeyId(id.to_owned()));
         }
         // Keep a marker so that the ID is never reused. Old credentials must not become valid in a
         // new account.

@@ -20,7 +20,7 @@ use crate::{
 const ID_LENGTHS: core::ops::RangeInclusive<usize> = 16..=128;
 
 fn key_id_in_use(id: &str) -> Rejection {
-    let message = format!("The access key id {id} belongs to another account.");
+    let message = format!("The access key ID {id} belongs to another account.");
     Rejection::new(RejectionKind::EntityAlreadyExists, message)
 }
 
@@ -53,12 +53,15 @@ impl DirectoryState {
     ) -> Result<Reply, Rejection> {
         let is_word_char = |b: u8| b.is_ascii_alphanumeric() || b == b'_';
         if !ID_LENGTHS.contains(&c.id.len()) || !c.id.bytes().all(is_word_char) {
-            let message = "An access key id has 16 to 128 letters, digits and underscores.";
+            let message =
+                "An access key ID must consist of 16 to 128 letters, digits and underscores.";
             return Err(Rejection::invalid(message));
         }
         // This prefix identifies session keys, which are never looked up in the directory.
         if c.id.starts_with("ASIA") {
-            return Err(Rejection::invalid("An id that begins with ASIA is one of a session."));
+            return Err(Rejection::invalid(
+                "Access key IDs that begin with ASIA are reserved for sessions.",
+            ));
         }
         if !self.accounts.contains_key(&c.account) {
             return Err(Rejection::no_such("account", &format!("{:012}", c.account)));
@@ -71,7 +74,7 @@ impl DirectoryState {
         {
             return Err(key_id_in_use(&c.id));
         }
-        changes.put(Key::ChosenKey(c.id.clone()), &KeyOwner { account: c.account });
+        changes.put(Key::CustomKeyId(c.id.clone()), &KeyOwner { account: c.account });
         Ok(Reply::Done(true))
     }
 }

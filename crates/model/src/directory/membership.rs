@@ -11,7 +11,7 @@ use crate::{
     command::{AnnounceNode, RegisterNode},
     membership::{
         AccountMoved, AccountReleased, AddGroup, ChangeMembership, DrainNode, MembershipChange,
-        MoveAccount, ReadmitNode, RetireNode,
+        MigrateAccount, ReadmitNode, RetireNode,
     },
     record::{AccountPlacement, DepartedNode, Node, Placement, node_state},
     rejection::{Rejection, RejectionKind},
@@ -45,10 +45,10 @@ impl DirectoryState {
             Some(MembershipChange::Evict(c)) => self.remove_node(time, c.node, true, changes),
             Some(MembershipChange::Readmit(c)) => self.readmit_node(c, changes),
             Some(MembershipChange::AddGroup(c)) => self.add_group(c, changes),
-            Some(MembershipChange::Move(c)) => self.move_account(c, changes),
+            Some(MembershipChange::Move(c)) => self.migrate_account(c, changes),
             Some(MembershipChange::Moved(c)) => self.account_moved(c, changes),
             Some(MembershipChange::Released(c)) => self.account_released(time, c, changes),
-            None => Err(Rejection::invalid("This change is not known.")),
+            None => Err(Rejection::invalid("Unknown membership change.")),
         }
     }
 
@@ -58,16 +58,17 @@ impl DirectoryState {
 
     pub(super) fn register_node(&self, c: &RegisterNode, changes: &mut Changes) -> CommandResult {
         let node = c.node.as_ref();
-        let node = node.ok_or_else(|| Rejection::invalid("The node is not described."))?;
+        let node = node.ok_or_else(|| Rejection::invalid("The node definition is missing."))?;
         let known = self.nodes.get(&node.id);
         let region_changed = known.is_some_and(|n| n.region != node.region);
         if node.id == 0 || node.region.is_empty() || node.peer_address.is_empty() || region_changed
         {
-            let message = "A node needs a number, its own region for ever, and an address.";
+            let message =
+                "A node requires an ID, a peer address and a region. Its region cannot be changed.";
             return Err(Rejection::invalid(message));
         }
         if self.departed.contains_key(&node.id) {
-            let message = format!("n{} was taken out; its number is never given again.", node.id);
+            let message = format!("n{} was removed, and its ID cannot be reused.", node.id);
             return Err(Rejection::invalid(message));
         }
         if known.is_some() && c.must_be_new {
@@ -109,7 +110,7 @@ impl DirectoryState {
         changes: &mut Changes,
     ) -> CommandResult {
         if self.is_group_member(node) {
-            return Err(Rejection::conflict("must take the node out of its groups first"));
+            return Err(Rejection::conflict("must remove the node from its Raft groups first"));
         }
         let departure = match (self.nodes.get(&node), self.departed.get(&node)) {
             (Some(known), _) => {
@@ -141,7 +142,7 @@ impl DirectoryState {
     fn drain_node(&self, c: &DrainNode, changes: &mut Changes) -> CommandResult {
         let node = self.require_node(c.node)?;
         if node.state == node_state::LEAVING {
-            return Err(conflict("The node is leaving."));
+            return Err(conflict("The node is being decommissioned."));
         }
         let is_other_active =
             |n: &u64| *n != c.node && self.node(*n).is_some_and(|n| n.state == node_state::ACTIVE);
@@ -152,7 +153,7 @@ impl DirectoryState {
         });
         if let Some(placement) = leaderless.filter(|_| !c.undrain) {
             return Err(conflict(format!(
-                "No other voter of g{} would be left to lead it.",
+                "Raft group g{} would have no active voter left to lead it.",
                 placement.group
             )));
         }
@@ -173,13 +174,15 @@ impl DirectoryState {
         match (voting_in.first(), c.replacement) {
             (Some(placement), 0) => {
                 return Err(Rejection::invalid(format!(
-                    "n{} votes in g{}: name the node that votes in its place.",
+                    "n{} is a voter in g{}. Specify a replacement node.",
                     c.node, placement.group
                 )));
             }
             (None, n) if n != 0 => {
-                let message =
-                    format!("n{} votes in nothing: nobody is needed in its place.", c.node);
+                let message = format!(
+                    "n{} is not a voter in any Raft group and needs no replacement.",
+                    c.node
+                );
                 return Err(Rejection::invalid(message));
             }
             _ => {}
@@ -191,7 +194,8 @@ impl DirectoryState {
                 && !placement.members().any(|n| n == c.replacement);
             if !is_eligible {
                 return Err(Rejection::invalid(format!(
-                    "n{} can't vote in the place of n{} in g{}: it must be in its home region, {}, take part, and not vote there yet.",
+                    "n{} cannot replace n{} in g{}: it must be active, in the home region {}, \
+                     and not already a voter in that Raft group.",
                     c.replacement, c.node, placement.group, placement.region
                 )));
             }
@@ -211,7 +215,7 @@ impl DirectoryState {
     fn add_group(&self, c: &AddGroup, changes: &mut Changes) -> CommandResult {
         let voters: BTreeSet<u64> = c.voters.iter().copied().collect();
         if voters.len() != c.voters.len() || !VALID_VOTER_COUNTS.contains(&voters.len()) {
-            let message = "A group has three, five or seven voters, or one, each named once.";
+            let message = "A Raft group must have 1, 3, 5 or 7 distinct voters.";
             return Err(Rejection::invalid(message));
         }
         if self.placements.len() > GROUPS_MAX {
@@ -221,7 +225,9 @@ impl DirectoryState {
             voters.iter().map(|n| self.require_node(*n)).collect::<Result<_, _>>()?;
         let regions: BTreeSet<&str> = nodes.iter().map(|n| n.region.as_str()).collect();
         let [region] = regions.into_iter().collect::<Vec<_>>()[..] else {
-            return Err(Rejection::invalid("The voters of a group must be in one home region."));
+            return Err(Rejection::invalid(
+                "All voters of a Raft group must be in the same region.",
+            ));
         };
         let last = self.placements.keys().max().copied().unwrap_or(0);
         let placement = Placement {
@@ -239,16 +245,16 @@ impl DirectoryState {
         known.ok_or_else(|| Rejection::no_such("account", &format!("{account:012}")))
     }
 
-    fn move_account(&self, c: &MoveAccount, changes: &mut Changes) -> CommandResult {
+    fn migrate_account(&self, c: &MigrateAccount, changes: &mut Changes) -> CommandResult {
         let placement = self.require_placement(c.account)?;
         if c.group == 0 || !self.placements.contains_key(&c.group) {
             return Err(Rejection::no_such("group", &format!("g{}", c.group)));
         }
         if placement.previous != 0 || !placement.active || placement.closing {
-            return Err(conflict("The account is being made, moved or deleted."));
+            return Err(conflict("The account is being created, migrated or deleted."));
         }
         if placement.group == c.group {
-            let message = format!("The account is in g{} already.", c.group);
+            let message = format!("The account is already in g{}.", c.group);
             return Err(Rejection::invalid(message));
         }
         let migrating = AccountPlacement {

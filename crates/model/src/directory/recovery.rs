@@ -30,11 +30,12 @@ impl DirectoryState {
         let recovering: BTreeSet<u32> = c.groups.iter().map(|g| g.group).collect();
         for lost in &c.lost {
             let other_group = self.placements.values().find(|p| {
-                !recovering.contains(&p.group) && p.members().any(|speaker| speaker == *lost)
+                !recovering.contains(&p.group) && p.members().any(|member| member == *lost)
             });
             if let Some(placement) = other_group {
                 return Err(Rejection::invalid(format!(
-                    "n{lost} votes in g{}, too, which is not recovered: give that other voters first.",
+                    "n{lost} is also a voter in g{}, which is not being recovered. Change the \
+                     voters of that Raft group first.",
                     placement.group
                 )));
             }
@@ -52,21 +53,20 @@ impl DirectoryState {
     fn voter_region(&self, voters: &[u64], lost: &[u64]) -> Result<String, Rejection> {
         let distinct: BTreeSet<u64> = voters.iter().copied().collect();
         if distinct.len() != voters.len() || !VALID_VOTER_COUNTS.contains(&distinct.len()) {
-            let message = "A group has three, five or seven voters, or one, each named once.";
+            let message = "A Raft group must have 1, 3, 5 or 7 distinct voters.";
             return Err(Rejection::invalid(message));
         }
         let mut regions = BTreeSet::new();
         for voter in &distinct {
             let node = self.node(*voter).filter(|n| n.state == node_state::ACTIVE);
             let node = node.filter(|_| !lost.contains(voter));
-            let node = node.ok_or_else(|| {
-                Rejection::invalid(format!("n{voter} is no node that is here and takes part."))
-            })?;
+            let node =
+                node.ok_or_else(|| Rejection::invalid(format!("n{voter} is not an active node.")))?;
             regions.insert(node.region.clone());
         }
         match (regions.pop_first(), regions.is_empty()) {
             (Some(region), true) => Ok(region),
-            _ => Err(Rejection::invalid("The voters of a group must be in one home region.")),
+            _ => Err(Rejection::invalid("All voters of a Raft group must be in the same region.")),
         }
     }
 
@@ -90,12 +90,14 @@ impl DirectoryState {
         }
         if placement.generation() != generation {
             return Err(Rejection::invalid(format!(
-                "g{group} is in generation {}, and the request ends generation {generation}.",
+                "g{group} is in generation {}, but the request recovers generation {generation}.",
                 placement.generation()
             )));
         }
         if placement.generation_ends.last().is_some_and(|before| base < *before) {
-            return Err(Rejection::invalid(format!("g{group} would end before it began.")));
+            return Err(Rejection::invalid(format!(
+                "The recovery point of g{group} is before the start of its current generation."
+            )));
         }
         if self.node(seed).is_none() || c.lost.contains(&seed) {
             return Err(Rejection::no_such("node", &format!("n{seed}")));

@@ -11,7 +11,7 @@ use crate::{
     },
     membership::{
         AccountMoved, AccountReleased, AddGroup, AddSigningKey, DrainNode, EvictNode,
-        MembershipChange, MoveAccount, ReadmitNode, RetireNode, SetIssuing,
+        MembershipChange, MigrateAccount, ReadmitNode, RetireNode, SetIssuing,
     },
     record::node_state,
     recovery::{RecoverGroups, RecoveredGroup},
@@ -59,16 +59,16 @@ fn requires_odd_number_of_voters_in_home_region() {
     let mut directory = bootstrapped();
     let before = directory.clone();
     for (groups, voters, expected) in [
-        (&[][..], &[1u64, 2][..], "three, five or seven"),
-        (&[], &[1, 2, 2], "each named once"),
-        (&[], &[], "three, five or seven"),
+        (&[][..], &[1u64, 2][..], "1, 3, 5 or 7"),
+        (&[], &[1, 2, 2], "distinct voters"),
+        (&[], &[], "1, 3, 5 or 7"),
         (&[], &[1, 2, 9], "n9"),
         (&[], &[1, 2, 5], "home region"),
         (&[8], &[1, 2, 4], "g8"),
     ] {
         let error = run(&mut directory, change(groups, voters)).unwrap_err();
         assert!(error.contains(expected), "{voters:?}: {error}");
-        assert!(directory == before, "what is refused changes nothing");
+        assert!(directory == before, "a rejected command must not change the state");
     }
 }
 
@@ -81,7 +81,7 @@ fn outgoing_voters_stay_members_until_latest_change_completes() {
     assert_eq!(
         directory.placement(GroupId(0)).unwrap().voters,
         [1, 2, 3],
-        "only group 1 was named"
+        "only group 1 was changed"
     );
     run(&mut directory, change(&[1], &[4])).unwrap();
     assert_eq!(placement(&directory).members().collect::<Vec<_>>(), [4, 1, 2, 3]);
@@ -90,7 +90,7 @@ fn outgoing_voters_stay_members_until_latest_change_completes() {
     assert_eq!(
         placement(&directory).leaving,
         [1, 2, 3],
-        "the word of an earlier change ends no later one"
+        "a report for an earlier change does not complete a later one"
     );
     let remove = Command::RemoveNode(RemoveNode { node: 3 });
     assert!(run(&mut directory, remove.clone()).unwrap_err().contains("groups first"));
@@ -105,7 +105,7 @@ fn outgoing_voters_stay_members_until_latest_change_completes() {
 fn succeeds(directory: &mut DirectoryState, change: impl Into<Command>) -> bool {
     let before = directory.clone();
     let result = run(directory, change.into());
-    assert!(result.is_ok() || *directory == before, "what is refused changes nothing");
+    assert!(result.is_ok() || *directory == before, "a rejected command must not change the state");
     result.is_ok()
 }
 
@@ -114,22 +114,22 @@ fn evicted_node_can_rejoin_but_removed_node_cannot() {
     let mut directory = bootstrapped();
     let evict = |node| MembershipChange::Evict(EvictNode { node });
     let readmit = |node| MembershipChange::Readmit(ReadmitNode { node });
-    assert!(!succeeds(&mut directory, evict(3)), "it votes");
-    assert!(!succeeds(&mut directory, evict(9)), "nobody knows it");
+    assert!(!succeeds(&mut directory, evict(3)), "a voter cannot be evicted");
+    assert!(!succeeds(&mut directory, evict(9)), "unknown node");
     assert!(succeeds(&mut directory, evict(5)));
     assert!(directory.node(5).is_none() && directory.departed(5).unwrap().can_rejoin);
     let register = |id| {
         Command::RegisterNode(RegisterNode { node: Some(node(id, "away")), must_be_new: false })
     };
-    assert!(!succeeds(&mut directory, register(5)), "its number is its own");
+    assert!(!succeeds(&mut directory, register(5)), "the ID is still reserved");
     assert!(succeeds(&mut directory, readmit(5)));
     assert_eq!(directory.node(5).unwrap().peer_address, "n5:1");
     assert!(directory.departed(5).is_none());
-    assert!(succeeds(&mut directory, readmit(5)), "the request, come again");
+    assert!(succeeds(&mut directory, readmit(5)), "a retry succeeds");
 
     assert!(succeeds(&mut directory, evict(5)));
     assert!(succeeds(&mut directory, Command::RemoveNode(RemoveNode { node: 5 })));
-    assert!(!succeeds(&mut directory, readmit(5)), "it was removed for good");
+    assert!(!succeeds(&mut directory, readmit(5)), "removal is permanent");
     assert!(!succeeds(&mut directory, register(5)));
 }
 
@@ -138,7 +138,10 @@ fn retiring_voter_requires_replacement() {
     let mut directory = bootstrapped();
     let retire = |node, replacement| MembershipChange::Retire(RetireNode { node, replacement });
     for (node, replacement) in [(3, 0), (3, 5), (3, 2), (3, 9), (5, 4)] {
-        assert!(!succeeds(&mut directory, retire(node, replacement)), "{node} by {replacement}");
+        assert!(
+            !succeeds(&mut directory, retire(node, replacement)),
+            "replacing {node} with {replacement}"
+        );
     }
     assert!(succeeds(&mut directory, retire(3, 4)));
     let placement = directory.placement(GroupId(1)).unwrap();
@@ -146,8 +149,12 @@ fn retiring_voter_requires_replacement() {
     assert_eq!(directory.node(3).unwrap().state, node_state::LEAVING);
     let again = RegisterNode { node: Some(node(3, "home")), must_be_new: false };
     assert!(succeeds(&mut directory, Command::RegisterNode(again)));
-    assert_eq!(directory.node(3).unwrap().state, node_state::LEAVING, "its address may change");
-    assert!(succeeds(&mut directory, retire(5, 0)), "a read replica just goes");
+    assert_eq!(
+        directory.node(3).unwrap().state,
+        node_state::LEAVING,
+        "re-registering keeps the state"
+    );
+    assert!(succeeds(&mut directory, retire(5, 0)), "a read replica needs no replacement");
 }
 
 #[test]
@@ -171,9 +178,9 @@ fn allows_one_migration_at_a_time() {
     {
         directory.apply_record(&record).unwrap();
     }
-    let migrate_to = |group| MembershipChange::Move(MoveAccount { account: 7, group });
+    let migrate_to = |group| MembershipChange::Move(MigrateAccount { account: 7, group });
     assert!(!succeeds(&mut directory, migrate_to(0)) && !succeeds(&mut directory, migrate_to(1)));
-    assert!(!succeeds(&mut directory, migrate_to(2)), "there is no such group");
+    assert!(!succeeds(&mut directory, migrate_to(2)), "unknown Raft group");
     for voters in [&[4, 5][..], &[5, 5, 5], &[9], &[3, 4, 5]] {
         assert!(
             !succeeds(
@@ -185,9 +192,13 @@ fn allows_one_migration_at_a_time() {
     }
     assert!(succeeds(&mut directory, MembershipChange::AddGroup(AddGroup { voters: vec![5] })));
     assert_eq!(directory.placement(GroupId(2)).unwrap().region, "away");
-    assert_eq!(directory.group_for(12), Some(GroupId(1)), "new accounts stay at home");
+    assert_eq!(
+        directory.group_for(12),
+        Some(GroupId(1)),
+        "new accounts are placed in the home region"
+    );
     assert!(succeeds(&mut directory, migrate_to(2)));
-    assert!(!succeeds(&mut directory, migrate_to(1)), "it is on its way");
+    assert!(!succeeds(&mut directory, migrate_to(1)), "a migration is in progress");
     let current = |directory: &DirectoryState| {
         directory.account(AccountId::from_u64(7).unwrap()).unwrap().clone()
     };
@@ -200,12 +211,12 @@ fn allows_one_migration_at_a_time() {
     assert_eq!(
         current(&directory),
         in_progress,
-        "another epoch's end is not this one's, nor is the end before it has moved"
+        "ignores a report for another epoch, and a release before completion"
     );
     assert!(succeeds(&mut directory, completed(1)) && current(&directory).moved);
     assert!(succeeds(&mut directory, released(1)));
     assert_eq!((current(&directory).previous, directory.migrating().count()), (0, 0));
-    assert!(succeeds(&mut directory, migrate_to(1)), "and back");
+    assert!(succeeds(&mut directory, migrate_to(1)), "the account can migrate back");
 }
 
 fn as_system(directory: &mut DirectoryState, command: Command) -> Result<(), String> {
@@ -236,17 +247,19 @@ fn signing_key_is_unique_and_outlives_membership() {
         let error = as_system(&mut directory, command).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
-    assert!(run(&mut directory, add_key(5, 1, 32)).unwrap_err().contains("Only a node itself"));
-    assert!(directory == before, "what is refused changes nothing");
+    assert!(
+        run(&mut directory, add_key(5, 1, 32)).unwrap_err().contains("only by the node itself")
+    );
+    assert!(directory == before, "a rejected command must not change the state");
     as_system(&mut directory, add_key(5, 1, 32)).unwrap();
     as_system(&mut directory, add_key(5, 1, 32)).unwrap();
     let keys = |directory: &DirectoryState, node| {
         let keys = directory.signing_keys_of(node);
         keys.map(|k| (k.number, k.public[0], k.registered, k.barred)).collect::<Vec<_>>()
     };
-    assert_eq!(keys(&directory, 5), [(0, 1, 99, false)], "named twice it is one");
+    assert_eq!(keys(&directory, 5), [(0, 1, 99, false)], "registering a key twice stores it once");
     let error = as_system(&mut directory, add_key(4, 1, 32)).unwrap_err();
-    assert!(error.contains("at another node"), "{error}");
+    assert!(error.contains("on another node"), "{error}");
     run(
         &mut directory,
         Command::SetIssuing(SetIssuing { node: 5, allowed: false, ..SetIssuing::default() }),
@@ -397,7 +410,7 @@ fn access_key_ids_are_unique_across_accounts() {
     assert_rejected(
         &mut directory,
         reserve(encoded_account),
-        "what an access key id of another account says",
+        "encoded in an access key ID of another account",
     );
 }
 
@@ -408,7 +421,9 @@ fn closes_then_forgets_account() {
     let forget = |account| Command::ForgetAccount(ForgetAccount { account });
     run(&mut directory, reserve(7)).unwrap();
     run(&mut directory, reserve_key(7, CUSTOM_KEY_ID)).unwrap();
-    assert!(run(&mut directory, close(7)).unwrap_err().contains("until the account is made"));
+    assert!(
+        run(&mut directory, close(7)).unwrap_err().contains("until the account has been created")
+    );
     run(&mut directory, activate(7)).unwrap();
     assert!(run(&mut directory, forget(7)).unwrap_err().contains("must close"));
     assert!(run(&mut directory, close(8)).is_err());
@@ -434,7 +449,7 @@ fn closed_account_id_is_never_reused() {
     let records = directory.apply(8, 8, &envelope).records;
     assert!(directory.account(id).is_none() && directory.accounts().next().is_none());
     let error = run(&mut directory, reserve(7)).unwrap_err();
-    assert!(error.contains("never given again"), "{error}");
+    assert!(error.contains("cannot be reused"), "{error}");
     assert!(run(&mut directory, Command::ForgetAccount(ForgetAccount { account: 7 })).is_err());
     // The email address and custom key IDs are released. Only the account ID is retained.
     let mut next = AccountPlacement { account: 8, name: "b".to_owned(), ..Default::default() };
@@ -462,7 +477,7 @@ fn batch_commands_see_earlier_effects() {
     };
     let commands = [reserve(7), activate(7), reserve_key(7, CUSTOM_KEY_ID)].map(envelope).to_vec();
     let batch = Command::Batch(Batch { commands });
-    assert!(run(&mut directory, batch.clone()).is_err(), "nobody but the cluster itself");
+    assert!(run(&mut directory, batch.clone()).is_err(), "only the cluster can propose a batch");
     let outcome = directory.apply(8, 8, &envelope(batch.clone())).outcome.result.unwrap();
     assert!(matches!(outcome, OutcomeResult::Reply(_)), "{outcome:?}");
     let placement = directory.account(AccountId::from_u64(7).unwrap()).unwrap();
@@ -485,18 +500,18 @@ fn virtual_clock_advances_freezes_and_resumes() {
     directory.cluster = Some(cluster.into());
     let time_at = |d: &DirectoryState, real| d.cluster().unwrap().clock.unwrap().time_at(real);
     run(&mut directory, set_clock(500, clock_run::UNCHANGED, 1_000)).unwrap();
-    assert_eq!(time_at(&directory, 1_010), 1_510, "it runs as before");
+    assert_eq!(time_at(&directory, 1_010), 1_510, "the clock keeps running");
     run(&mut directory, set_clock(100, clock_run::FROZEN, 2_000)).unwrap();
     assert_eq!((time_at(&directory, 2_000), time_at(&directory, 9_000)), (2_600, 2_600));
     run(&mut directory, set_clock(50, clock_run::UNCHANGED, 3_000)).unwrap();
-    assert_eq!(time_at(&directory, 3_000), 2_650, "it stands still as before, later");
+    assert_eq!(time_at(&directory, 3_000), 2_650, "the clock advances and stays frozen");
     run(&mut directory, set_clock(0, clock_run::RUNNING, 9_000)).unwrap();
-    assert_eq!(time_at(&directory, 9_010), 2_660, "it runs on from where it stood");
+    assert_eq!(time_at(&directory, 9_010), 2_660, "the clock resumes from the frozen time");
     let before = directory.clone();
-    for (advance, to, expected) in [(0, 3, "can't do 3"), (u64::MAX, 0, "ten years")] {
+    for (advance, to, expected) in [(0, 3, "run state 3"), (u64::MAX, 0, "ten years")] {
         let error = run(&mut directory, set_clock(advance, to, 9_000)).unwrap_err();
         assert!(error.contains(expected), "{error}");
-        assert!(directory == before, "what is refused changes nothing");
+        assert!(directory == before, "a rejected command must not change the state");
     }
 }
 
@@ -511,9 +526,9 @@ fn recovery_starts_new_generation_at_base() {
     let mut directory = bootstrapped();
     let before = directory.clone();
     for (command, expected) in [
-        (recovery(40, &[3, 4], &[1, 2]), "three, five or seven"),
-        (recovery(40, &[2], &[1, 2]), "no node that is here"),
-        (recovery(40, &[3, 4, 5], &[1, 2]), "one home region"),
+        (recovery(40, &[3, 4], &[1, 2]), "1, 3, 5 or 7"),
+        (recovery(40, &[2], &[1, 2]), "not an active node"),
+        (recovery(40, &[3, 4, 5], &[1, 2]), "same region"),
         (recovery(40, &[4], &[1, 2, 3]), "n3"),
     ] {
         let error = run(&mut directory, command).unwrap_err();
@@ -545,7 +560,7 @@ fn rejects_lost_node_that_votes_in_unrecovered_group() {
     groups.truncate(1);
     let command = RecoverGroups { groups, voters: vec![3], lost: vec![1, 2] };
     let error = run(&mut directory, Command::RecoverGroups(command)).unwrap_err();
-    assert!(error.contains("votes in g1"), "{error}");
+    assert!(error.contains("also a voter in g1"), "{error}");
 }
 
 #[test]
@@ -561,9 +576,9 @@ fn only_cluster_raises_version_one_step_at_a_time() {
         let error = directory.apply(7, 7, &envelope).outcome.into_result().err();
         (directory.version(), error.map(|r| r.message))
     };
-    assert_eq!(as_system(&mut directory, 1), (1, None), "come again");
+    assert_eq!(as_system(&mut directory, 1), (1, None), "a retry succeeds");
     let (version, error) = as_system(&mut directory, 3);
-    assert!(version == 1 && error.unwrap().contains("does not follow"));
+    assert!(version == 1 && error.unwrap().contains("cannot skip to 3"));
     assert_eq!(as_system(&mut directory, 2), (2, None));
     assert_eq!(as_system(&mut directory, 2), (2, None));
 

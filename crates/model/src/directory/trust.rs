@@ -113,17 +113,19 @@ impl DirectoryState {
         changes: &mut Changes,
     ) -> Result<Reply, Rejection> {
         if !is_system {
-            return Err(Rejection::invalid("Only a node itself names its signing key."));
+            return Err(Rejection::invalid(
+                "A signing key can be registered only by the node itself.",
+            ));
         }
         if !self.nodes.contains_key(&c.node) {
             return Err(Rejection::no_such("node", &format!("n{}", c.node)));
         }
         if c.public.len() != SIGNING_KEY_BYTES {
-            return Err(Rejection::invalid("A signing key has 32 bytes."));
+            return Err(Rejection::invalid("A signing key must be 32 bytes long."));
         }
         match self.signing_keys.values().find(|k| k.public == c.public) {
             Some(known) if known.node == c.node => return Ok(Reply::Done(true)),
-            Some(_) => return Err(Rejection::exists("SigningKey", "at another node")),
+            Some(_) => return Err(Rejection::exists("SigningKey", "on another node")),
             None => {}
         }
         let last = self.signing_keys_of(c.node).last();
@@ -153,7 +155,7 @@ impl DirectoryState {
             return Ok(());
         }
         Err(Rejection::invalid(format!(
-            "The directory has no quorum without n{node}: give it other voters first."
+            "The directory would lose quorum without n{node}. Change its voters first."
         )))
     }
 
@@ -175,7 +177,7 @@ impl DirectoryState {
             self.check_quorum_without(c.node)?;
         } else if self.is_revoked(c.node) {
             return Err(Rejection::invalid(format!(
-                "n{} is distrusted for good: join a new node under another number.",
+                "n{} is permanently revoked. Join a new node with a different ID.",
                 c.node
             )));
         }

@@ -26,7 +26,7 @@ fn busy_account_evicts_only_its_own_records() {
     }
     assert_eq!(requests.lookup(&quiet), Some(Outcome { is_replay: true, ..success() }));
     assert_eq!(requests.lookup(&request(2, "9")), None);
-    assert_eq!(requests.lookup(&request(2, "10010")), None, "was never there");
+    assert_eq!(requests.lookup(&request(2, "10010")), None, "never recorded");
     assert!(requests.lookup(&request(2, "10009")).is_some());
     assert_eq!(requests.records.len(), REQUESTS_MAX + 1);
     assert_eq!(requests.by_age.len(), requests.records.len());
@@ -38,7 +38,7 @@ fn records_expire_after_one_day() {
     let mut requests = IdempotencyStore::default();
     requests.record(&request(1, "old"), 5, &success());
     let rows = requests.record(&request(2, "a"), 5 + REQUEST_RETENTION_MILLIS, &success());
-    assert_eq!(rows.len(), 1, "a day to the millisecond is remembered");
+    assert_eq!(rows.len(), 1, "a record that is exactly one day old is kept");
     let rows = requests.record(&request(2, "b"), 6 + REQUEST_RETENTION_MILLIS, &success());
     assert_eq!(rows.iter().filter(|r| r.value.is_none()).count(), 1);
     assert_eq!(requests.lookup(&request(1, "old")), None);
@@ -55,7 +55,10 @@ fn full_group_evicts_from_largest_account() {
         }
     }
     assert_eq!(requests.records.len(), REQUESTS_PER_GROUP_MAX);
-    assert!(requests.lookup(&request(999, "mine")).is_some(), "the smallest keeps what it has");
+    assert!(
+        requests.lookup(&request(999, "mine")).is_some(),
+        "the smallest account keeps its record"
+    );
 }
 
 #[test]

@@ -39,7 +39,7 @@ impl Key {
         let Some(with_epoch) = bytes.strip_prefix(&[EPOCH_KEY_KIND]) else {
             let key = Self::decode(bytes)?;
             let epoch = match key {
-                Self::Home(_, epoch) | Self::Fence(_, epoch) => epoch,
+                Self::MigrationSource(_, epoch) | Self::Fence(_, epoch) => epoch,
                 _ => 0,
             };
             return Some((epoch, key));
@@ -85,6 +85,6 @@ mod tests {
         assert_eq!(Key::account(&Key::Node(7).encode()), None);
         let explicit_epoch_zero =
             [&[EPOCH_KEY_KIND][..], &7u64.to_be_bytes(), &0u64.to_be_bytes(), &[1]].concat();
-        assert_eq!(Key::decode_at(&explicit_epoch_zero), None, "epoch 0 has one spelling");
+        assert_eq!(Key::decode_at(&explicit_epoch_zero), None, "epoch 0 has only one encoding");
     }
 }

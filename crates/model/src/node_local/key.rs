@@ -17,7 +17,7 @@ pub enum NodeLocalKey {
     /// A quarantine, by account and ID.
     Quarantine(u64, String),
     /// A session revocation, by account and the role's unique ID.
-    Void(u64, String),
+    SessionRevocation(u64, String),
     /// A last-used time, by account and access key ID or role unique ID.
     LastUsed(u64, String),
 }
@@ -28,7 +28,7 @@ impl NodeLocalKey {
         let Origin::Node { node, incarnation } = writer else { return None };
         let (kind, account, text) = match self {
             Self::Quarantine(account, id) => (128, account, id),
-            Self::Void(account, role) => (129, account, role),
+            Self::SessionRevocation(account, role) => (129, account, role),
             Self::LastUsed(account, cell) => (130, account, cell),
         };
         let mut b = BytesMut::with_capacity(21 + text.len());
@@ -49,7 +49,7 @@ impl NodeLocalKey {
         let text = String::from_utf8(text.to_vec()).ok().filter(|t| !t.is_empty())?;
         let key = match kind {
             128 => Self::Quarantine(account, text),
-            129 => Self::Void(account, text),
+            129 => Self::SessionRevocation(account, text),
             130 => Self::LastUsed(account, text),
             _ => return None,
         };
@@ -81,6 +81,6 @@ pub fn check_writer(record: &Record) -> Result<(), String> {
     if is_own_key {
         Ok(())
     } else {
-        Err(format!("{} writes a key that is not its own", record.dot))
+        Err(format!("{} wrote a key that it does not own", record.dot))
     }
 }

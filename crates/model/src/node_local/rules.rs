@@ -40,22 +40,24 @@ pub fn check_can_quarantine(
 ) -> Result<(), Rejection> {
     let by_operator = issuer_account == operator;
     if account == operator && !by_operator {
-        return Err(denied("Only a cluster operator may quarantine a cluster operator."));
+        return Err(denied("Only a cluster operator can quarantine a cluster operator."));
     }
     if account == operator && target.kind == target_kind::ACCOUNT {
         return Err(Rejection::invalid(
-            "The cluster operator's account as a whole can't be quarantined: nobody could lift it.",
+            "The operator account cannot be quarantined as a whole, because the quarantine could \
+             never be lifted.",
         ));
     }
     if by_operator {
         return Ok(());
     }
     if matches!(target.kind, target_kind::ACCOUNT | target_kind::ROOT_IN_LINEAGE) || is_root_key {
-        return Err(denied("Only a cluster operator may quarantine an account or its root user."));
+        return Err(denied("Only a cluster operator can quarantine an account or its root user."));
     }
     if issuer_account != account {
         return Err(denied(format!(
-            "The account {issuer_account:012} may not quarantine anybody of the account {account:012}."
+            "The account {issuer_account:012} cannot quarantine principals in the account \
+             {account:012}."
         )));
     }
     Ok(())
@@ -72,7 +74,7 @@ pub fn check_can_lift(
 ) -> Result<(), Rejection> {
     let id = &quarantine.id;
     if quarantine.covers(lifter) {
-        return Err(denied(format!("The quarantine {id} is never lifted by its target.")));
+        return Err(denied(format!("The quarantine {id} cannot be lifted by its own target.")));
     }
     let kind = quarantine.target.as_ref().map_or(0, |t| t.kind);
     let requires_operator = matches!(kind, target_kind::ACCOUNT | target_kind::ROOT_IN_LINEAGE);
@@ -81,7 +83,8 @@ pub fn check_can_lift(
         return Ok(());
     }
     Err(denied(format!(
-        "The quarantine {id} is lifted by the root user of its account, where that is not its target, or by a cluster operator."
+        "The quarantine {id} can be lifted only by a cluster operator, or by the account's root \
+         user if it is not the target."
     )))
 }
 
@@ -130,7 +133,7 @@ pub fn check_reason(reason: &str) -> Result<(), Rejection> {
         return Ok(());
     }
     Err(Rejection::invalid(format!(
-        "A quarantine needs a reason of 1 to {REASON_CHARS_MAX} characters on one line."
+        "A quarantine requires a single-line reason of 1 to {REASON_CHARS_MAX} characters."
     )))
 }
 
@@ -141,5 +144,5 @@ pub fn check_quarantine(quarantine: &Quarantine) -> Result<(), Rejection> {
     if has_id_and_target && is_bounded {
         return check_reason(&quarantine.reason);
     }
-    Err(Rejection::invalid("A quarantine needs an id, a target and an end."))
+    Err(Rejection::invalid("A quarantine requires an ID, a target and a valid expiry."))
 }

@@ -120,27 +120,32 @@ impl NodeLocalState {
     pub fn apply_record(&mut self, record: &Record) -> Result<(), BadRecord> {
         let invalid = |message: &str| BadRecord(message.to_owned());
         let (key, writer) =
-            NodeLocalKey::decode(&record.key).ok_or_else(|| invalid("an unknown key of a node"))?;
+            NodeLocalKey::decode(&record.key).ok_or_else(|| invalid("unknown node-local key"))?;
         if writer != record.dot.origin {
-            return Err(invalid("a key of another node"));
+            return Err(invalid("key belongs to another node"));
         }
-        let Origin::Node { node, .. } = writer else { return Err(invalid("a key of a group")) };
-        let value = record.value.as_ref().ok_or_else(|| invalid("a node's key was deleted"))?;
+        let Origin::Node { node, .. } = writer else {
+            return Err(invalid("key belongs to a Raft group"));
+        };
+        let value = record
+            .value
+            .as_ref()
+            .ok_or_else(|| invalid("node-local records cannot be tombstones"))?;
         match key {
             NodeLocalKey::Quarantine(account, id) => {
                 let mut quarantine: Arc<Quarantine> = decode(value)?;
                 // The writer in the key is verified, while the one in the value is not.
                 Arc::make_mut(&mut quarantine).node = node.0;
                 if quarantine.account != account || quarantine.id != id {
-                    return Err(invalid("a quarantine under another's key"));
+                    return Err(invalid("quarantine does not match its key"));
                 }
                 check_quarantine(&quarantine).map_err(|e| BadRecord(e.message))?;
                 raise(&mut self.quarantines, account, format!("{id}\0{node}").into(), quarantine);
             }
-            NodeLocalKey::Void(account, role) => {
+            NodeLocalKey::SessionRevocation(account, role) => {
                 let revocation: Arc<SessionRevocation> = decode(value)?;
                 if revocation.role != role {
-                    return Err(invalid("a void time under another's key"));
+                    return Err(invalid("session revocation does not match its key"));
                 }
                 self.revocations.raise(account, role.into(), node, revocation);
             }
@@ -162,7 +167,7 @@ impl NodeLocalState {
             NodeLocalKey::Quarantine(..) => {
                 decode(value).is_ok_and(|q: Arc<Quarantine>| is_quarantine_obsolete(q.until, now))
             }
-            NodeLocalKey::Void(..) => decode(value)
+            NodeLocalKey::SessionRevocation(..) => decode(value)
                 .is_ok_and(|v: Arc<SessionRevocation>| is_revocation_obsolete(v.before, now)),
             NodeLocalKey::LastUsed(account, cell) => decode(value).is_ok_and(|u: Arc<LastUsed>| {
                 is_last_use_obsolete(&u, exists(account, &cell), now)
@@ -205,7 +210,7 @@ impl NodeLocalState {
     ) -> u64 {
         self.revocations
             .get(account, role, now, |writer, revocation| {
-                is_trusted(Claim::Void(writer, revocation))
+                is_trusted(Claim::SessionRevocation(writer, revocation))
             })
             .map_or(0, |v| v.before)
     }
@@ -219,7 +224,7 @@ impl NodeLocalState {
     ) -> impl Iterator<Item = &Arc<SessionRevocation>> {
         self.revocations
             .iter_account(account, now, move |writer, revocation| {
-                is_trusted(Claim::Void(writer, revocation))
+                is_trusted(Claim::SessionRevocation(writer, revocation))
             })
             .map(|(_, revocation)| revocation)
     }

@@ -19,7 +19,7 @@ pub enum Claim<'a> {
     /// A quarantine that the account's Raft group has imported.
     Imported(&'a Quarantine),
     /// A session revocation and the node that wrote it.
-    Void(NodeId, &'a SessionRevocation),
+    SessionRevocation(NodeId, &'a SessionRevocation),
 }
 
 /// A predicate that returns `true` if a claim is trusted. Claims are filtered on read because

@@ -61,7 +61,12 @@ fn record() -> impl Strategy<Value = Record> {
                     role: name.clone(),
                     ..SessionRevocation::default()
                 };
-                write(&NodeLocalKey::Void(ACCOUNT, name), &revocation, writer, sequence)
+                write(
+                    &NodeLocalKey::SessionRevocation(ACCOUNT, name),
+                    &revocation,
+                    writer,
+                    sequence,
+                )
             }
             _ => {
                 let used = LastUsed { minute: n, region: name.clone(), ..LastUsed::default() };
@@ -223,11 +228,8 @@ fn quarantine_is_active_until_expiry_plus_skew() {
         denied(NOW - QUARANTINE_MILLIS_MAX) && denied(NOW) && denied(NOW + CLOCK_SKEW_MAX_MILLIS)
     );
     assert!(!denied(NOW + CLOCK_SKEW_MAX_MILLIS + 1));
-    assert!(!denied(0), "no clock is that wrong");
-    assert!(
-        find_quarantine(None, &account, &user(), NOW, &|_| true).is_none(),
-        "it was not imported"
-    );
+    assert!(!denied(0), "issued too far in the future");
+    assert!(find_quarantine(None, &account, &user(), NOW, &|_| true).is_none(), "not imported");
 }
 
 #[test]
@@ -247,9 +249,13 @@ fn lift_commutes_with_quarantine_and_spares_newer_one() {
             .collect()
     };
     assert_eq!(denied(&old, &before), ["old"]);
-    assert_eq!(denied(&old, &after), Vec::<String>::new(), "the lift came second");
-    assert_eq!(denied(&none, &after), Vec::<String>::new(), "the lift came first");
-    assert_eq!(denied(&both, &after), ["new"], "what the lifter had not seen stays");
+    assert_eq!(denied(&old, &after), Vec::<String>::new(), "lift arrives second");
+    assert_eq!(denied(&none, &after), Vec::<String>::new(), "lift arrives first");
+    assert_eq!(
+        denied(&both, &after),
+        ["new"],
+        "a quarantine that the lift does not name stays active"
+    );
 }
 
 #[test]
@@ -259,7 +265,8 @@ fn longest_copy_wins_including_imported() {
         write(&NodeLocalKey::Quarantine(ACCOUNT, "q".into()), &q(until), origin(node, 1), 1)
     };
     let local = fold([&record_for(1, NOW + 5), &record_for(2, NOW + 9)]);
-    let imported = account(&[(Key::Imported(ACCOUNT, "q".into()), Some(value(&q(NOW + 7))))]);
+    let imported =
+        account(&[(Key::ImportedQuarantine(ACCOUNT, "q".into()), Some(value(&q(NOW + 7))))]);
     let expiries = |local: Option<&NodeLocalState>| -> Vec<u64> {
         active_quarantines(local, &imported, NOW, &|_| true).iter().map(|q| q.until).collect()
     };
@@ -272,7 +279,12 @@ fn longest_copy_wins_including_imported() {
 fn latest_revocation_time_wins() {
     let record_for = |node, before| {
         let revoked = SessionRevocation { before, role: "AROA".into(), issuer: String::new() };
-        write(&NodeLocalKey::Void(ACCOUNT, "AROA".into()), &revoked, origin(node, 1), before)
+        write(
+            &NodeLocalKey::SessionRevocation(ACCOUNT, "AROA".into()),
+            &revoked,
+            origin(node, 1),
+            before,
+        )
     };
     let local = fold([&record_for(1, NOW), &record_for(2, NOW - 5)]);
     let account = account(&[]);
@@ -290,7 +302,12 @@ fn future_timestamp_does_not_mask_valid_one() {
         let revocation = SessionRevocation { before, role: "AROA".into(), issuer: String::new() };
         let used = LastUsed { minute: before / 60_000, ..LastUsed::default() };
         [
-            write(&NodeLocalKey::Void(ACCOUNT, "AROA".into()), &revocation, origin(node, 1), 1),
+            write(
+                &NodeLocalKey::SessionRevocation(ACCOUNT, "AROA".into()),
+                &revocation,
+                origin(node, 1),
+                1,
+            ),
             write(&NodeLocalKey::LastUsed(ACCOUNT, "AKIA".into()), &used, origin(node, 1), 2),
         ]
     });
@@ -401,7 +418,12 @@ fn removes_only_obsolete_records() {
     let used = |minute| LastUsed { minute, ..LastUsed::default() };
     let records = [
         write(&NodeLocalKey::Quarantine(ACCOUNT, "q".into()), &q, origin(1, 1), 1),
-        write(&NodeLocalKey::Void(ACCOUNT, "AROA".into()), &revocation, origin(1, 1), 2),
+        write(
+            &NodeLocalKey::SessionRevocation(ACCOUNT, "AROA".into()),
+            &revocation,
+            origin(1, 1),
+            2,
+        ),
         write(
             &NodeLocalKey::LastUsed(ACCOUNT, "AKIA".into()),
             &used(NOW / 60_000),
@@ -428,9 +450,9 @@ fn removes_only_obsolete_records() {
     ] {
         let retained: Vec<_> =
             records.iter().filter(|r| !NodeLocalState::is_obsolete(r, now, exists)).collect();
-        assert_eq!(retained.len(), remaining, "{} hours on", (now - NOW) / 3_600_000);
+        assert_eq!(retained.len(), remaining, "after {} hours", (now - NOW) / 3_600_000);
         let mut state = fold(&records);
         state.remove_obsolete(now, exists);
-        assert_eq!(state, fold(retained), "memory and store forget alike");
+        assert_eq!(state, fold(retained), "memory and store must remove the same records");
     }
 }

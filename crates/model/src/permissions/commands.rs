@@ -178,7 +178,7 @@ pub(super) fn required_permissions(
         // owner.
         Command::UseMfaCode(_)
         | Command::SignIn(_)
-        | Command::ImportRegion(_)
+        | Command::ImportLocalRecords(_)
         | Command::InitAccount(_)
         | Command::CreateCluster(_)
         | Command::RegisterNode(_)
@@ -189,7 +189,7 @@ pub(super) fn required_permissions(
         | Command::AddSigningKey(_)
         | Command::SetIssuing(_)
         | Command::VotersChanged(_)
-        | Command::Relocate(_)
+        | Command::Migrate(_)
         | Command::ChangeMembership(_)
         | Command::RecoverGroups(_)
         | Command::RaiseVersion(_)
@@ -224,11 +224,11 @@ fn sign_in(account: &AccountState, c: &ChangeSignIn) -> Vec<RequiredPermission> 
             ("iam:UpdateLoginProfile", TargetResource::root(account))
         }
         SignInChange::Unlock(_) => ("tidegate:UnlockUser", user),
-        SignInChange::Revoke(request) if request.is_own => return Vec::new(),
-        SignInChange::Revoke(request) if request.role.is_empty() => {
+        SignInChange::RevokeSignIns(request) if request.is_own => return Vec::new(),
+        SignInChange::RevokeSignIns(request) if request.role.is_empty() => {
             ("tidegate:RevokeSessions", user)
         }
-        SignInChange::Revoke(request) => {
+        SignInChange::RevokeSignIns(request) => {
             ("tidegate:RevokeSessions", TargetResource::role(account, &request.role))
         }
         SignInChange::SetPci(_) => ("iam:UpdateAccountPasswordPolicy", TargetResource::wildcard()),

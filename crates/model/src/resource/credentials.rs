@@ -11,7 +11,10 @@ use super::{ResourceBody, ResourceChange, ResourceKind};
 use crate::{AccountState, EntityKind};
 
 macro_rules! messages {
-    ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? })*) => {
+    ($(
+        $(#[$doc:meta])*
+        $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? }
+    )*) => {
         $($(#[$doc])* #[derive(Clone, PartialEq, Eq, Message)]
         pub struct $name { $($(#[$field_doc])* #[prost $attr] pub $field: $type,)* })*
     };

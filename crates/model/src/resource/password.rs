@@ -39,7 +39,8 @@ fn violation(policy: Option<&PasswordPolicy>, password: &str) -> Option<String> 
     };
     let Some(policy) = policy else {
         let too_few_classes = || {
-            let message = "Password should have at least three of: lowercase letters, uppercase letters, numbers, symbols";
+            let message = "Password should have at least three of: lowercase letters, uppercase \
+                 letters, numbers, symbols";
             (character_classes.into_iter().filter(|c| *c).count() < CLASSES_DEFAULT
                 && length < PASSPHRASE_CHARS)
                 .then(|| message.to_owned())
@@ -61,7 +62,7 @@ fn violation(policy: Option<&PasswordPolicy>, password: &str) -> Option<String> 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PasswordState {
     /// The password can be used.
-    Good,
+    Valid,
     /// The user must choose a new password first.
     MustChange,
     /// An administrator must reset the password.
@@ -86,7 +87,7 @@ impl AccountState {
                 // PCI DSS 8.3.6.
                 "Password should have at least 12 characters, with a letter and a number".to_owned()
             } else if COMMON_PASSWORDS.lines().any(|common| common == lower) {
-                "Password should not be one of the commonest passwords".to_owned()
+                "Password should not be a commonly used password".to_owned()
             } else {
                 return None;
             })
@@ -116,7 +117,7 @@ impl AccountState {
         } else if expired.is_some() || login.reset_required() || breaks_pci {
             PasswordState::MustChange
         } else {
-            PasswordState::Good
+            PasswordState::Valid
         }
     }
 }

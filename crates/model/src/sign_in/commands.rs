@@ -17,7 +17,7 @@ crate::resource::messages! {
         entity: String = (string, tag = "1");
         /// The hash of the browser's device cookie.
         device: Vec<u8> = (bytes = "vec", tag = "2");
-        /// Ticket hash of the [`PendingSignIn`] sign-in that this attempt continues.
+        /// Ticket hash of the [`PendingSignIn`] that this attempt continues.
         ticket: Vec<u8> = (bytes = "vec", tag = "3");
         /// `true` if the password or code was wrong.
         is_failure: bool = (bool, tag = "4");
@@ -75,7 +75,10 @@ crate::resource::messages! {
     ChangeSignIn {
         /// Name of the affected user. Empty for the root user and for account-wide changes.
         user: String = (string, tag = "1");
-        change: Option<SignInChange> = (oneof = "SignInChange", tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26");
+        change: Option<SignInChange> = (
+            oneof = "SignInChange",
+            tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
+        );
     }
     /// A virtual MFA device that is created and enabled in one step.
     NewDevice {
@@ -92,7 +95,7 @@ crate::resource::messages! {
     }
     /// Selects the sign-in sessions to end.
     RevokeSignIns {
-        /// Name of the role whose sessions to end, or empty for those of the command's user.
+        /// Name of the role whose sessions to end. If empty, ends the affected user's sessions.
         role: String = (string, tag = "1");
         /// `true` if a signed-in caller is ending its own sessions, which requires no permission.
         is_own: bool = (bool, tag = "2");
@@ -114,21 +117,21 @@ crate::resource::messages! {
 #[derive(Clone, PartialEq, Eq, Oneof)]
 pub enum SignInStep {
     #[prost(message, tag = "16")]
-    Attempt(SignInAttempt),
+    SignInAttempt(SignInAttempt),
     #[prost(message, tag = "17")]
-    Federated(FederatedSignIn),
+    FederatedSignIn(FederatedSignIn),
     #[prost(message, tag = "18")]
-    Authorize(AuthorizeCli),
+    AuthorizeCli(AuthorizeCli),
     #[prost(message, tag = "19")]
-    Rotate(RotateGrant),
+    RotateGrant(RotateGrant),
     /// Ends the session with this resource name.
     #[prost(string, tag = "20")]
     End(String),
     /// Starts root user recovery. The voter has verified the admin command's signature.
     #[prost(message, tag = "21")]
-    OrderRecovery(RootRecovery),
+    StartRecovery(RootRecovery),
     #[prost(message, tag = "22")]
-    Recover(RecoverRoot),
+    RecoverRoot(RecoverRoot),
 }
 
 /// A second authentication factor that the voter has verified.
@@ -167,7 +170,7 @@ pub enum SignInChange {
     Unlock(bool),
     /// Ends sessions.
     #[prost(message, tag = "22")]
-    Revoke(RevokeSignIns),
+    RevokeSignIns(RevokeSignIns),
     /// Selects the `pci` sign-in rules if `true`, and the `modern` rules otherwise.
     #[prost(bool, tag = "23")]
     SetPci(bool),

@@ -91,7 +91,9 @@ mod tests {
                 }
                 accepted.retain(|(_, time)| now - time < LOCK_MILLIS);
                 prop_assert!(accepted.len() <= 10);
-                prop_assert!(accepted.iter().filter(|(is_known_device, _)| !is_known_device).count() <= 5);
+                prop_assert!(
+                    accepted.iter().filter(|(is_known_device, _)| !is_known_device).count() <= 5
+                );
                 prop_assert!(!lockout.is_locked(false, now + LOCK_MILLIS));
             }
         }

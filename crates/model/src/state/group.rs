@@ -56,7 +56,7 @@ impl GroupState {
     /// Fails if the record cannot be decoded or belongs to the directory.
     pub fn apply_record(&mut self, record: &Record) -> Result<(), BadRecord> {
         let (epoch, key) =
-            Key::decode_at(&record.key).ok_or_else(|| BadRecord("an unknown key".to_owned()))?;
+            Key::decode_at(&record.key).ok_or_else(|| BadRecord("unknown key".to_owned()))?;
         if key == Key::ApplyVersion(self.group.0) {
             let version = record.value.as_ref().map(decode::<ApplyVersion>).transpose()?;
             self.version = version.map(|v| v.version);
@@ -74,13 +74,13 @@ impl GroupState {
             | Key::Member(a, ..)
             | Key::AccessKey(a, _)
             | Key::Resource(a, ..)
-            | Key::Imported(a, _)
+            | Key::ImportedQuarantine(a, _)
             | Key::Lift(a, _)
-            | Key::Void(a, _)
-            | Key::Home(a, _)
+            | Key::SessionRevocation(a, _)
+            | Key::MigrationSource(a, _)
             | Key::Fence(a, _)
             | Key::Outbound(a) => *a,
-            _ => return Err(BadRecord("a key of the directory in a group of accounts".to_owned())),
+            _ => return Err(BadRecord("directory key found in an account Raft group".to_owned())),
         };
         let id = AccountId::from_u64(account_id).map_err(|e| BadRecord(e.to_string()))?;
         let mut account = match self.accounts.get(&account_id) {

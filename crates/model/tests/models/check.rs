@@ -22,7 +22,7 @@ where
         .report(&mut WriteReporter::new(&mut io::stdout()));
     let states = checker.unique_state_count();
     println!(
-        "{name}: {states} states, {} steps, {} deep",
+        "{name}: {states} states, {} steps, depth {}",
         checker.state_count(),
         checker.max_depth()
     );
@@ -46,6 +46,6 @@ where
     let states = checker.unique_state_count();
     let found = checker.discovery(property);
     let steps = found.map(stateright::Path::into_actions);
-    println!("{name}: `{property}` breaks within {states} states: {steps:?}");
-    assert!(steps.is_some(), "{name} must break `{property}`");
+    println!("{name}: `{property}` violated within {states} states: {steps:?}");
+    assert!(steps.is_some(), "{name} must violate `{property}`");
 }

@@ -41,11 +41,11 @@ enum Bug {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum NodeStatus {
     Member,
-    CutOff,
+    Partitioned,
     Evicted,
     /// Reachable again, but still using its old store.
-    Back,
-    Anew,
+    Reconnected,
+    Resynced,
 }
 
 #[derive(Clone, Debug, PartialEq, Hash)]
@@ -60,9 +60,9 @@ struct State {
 enum Step {
     Write,
     Append,
-    Arrive((u64, u64, bytes::Bytes)),
-    Ask(u64, u64),
-    CutOff,
+    Deliver((u64, u64, bytes::Bytes)),
+    Pull(u64, u64),
+    Partition,
     Evict,
     Return,
     Wipe,
@@ -90,20 +90,20 @@ impl Eviction {
         let max_pulls = if nodes.net.is_empty() { u8::MAX } else { PULLS_MAX };
         let mut try_pull = |puller, source, origin| {
             if nodes.can_pull(puller, source, origin, max_pulls) {
-                steps.push(Step::Ask(puller, source));
+                steps.push(Step::Pull(puller, source));
             }
         };
         if nodes.net.is_empty() {
             try_pull(REPLICA, HOME, LOG);
             try_pull(REPLICA, HOME, node_origin(AWAY, 1));
         }
-        if matches!(state.status, NodeStatus::Back | NodeStatus::Anew) {
+        if matches!(state.status, NodeStatus::Reconnected | NodeStatus::Resynced) {
             try_pull(HOME, AWAY, node_origin(AWAY, 1));
         }
         // The returning node's state may predate collected tombstones, so it only uploads and does
         // not pull.
-        if state.status == NodeStatus::Anew
-            || (state.status == NodeStatus::Back && self.0 == Bug::KeepsOld)
+        if state.status == NodeStatus::Resynced
+            || (state.status == NodeStatus::Reconnected && self.0 == Bug::KeepsOld)
         {
             try_pull(AWAY, HOME, LOG);
             try_pull(AWAY, REPLICA, LOG);
@@ -138,7 +138,7 @@ impl Model for Eviction {
             state.nodes.send_input(id, all_members());
             state.nodes.send_input(id, Input::WriteAs(1));
         }
-        state.nodes.send_input(HOME, Input::Own(true));
+        state.nodes.send_input(HOME, Input::SetVoter(true));
         vec![state]
     }
 
@@ -146,17 +146,17 @@ impl Model for Eviction {
         if state.written < WRITES.len() as u64 {
             steps.push(Step::Write);
         }
-        if !state.appended && state.status == NodeStatus::CutOff {
+        if !state.appended && state.status == NodeStatus::Partitioned {
             steps.push(Step::Append);
         }
-        steps.extend(state.nodes.deliverable().cloned().map(Step::Arrive));
+        steps.extend(state.nodes.deliverable().cloned().map(Step::Deliver));
         self.pull_steps(state, steps);
         self.collect_steps(state, steps);
         match state.status {
-            NodeStatus::Member if state.written == 1 => steps.push(Step::CutOff),
-            NodeStatus::CutOff if state.written >= 2 => steps.push(Step::Evict),
+            NodeStatus::Member if state.written == 1 => steps.push(Step::Partition),
+            NodeStatus::Partitioned if state.written >= 2 => steps.push(Step::Evict),
             NodeStatus::Evicted => steps.push(Step::Return),
-            NodeStatus::Back => {
+            NodeStatus::Reconnected => {
                 let local_position = state.nodes.node(AWAY).merged(node_origin(AWAY, 1));
                 let is_uploaded =
                     state.nodes.node(HOME).merged(node_origin(AWAY, 1)) >= local_position;
@@ -180,10 +180,10 @@ impl Model for Eviction {
                 state.appended = true;
                 state.nodes.send_input(AWAY, Input::Append(LOCAL_KEY, 1));
             }
-            Step::Arrive(message) => state.nodes.deliver(&message),
-            Step::Ask(puller, source) => state.nodes.pull(puller, source),
-            Step::CutOff => {
-                state.status = NodeStatus::CutOff;
+            Step::Deliver(message) => state.nodes.deliver(&message),
+            Step::Pull(puller, source) => state.nodes.pull(puller, source),
+            Step::Partition => {
+                state.status = NodeStatus::Partitioned;
                 state.nodes.partitioned = Some(AWAY);
                 // Messages in flight do not survive such a long partition.
                 state.nodes.net.retain(|(from, to, _)| *from != AWAY && *to != AWAY);
@@ -196,7 +196,7 @@ impl Model for Eviction {
                 }
             }
             Step::Return => {
-                state.status = NodeStatus::Back;
+                state.status = NodeStatus::Reconnected;
                 state.nodes.partitioned = None;
                 state.nodes.net.retain(|(from, to, _)| *from != AWAY && *to != AWAY);
                 for id in [HOME, REPLICA] {
@@ -204,7 +204,7 @@ impl Model for Eviction {
                 }
             }
             Step::Wipe => {
-                state.status = NodeStatus::Anew;
+                state.status = NodeStatus::Resynced;
                 state.nodes.net.retain(|(_, to, _)| *to != AWAY);
                 let position = state.nodes.all.iter().position(|n| n.id == AWAY)?;
                 state.nodes.all[position] = Node::new(AWAY, 1, true);
@@ -218,14 +218,14 @@ impl Model for Eviction {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("a view is the log up to its position", |_, s: &State| {
+            Property::always("each view matches the log up to its position", |_, s: &State| {
                 s.nodes.all.iter().all(|n| {
                     let mut view = n.observed.view.clone();
                     view.remove(LOCAL_KEY.as_bytes());
                     view == fold(s.log(), n.published(LOG))
                 })
             }),
-            Property::always("at rest everybody has everything", |m: &Self, s: &State| {
+            Property::always("all nodes converge when idle", |m: &Self, s: &State| {
                 let mut steps = Vec::new();
                 m.actions(s, &mut steps);
                 let has_log = |n: &Node| n.published(LOG) == s.written;
@@ -233,14 +233,17 @@ impl Model for Eviction {
                     |n: &Node| !s.appended || n.observed.view.contains_key(LOCAL_KEY.as_bytes());
                 !steps.is_empty() || s.nodes.all.iter().all(|n| has_log(n) && has_local_write(n))
             }),
-            Property::sometimes("a tombstone that it never saw is gone", |_, s: &State| {
-                let away = s.nodes.node(AWAY);
-                away.published(LOG) == 1 && s.nodes.node(HOME).observed.collected >= 2
-            }),
             Property::sometimes(
-                "what it wrote while it was cut off is everywhere",
+                "a tombstone that the offline node never saw is collected",
                 |_, s: &State| {
-                    s.status == NodeStatus::Anew
+                    let away = s.nodes.node(AWAY);
+                    away.published(LOG) == 1 && s.nodes.node(HOME).observed.collected >= 2
+                },
+            ),
+            Property::sometimes(
+                "the write made while partitioned reaches every node",
+                |_, s: &State| {
+                    s.status == NodeStatus::Resynced
                         && s.nodes
                             .all
                             .iter()
@@ -259,7 +262,7 @@ fn evicted_node_rejoins_without_resurrecting_deletes() {
 #[test]
 fn detects_injected_bugs() {
     let (view, convergence) =
-        ("a view is the log up to its position", "at rest everybody has everything");
+        ("each view matches the log up to its position", "all nodes converge when idle");
     assert_violates("eviction, wiped first", Eviction(Bug::WipesFirst), convergence);
     assert_violates("eviction, old state kept", Eviction(Bug::KeepsOld), view);
     assert_violates("eviction, collected early", Eviction(Bug::CollectsEarly), view);

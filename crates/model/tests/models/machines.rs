@@ -73,13 +73,13 @@ pub(crate) enum Input {
     /// Sets the cluster members, each with a flag for whether it is a voter.
     Members(Vec<(u64, bool)>),
     /// Sets whether this node receives the group's records from the Raft log.
-    Own(bool),
+    SetVoter(bool),
     /// Sets the incarnation for local writes.
     WriteAs(u32),
     /// A message from a peer.
-    Hear(u64, Bytes),
+    Receive(u64, Bytes),
     /// Enough time passes for outstanding requests to time out.
-    Wait,
+    Timeout,
     /// The node, as leader, commits an entry.
     Lead(Entry),
     /// The node, as follower, applies an entry. If the flag is set, it also publishes the entry to
@@ -193,12 +193,12 @@ impl Machine {
                 };
                 self.replica.set_members(members.iter().map(member));
             }
-            Input::Own(is_voter) => self.replica.set_own_groups(is_voter.then_some(GROUP)),
+            Input::SetVoter(is_voter) => self.replica.set_own_groups(is_voter.then_some(GROUP)),
             Input::WriteAs(incarnation) => self.replica.set_incarnation(*incarnation),
-            Input::Hear(from, bytes) => {
+            Input::Receive(from, bytes) => {
                 self.receive(*from, Message::decode(bytes.clone()).unwrap());
             }
-            Input::Wait => {
+            Input::Timeout => {
                 self.now += Duration::from_secs(2);
                 self.replica.tick(self.now, &self.store);
             }
@@ -270,8 +270,10 @@ impl Machine {
                     }
                     self.replica.published(&merge.clock, &[]);
                 }
-                Output::Answer(answer) => self.replica.send_next_page(answer, &self.store),
-                Output::Check(state) => panic!("nobody vouches for anything here: {state:?}"),
+                Output::ContinueResponse(response) => {
+                    self.replica.send_next_page(response, &self.store);
+                }
+                Output::Check(state) => panic!("unexpected attestation check: {state:?}"),
                 Output::Alarm(alarm) => panic!("n{}: {alarm}", self.id),
                 Output::Confirm { .. } | Output::Propagated(_) => {}
             }
@@ -433,7 +435,7 @@ impl Nodes {
                     self.net.insert((id, to, message.encode()));
                 }
                 Message::Pull { .. } | Message::Ack { .. } if self.is_connected(id, to) => {
-                    self.send_input(to, Input::Hear(id, message.encode()));
+                    self.send_input(to, Input::Receive(id, message.encode()));
                 }
                 _ => {}
             }
@@ -447,7 +449,7 @@ impl Nodes {
 
     pub(crate) fn deliver(&mut self, (from, to, bytes): &(u64, u64, Bytes)) {
         self.net.remove(&(*from, *to, bytes.clone()));
-        self.send_input(*to, Input::Hear(*from, bytes.clone()));
+        self.send_input(*to, Input::Receive(*from, bytes.clone()));
     }
 
     /// Returns `true` if `puller` is behind `source` for an origin, can reach it, has pulls left
@@ -464,8 +466,8 @@ impl Nodes {
     pub(crate) fn pull(&mut self, puller: u64, source: u64) {
         let pulls = self.pulls.entry((puller, source)).or_default();
         *pulls = pulls.saturating_add(1);
-        self.send_input(puller, Input::Wait);
+        self.send_input(puller, Input::Timeout);
         let digest = self.node(source).digest().encode();
-        self.send_input(puller, Input::Hear(source, digest));
+        self.send_input(puller, Input::Receive(source, digest));
     }
 }

@@ -47,7 +47,7 @@ enum Entry {
     /// A client's write.
     Write(usize),
     /// A retry of a committed write, which has no effect.
-    Again,
+    Duplicate,
     Fence,
     /// The account starts here. The value is the index of the source's fence.
     Begins(u64),
@@ -82,14 +82,14 @@ enum Step {
     /// A client sends its write, to the destination if the flag is set.
     Send(usize, bool),
     /// The request and its response are delivered.
-    Take(usize, bool),
+    Deliver(usize, bool),
     /// The request is delivered but the response is lost.
     Lose(usize, bool),
     Fence,
     Begin,
     Move,
     /// A node receives the next entry of a log.
-    Hear(usize, bool),
+    Replicate(usize, bool),
 }
 
 struct MigrationModel(Bug);
@@ -170,7 +170,7 @@ impl MigrationModel {
         let position =
             log.iter().position(|e| *e == Entry::Write(client_id)).unwrap_or_else(|| {
                 // The destination replays the source's outcome at the index of the retry.
-                log.push(Entry::Again);
+                log.push(Entry::Duplicate);
                 log.len() - 1
             });
         Some((new, position as u64 + 1 + if new { 0 } else { BEGIN }))
@@ -206,7 +206,7 @@ impl Model for MigrationModel {
                     steps.push(Step::Send(client_id, new));
                 }
                 if client.sent[usize::from(new)] {
-                    steps.push(Step::Take(client_id, new));
+                    steps.push(Step::Deliver(client_id, new));
                     if client_id == LOSSY_CLIENT {
                         steps.push(Step::Lose(client_id, new));
                     }
@@ -227,7 +227,7 @@ impl Model for MigrationModel {
             for new in [false, true] {
                 let log = if new { &state.new } else { &state.old };
                 if state.nodes[node][usize::from(new)] < log.len() as u64 {
-                    steps.push(Step::Hear(node, new));
+                    steps.push(Step::Replicate(node, new));
                 }
             }
         }
@@ -240,7 +240,7 @@ impl Model for MigrationModel {
                 state.clients[client_id].tries += 1;
                 state.clients[client_id].sent[usize::from(new)] = true;
             }
-            Step::Take(client_id, new) => {
+            Step::Deliver(client_id, new) => {
                 state.clients[client_id].sent[usize::from(new)] = false;
                 let response = self.handle_write(&mut state, client_id, new);
                 let client = &mut state.clients[client_id];
@@ -264,7 +264,7 @@ impl Model for MigrationModel {
                 }
             }
             Step::Move => state.moved = true,
-            Step::Hear(node, new) => state.nodes[node][usize::from(new)] += 1,
+            Step::Replicate(node, new) => state.nodes[node][usize::from(new)] += 1,
         }
         Some(state)
     }
@@ -272,11 +272,11 @@ impl Model for MigrationModel {
     #[expect(clippy::too_many_lines, reason = "a flat list of properties")]
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("no write is taken twice", |_, s: &State| {
+            Property::always("no write is committed twice", |_, s: &State| {
                 s.committed.len() == s.committed.iter().collect::<BTreeSet<_>>().len()
             }),
             Property::always(
-                "a node shows a beginning of what was taken",
+                "each node shows a prefix of the committed writes",
                 |m: &Self, s: &State| {
                     (0..NODES).all(|n| {
                         let visible: Vec<usize> = m
@@ -288,7 +288,7 @@ impl Model for MigrationModel {
                     })
                 },
             ),
-            Property::always("the newest of what is shown counts", |m: &Self, s: &State| {
+            Property::always("the newest visible write wins", |m: &Self, s: &State| {
                 (0..NODES).all(|n| {
                     let visible = m.visible_writes(s, n);
                     m.value(s, n)
@@ -296,7 +296,7 @@ impl Model for MigrationModel {
                 })
             }),
             Property::always(
-                "who covers a token shows what it stands for",
+                "a node that covers a token shows its write",
                 |m: &Self, s: &State| {
                     let acknowledged = s
                         .clients
@@ -320,7 +320,7 @@ impl Model for MigrationModel {
                 },
             ),
             Property::always(
-                "at rest everybody shows all that was taken",
+                "all committed writes are visible when idle",
                 |m: &Self, s: &State| {
                     let mut steps = Vec::new();
                     m.actions(s, &mut steps);
@@ -333,16 +333,19 @@ impl Model for MigrationModel {
                 },
             ),
             Property::sometimes(
-                "a node has the new group's word and not the fence",
+                "a node has destination writes but not the fence",
                 |_, s: &State| {
                     s.new.len() > 1 && s.nodes[0][1] > 1 && s.nodes[0][0] < s.old.len() as u64
                 },
             ),
-            Property::sometimes("a write is sent to both groups and taken once", |_, s: &State| {
-                s.moved
-                    && s.clients.iter().any(|c| c.tries == 2 && c.done.is_some())
-                    && s.committed.len() == CLIENTS
-            }),
+            Property::sometimes(
+                "a write is sent to both groups and committed once",
+                |_, s: &State| {
+                    s.moved
+                        && s.clients.iter().any(|c| c.tries == 2 && c.done.is_some())
+                        && s.committed.len() == CLIENTS
+                },
+            ),
         ]
     }
 }
@@ -354,17 +357,17 @@ fn migration_preserves_writes_exactly_once_in_order() {
 
 #[test]
 fn detects_injected_bugs() {
-    let prefix = "a node shows a beginning of what was taken";
+    let prefix = "each node shows a prefix of the committed writes";
     assert_violates("moving, no fence", MigrationModel(Bug::NoFence), prefix);
     assert_violates(
         "moving, no epoch",
         MigrationModel(Bug::NoEpoch),
-        "the newest of what is shown counts",
+        "the newest visible write wins",
     );
     assert_violates(
         "moving, requests stay",
         MigrationModel(Bug::RequestsStay),
-        "no write is taken twice",
+        "no write is committed twice",
     );
-    assert_violates("moving, the old group goes on", MigrationModel(Bug::NoEnd), prefix);
+    assert_violates("moving, source ignores the fence", MigrationModel(Bug::NoEnd), prefix);
 }

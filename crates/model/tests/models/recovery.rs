@@ -80,8 +80,8 @@ impl core::hash::Hash for State {
 enum Step {
     Write,
     /// Replicates from the first node to the second.
-    Tell(usize, usize),
-    Cut,
+    Replicate(usize, usize),
+    Partition,
     Lose,
     Recover,
     WriteAgain,
@@ -203,12 +203,12 @@ impl Model for Recovery {
                 let mut updated = state.clone();
                 self.replicate(&mut updated, from, to);
                 if updated.nodes[to] != state.nodes[to] {
-                    steps.push(Step::Tell(from, to));
+                    steps.push(Step::Replicate(from, to));
                 }
             }
         }
         if !state.partitioned && state.base.is_none() {
-            steps.push(Step::Cut);
+            steps.push(Step::Partition);
         }
         if !state.lost && state.written > 0 {
             steps.push(Step::Lose);
@@ -236,8 +236,8 @@ impl Model for Recovery {
                 node.clock.advance(FIRST, state.written);
                 node.record = Some(record(0, state.written, 0));
             }
-            Step::Tell(from, to) => self.replicate(&mut state, from, to),
-            Step::Cut => state.partitioned = true,
+            Step::Replicate(from, to) => self.replicate(&mut state, from, to),
+            Step::Partition => state.partitioned = true,
             Step::Lose => state.lost = true,
             Step::Recover => {
                 let reached =
@@ -284,11 +284,11 @@ impl Model for Recovery {
                     is_complete && n.record == newest(first, second, s.base.unwrap_or(0))
                 })
             }),
-            Property::always("what could be reached is not lost", |_, s: &State| {
+            Property::always("reachable writes are not lost", |_, s: &State| {
                 s.base.is_none_or(|base| base >= s.reached)
             }),
             Property::always(
-                "a token of what was dropped is never covered",
+                "a discarded write's token is never covered",
                 |m: &Self, s: &State| {
                     let dropped =
                         (1..=s.written).filter(|at| s.base.is_some_and(|base| *at > base));
@@ -300,7 +300,7 @@ impl Model for Recovery {
                 },
             ),
             Property::always(
-                "a token of what was kept is covered by who has it",
+                "a retained write's token is covered after recovery",
                 |m: &Self, s: &State| {
                     let retained =
                         (1..=s.written).filter(|at| s.base.is_none_or(|base| *at <= base));
@@ -312,9 +312,11 @@ impl Model for Recovery {
                     })
                 },
             ),
-            Property::always("positions go back by a recovery alone", |_, s: &State| !s.regressed),
+            Property::always("positions decrease only through recovery", |_, s: &State| {
+                !s.regressed
+            }),
             Property::always(
-                "at rest all have the new generation, and it alone",
+                "all nodes converge on the new generation when idle",
                 |m: &Self, s: &State| {
                     let mut steps = Vec::new();
                     m.actions(s, &mut steps);
@@ -322,10 +324,10 @@ impl Model for Recovery {
                     !steps.is_empty() || (s.base.is_some() && s.nodes.iter().all(same))
                 },
             ),
-            Property::sometimes("somebody comes back with more than the base", |_, s: &State| {
+            Property::sometimes("a node returns with writes after the base", |_, s: &State| {
                 s.back && s.nodes[HOME].clock.get(FIRST) > s.base() && s.again > 0
             }),
-            Property::sometimes("the harvest brings more than the node has", |_, s: &State| {
+            Property::sometimes("recovery collects writes from another node", |_, s: &State| {
                 let own = s.nodes[RECOVERS].clock.get(FIRST);
                 let other_position = s.nodes[OTHER].clock.get(FIRST);
                 s.lost && s.base.is_none() && !s.partitioned && other_position > own
@@ -349,9 +351,9 @@ fn detects_injected_bugs() {
     assert_violates(
         "recovery, no harvest",
         Recovery(Bug::NoHarvest),
-        "what could be reached is not lost",
+        "reachable writes are not lost",
     );
-    assert_violates("recovery, what lies above is kept", Recovery(Bug::KeepsAbove), view);
-    let tokens = "a token of what was dropped is never covered";
+    assert_violates("recovery, writes after the base are kept", Recovery(Bug::KeepsAbove), view);
+    let tokens = "a discarded write's token is never covered";
     assert_violates("recovery, tokens by number", Recovery(Bug::TokensByNumber), tokens);
 }

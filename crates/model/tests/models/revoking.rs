@@ -46,7 +46,7 @@ const TIMES: [u64; 4] = [
 enum Bug {
     None,
     /// Expired records are collected without waiting for offline nodes.
-    ForgetsAtOnce,
+    CollectsEarly,
     /// A lift applies to all quarantines of the target.
     LiftsAll,
     /// A lift deletes the import without leaving a lift record.
@@ -95,9 +95,9 @@ impl Hash for State {
 #[derive(Clone, Debug, PartialEq)]
 enum Step {
     /// A node issues a quarantine.
-    Take(usize),
+    Issue(usize),
     /// The first node sends the third node's record to the second.
-    Tell(usize, usize, usize),
+    Replicate(usize, usize, usize),
     Import,
     Lift,
     /// The Raft group applies an empty import, which deletes obsolete records.
@@ -105,7 +105,7 @@ enum Step {
     /// A node applies the rest of the log.
     Apply(usize),
     Sweep(usize),
-    Pass,
+    AdvanceTime,
 }
 
 struct Revoking(Bug);
@@ -222,7 +222,7 @@ impl State {
 impl Revoking {
     /// Returns the time that garbage collection uses.
     fn collection_time(&self, state: &State, node: usize) -> u64 {
-        state.clock(node) + if self.0 == Bug::ForgetsAtOnce { ABSENCE_MILLIS_MAX } else { 0 }
+        state.clock(node) + if self.0 == Bug::CollectsEarly { ABSENCE_MILLIS_MAX } else { 0 }
     }
 
     fn lift(&self, state: &mut State) {
@@ -232,7 +232,7 @@ impl Revoking {
             named.into_iter().filter(|n| state.issued[*n]).map(quarantine).collect();
         if self.0 == Bug::LiftLeavesNothing {
             // Only delete the import.
-            let key = tidegate_model::Key::Imported(ACCOUNT, quarantine(1).id);
+            let key = tidegate_model::Key::ImportedQuarantine(ACCOUNT, quarantine(1).id);
             let index = state.log.len() as u64 + 1;
             let tombstone = Record {
                 key: key.encode(),
@@ -305,12 +305,12 @@ impl Model for Revoking {
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
         // Issue in a fixed order, because the two cases are symmetric.
         if let Some(node) = [1, 2].into_iter().find(|n| state.time == 0 && !state.issued[*n]) {
-            steps.push(Step::Take(node));
+            steps.push(Step::Issue(node));
         }
         for (from, to) in [(1, 0), (2, 0), (0, 1), (1, 2), (0, 2)] {
             for writer in [1, 2] {
                 if state.nodes[from].received[writer] && !state.nodes[to].received[writer] {
-                    steps.push(Step::Tell(from, to, writer));
+                    steps.push(Step::Replicate(from, to, writer));
                 }
             }
         }
@@ -320,8 +320,8 @@ impl Model for Revoking {
         if !state.lifted && state.issued[1] && state.time < 2 {
             steps.push(Step::Lift);
         }
-        let tidies = state.time == 3 || (state.time == 1 && self.0 == Bug::ForgetsAtOnce);
-        if tidies && state.tidied < state.time {
+        let collects = state.time == 3 || (state.time == 1 && self.0 == Bug::CollectsEarly);
+        if collects && state.tidied < state.time {
             steps.push(Step::Tidy);
         }
         let behind = (1..NODES).filter(|n| state.nodes[*n].applied < state.log.len());
@@ -336,20 +336,20 @@ impl Model for Revoking {
         // No node is offline for longer than the maximum absence, or it would be evicted.
         let last = state.time + 2 == TIMES.len();
         if state.time + 1 < TIMES.len() && (!last || state.is_converged()) {
-            steps.push(Step::Pass);
+            steps.push(Step::AdvanceTime);
         }
     }
 
     fn next_state(&self, last: &State, step: Step) -> Option<State> {
         let mut state = last.clone();
         match step {
-            Step::Take(node) => {
+            Step::Issue(node) => {
                 state.issued[node] = true;
                 state.nodes[node].received[node] = true;
                 state.nodes[node].region.apply_record(&record(node)).unwrap();
                 state.nodes[node].stored.push((node, record(node)));
             }
-            Step::Tell(from, to, writer) => {
+            Step::Replicate(from, to, writer) => {
                 state.nodes[to].received[writer] = true;
                 let found = state.nodes[from].stored.iter().find(|(n, _)| *n == writer).cloned();
                 if let Some((writer, record)) = found {
@@ -360,13 +360,13 @@ impl Model for Revoking {
             }
             Step::Import => {
                 let import = state.to_import()?;
-                state.apply(system(), Command::ImportRegion(import));
+                state.apply(system(), Command::ImportLocalRecords(import));
             }
             Step::Lift => self.lift(&mut state),
             Step::Tidy => {
                 state.tidied = state.time;
-                let nothing = Command::ImportRegion(ImportLocalRecords::default());
-                if self.0 == Bug::ForgetsAtOnce {
+                let nothing = Command::ImportLocalRecords(ImportLocalRecords::default());
+                if self.0 == Bug::CollectsEarly {
                     // Apply it with a clock that is ahead by the maximum absence.
                     let time = core::mem::replace(&mut state.time, TIMES.len() - 1);
                     state.apply(system(), nothing);
@@ -384,7 +384,7 @@ impl Model for Revoking {
                 node_state.applied += entries.len();
             }
             Step::Sweep(node) => self.sweep(&mut state, node),
-            Step::Pass => state.time += 1,
+            Step::AdvanceTime => state.time += 1,
         }
         for node in 0..NODES {
             state.nodes[node].saw_lift |= state.has_lift(node);
@@ -395,16 +395,18 @@ impl Model for Revoking {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("what a node knows of and nobody lifted denies", |_, s: &State| {
+            Property::always("a known, unlifted quarantine denies", |_, s: &State| {
                 let active = TIMES[s.time] <= UNTIL;
                 let knows = |n: usize| s.nodes[n].received[2];
                 !active || (0..NODES).all(|n| !knows(n) || s.denies(n, Some(2)))
             }),
-            Property::always("what was lifted never denies again", |_, s: &State| !s.resurrected),
+            Property::always("a lifted quarantine never denies again", |_, s: &State| {
+                !s.resurrected
+            }),
             Property::always("nothing denies past its end and the skew", |_, s: &State| {
                 s.time < 2 || (0..NODES).all(|n| !s.denies(n, None))
             }),
-            Property::always("at rest all decide alike, and nothing is kept", |m: &Self, s| {
+            Property::always("all nodes agree and retain nothing when idle", |m: &Self, s| {
                 let mut steps = Vec::new();
                 m.actions(s, &mut steps);
                 let empty = |n: &Node| n.region == NodeLocalState::default() && n.stored.is_empty();
@@ -414,13 +416,10 @@ impl Model for Revoking {
             Property::sometimes("a lift comes before its quarantine", |_, s: &State| {
                 s.has_lift(0) && !s.nodes[0].received[1]
             }),
-            Property::sometimes(
-                "the lifted decides no more, and the other does",
-                |_, s: &State| {
-                    s.denies(2, Some(2)) && !s.denies(2, Some(1)) && s.nodes[2].received[1]
-                },
-            ),
-            Property::sometimes("by a slow clock it lasts longer", |_, s: &State| {
+            Property::sometimes("only the unlifted quarantine denies", |_, s: &State| {
+                s.denies(2, Some(2)) && !s.denies(2, Some(1)) && s.nodes[2].received[1]
+            }),
+            Property::sometimes("a slow clock extends a quarantine", |_, s: &State| {
                 s.time == 1 && s.denies(SLOW.0, None)
             }),
         ]
@@ -434,9 +433,9 @@ fn revoke_lift_and_collect_in_any_order() {
 
 #[test]
 fn detects_injected_bugs() {
-    let back = "what was lifted never denies again";
-    assert_violates("revoking, forgotten at once", Revoking(Bug::ForgetsAtOnce), back);
+    let back = "a lifted quarantine never denies again";
+    assert_violates("revoking, collected early", Revoking(Bug::CollectsEarly), back);
     assert_violates("revoking, a lift that leaves nothing", Revoking(Bug::LiftLeavesNothing), back);
-    let active = "what a node knows of and nobody lifted denies";
+    let active = "a known, unlifted quarantine denies";
     assert_violates("revoking, all are lifted", Revoking(Bug::LiftsAll), active);
 }

@@ -25,13 +25,13 @@ const WRITES: [Entry; 3] = [
 enum Bug {
     None,
     /// A new voter publishes its log before it has caught up with its gossiped view.
-    LogAtOnce,
+    PublishesLogEarly,
     /// A voter also accepts the group's records from gossip.
     FedTwice,
     /// A voter that leaves before catching up acts as if it had.
-    LeavesHollow,
+    LeavesWithoutResync,
     /// A voter that left early publishes refetched records as they arrive.
-    ShowsAtOnce,
+    PublishesResyncEarly,
 }
 
 #[derive(Clone, Debug, PartialEq, Hash)]
@@ -51,8 +51,8 @@ struct State {
 #[derive(Clone, Debug, PartialEq)]
 enum Step {
     Write,
-    Arrive((u64, u64, bytes::Bytes)),
-    Ask(u64, u64),
+    Deliver((u64, u64, bytes::Bytes)),
+    Pull(u64, u64),
     Begin,
     Apply,
     Leave,
@@ -80,7 +80,7 @@ impl State {
         self.gossiped = self.nodes.node(CHANGING_NODE).durable(LOG);
         self.broadcast_members();
         if bug != Bug::FedTwice {
-            self.nodes.send_input(CHANGING_NODE, Input::Own(true));
+            self.nodes.send_input(CHANGING_NODE, Input::SetVoter(true));
         }
         self.nodes.send_input(CHANGING_NODE, Input::Forget);
     }
@@ -88,7 +88,7 @@ impl State {
     fn apply(&mut self, bug: Bug) {
         self.applied += 1;
         let entry = WRITES[usize::try_from(self.applied).unwrap() - 1];
-        let publishes = self.applied >= self.gossiped || bug == Bug::LogAtOnce;
+        let publishes = self.applied >= self.gossiped || bug == Bug::PublishesLogEarly;
         self.nodes.send_input(CHANGING_NODE, Input::Follow(entry, publishes));
     }
 
@@ -97,8 +97,8 @@ impl State {
         self.votes = false;
         self.broadcast_members();
         let input = match bug {
-            Bug::LeavesHollow => Input::Own(false),
-            bug => Input::Leave(bug == Bug::ShowsAtOnce),
+            Bug::LeavesWithoutResync => Input::SetVoter(false),
+            bug => Input::Leave(bug == Bug::PublishesResyncEarly),
         };
         self.nodes.send_input(CHANGING_NODE, input);
     }
@@ -121,7 +121,7 @@ impl Model for Roles {
             left_early: false,
         };
         state.broadcast_members();
-        state.nodes.send_input(LEADER, Input::Own(true));
+        state.nodes.send_input(LEADER, Input::SetVoter(true));
         vec![state]
     }
 
@@ -129,11 +129,11 @@ impl Model for Roles {
         if state.written < WRITES.len() as u64 {
             steps.push(Step::Write);
         }
-        steps.extend(state.nodes.deliverable().cloned().map(Step::Arrive));
+        steps.extend(state.nodes.deliverable().cloned().map(Step::Deliver));
         // Allow several pulls when nothing is in flight, and otherwise one.
         let times = if state.nodes.net.is_empty() { 5 } else { 1 };
         if !state.votes && state.nodes.can_pull(CHANGING_NODE, LEADER, LOG, times) {
-            steps.push(Step::Ask(CHANGING_NODE, LEADER));
+            steps.push(Step::Pull(CHANGING_NODE, LEADER));
         }
         if !state.began {
             steps.push(Step::Begin);
@@ -154,8 +154,8 @@ impl Model for Roles {
                 state.written += 1;
                 state.nodes.send_input(LEADER, Input::Lead(entry));
             }
-            Step::Arrive(message) => state.nodes.deliver(&message),
-            Step::Ask(puller, source) => state.nodes.pull(puller, source),
+            Step::Deliver(message) => state.nodes.deliver(&message),
+            Step::Pull(puller, source) => state.nodes.pull(puller, source),
             Step::Begin => state.begin(self.0),
             Step::Apply => state.apply(self.0),
             Step::Leave => state.leave(self.0),
@@ -176,21 +176,22 @@ impl Model for Roles {
             Property::always("a restart shows the log up to the stored clock", |_, s: &State| {
                 s.nodes.all.iter().all(|n| n.stored() == fold(s.log(), n.durable(LOG)))
             }),
-            Property::always("at rest everybody has everything", |m: &Self, s: &State| {
+            Property::always("all nodes converge when idle", |m: &Self, s: &State| {
                 let mut steps = Vec::new();
                 m.actions(s, &mut steps);
                 let done = |n: &Node| n.published(LOG) == s.written && n.durable(LOG) == s.written;
                 !steps.is_empty() || s.nodes.all.iter().all(done)
             }),
-            Property::sometimes("its log is behind what gossip had brought", |_, s: &State| {
+            Property::sometimes("the log is behind the gossiped position", |_, s: &State| {
                 s.votes && s.applied < s.gossiped
             }),
-            Property::sometimes("it leaves before its log has come so far", |_, s: &State| {
+            Property::sometimes("the node leaves before its log catches up", |_, s: &State| {
                 s.left_early
             }),
-            Property::sometimes("an answer arrives when it votes already", |_, s: &State| {
-                s.votes && s.nodes.net.iter().any(|(_, to, _)| *to == CHANGING_NODE)
-            }),
+            Property::sometimes(
+                "a pull reply arrives after the node became a voter",
+                |_, s: &State| s.votes && s.nodes.net.iter().any(|(_, to, _)| *to == CHANGING_NODE),
+            ),
         ]
     }
 }
@@ -203,8 +204,8 @@ fn role_change_never_regresses_view() {
 #[test]
 fn detects_injected_bugs() {
     assert_violates(
-        "roles, its log shown at once",
-        Roles(Bug::LogAtOnce),
+        "roles, log published early",
+        Roles(Bug::PublishesLogEarly),
         "a view never goes back",
     );
     assert_violates(
@@ -213,13 +214,13 @@ fn detects_injected_bugs() {
         "a restart shows the log up to the stored clock",
     );
     assert_violates(
-        "roles, shown as it comes",
-        Roles(Bug::ShowsAtOnce),
+        "roles, resync published early",
+        Roles(Bug::PublishesResyncEarly),
         "a view is the log up to its position",
     );
     assert_violates(
-        "roles, left hollow",
-        Roles(Bug::LeavesHollow),
+        "roles, left without resync",
+        Roles(Bug::LeavesWithoutResync),
         "a restart shows the log up to the stored clock",
     );
 }

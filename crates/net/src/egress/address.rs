@@ -10,7 +10,7 @@ pub(super) enum AddressClass {
     /// A private network, or this machine.
     Private,
     /// Never a legitimate destination, such as a cloud metadata service.
-    Never,
+    Forbidden,
 }
 
 fn classify_v4(ip: Ipv4Addr) -> AddressClass {
@@ -22,7 +22,7 @@ fn classify_v4(ip: Ipv4Addr) -> AddressClass {
     let reserved =
         a == 0 || a >= 240 || (a == 192 && b == 0 && c == 0) || (a == 198 && (18..20).contains(&b));
     if ip.is_link_local() || ip.is_multicast() || ip.is_documentation() || reserved {
-        return AddressClass::Never;
+        return AddressClass::Forbidden;
     }
     AddressClass::Public
 }
@@ -32,7 +32,7 @@ fn classify_v6(ip: Ipv6Addr) -> AddressClass {
     if ip.is_loopback() || first & 0xfe00 == 0xfc00 {
         // The AWS metadata service is inside the private range.
         let metadata = ip == Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
-        return if metadata { AddressClass::Never } else { AddressClass::Private };
+        return if metadata { AddressClass::Forbidden } else { AddressClass::Private };
     }
     // Global unicast, excluding the documentation range and ranges that embed an IPv4 address.
     let embeds_ipv4 = first == 0x2002 || (first == 0x2001 && second == 0);
@@ -40,7 +40,7 @@ fn classify_v6(ip: Ipv6Addr) -> AddressClass {
     if first & 0xe000 == 0x2000 && !embeds_ipv4 && !documentation {
         AddressClass::Public
     } else {
-        AddressClass::Never
+        AddressClass::Forbidden
     }
 }
 
@@ -96,7 +96,7 @@ mod tests {
             "2002:a9fe:a9fe::1",
             "::",
         ] {
-            check(forbidden, AddressClass::Never);
+            check(forbidden, AddressClass::Forbidden);
         }
     }
 

@@ -35,28 +35,26 @@ const FETCHES_MAX: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchError {
     /// The URL is malformed, is not HTTPS, or contains user information.
-    #[error("the address is not one of https")]
+    #[error("not a valid https URL")]
     Url,
     /// The host does not resolve to a permitted address.
-    #[error("the host has no address that may be asked")]
+    #[error("the host does not resolve to a permitted address")]
     Address,
     /// The connection failed or timed out.
-    #[error("the identity provider can't be reached")]
+    #[error("the identity provider is unreachable")]
     Unreachable,
     /// The server's certificate failed verification.
-    #[error(
-        "the certificate is neither that of a trusted authority nor has it a registered thumbprint"
-    )]
+    #[error("the certificate is not signed by a trusted CA and matches no registered thumbprint")]
     Certificate,
     /// The response status is not 200.
-    #[error("the identity provider answered with another status than 200")]
+    #[error("the identity provider returned a status other than 200")]
     Status,
     /// The document is malformed or too large.
-    #[error("the document is not what it should be")]
+    #[error("the document is malformed or too large")]
     Content,
     /// The fetch was rate limited.
-    #[error("the identity provider was asked a moment ago")]
-    Soon,
+    #[error("too many requests to the identity provider; retry later")]
+    Throttled,
 }
 
 /// An HTTP client for hosts outside the cluster.
@@ -146,13 +144,13 @@ impl Fetcher {
             tls,
             target: String::new(),
         };
-        let mut connected = Err("its host has no address that may be dialled".to_owned());
+        let mut connected = Err("the host does not resolve to a permitted address".to_owned());
         for address in self.permitted_addresses(&destination, false).await {
             connected = self
                 .platform
                 .connect(&address.to_string())
                 .await
-                .map_err(|e| format!("it can't be reached: {e}"));
+                .map_err(|e| format!("connection failed: {e}"));
             if connected.is_ok() {
                 break;
             }
@@ -162,9 +160,10 @@ impl Fetcher {
         }
         self.connect_tls(connected?, &destination, &[]).await.map_err(|error| match error {
             FetchError::Certificate => {
-                "no trusted authority has signed a certificate for its name".to_owned()
+                "the certificate is not signed by a trusted CA or does not match the host name"
+                    .to_owned()
             }
-            _ => "it speaks no TLS".to_owned(),
+            _ => "TLS handshake failed".to_owned(),
         })
     }
 
@@ -183,7 +182,7 @@ impl Fetcher {
         let mut driver = tokio::task::JoinSet::new();
         driver.spawn(connection);
         let status = sender.send_request(request).await.map_err(|e| e.to_string())?.status();
-        if status.is_success() { Ok(()) } else { Err(format!("it answered {status}")) }
+        if status.is_success() { Ok(()) } else { Err(format!("the sink returned {status}")) }
     }
 
     /// Fetches a document. `thumbprints` identify additional trusted certificates.
@@ -205,7 +204,7 @@ impl Fetcher {
         development: bool,
     ) -> Result<Vec<u8>, FetchError> {
         let destination = parse_destination(url, development)?;
-        let Ok(_permit) = self.permits.try_acquire() else { return Err(FetchError::Soon) };
+        let Ok(_permit) = self.permits.try_acquire() else { return Err(FetchError::Throttled) };
         let fetch = self.get_from(&destination, post, thumbprints, development);
         tokio::time::timeout(FETCH_TIMEOUT, fetch).await.unwrap_or(Err(FetchError::Unreachable))
     }
@@ -224,7 +223,7 @@ impl Fetcher {
             AddressClass::Private => {
                 self.allow_private || (development && address.ip().to_canonical().is_loopback())
             }
-            AddressClass::Never => false,
+            AddressClass::Forbidden => false,
         };
         all.into_iter().filter(is_permitted).collect()
     }
@@ -320,7 +319,7 @@ impl Fetcher {
         let mut roots = RootCertStore::empty();
         let system = rustls_native_certs::load_native_certs();
         for error in &system.errors {
-            tracing::warn!(%error, "authorities of the system can't be read");
+            tracing::warn!(%error, "failed to load system CA certificates");
         }
         roots.add_parsable_certificates(system.certs);
         roots.add_parsable_certificates(self.extra_cas.iter().cloned());

@@ -49,7 +49,10 @@ struct Shaper {
 impl Shaper {
     fn accept(&mut self, message: Bytes) {
         if self.delayed.len() + self.frozen.len() >= QUEUED_MAX {
-            tracing::warn!(to = %self.ends.to, "a link holds {QUEUED_MAX} messages; one was dropped");
+            tracing::warn!(
+                to = %self.ends.to,
+                "link queue is full ({QUEUED_MAX} messages); dropped a message"
+            );
             return;
         }
         match self.model.verdict(&self.ends.from, &self.ends.to) {

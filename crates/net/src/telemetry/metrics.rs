@@ -179,77 +179,102 @@ impl Metrics {
     }
 
     fn register(&mut self) {
-        let r = self.registry.sub_registry_with_prefix("tidegate");
-        r.register("decisions", "Decisions made, by effect", self.decision_histogram.clone());
-        r.register(
+        let registry = self.registry.sub_registry_with_prefix("tidegate");
+        registry.register(
+            "decisions",
+            "Authorization decisions, by effect",
+            self.decision_histogram.clone(),
+        );
+        registry.register(
             "decision_duration_seconds",
-            "Time to decide, without the wire",
+            "Time to evaluate a decision, excluding the network",
             self.decision_duration.clone(),
         );
-        r.register(
+        registry.register(
             "decision_lag_seconds",
-            "Staleness bound that decisions stated",
+            "Staleness bounds reported with decisions",
             self.decision_lag.clone(),
         );
-        r.register(
+        registry.register(
             "propagation_seconds",
-            "Commit to published view, by the home's clock: upper bound and estimate",
+            "Time from a commit until a node publishes it, by the home region's clock",
             self.propagation.clone(),
         );
-        r.register(
+        registry.register(
             "region_ack_seconds",
-            "What this node wrote itself to another's published view: upper bound and estimate",
+            "Time from a node-local write until another node publishes it",
             self.region_ack.clone(),
         );
-        r.register(
+        registry.register(
             "applied_revision",
-            "Position of the published view in each group",
+            "Position of the published view in each Raft group",
             self.applied.clone(),
         );
-        r.register("tombstones", "Deletions that are still remembered", self.tombstones.clone());
-        r.register("staleness_seconds", "Staleness bound of each group", self.staleness.clone());
-        r.register(
+        registry.register(
+            "tombstones",
+            "Tombstones awaiting garbage collection",
+            self.tombstones.clone(),
+        );
+        registry.register(
+            "staleness_seconds",
+            "Staleness bound of each Raft group",
+            self.staleness.clone(),
+        );
+        registry.register(
             "peer_last_heard_seconds",
-            "Time since each peer was heard",
+            "Time since the last message from each peer",
             self.peer_last_heard.clone(),
         );
-        r.register(
-            "refused_requests",
-            "Requests refused, by reason",
+        self.register_health();
+    }
+
+    fn register_health(&mut self) {
+        let registry = self.registry.sub_registry_with_prefix("tidegate");
+        registry.register(
+            "rejected_requests",
+            "Rejected requests, by reason",
             self.rejected_requests.clone(),
         );
-        r.register(
+        registry.register(
             "certificate_expiration_timestamp_seconds",
-            "When the node's certificate and its authority end",
+            "Expiration time of each certificate",
             self.certificate_expiration.clone(),
         );
-        r.register(
+        registry.register(
             "last_backup_timestamp_seconds",
-            "When this node last gave a backup all that was asked of it; 0: never",
+            "Time of the last complete backup from this node; 0 if there was none",
             self.last_backup.clone(),
         );
-        r.register("alarms", "Conditions that a person must look at", self.alarms.clone());
-        r.register(
+        registry.register(
+            "alarms",
+            "Conditions that need an operator's attention",
+            self.alarms.clone(),
+        );
+        registry.register(
             "state_digest_mismatch",
-            "Digests that differed at equal positions",
+            "State hashes that differed at equal positions",
             self.digest_mismatches.clone(),
         );
-        r.register("merged_records", "Records merged from gossip", self.merged_records.clone());
-        r.register(
+        registry.register(
+            "merged_records",
+            "Records merged from gossip",
+            self.merged_records.clone(),
+        );
+        registry.register(
             "committed_records",
-            "Records that this node's groups committed",
+            "Records committed by this node's Raft groups",
             self.committed_records.clone(),
         );
     }
 
     fn register_controllers(&mut self) {
-        let r = self.registry.sub_registry_with_prefix("tidegate");
-        r.register(
+        let registry = self.registry.sub_registry_with_prefix("tidegate");
+        registry.register(
             "controller_last_success_timestamp_seconds",
             "When each controller last completed a pass; 0: never",
             self.controller_last_success.clone(),
         );
-        r.register(
+        registry.register(
             "controller_errors",
             "Failed passes, by controller",
             self.controller_errors.clone(),
@@ -257,22 +282,26 @@ impl Metrics {
     }
 
     fn register_audit(&mut self) {
-        let r = self.registry.sub_registry_with_prefix("tidegate");
-        r.register(
+        let registry = self.registry.sub_registry_with_prefix("tidegate");
+        registry.register(
             "audit_records",
-            "Audit records that this node has signed",
+            "Audit records signed by this node",
             self.audit_records.clone(),
         );
-        r.register("audit_dropped", "Audit records that got no room", self.audit_dropped.clone());
-        r.register(
+        registry.register(
+            "audit_dropped",
+            "Audit records dropped for lack of capacity",
+            self.audit_dropped.clone(),
+        );
+        registry.register(
             "audit_failing",
-            "1 while the audit trail can't be written",
+            "1 while the audit log cannot be written",
             self.audit_failing.clone(),
         );
-        r.register("audit_alarms", "Alarms of the audit trail, by rule", self.audit_alarms.clone());
-        r.register(
+        registry.register("audit_alarms", "Audit alarms, by rule", self.audit_alarms.clone());
+        registry.register(
             "audit_sink_failing",
-            "1 while a sink of the operator fails",
+            "1 while delivery to an operator sink is failing",
             self.audit_sink_failing.clone(),
         );
         // Export zeros: Prometheus sees no increase in a counter that first appears at 1.
@@ -283,9 +312,9 @@ impl Metrics {
 
     /// Encodes the metrics in Prometheus text format.
     pub fn encode_text(&self) -> String {
-        let mut encode_text = String::new();
-        match encode(&mut encode_text, &self.registry) {
-            Ok(()) => encode_text,
+        let mut text = String::new();
+        match encode(&mut text, &self.registry) {
+            Ok(()) => text,
             Err(_) => String::new(),
         }
     }

@@ -72,7 +72,7 @@ fn respond(path: &str, metrics: &Metrics, ready: &Readiness) -> Response<Full<By
         "/metrics" => (StatusCode::OK, metrics.encode_text().into()),
         "/livez" => (StatusCode::OK, "alive\n".into()),
         "/readyz" if ready() => (StatusCode::OK, "ready\n".into()),
-        "/readyz" => (StatusCode::SERVICE_UNAVAILABLE, "no view yet\n".into()),
+        "/readyz" => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n".into()),
         _ => (StatusCode::NOT_FOUND, "not found: try /metrics, /livez or /readyz\n".into()),
     };
     let mut response = Response::new(Full::new(body));
@@ -134,7 +134,7 @@ mod tests {
             (false, "/metrics HTTP/1.1", "HTTP/1.1 200", "# EOF\n"),
             (false, "/metrics HTTP/1.0", "HTTP/1.0 200", "# EOF\n"),
             (false, "/livez HTTP/1.1", "HTTP/1.1 200", "alive\n"),
-            (false, "/readyz HTTP/1.1", "HTTP/1.1 503", "no view yet\n"),
+            (false, "/readyz HTTP/1.1", "HTTP/1.1 503", "not ready\n"),
             (true, "/readyz?verbose HTTP/1.1", "HTTP/1.1 200", "\nready\n"),
             (true, "/other HTTP/1.1", "HTTP/1.1 404", "/readyz\n"),
         ] {

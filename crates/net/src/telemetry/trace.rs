@@ -52,7 +52,7 @@ pub fn set_remote_parent(span: &Span, traceparent: Option<&str>) {
         let carrier = Traceparent(Some(text.to_owned()));
         let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &carrier);
         if span.set_parent(context).is_err() {
-            tracing::trace!("a span took no parent");
+            tracing::trace!("failed to set span parent");
         }
     }
 }
@@ -72,7 +72,7 @@ impl Drop for Telemetry {
         if let Some(provider) = self.provider.take()
             && let Err(error) = provider.shutdown()
         {
-            tracing::debug!(%error, "the last traces were not sent");
+            tracing::debug!(%error, "failed to flush traces");
         }
     }
 }
@@ -116,7 +116,7 @@ fn exporter(endpoint: &str, service: &str) -> Option<SdkTracerProvider> {
                 .build(),
         ),
         Err(error) => {
-            tracing::warn!(%error, endpoint, "traces can't be sent there");
+            tracing::warn!(%error, endpoint, "failed to create trace exporter");
             None
         }
     }

@@ -30,8 +30,8 @@ pub(crate) fn run_case(file: &FileSpec, case: &CaseSpec, loader: Loader<'_>) -> 
         (true, Some(reason)) => Verdict::Failed {
             mismatches: vec![Mismatch {
                 about: "the case".to_owned(),
-                expected: format!("to fail, as is known: {reason}"),
-                actual: "it passed: take `known` out".to_owned(),
+                expected: format!("a known failure: {reason}"),
+                actual: "it passed; remove `known`".to_owned(),
                 explanation: String::new(),
             }],
         },
@@ -42,7 +42,7 @@ fn setup_failure(case: &CaseSpec, reason: &str) -> Mismatch {
     Mismatch {
         about: "the case".to_owned(),
         expected: case.expect.map_or("", Expected::as_str).to_owned(),
-        actual: format!("it can't be decided: {reason}"),
+        actual: format!("could not be evaluated: {reason}"),
         explanation: String::new(),
     }
 }

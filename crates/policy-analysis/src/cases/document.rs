@@ -53,13 +53,13 @@ pub(crate) fn resolve(
         return Ok(PolicyText { name: default_name.to_owned(), text: text.clone() });
     }
     if text.starts_with(AWS_MANAGED) {
-        let found =
-            aws_managed::find(text).ok_or_else(|| format!("AWS publishes no policy `{text}`"))?;
+        let found = aws_managed::find(text)
+            .ok_or_else(|| format!("unknown AWS managed policy `{text}`"))?;
         return Ok(PolicyText { name: text.clone(), text: found.document.to_string() });
     }
     match policies.get(text) {
         Some(named) => resolve_inline(named, text, loader),
-        None => Err(format!("no policy is called `{text}`")),
+        None => Err(format!("unknown policy `{text}`")),
     }
 }
 
@@ -71,12 +71,12 @@ fn resolve_inline(value: &Yaml, name: &str, loader: Loader<'_>) -> Result<Policy
         Yaml::String(text) => text.clone(),
         Yaml::Mapping(members) if members.len() == 1 && members.contains_key("file") => {
             let Some(Yaml::String(file)) = members.get("file") else {
-                return Err("`file` must be the name of a file".to_owned());
+                return Err("`file` must be a file name".to_owned());
             };
             policy_text(&loader(file)?)?
         }
         Yaml::Mapping(_) => to_json(&value)?,
-        _ => return Err("a policy is a name, a mapping, or JSON in a text".to_owned()),
+        _ => return Err("a policy must be a name, a mapping or a JSON string".to_owned()),
     };
     Ok(PolicyText { name: name.to_owned(), text })
 }
@@ -96,7 +96,7 @@ pub fn policy_text(file: &str) -> Result<String, String> {
     value.apply_merge().map_err(|e| e.to_string())?;
     match value {
         Yaml::Mapping(_) => to_json(&value),
-        _ => Err("it is neither JSON nor YAML of a policy".to_owned()),
+        _ => Err("expected a policy in JSON or YAML".to_owned()),
     }
 }
 
@@ -107,7 +107,7 @@ pub(crate) fn compile(
     source: PolicySource,
 ) -> Result<Arc<CompiledPolicy>, String> {
     let document = PolicyDocument::parse(&policy.text, kind)
-        .map_err(|e| format!("policy `{}` can't be read: {e}", policy.name))?;
+        .map_err(|e| format!("invalid policy `{}`: {e}", policy.name))?;
     Ok(Arc::new(CompiledPolicy::compile(source, &document)))
 }
 
@@ -146,7 +146,7 @@ pub(crate) fn to_json(value: &Yaml) -> Result<String, String> {
 
 fn write_json(out: &mut String, value: &Yaml, depth: usize) -> Result<(), String> {
     if depth > DEPTH_MAX {
-        return Err("the policy is nested too deep".to_owned());
+        return Err("the policy is nested too deeply".to_owned());
     }
     match value {
         Yaml::Null => out.push_str("null"),
@@ -166,7 +166,7 @@ fn write_json(out: &mut String, value: &Yaml, depth: usize) -> Result<(), String
             for (n, (key, item)) in members.iter().enumerate() {
                 out.push_str(if n == 0 { "" } else { ", " });
                 let Yaml::String(key) = key else {
-                    return Err("a member of a policy must be named by a text".to_owned());
+                    return Err("policy keys must be strings".to_owned());
                 };
                 write_string(out, key);
                 out.push_str(": ");
@@ -174,7 +174,7 @@ fn write_json(out: &mut String, value: &Yaml, depth: usize) -> Result<(), String
             }
             out.push('}');
         }
-        Yaml::Tagged(_) => return Err("a policy has no YAML tags".to_owned()),
+        Yaml::Tagged(_) => return Err("YAML tags are not allowed in a policy".to_owned()),
     }
     Ok(())
 }

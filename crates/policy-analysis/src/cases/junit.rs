@@ -12,14 +12,15 @@ pub fn junit(reports: &[Report]) -> String {
     let mut out = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
     let count = |metric: fn(&Report) -> usize| reports.iter().map(metric).sum::<usize>();
     let (tests, failures) = (count(|r| r.results.len()), count(|r| r.failed().count()));
-    line(&mut out, format_args!("<testsuites tests=\"{tests}\" failures=\"{failures}\">"));
+    write_line(&mut out, format_args!("<testsuites tests=\"{tests}\" failures=\"{failures}\">"));
     for report in reports {
         let (tests, failures) = (report.results.len(), report.failed().count());
         let (skipped, name) = (report.known().count(), escape(&report.file));
-        line(
+        write_line(
             &mut out,
             format_args!(
-                "  <testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" skipped=\"{skipped}\">"
+                "  <testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" \
+                 skipped=\"{skipped}\">"
             ),
         );
         for result in &report.results {
@@ -37,10 +38,10 @@ fn write_test_case(out: &mut String, file: &str, result: &CaseResult) {
     let (class, name) = (escape(&class), escape(&result.name));
     let start = format!("    <testcase classname=\"{class}\" name=\"{name}\"");
     match &result.verdict {
-        Verdict::Passed => line(out, format_args!("{start}/>")),
+        Verdict::Passed => write_line(out, format_args!("{start}/>")),
         Verdict::Known { reason, .. } => {
             let reason = escape(reason);
-            line(
+            write_line(
                 out,
                 format_args!("{start}>\n      <skipped message=\"{reason}\"/>\n    </testcase>"),
             );
@@ -51,17 +52,18 @@ fn write_test_case(out: &mut String, file: &str, result: &CaseResult) {
                 .map(|m| format!("{}: expected {}, actual {}", m.about, m.expected, m.actual));
             let message = escape(&message.unwrap_or_default());
             let text = escape(&result.to_string());
-            line(
+            write_line(
                 out,
                 format_args!(
-                    "{start}>\n      <failure message=\"{message}\">{text}</failure>\n    </testcase>"
+                    "{start}>\n      <failure message=\"{message}\">{text}</failure>\n    \
+                     </testcase>"
                 ),
             );
         }
     }
 }
 
-fn line(out: &mut String, text: core::fmt::Arguments<'_>) {
+fn write_line(out: &mut String, text: core::fmt::Arguments<'_>) {
     // Writing to a `String` cannot fail.
     let _ = writeln!(out, "{text}");
 }

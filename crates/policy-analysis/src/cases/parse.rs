@@ -62,7 +62,7 @@ impl CaseFile {
             message: message.to_owned(),
         };
         if text.len() > FILE_MAX {
-            return Err(error(None, None, &format!("it is longer than {FILE_MAX} bytes")));
+            return Err(error(None, None, &format!("the file is larger than {FILE_MAX} bytes")));
         }
         // Try JSON first, since YAML does not support surrogate pair escapes such as
         // `"\ud83d\ude00"`.
@@ -73,7 +73,7 @@ impl CaseFile {
             None => serde_yaml_ng::from_str(text).map_err(|e| from_yaml_error(file, text, &e))?,
         };
         if spec.defaults.name.is_some() {
-            return Err(error(None, None, "`defaults` can't have a `name`"));
+            return Err(error(None, None, "`defaults` must not have a `name`"));
         }
         let mut seen = BTreeSet::new();
         let mut lines = Vec::with_capacity(spec.cases.len());
@@ -83,7 +83,7 @@ impl CaseFile {
             };
             let line = line_of(text, name);
             if !seen.insert(name.as_str()) {
-                return Err(error(line, Some(name.clone()), "another case has this name"));
+                return Err(error(line, Some(name.clone()), "duplicate case name"));
             }
             if let Some(message) = find_conflict(&case.clone().with_defaults(&spec.defaults)) {
                 return Err(error(line, Some(name.clone()), message));
@@ -127,23 +127,23 @@ fn find_conflict(case: &CaseSpec) -> Option<&'static str> {
     let has_document_fields =
         case.error.is_some() || case.finds.is_some() || case.does_not_find.is_some();
     match (&case.document, case.expect) {
-        (_, None) => Some("it says not what to `expect`"),
+        (_, None) => Some("missing `expect`"),
         (Some(_), Some(Malformed | WellFormed)) => {
             let is_malformed = case.expect == Some(Malformed);
             match (is_malformed, &case.error, &case.finds, &case.does_not_find) {
-                (false, Some(_), ..) => Some("a document with an `error` is `malformed`"),
+                (false, Some(_), ..) => Some("`error` requires `expect: malformed`"),
                 (true, _, Some(_), _) | (true, _, _, Some(_)) => {
-                    Some("there are no findings on a document that is `malformed`")
+                    Some("`finds` and `does_not_find` require `expect: wellFormed`")
                 }
                 _ => None,
             }
         }
-        (Some(_), Some(_)) => Some("a `document` is `malformed` or `wellFormed`"),
+        (Some(_), Some(_)) => Some("a `document` case must expect `malformed` or `wellFormed`"),
         (None, Some(Malformed | WellFormed)) => {
-            Some("only a `document` is `malformed` or `wellFormed`")
+            Some("`malformed` and `wellFormed` require a `document`")
         }
         (None, Some(_)) if has_document_fields => {
-            Some("`error`, `finds` and `does_not_find` are about a `document`")
+            Some("`error`, `finds` and `does_not_find` require a `document`")
         }
         (None, Some(_)) => None,
     }

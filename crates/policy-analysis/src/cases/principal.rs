@@ -47,14 +47,14 @@ pub struct PrincipalSpec {
 
 /// Error for a specification that is not a valid principal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is no principal: {expected}")]
+#[error("invalid principal `{text}`: {expected}")]
 pub struct PrincipalSpecError {
     text: String,
     expected: &'static str,
 }
 
-const EXPECTED: &str = "expected the ARN of a root user, a user, a role session or a federated user, a service such as \
-                        `ec2.amazonaws.com`, or `anonymous`";
+const EXPECTED: &str = "expected the ARN of a root user, a user, a role session or a federated \
+     user, a service such as `ec2.amazonaws.com`, or `anonymous`";
 const USER_ID: &str = "AIDA1234567890EXAMPLE";
 const ROLE_ID: &str = "AROA1234567890EXAMPLE";
 
@@ -110,7 +110,7 @@ impl PrincipalSpec {
         let principal = match (&self.arn, &self.provider) {
             (Some(text), None) => self.parse_name(text)?,
             (None, Some(provider)) => Principal::federated(provider),
-            _ => return invalid("", "it needs either an `arn` or a `provider`"),
+            _ => return invalid("", "exactly one of `arn` and `provider` is required"),
         };
         let mut principal =
             principal.with_tags(self.tags.0.iter().map(|(key, value)| (&**key, &**value)));
@@ -167,7 +167,7 @@ fn role_path(arn: &str, name: &str) -> Result<String, PrincipalSpecError> {
     let (_, resource) = split_arn(arn)?;
     match resource.strip_prefix("role").and_then(path_and_name) {
         Some((path, found)) if found == name => Ok(path.to_owned()),
-        _ => invalid(arn, "it is not the role that the session's ARN names"),
+        _ => invalid(arn, "expected the role named in the session ARN"),
     }
 }
 
@@ -179,7 +179,7 @@ fn parse_source_user(
     let (owner, resource) = split_arn(arn)?;
     match resource.strip_prefix("user").and_then(path_and_name) {
         Some((path, name)) if owner == account => Ok((path.to_owned(), name.to_owned())),
-        _ => invalid(arn, "a user of the session's own account was expected"),
+        _ => invalid(arn, "expected a user in the session's account"),
     }
 }
 

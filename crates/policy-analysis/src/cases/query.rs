@@ -57,7 +57,7 @@ impl Query {
             |levels: &[Vec<String>]| Some(levels.iter().map(|level| many(level)).collect());
         let non_empty = |texts: &[String]| (!texts.is_empty()).then(|| OneOrMany(texts.to_vec()));
         let case = CaseSpec {
-            principal: Some(PrincipalRef::Whole(Box::new(self.principal.clone()))),
+            principal: Some(PrincipalRef::Inline(Box::new(self.principal.clone()))),
             identity: Some(many(&self.identity)),
             boundary: one(&self.boundary),
             session_policies: (!self.session.is_empty()).then(|| many(&self.session)),

@@ -80,7 +80,7 @@ impl ResolvedCase {
 fn principal_spec(file: &FileSpec, case: &CaseSpec) -> Result<PrincipalSpec, ResolveError> {
     match &case.principal {
         None => Err("the case has no `principal`".to_owned().into()),
-        Some(PrincipalRef::Whole(spec)) => Ok((**spec).clone()),
+        Some(PrincipalRef::Inline(spec)) => Ok((**spec).clone()),
         Some(PrincipalRef::Text(text)) => {
             Ok(file.principals.get(text).cloned().unwrap_or_else(|| PrincipalSpec::new(text)))
         }
@@ -93,7 +93,10 @@ fn expand_targets(case: &CaseSpec) -> Result<Vec<(Action, String)>, ResolveError
     let actions = actions.ok_or_else(|| "the case has no `action`".to_owned())?;
     let count = actions.0.len().saturating_mul(resources.0.len());
     if count == 0 || count > REQUESTS_MAX {
-        return Err(format!("a case asks 1 to {REQUESTS_MAX} requests, this one {count}").into());
+        return Err(format!(
+            "a case must have 1 to {REQUESTS_MAX} requests, but this one has {count}"
+        )
+        .into());
     }
     let mut targets = Vec::with_capacity(count);
     for text in &actions.0 {
@@ -111,9 +114,7 @@ fn session(spec: &PrincipalSpec) -> Result<Option<SessionContext>, ResolveError>
     let is_session_key =
         |key: &str| session.as_ref().is_some_and(|session| session.get(key).is_some());
     match keys.iter().find(|(key, _)| !is_session_key(key)) {
-        Some((key, _)) => {
-            Err(format!("no session has a key `{key}`: it belongs to the context").into())
-        }
+        Some((key, _)) => Err(format!("`{key}` is not a session key; move it to `context`").into()),
         None => Ok(session),
     }
 }
@@ -145,14 +146,12 @@ fn context(file: &FileSpec, case: &CaseSpec) -> Result<Context, ResolveError> {
     let mut context = Context::default();
     for part in case.context.iter().flat_map(|many| &many.0) {
         let keys = match part {
-            Yaml::String(name) => file
-                .contexts
-                .get(name)
-                .ok_or_else(|| format!("no context is called `{name}`"))?
-                .clone(),
+            Yaml::String(name) => {
+                file.contexts.get(name).ok_or_else(|| format!("unknown context `{name}`"))?.clone()
+            }
             Yaml::Mapping(_) => serde_yaml_ng::from_value::<OrderedMap<Yaml>>(part.clone())
-                .map_err(|e| format!("the context: {e}"))?,
-            _ => return Err("a context is a name or a mapping of keys".to_owned().into()),
+                .map_err(|e| format!("invalid context: {e}"))?,
+            _ => return Err("a context must be a name or a mapping".to_owned().into()),
         };
         insert(&mut context, &keys)?;
     }
@@ -168,7 +167,7 @@ fn insert(context: &mut Context, keys: &OrderedMap<Yaml>) -> Result<(), ResolveE
             one => scalar(one).map(Value::One),
         };
         let value = value.ok_or_else(|| {
-            format!("the value of `{key}` must be a text, a number, a boolean, or a list of them")
+            format!("the value of `{key}` must be a string, number, boolean or a list of those")
         })?;
         context.insert(key, value);
     }
@@ -270,9 +269,7 @@ impl PolicyResolver<'_> {
         let resource = case.resource.as_ref().and_then(|r| r.0.first()).map_or("*", String::as_str);
         match (&case.resource_policy, &case.trust_policy) {
             (Some(_), Some(_)) => {
-                Err("a resource has either a `resource_policy` or a `trust_policy`"
-                    .to_owned()
-                    .into())
+                Err("`resource_policy` and `trust_policy` are mutually exclusive".to_owned().into())
             }
             (Some(value), None) => {
                 let source = |_: &str| Ok(PolicySource::Resource(resource.into()));

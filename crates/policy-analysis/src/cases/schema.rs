@@ -210,7 +210,7 @@ pub(crate) enum KindSpec {
 #[derive(Clone, Debug)]
 pub(crate) enum PrincipalRef {
     Text(String),
-    Whole(Box<PrincipalSpec>),
+    Inline(Box<PrincipalSpec>),
 }
 
 impl<'de> Deserialize<'de> for PrincipalRef {
@@ -227,7 +227,7 @@ impl<'de> Deserialize<'de> for PrincipalRef {
             // An untagged enum would lose the line numbers of errors.
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<PrincipalRef, A::Error> {
                 PrincipalSpec::deserialize(MapAccessDeserializer::new(map))
-                    .map(|spec| PrincipalRef::Whole(Box::new(spec)))
+                    .map(|spec| PrincipalRef::Inline(Box::new(spec)))
             }
         }
         deserializer.deserialize_any(Reader)
@@ -257,7 +257,7 @@ impl<'de> Deserialize<'de> for OneOrMany<String> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = |value: Yaml| match value {
             Yaml::String(text) => Ok(text),
-            _ => Err(serde::de::Error::custom("a text was expected, or a list of texts")),
+            _ => Err(serde::de::Error::custom("expected a string or a list of strings")),
         };
         let many = OneOrMany::<Yaml>::deserialize(deserializer)?;
         many.0.into_iter().map(text).collect::<Result<_, _>>().map(Self)
@@ -292,7 +292,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for OrderedMap<T> {
                 let mut entries = OrderedMap(Vec::new());
                 while let Some(name) = map.next_key::<String>()? {
                     if entries.get(&name).is_some() {
-                        let message = format!("`{name}` stands here twice");
+                        let message = format!("duplicate key `{name}`");
                         return Err(serde::de::Error::custom(message));
                     }
                     let value = map.next_value()?;

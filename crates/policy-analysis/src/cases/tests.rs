@@ -8,7 +8,7 @@ use super::*;
 fn fake_loader(files: &[(&str, &str)]) -> impl Fn(&str) -> Result<String, String> {
     let files: BTreeMap<String, String> =
         files.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
-    move |name| files.get(name).cloned().ok_or_else(|| format!("`{name}` is not here"))
+    move |name| files.get(name).cloned().ok_or_else(|| format!("`{name}` not found"))
 }
 
 fn run_one(text: &str) -> CaseResult {
@@ -45,7 +45,8 @@ fn unknown_field_error_has_location() {
         "{in_case}"
     );
     let in_principal = parse_error(
-        "cases:\n  - name: first\n    principal:\n      arn: anonymous\n      tag: {}\n    expect: allowed\n",
+        "cases:\n  - name: first\n    principal:\n      arn: anonymous\n      tag: {}\n    \
+         expect: allowed\n",
     );
     assert!(
         in_principal.starts_with("f.yaml:5: case `first`: unknown field `tag`"),
@@ -65,34 +66,34 @@ fn unknown_field_error_has_location() {
 fn rejects_invalid_files() {
     for (text, expected) in [
         ("cases:\n  - expect: allowed\n", "f.yaml: case 1 has no name"),
-        ("cases:\n  - name: a\n", "f.yaml:2: case `a`: it says not what to `expect`"),
+        ("cases:\n  - name: a\n", "f.yaml:2: case `a`: missing `expect`"),
         (
             "cases:\n  - {name: a, expect: allowed}\n  - {name: a, expect: allowed}\n",
-            "f.yaml:2: case `a`: another case has this name",
+            "f.yaml:2: case `a`: duplicate case name",
         ),
-        ("defaults: {name: a}\ncases: []\n", "f.yaml: `defaults` can't have a `name`"),
+        ("defaults: {name: a}\ncases: []\n", "f.yaml: `defaults` must not have a `name`"),
         ("cases:\n  - {name: a, expect: maybe}\n", "f.yaml:2: case `a`: unknown variant `maybe`"),
         (
             "cases:\n  - {name: a, expect: allowed, document: {}}\n",
-            "f.yaml:2: case `a`: a `document` is `malformed` or `wellFormed`",
+            "f.yaml:2: case `a`: a `document` case must expect `malformed` or `wellFormed`",
         ),
         (
             "cases:\n  - {name: a, expect: malformed}\n",
-            "f.yaml:2: case `a`: only a `document` is `malformed` or `wellFormed`",
+            "f.yaml:2: case `a`: `malformed` and `wellFormed` require a `document`",
         ),
         (
             "cases:\n  - {name: a, expect: allowed, finds: X}\n",
-            "f.yaml:2: case `a`: `error`, `finds` and `does_not_find` are about a `document`",
+            "f.yaml:2: case `a`: `error`, `finds` and `does_not_find` require a `document`",
         ),
         (
             "cases:\n  - {name: a, expect: wellFormed, document: {}, error: {line: 1}}\n",
-            "f.yaml:2: case `a`: a document with an `error` is `malformed`",
+            "f.yaml:2: case `a`: `error` requires `expect: malformed`",
         ),
         (
             "cases:\n  - {name: a, expect: malformed, document: {}, finds: X}\n",
-            "f.yaml:2: case `a`: there are no findings on a document that is `malformed`",
+            "f.yaml:2: case `a`: `finds` and `does_not_find` require `expect: wellFormed`",
         ),
-        ("policies: {a: {}, a: {}}\ncases: []\n", "f.yaml:1: policies: `a` stands here twice"),
+        ("policies: {a: {}, a: {}}\ncases: []\n", "f.yaml:1: policies: duplicate key `a`"),
         ("cases: [", "f.yaml:2:"),
     ] {
         let found = parse_error(text);
@@ -121,7 +122,8 @@ cases:
     let loader = fake_loader(&[
         (
             "reads.json",
-            r#"{"Statement": {"Sid": "File", "Effect": "Allow", "Action": "s3:Get*", "Resource": "*"}}"#,
+            r#"{"Statement": {"Sid": "File", "Effect": "Allow", "Action": "s3:Get*",
+                "Resource": "*"}}"#,
         ),
         (
             "reads.yaml",
@@ -137,24 +139,25 @@ cases:
 #[test]
 fn invalid_policy_fails_only_its_case() {
     for (identity, expected) in [
-        ("nobody", "no policy is called `nobody`"),
-        ("{file: gone.json}", "`gone.json` is not here"),
-        ("{file: [1]}", "`file` must be the name of a file"),
+        ("missing", "unknown policy `missing`"),
+        ("{file: gone.json}", "`gone.json` not found"),
+        ("{file: [1]}", "`file` must be a file name"),
         (
             "arn:aws:iam::aws:policy/NoSuch",
-            "AWS publishes no policy `arn:aws:iam::aws:policy/NoSuch`",
+            "unknown AWS managed policy `arn:aws:iam::aws:policy/NoSuch`",
         ),
-        ("12", "a policy is a name, a mapping, or JSON in a text"),
-        ("{1: 2}", "a member of a policy must be named by a text"),
+        ("12", "a policy must be a name, a mapping or a JSON string"),
+        ("{1: 2}", "policy keys must be strings"),
         (
             "{Statement: []}",
-            "policy `identity-1` can't be read: Syntax errors in policy. Line 1, column 15: expected at least one statement",
+            "invalid policy `identity-1`: Syntax errors in policy. Line 1, column 15: expected \
+             at least one statement",
         ),
     ] {
         let found = mismatches(&single_case(&format!(
             "identity: {identity}\naction: a:b\nexpect: implicitDeny"
         )));
-        let expected = format!("the case | implicitDeny | it can't be decided: {expected}");
+        let expected = format!("the case | implicitDeny | could not be evaluated: {expected}");
         assert!(found.len() == 1 && found[0].starts_with(&expected), "{identity}: {found:?}");
     }
 }
@@ -163,15 +166,15 @@ fn invalid_policy_fails_only_its_case() {
 fn incomplete_case_fails() {
     for (lines, expected) in [
         ("expect: allowed", "the case has no `action`"),
-        ("action: get\nexpect: allowed", "`get` is not an action"),
-        ("action: []\nexpect: allowed", "a case asks 1 to 10000 requests, this one 0"),
-        ("action: a:b\nresource_account: x\nexpect: allowed", "`x` is not an account id"),
-        ("action: a:b\ncontext: home\nexpect: allowed", "no context is called `home`"),
-        ("action: a:b\ncontext: 7\nexpect: allowed", "a context is a name or a mapping of keys"),
-        ("action: a:b\ncontext: {k: {a: b}}\nexpect: allowed", "the value of `k` must be a text"),
+        ("action: get\nexpect: allowed", "invalid action `get`"),
+        ("action: []\nexpect: allowed", "a case must have 1 to 10000 requests, but this one has 0"),
+        ("action: a:b\nresource_account: x\nexpect: allowed", "invalid account ID `x`"),
+        ("action: a:b\ncontext: home\nexpect: allowed", "unknown context `home`"),
+        ("action: a:b\ncontext: 7\nexpect: allowed", "a context must be a name or a mapping"),
+        ("action: a:b\ncontext: {k: {a: b}}\nexpect: allowed", "the value of `k` must be a string"),
         (
             "action: a:b\nresource_policy: {}\ntrust_policy: {}\nexpect: allowed",
-            "a resource has either a `resource_policy` or a `trust_policy`",
+            "`resource_policy` and `trust_policy` are mutually exclusive",
         ),
     ] {
         let found = mismatches(&single_case(lines));
@@ -182,8 +185,9 @@ fn incomplete_case_fails() {
 #[test]
 fn evaluates_each_action_and_resource_pair() {
     let text = single_case(
-        "identity: {Statement: {Effect: Allow, Action: \"s3:Get*\", Resource: \"arn:aws:s3:::a\"}}\n\
-                    action: [s3:GetA, s3:PutA]\nresource: [\"arn:aws:s3:::a\", \"arn:aws:s3:::b\"]\nexpect: allowed",
+        "identity: {Statement: {Effect: Allow, Action: \"s3:Get*\", Resource: \
+         \"arn:aws:s3:::a\"}}\naction: [s3:GetA, s3:PutA]\nresource: [\"arn:aws:s3:::a\", \
+         \"arn:aws:s3:::b\"]\nexpect: allowed",
     );
     assert_eq!(
         mismatches(&text),
@@ -199,16 +203,16 @@ fn evaluates_each_action_and_resource_pair() {
 fn compares_decided_by_and_sids() {
     let case = |expected: &str| {
         mismatches(&single_case(&format!(
-            "identity: {{Statement: {{Sid: All, Effect: Allow, Action: \"*\", Resource: \"*\"}}}}\n\
-             boundary: {{Statement: {{Sid: Ec2, Effect: Allow, Action: \"ec2:*\", Resource: \"*\"}}}}\n{expected}"
+            "identity: {{Statement: {{Sid: All, Effect: Allow, Action: \"*\", Resource: \
+             \"*\"}}}}\nboundary: {{Statement: {{Sid: Ec2, Effect: Allow, Action: \"ec2:*\", \
+             Resource: \"*\"}}}}\n{expected}"
         )))
     };
     assert!(case("action: s3:GetA\nexpect: implicitDeny\ndecided_by: boundary").is_empty());
     assert_eq!(
         case("action: s3:GetA\nexpect: implicitDeny\ndecided_by: identity"),
-        [
-            "s3:GetA on * | implicitDeny by identity-based policy | implicitDeny by permissions boundary"
-        ]
+        ["s3:GetA on * | implicitDeny by identity-based policy | implicitDeny by permissions \
+             boundary"]
     );
     assert!(case("action: ec2:A\nexpect: allowed\nsids: [Ec2, All]").is_empty());
     assert_eq!(
@@ -227,7 +231,7 @@ fn known_failure_must_fail() {
     assert!(matches!(result.verdict, Verdict::Known { ref reason, .. } if reason == "not yet"));
     assert_eq!(
         mismatches(&single_case("action: a:b\nexpect: implicitDeny\nknown: not yet")),
-        ["the case | to fail, as is known: not yet | it passed: take `known` out"]
+        ["the case | a known failure: not yet | it passed; remove `known`"]
     );
 }
 
@@ -235,7 +239,8 @@ fn known_failure_must_fail() {
 fn compares_error_position_and_text() {
     let case = |expected: &str| {
         mismatches(&format!(
-            "cases:\n  - name: it\n    document: |\n      {{\"Statement\":\n        {{\"Effect\": \"allow\"}}}}\n    {expected}\n"
+            "cases:\n  - name: it\n    document: |\n      {{\"Statement\":\n        \
+             {{\"Effect\": \"allow\"}}}}\n    {expected}\n"
         ))
     };
     assert!(case("expect: malformed").is_empty());
@@ -264,7 +269,8 @@ fn compares_error_position_and_text() {
 fn parses_and_lints_document_by_kind() {
     let case = |lines: &str| {
         mismatches(&format!(
-            "cases:\n  - {{name: it, document: {{Statement: {{Effect: Allow, Principal: \"*\", Action: \"*\", Resource: \"*\"}}}}, {lines}}}\n"
+            "cases:\n  - {{name: it, document: {{Statement: {{Effect: Allow, Principal: \"*\", \
+             Action: \"*\", Resource: \"*\"}}}}, {lines}}}\n"
         ))
     };
     assert!(case("kind: resource, expect: wellFormed, finds: [MISSING_VERSION]").is_empty());
@@ -289,12 +295,15 @@ fn request_defaults_skip_documents() {
     let report = run("f.yaml", &text, &fake_loader(&[])).unwrap();
     let verdicts: Vec<bool> =
         report.results.iter().map(|r| matches!(r.verdict, Verdict::Failed { .. })).collect();
-    assert_eq!(verdicts, [true, true], "both pass, though `known` says that they fail");
+    assert_eq!(verdicts, [true, true], "both cases pass despite being marked `known`");
 }
 
 #[test]
 fn context_precedence() {
-    let text = "contexts:\n  base: {k: one, l: [a, b]}\ncases:\n  - name: it\n    principal:\n      arn: arn:aws:iam::111122223333:user/ada\n      session: {aws:SourceIdentity: ada}\n    context: [base, {K: two, aws:SourceIdentity: mallory}]\n    action: a:b\n    expect: implicitDeny\n";
+    let text = "contexts:\n  base: {k: one, l: [a, b]}\ncases:\n  - name: it\n    \
+         principal:\n      arn: arn:aws:iam::111122223333:user/ada\n      session: \
+         {aws:SourceIdentity: ada}\n    context: [base, {K: two, aws:SourceIdentity: \
+         mallory}]\n    action: a:b\n    expect: implicitDeny\n";
     let file = CaseFile::parse("f.yaml", text).unwrap();
     let loader = fake_loader(&[]);
     let (name, resolved) = file.resolved_cases(&loader).next().unwrap();
@@ -309,7 +318,7 @@ fn context_precedence() {
         Some(&["ada".to_owned()][..])
     );
     let invalid = text.replace("session: {aws:SourceIdentity: ada}", "session: {s3:prefix: x}");
-    let expected = "no session has a key `s3:prefix`: it belongs to the context";
+    let expected = "`s3:prefix` is not a session key; move it to `context`";
     assert!(mismatches(&invalid)[0].contains(expected), "{:?}", mismatches(&invalid));
 }
 
@@ -335,7 +344,8 @@ fn builds_principals_from_specs() {
             "AROA1234567890EXAMPLE:s",
         ),
         (
-            "{arn: 'arn:aws:sts::111122223333:assumed-role/r/s', role: 'arn:aws:iam::111122223333:role/p/r'}",
+            "{arn: 'arn:aws:sts::111122223333:assumed-role/r/s', role: \
+             'arn:aws:iam::111122223333:role/p/r'}",
             "arn:aws:sts::111122223333:assumed-role/r/s",
             "arn:aws:iam::111122223333:role/p/r",
             "AROA1234567890EXAMPLE:s",
@@ -356,7 +366,8 @@ fn builds_principals_from_specs() {
             (arn, principal_arn, user_id)
         );
     }
-    let guest = "{arn: 'arn:aws:sts::111122223333:federated-user/g', user: 'arn:aws:iam::111122223333:user/p/ada'}";
+    let guest = "{arn: 'arn:aws:sts::111122223333:federated-user/g', user: \
+         'arn:aws:iam::111122223333:user/p/ada'}";
     let spec: PrincipalSpec = serde_yaml_ng::from_str(guest).unwrap();
     assert_eq!(&*spec.principal().unwrap().entity_arn, "arn:aws:iam::111122223333:user/p/ada");
 }
@@ -375,8 +386,10 @@ fn rejects_invalid_principals() {
         "{arn: 'arn:aws:sts::111122223333:assumed-role/r/'}",
         "{arn: 'arn:aws:sts::111122223333:assumed-role/p/r/s'}",
         "{arn: 'arn:aws:s3:::photos'}",
-        "{arn: 'arn:aws:sts::111122223333:assumed-role/r/s', role: 'arn:aws:iam::111122223333:role/other'}",
-        "{arn: 'arn:aws:sts::111122223333:federated-user/g', user: 'arn:aws:iam::444455556666:user/ada'}",
+        "{arn: 'arn:aws:sts::111122223333:assumed-role/r/s', role: \
+         'arn:aws:iam::111122223333:role/other'}",
+        "{arn: 'arn:aws:sts::111122223333:federated-user/g', user: \
+         'arn:aws:iam::444455556666:user/ada'}",
     ] {
         let parsed: PrincipalSpec = serde_yaml_ng::from_str(spec).unwrap();
         assert!(parsed.principal().is_err(), "{spec}");
@@ -385,18 +398,20 @@ fn rejects_invalid_principals() {
 
 #[test]
 fn converts_yaml_to_json() {
-    let yaml = "Version: 2012-10-17\nStatement: {Sid: \"a\\\"b\\\\c\\n\\t\\u0007é\", n: [1, 1.5, true, null]}";
+    let yaml = "Version: 2012-10-17\nStatement: {Sid: \"a\\\"b\\\\c\\n\\t\\u0007é\", n: [1, 1.5, \
+         true, null]}";
     let json = policy_text(yaml).unwrap();
     assert_eq!(
         json,
-        "{\"Version\": \"2012-10-17\", \"Statement\": {\"Sid\": \"a\\\"b\\\\c\\n\\t\\u0007é\", \"n\": [1, 1.5, true, null]}}"
+        "{\"Version\": \"2012-10-17\", \"Statement\": {\"Sid\": \"a\\\"b\\\\c\\n\\t\\u0007é\", \
+         \"n\": [1, 1.5, true, null]}}"
     );
     let parsed: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert_eq!(parsed["Statement"]["Sid"], "a\"b\\c\n\t\u{7}é");
     assert_eq!(
         policy_text(" {not json").unwrap(),
         " {not json",
-        "what looks like JSON is left to the parser"
+        "text that looks like JSON is passed through"
     );
     assert!(policy_text("just a text").is_err());
     assert!(policy_text("a: !tag {b: c}").is_err());
@@ -405,7 +420,9 @@ fn converts_yaml_to_json() {
 #[test]
 fn failure_output_includes_explanation() {
     let text = format!(
-        "source: The Page\ncases:\n  - name: it\n    {ADA}\n    identity: {{Statement: {{Sid: Gets, Effect: Allow, Action: \"s3:Get*\", Resource: \"arn:aws:s3:::b\"}}}}\n    action: s3:GetA\n    resource: arn:aws:s3:::a\n    expect: allowed\n"
+        "source: The Page\ncases:\n  - name: it\n    {ADA}\n    identity: {{Statement: {{Sid: \
+         Gets, Effect: Allow, Action: \"s3:Get*\", Resource: \"arn:aws:s3:::b\"}}}}\n    action: \
+         s3:GetA\n    resource: arn:aws:s3:::a\n    expect: allowed\n"
     );
     assert_eq!(
         run_one(&text).to_string(),
@@ -413,21 +430,24 @@ fn failure_output_includes_explanation() {
   s3:GetA on arn:aws:s3:::a
     expected: allowed
     actual:   implicitDeny
-      User: arn:aws:iam::111122223333:user/ada is not authorized to perform: s3:GetA on resource: arn:aws:s3:::a because no identity-based policy allows the s3:GetA action
-      Why: `Gets` of user/ada/identity-1 (line 1, column 15) would allow it, but its Resource does not match:
+      User: arn:aws:iam::111122223333:user/ada is not authorized to perform: s3:GetA on \
+         resource: arn:aws:s3:::a because no identity-based policy allows the s3:GetA action
+      Reason: `Gets` in user/ada/identity-1 (line 1, column 15) would allow the request, but its \
+         Resource element does not match:
              policy:  Resource `arn:aws:s3:::b`
              request: `arn:aws:s3:::a`
-      What would allow it (tried: it does):
-        - in user/ada/identity-1, add this statement:
+      To allow this request, make the following change (verified by simulation):
+        - In user/ada/identity-1, add the following statement:
             {
               \"Effect\": \"Allow\",
               \"Action\": \"s3:GetA\",
               \"Resource\": \"arn:aws:s3:::a\"
             }
-      All seven checks:
-        NO  identity-based policy: does not allow
-              `Gets` of user/ada/identity-1 (line 1, column 15) would allow, but: see above
-        --  none: resource control policy, service control policy, VPC endpoint policy, resource-based policy, permissions boundary, session policy
+      Results by policy type:
+        FAIL  identity-based policy: implicit deny
+              `Gets` in user/ada/identity-1 (line 1, column 15) does not match (see above)
+        SKIP  not present: resource control policy, service control policy, VPC endpoint policy, \
+         resource-based policy, permissions boundary, session policy
 "
     );
 }
@@ -465,7 +485,9 @@ fn junit_escapes_special_characters() {
   <testsuite name=\"team/photos.yaml\" tests=\"3\" failures=\"1\" skipped=\"1\">
     <testcase classname=\"team.photos\" name=\"it&apos;s &quot;so&quot;\"/>
     <testcase classname=\"team.photos\" name=\"&lt;&amp;&gt;\">
-      <failure message=\"a &amp; b: expected &lt;allowed&gt;, actual de\u{fffd}nied&#10;\">FAILED: &lt;&amp;&gt;&#10;  a &amp; b&#10;    expected: &lt;allowed&gt;&#10;    actual:   de\u{fffd}nied&#10;  &#10;</failure>
+      <failure message=\"a &amp; b: expected &lt;allowed&gt;, actual \
+         de\u{fffd}nied&#10;\">FAILED: &lt;&amp;&gt;&#10;  a &amp; b&#10;    expected: \
+         &lt;allowed&gt;&#10;    actual:   de\u{fffd}nied&#10;  &#10;</failure>
     </testcase>
     <testcase classname=\"team.photos\" name=\"later\">
       <skipped message=\"not yet\"/>

@@ -33,7 +33,8 @@ pub struct AppliedFix {
 /// use tidegate_policy::PolicyKind;
 /// use tidegate_policy_analysis::apply_fixes;
 ///
-/// let text = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": ["s3:*", "s3:GetObject"], "Resource": "*"}}"#;
+/// let text = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow",
+///     "Action": ["s3:*", "s3:GetObject"], "Resource": "*"}}"#;
 /// let fixed = apply_fixes(text, PolicyKind::Identity);
 /// assert!(fixed.text.contains(r#""Action": ["s3:*"], "#));
 /// assert!(fixed.applied.iter().all(|fix| fix.preserves_meaning));

@@ -15,18 +15,18 @@ pub(super) fn check_statement(
     earlier: &[Statement],
     diagnostics: &mut Diagnostics,
 ) {
-    let check_statement = view.statement;
+    let statement = view.statement;
     // Compare everything except the `Sid` and the span.
     let same = |other: &Statement| {
-        check_statement.effect == other.effect
-            && check_statement.principals == other.principals
-            && check_statement.actions == other.actions
-            && check_statement.resources == other.resources
-            && check_statement.conditions == other.conditions
+        statement.effect == other.effect
+            && statement.principals == other.principals
+            && statement.actions == other.actions
+            && statement.resources == other.resources
+            && statement.conditions == other.conditions
     };
     if earlier.iter().take(COMPARED_MAX).any(same) {
-        let sid = check_statement.sid.as_deref().unwrap_or_default();
-        diagnostics.add(LintCode::RedundantStatement, check_statement.span, sid);
+        let sid = statement.sid.as_deref().unwrap_or_default();
+        diagnostics.add(LintCode::RedundantStatement, statement.span, sid);
     }
 }
 

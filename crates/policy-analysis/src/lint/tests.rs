@@ -7,7 +7,7 @@ use super::*;
 
 mod cases;
 
-use cases::{CASES, LENGTHS};
+use cases::{LENGTHS, all_cases};
 
 /// Wraps a bare statement in a policy. Full policies are returned unchanged.
 fn policy(text: &str) -> String {
@@ -19,7 +19,7 @@ fn policy(text: &str) -> String {
 
 /// Returns a policy that triggers each code.
 pub(super) fn triggering_policies() -> impl Iterator<Item = (PolicyKind, String)> {
-    CASES.iter().map(|case| (case.kind, policy(case.raises)))
+    all_cases().map(|case| (case.kind, policy(case.raises)))
 }
 
 fn codes(findings: &[Finding]) -> Vec<LintCode> {
@@ -28,7 +28,7 @@ fn codes(findings: &[Finding]) -> Vec<LintCode> {
 
 #[test]
 fn cases_trigger_and_near_misses_do_not() {
-    for case in CASES {
+    for case in all_cases() {
         let (raises, near_miss) = (policy(case.raises), policy(case.near_miss));
         let found = codes(&lint_text(&raises, case.kind));
         let expected = match case.code {
@@ -37,14 +37,19 @@ fn cases_trigger_and_near_misses_do_not() {
             code => vec![code],
         };
         assert_eq!(found, expected, "{raises}");
-        assert_eq!(codes(&lint_text(&near_miss, case.kind)), [], "near {}: {near_miss}", case.code);
+        assert_eq!(
+            codes(&lint_text(&near_miss, case.kind)),
+            [],
+            "near miss for {}: {near_miss}",
+            case.code
+        );
     }
 }
 
 #[test]
 fn fixes_resolve_findings_cleanly() {
     let mut fixed = BTreeSet::new();
-    for case in CASES {
+    for case in all_cases() {
         let text = policy(case.raises);
         for finding in lint_text(&text, case.kind) {
             let Some(fix) = &finding.fix else { continue };
@@ -58,7 +63,7 @@ fn fixes_resolve_findings_cleanly() {
             fixed.insert(finding.code);
         }
     }
-    assert_eq!(fixed.len(), 19, "codes whose finding suggests a change: {fixed:?}");
+    assert_eq!(fixed.len(), 19, "codes with a suggested fix: {fixed:?}");
 }
 
 /// Returns the replacement suggested by the only finding for this condition.
@@ -103,7 +108,11 @@ fn suggests_canonical_cidr() {
     assert_eq!(block("::ffff:203.0.113.9/120"), improved("203.0.113.0/24"));
     assert_eq!(block("::ffff:203.0.113.9"), (vec![], None));
     assert_eq!(block("::ffff:203.0.113.0/120"), (vec![], None));
-    assert_eq!(block("10.0.0.0/8"), (vec![], None), "nodes run in networks of their own");
+    assert_eq!(
+        block("10.0.0.0/8"),
+        (vec![], None),
+        "private ranges are valid in self-hosted deployments"
+    );
     assert_eq!(block("::ffff:203.0.113.9/64"), improved("::/64"));
 }
 
@@ -162,12 +171,12 @@ fn fix_ignores_invalid_span() {
 #[test]
 fn every_code_has_a_case() {
     let with_case: BTreeSet<LintCode> =
-        CASES.iter().map(|case| case.code).chain(LENGTHS.iter().map(|length| length.0)).collect();
+        all_cases().map(|case| case.code).chain(LENGTHS.iter().map(|length| length.0)).collect();
     let all: BTreeSet<LintCode> = LintCode::ALL.iter().copied().collect();
     assert_eq!(all.difference(&with_case).collect::<Vec<_>>(), [&LintCode::MissingVersion; 0]);
     let texts: BTreeSet<&str> = LintCode::ALL.iter().map(|code| code.as_str()).collect();
     assert_eq!((all.len(), texts.len()), (LintCode::ALL.len(), LintCode::ALL.len()));
-    assert!(LintCode::ALL.is_sorted_by_key(|code| code.level()), "the worst first");
+    assert!(LintCode::ALL.is_sorted_by_key(|code| code.level()), "codes are sorted by severity");
 }
 
 #[test]
@@ -190,14 +199,17 @@ fn size_limits_follow_each_quota() {
         assert_eq!(
             spaced,
             if counts_whitespace { vec![*code] } else { vec![] },
-            "{code} with white space"
+            "{code} with whitespace"
         );
     }
 }
 
 #[test]
 fn findings_have_correct_positions() {
-    let text = "{\n  \"Statement\": [\n    {\"Effect\": \"Allow\", \"Action\": \"s3:*\", \"Resource\": \"*\"},\n    {\n      \"Effect\": \"Allow\",\n      \"Action\": [\"iam:GetRole\", \"iam:PassRole\"],\n      \"Resource\": \"*\",\n      \"Condition\": {\"Bool\": {\"aws:SecureTransport\": [\"yes\"]}}\n    }\n  ]\n}";
+    let text = "{\n  \"Statement\": [\n    {\"Effect\": \"Allow\", \"Action\": \"s3:*\", \
+         \"Resource\": \"*\"},\n    {\n      \"Effect\": \"Allow\",\n      \"Action\": \
+         [\"iam:GetRole\", \"iam:PassRole\"],\n      \"Resource\": \"*\",\n      \"Condition\": \
+         {\"Bool\": {\"aws:SecureTransport\": [\"yes\"]}}\n    }\n  ]\n}";
     let found: Vec<String> =
         lint_text(text, PolicyKind::Identity).iter().map(ToString::to_string).collect();
     assert_eq!(
@@ -209,7 +221,7 @@ fn findings_have_correct_positions() {
         ]
     );
     // In every case, the span must contain the subject.
-    for case in CASES {
+    for case in all_cases() {
         let text = policy(case.raises);
         for finding in lint_text(&text, case.kind) {
             let (start, end) = (finding.span.start, finding.span.end);
@@ -237,7 +249,7 @@ fn parse_error_is_single_finding() {
 #[test]
 fn mutated_text_never_panics() {
     let mut parsed = 0;
-    for (number, case) in CASES.iter().enumerate() {
+    for (number, case) in all_cases().enumerate() {
         let text = policy(case.raises);
         for start in (number % 13..text.len()).step_by(13) {
             let end = (start + 1 + start % 5).min(text.len());
@@ -258,10 +270,14 @@ fn mutated_text_never_panics() {
                     "{mutated}"
                 );
             }
-            assert_eq!(findings, lint_text(&mutated, case.kind), "twice the same: {mutated}");
+            assert_eq!(
+                findings,
+                lint_text(&mutated, case.kind),
+                "linting is not deterministic: {mutated}"
+            );
         }
     }
-    assert!(parsed > 100, "policies that can be read: {parsed}");
+    assert!(parsed > 100, "too few mutations parsed: {parsed}");
 }
 
 /// Finding counts for all AWS managed policies. AWS's reference lags behind them, so unknown names
@@ -369,5 +385,5 @@ fn reference_doc_lists_all_codes() {
     let titles = ["Errors", "Security warnings", "Warnings", "Suggestions"];
     let found: Vec<&str> =
         document.lines().filter_map(|l| l.strip_prefix("## ")?.split(':').next()).collect();
-    assert_eq!(found, titles, "a list for each level");
+    assert_eq!(found, titles, "one section per level");
 }

@@ -100,7 +100,7 @@ fn check_literal_wildcard(
     }
 }
 
-/// Returns the `Like` form of an operator. There is none for the `Like` operators.
+/// Returns the `Like` form of an operator. There is none for the `IgnoreCase` operators.
 fn like_operator(operator: Operator) -> Option<String> {
     let name = operator.to_string().replace("StringEquals", "StringLike");
     let name = name.replace("StringNotEquals", "StringNotLike");

@@ -54,29 +54,30 @@ pub struct Member {
 #[derive(Debug, thiserror::Error)]
 pub enum AccountError {
     /// No account ID was given, and there are no principals to infer it from.
-    #[error("the account can't be told: nobody is in the dump")]
-    NoAccount,
+    #[error("cannot determine the account ID: the account details have no users or roles")]
+    UnknownAccount,
     /// The ARN belongs to another account or is not a user or role.
-    #[error("`{0}` is no user or role of the account")]
-    Stranger(String),
+    #[error("`{0}` is not a user or role in this account")]
+    ForeignPrincipal(String),
     /// An attached policy is neither in the account details nor managed by AWS.
     #[error(
-        "`{arn}` is attached to `{to}`, and its document is neither in the dump nor among those of AWS"
+        "`{arn}` is attached to `{to}`, but is not in the account details and is not an AWS \
+         managed policy"
     )]
-    NoPolicy {
+    MissingPolicy {
         /// The policy's ARN.
         arn: String,
         /// The user, group or role that it is attached to.
         to: String,
     },
     /// A user belongs to an unknown group.
-    #[error("the group `{group}` of `{user}` is not in the dump")]
-    NoGroup { group: String, user: String },
+    #[error("the group `{group}` of `{user}` is not in the account details")]
+    MissingGroup { group: String, user: String },
     /// An ARN is malformed.
     #[error(transparent)]
     Arn(#[from] ArnError),
     /// A policy failed to parse.
-    #[error("policy `{name}` can't be read: {source}")]
+    #[error("invalid policy `{name}`: {source}")]
     Policy { name: String, source: PolicyError },
 }
 
@@ -92,7 +93,7 @@ impl Account {
         let arns = details.user_detail_list.iter().map(|user| &user.arn);
         let mut arns = arns.chain(details.role_detail_list.iter().map(|role| &role.arn));
         let first = || Arn::parse(arns.next()?).ok()?.account_id();
-        let id = id.or_else(first).ok_or(AccountError::NoAccount)?;
+        let id = id.or_else(first).ok_or(AccountError::UnknownAccount)?;
         let mut reader =
             AccountCompiler { details, id, managed: BTreeMap::new(), groups: BTreeMap::new() };
         reader.read_groups()?;
@@ -244,7 +245,7 @@ impl AccountCompiler<'_> {
         )?;
         for group in &user.group_list {
             let found = self.groups.get(&group.to_ascii_lowercase());
-            let found = found.ok_or_else(|| AccountError::NoGroup {
+            let found = found.ok_or_else(|| AccountError::MissingGroup {
                 group: group.clone(),
                 user: user.arn.clone(),
             })?;
@@ -326,7 +327,7 @@ impl AccountCompiler<'_> {
             (Some(version), _) => version.document.clone(),
             (None, Some(published)) => Document(published.document.to_string()),
             (None, None) => {
-                return Err(AccountError::NoPolicy {
+                return Err(AccountError::MissingPolicy {
                     arn: arn.to_owned(),
                     to: owner_name.to_owned(),
                 });
@@ -346,7 +347,7 @@ impl AccountCompiler<'_> {
     /// Splits a `user` or `role` ARN of this account into path and name.
     fn path_and_name(&self, text: &str, kind: &str) -> Result<(String, String), AccountError> {
         let arn = Arn::parse(text)?;
-        let foreign = || AccountError::Stranger(text.to_owned());
+        let foreign = || AccountError::ForeignPrincipal(text.to_owned());
         let path_and_name = arn.resource().strip_prefix(kind).filter(|rest| rest.starts_with('/'));
         let path_and_name =
             path_and_name.filter(|_| arn.account_id() == Some(self.id)).ok_or_else(foreign)?;

@@ -82,7 +82,7 @@ impl Caller {
 
     /// Creates a caller that represents any principal of `account`.
     pub(crate) fn any_in_account(kind: CallerKind, name: &str, account: AccountId) -> Self {
-        let principal = Principal::user(account, "/", "somebody", "AIDASOMEBODY");
+        let principal = Principal::user(account, "/", "some-user", "AIDASOMEUSER");
         Self { kind, name: name.into(), principal, open: Unknowns::Identity }
     }
 
@@ -154,7 +154,7 @@ impl Caller {
             _ => return None,
         };
         let principal = spec.principal().ok()?;
-        Some(Self { kind, name: text.into(), principal, open: Unknowns::Facts })
+        Some(Self { kind, name: text.into(), principal, open: Unknowns::Attributes })
     }
 }
 

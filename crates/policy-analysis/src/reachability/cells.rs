@@ -17,18 +17,18 @@ use super::glob::{Glob, Step};
 pub(crate) enum CharClass {
     Any,
     /// Any character within an ARN field.
-    InPart,
-    Is(char),
-    Like(char),
+    NotColon,
+    Exact(char),
+    IgnoreCase(char),
 }
 
 impl CharClass {
     fn matches(self, c: char) -> bool {
         match self {
             Self::Any => true,
-            Self::InPart => c != ':',
-            Self::Is(expected) => c == expected,
-            Self::Like(expected) => c.to_lowercase().eq(expected.to_lowercase()),
+            Self::NotColon => c != ':',
+            Self::Exact(expected) => c == expected,
+            Self::IgnoreCase(expected) => c.to_lowercase().eq(expected.to_lowercase()),
         }
     }
 }
@@ -60,12 +60,12 @@ impl Matcher {
 
     /// Creates a matcher for exactly `text`.
     pub(crate) fn literal(text: &str) -> Self {
-        Self(text.chars().map(|c| one(CharClass::Is(c))).collect())
+        Self(text.chars().map(|c| one(CharClass::Exact(c))).collect())
     }
 
     /// Creates a case-insensitive matcher for `text`.
     pub(crate) fn literal_ignore_case(text: &str) -> Self {
-        Self(text.chars().map(|c| one(CharClass::Like(c))).collect())
+        Self(text.chars().map(|c| one(CharClass::IgnoreCase(c))).collect())
     }
 
     /// Creates a matcher that compares field by field, like the ARN operators. Returns `None` if
@@ -73,7 +73,7 @@ impl Matcher {
     pub(crate) fn arn(glob: &Glob) -> Option<Self> {
         let mut colons = 0;
         let items = glob.steps().iter().map(|step| {
-            let class = if colons < COLONS { CharClass::InPart } else { CharClass::Any };
+            let class = if colons < COLONS { CharClass::NotColon } else { CharClass::Any };
             if *step == Step::Char(':') {
                 colons += 1;
             }
@@ -87,11 +87,11 @@ impl Matcher {
     /// prefix and a non-empty partition, service and resource.
     pub(crate) fn any_arn(strict: bool) -> Self {
         let part = |non_empty: bool| {
-            let some = non_empty.then_some(one(CharClass::InPart));
-            some.into_iter().chain([many(CharClass::InPart), one(CharClass::Is(':'))])
+            let some = non_empty.then_some(one(CharClass::NotColon));
+            some.into_iter().chain([many(CharClass::NotColon), one(CharClass::Exact(':'))])
         };
         let mut items: Vec<PatternItem> = if strict {
-            "arn:".chars().map(|c| one(CharClass::Is(c))).collect()
+            "arn:".chars().map(|c| one(CharClass::Exact(c))).collect()
         } else {
             part(false).collect()
         };
@@ -105,8 +105,8 @@ impl Matcher {
 
     /// Matches any `service:name` action.
     pub(crate) fn any_action() -> Self {
-        let part = [one(CharClass::InPart), many(CharClass::InPart)];
-        Self(part.into_iter().chain([one(CharClass::Is(':'))]).chain(part).collect())
+        let part = [one(CharClass::NotColon), many(CharClass::NotColon)];
+        Self(part.into_iter().chain([one(CharClass::Exact(':'))]).chain(part).collect())
     }
 
     pub(crate) fn matches(&self, text: &str) -> bool {
@@ -172,13 +172,13 @@ impl Matcher {
     fn next_chars(&self, state: &Positions, all: &mut BTreeSet<char>) {
         for position in state {
             match self.0.get(usize::from(*position)).map(|item| item.class) {
-                Some(CharClass::Is(c)) => {
+                Some(CharClass::Exact(c)) => {
                     all.insert(c);
                 }
-                Some(CharClass::Like(c)) => {
+                Some(CharClass::IgnoreCase(c)) => {
                     all.extend(c.to_lowercase().chain(c.to_uppercase()).chain([c]));
                 }
-                Some(CharClass::InPart) => {
+                Some(CharClass::NotColon) => {
                     all.insert(':');
                 }
                 Some(CharClass::Any) | None => {}
@@ -197,7 +197,7 @@ fn to_item(step: Step, class: CharClass) -> PatternItem {
     match step {
         Step::Star => many(class),
         Step::Any => one(class),
-        Step::Char(c) => one(CharClass::Is(c)),
+        Step::Char(c) => one(CharClass::Exact(c)),
     }
 }
 

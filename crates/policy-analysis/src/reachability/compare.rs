@@ -93,12 +93,12 @@ impl SearchLimit {
     /// Returns a human-readable description.
     pub fn description(self) -> &'static str {
         match self {
-            Self::OpenVariables => "variables stand for values that only a request has",
-            Self::Cells => "patterns tell too many texts apart",
-            Self::Values => "conditions have too many values together",
-            Self::Choices => "a search for circumstances was broken off",
-            Self::Pairs => "there are too many actions and resources",
-            Self::Callers => "callers are representatives",
+            Self::OpenVariables => "policy variables depend on the request",
+            Self::Cells => "action or resource patterns are too complex",
+            Self::Values => "conditions have too many value combinations",
+            Self::Choices => "a search for a request context was aborted",
+            Self::Pairs => "there are too many action and resource pairs",
+            Self::Callers => "only representative callers were checked",
         }
     }
 }
@@ -404,7 +404,9 @@ impl Comparer<'_> {
             compiled(found).is_some_and(|statement| {
                 let element = statement.resources.as_ref().filter(|element| !element.negated);
                 let may_match = |template| match known.resolve_pattern(template) {
-                    PatternMatch::Exact(glob) | PatternMatch::AtMost(glob) => glob.covers(&text),
+                    PatternMatch::Exact(glob) | PatternMatch::UpperBound(glob) => {
+                        glob.covers(&text)
+                    }
                     PatternMatch::Nothing => false,
                 };
                 statement.covers_action(&request)

@@ -77,16 +77,16 @@ pub(crate) fn key_dimensions(key: &Key, base: &BaseRequest, open: Unknowns) -> V
         Key::UserId if open >= Unknowns::SessionName && base.principal.kind.is_session() => {
             vec![Dimension::SessionName]
         }
-        Key::PrincipalTag(tag) if open >= Unknowns::Facts && !has_no_account => {
+        Key::PrincipalTag(tag) if open >= Unknowns::Attributes && !has_no_account => {
             vec![Dimension::PrincipalTag(tag.clone())]
         }
         Key::PrincipalOrgId | Key::PrincipalOrgPaths
-            if open >= Unknowns::Facts && !has_no_account =>
+            if open >= Unknowns::Attributes && !has_no_account =>
         {
             vec![Dimension::Organization]
         }
         Key::ResourceOrgId(name) | Key::ResourceOrgPaths(name) => {
-            let own = open >= Unknowns::Facts && !has_no_account;
+            let own = open >= Unknowns::Attributes && !has_no_account;
             own.then_some(Dimension::Organization).into_iter().chain([context(name)]).collect()
         }
         Key::CalledViaFirst(name) | Key::CalledViaLast(name) => {

@@ -161,7 +161,7 @@ struct AccessFinder<'a> {
 
 impl AccessFinder<'_> {
     /// Only the type and name of an external caller are known.
-    const OPEN: Unknowns = Unknowns::Facts;
+    const OPEN: Unknowns = Unknowns::Attributes;
 
     fn run(&self, actions: &[ActionCell], report: &mut ExternalAccessReport) {
         let compiled_statements: Vec<_> = self.statements.iter().filter_map(compiled).collect();

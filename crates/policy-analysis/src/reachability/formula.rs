@@ -226,7 +226,9 @@ impl fmt::Display for Literal {
         match &self.predicate {
             Predicate::Action(pattern) => write!(f, "action `{pattern}`"),
             Predicate::Resource { pattern, .. } => write!(f, "resource `{pattern}`"),
-            Predicate::Resolves { pattern, .. } => write!(f, "`{pattern}` has its values"),
+            Predicate::Resolves { pattern, .. } => {
+                write!(f, "the variables in `{pattern}` are set")
+            }
             Predicate::Condition { operator, key, values, .. } => {
                 write!(f, "{operator} {key} `{}`", values.join("`, `"))
             }

@@ -1,4 +1,4 @@
-//! Containment and intersection of wildcard patterns.
+//! Subset and intersection tests for wildcard patterns.
 
 use core::fmt;
 
@@ -138,8 +138,8 @@ fn fill_table(
     for left_step in core::iter::once(None).chain(first.iter().rev().copied().map(Some)) {
         let mut row = Vec::with_capacity(second.len() + 1);
         let (mut left, mut below_left) = (false, false);
-        let right_step = core::iter::once(None).chain(second.iter().rev().copied().map(Some));
-        for (right_step, under) in right_step.zip(&below) {
+        let right_steps = core::iter::once(None).chain(second.iter().rev().copied().map(Some));
+        for (right_step, under) in right_steps.zip(&below) {
             left = rule(
                 left_step,
                 right_step,

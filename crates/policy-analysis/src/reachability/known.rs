@@ -27,7 +27,7 @@ pub enum Unknowns {
     /// The role session name, and therefore `aws:userid`.
     SessionName,
     /// Principal tags and the account's organization.
-    Facts,
+    Attributes,
     /// Which principal in the account it is.
     Identity,
 }
@@ -36,8 +36,8 @@ pub enum Unknowns {
 pub(crate) enum PatternMatch {
     /// Exactly those that the glob matches.
     Exact(Glob),
-    /// A subset of those that the glob matches, because an open variable can have any value.
-    AtMost(Glob),
+    /// A subset of those that the glob matches, because a symbolic variable can have any value.
+    UpperBound(Glob),
     /// None, because a variable has no value.
     Nothing,
 }
@@ -51,7 +51,7 @@ impl PartialRequest<'_> {
                 self.open < Unknowns::SessionName
             }
             Key::PrincipalTag(_) | Key::PrincipalOrgId | Key::PrincipalOrgPaths => {
-                self.open < Unknowns::Facts
+                self.open < Unknowns::Attributes
             }
             Key::PrincipalArn | Key::PrincipalType | Key::UserId | Key::Username => {
                 self.open < Unknowns::Identity
@@ -114,6 +114,6 @@ impl PartialRequest<'_> {
             }
         }
         let glob = Glob::from_steps(steps);
-        if exact { PatternMatch::Exact(glob) } else { PatternMatch::AtMost(glob) }
+        if exact { PatternMatch::Exact(glob) } else { PatternMatch::UpperBound(glob) }
     }
 }

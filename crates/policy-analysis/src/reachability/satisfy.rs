@@ -40,23 +40,24 @@ pub(crate) fn step_limit(aborted_searches: usize) -> usize {
 
 /// A formula whose literals are replaced by indexes.
 enum IndexedFormula {
-    Known(bool),
-    Is { literal: usize, negated: bool },
-    Joined { is_conjunction: bool, parts: Vec<IndexedFormula> },
+    Constant(bool),
+    Literal { literal: usize, negated: bool },
+    Junction { is_conjunction: bool, parts: Vec<IndexedFormula> },
 }
 
 impl IndexedFormula {
     fn new(formula: &Formula, literals: &[&Literal]) -> Self {
         let index_of = |literal: &Literal| literals.iter().position(|known| *known == literal);
         let leaf = |literal: &Literal, negated| {
-            index_of(literal).map_or(Self::Known(false), |literal| Self::Is { literal, negated })
+            index_of(literal)
+                .map_or(Self::Constant(false), |literal| Self::Literal { literal, negated })
         };
         match formula {
-            Formula::True => Self::Known(true),
-            Formula::False => Self::Known(false),
+            Formula::True => Self::Constant(true),
+            Formula::False => Self::Constant(false),
             Formula::Is(literal) => leaf(literal, false),
             Formula::Not(literal) => leaf(literal, true),
-            Formula::All(parts) | Formula::Any(parts) => Self::Joined {
+            Formula::All(parts) | Formula::Any(parts) => Self::Junction {
                 is_conjunction: matches!(formula, Formula::All(_)),
                 parts: parts.iter().map(|part| Self::new(part, literals)).collect(),
             },
@@ -66,11 +67,11 @@ impl IndexedFormula {
     /// Evaluates the formula. Returns `None` if the result depends on an unassigned literal.
     fn evaluate(&self, known: &[Option<bool>]) -> Option<bool> {
         match self {
-            Self::Known(value) => Some(*value),
-            Self::Is { literal, negated } => {
+            Self::Constant(value) => Some(*value),
+            Self::Literal { literal, negated } => {
                 known.get(*literal).copied().flatten().map(|value| value != *negated)
             }
-            Self::Joined { is_conjunction, parts } => {
+            Self::Junction { is_conjunction, parts } => {
                 let mut result = Some(*is_conjunction);
                 for part in parts {
                     match part.evaluate(known) {
@@ -87,11 +88,11 @@ impl IndexedFormula {
     /// Returns an unassigned literal that the result depends on.
     fn unassigned_literal(&self, known: &[Option<bool>]) -> Option<usize> {
         match self {
-            Self::Known(_) => None,
-            Self::Is { literal, .. } => {
+            Self::Constant(_) => None,
+            Self::Literal { literal, .. } => {
                 known.get(*literal).copied().flatten().is_none().then_some(*literal)
             }
-            Self::Joined { parts, .. } => parts
+            Self::Junction { parts, .. } => parts
                 .iter()
                 .filter(|p| p.evaluate(known).is_none())
                 .find_map(|p| p.unassigned_literal(known)),

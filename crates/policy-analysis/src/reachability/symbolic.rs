@@ -237,13 +237,13 @@ impl SymbolicEvaluator<'_> {
     fn evaluate_levels(
         &mut self,
         policy_type: PolicyType,
-        evaluate_levels: &[Vec<Arc<CompiledPolicy>>],
+        levels: &[Vec<Arc<CompiledPolicy>>],
     ) -> Formula {
-        let each: Vec<Formula> = evaluate_levels
+        let each: Vec<Formula> = levels
             .iter()
             .map(|level| any_allow(&self.evaluate_policies(policy_type, level)))
             .collect();
-        if evaluate_levels.len() > LEVELS_MAX { Formula::False } else { Formula::all(each) }
+        if levels.len() > LEVELS_MAX { Formula::False } else { Formula::all(each) }
     }
 
     /// Returns the allow conditions of `policies` and records their grants and denies.
@@ -342,7 +342,7 @@ impl SymbolicEvaluator<'_> {
             let is = |predicate| Formula::Is(context.literal(index, predicate));
             listed.push(match self.known.resolve_pattern(template) {
                 PatternMatch::Exact(glob) if glob.covers(self.resource) => Formula::True,
-                PatternMatch::Exact(glob) | PatternMatch::AtMost(glob)
+                PatternMatch::Exact(glob) | PatternMatch::UpperBound(glob)
                     if glob.intersects(self.resource) =>
                 {
                     is(Predicate::Resource { pattern: pattern.clone(), variables })

@@ -177,7 +177,7 @@ impl GrantCollector<'_> {
         let request = Request::new(&self.caller.principal, &action, "*", &context);
         let known = PartialRequest { request: &request, open: self.caller.open };
         let resolve = |template| match known.resolve_pattern(template) {
-            PatternMatch::Exact(glob) | PatternMatch::AtMost(glob) => Some(glob),
+            PatternMatch::Exact(glob) | PatternMatch::UpperBound(glob) => Some(glob),
             PatternMatch::Nothing => None,
         };
         element.patterns.iter().filter_map(resolve).collect()

@@ -55,9 +55,9 @@ pub struct PrincipalAccess {
 ///
 /// The account's principals come first, in order: root user, users, roles. Other principals named
 /// in the resource-based policy follow, including wildcards. A role is evaluated once for an
-/// arbitrary session name and once for each session that the policy names. A result applies to
-/// every principal that its caller represents. See [`super::symbolic()`] for the precision of
-/// verdicts.
+/// arbitrary session name and once for each session that the policy names. If a result's `caller`
+/// represents several principals, the result applies to all of them. See
+/// [`super::evaluate_symbolic`] for the precision of verdicts.
 pub fn who_can(account: &Account, target: &Target<'_>) -> Vec<PrincipalAccess> {
     let in_arn = || Arn::parse(target.resource).ok()?.account_id();
     let owner = target.owner.or_else(in_arn).unwrap_or(account.id);
@@ -107,7 +107,7 @@ struct AccessEvaluator<'a> {
 
 impl AccessEvaluator<'_> {
     /// Returns the principals named in the resource-based policy: sessions of the account's roles,
-    /// and non-members.
+    /// and principals that are not among the account's own.
     fn named_principals(&self) -> (Sessions, Vec<Caller>) {
         let (mut sessions, mut others) = (Sessions::new(), Vec::<Caller>::new());
         let document = self.policy.and_then(|policy| policy.document());
@@ -193,7 +193,8 @@ pub(crate) fn foreign_set(
 
 /// Returns an allow-all policy, used in place of unknown policies.
 pub(crate) fn allow_all_policy() -> Option<Arc<CompiledPolicy>> {
-    let text = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
+    let text = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "*",
+        "Resource": "*"}}"#;
     let document = PolicyDocument::parse(text, PolicyKind::Identity).ok()?;
     Some(Arc::new(CompiledPolicy::compile(PolicySource::Session(0), &document)))
 }

@@ -81,7 +81,8 @@ impl fmt::Display for Witness {
     /// Formats as `s3:GetObject on arn:aws:s3:::b/k by arn:aws:iam::123456789012:user/ada with
     /// aws:SourceIp = 10.0.0.1`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let principal = if &*self.principal.arn == "*" { "anybody" } else { &self.principal.arn };
+        let principal =
+            if &*self.principal.arn == "*" { "any principal" } else { &self.principal.arn };
         write!(f, "{} on {} by {principal}", self.action, self.resource)?;
         for (n, (key, value)) in self.context_entries().iter().enumerate() {
             f.write_str(if n == 0 { " with " } else { ", " })?;
@@ -141,8 +142,8 @@ impl BaseRequest {
                 (Dimension::Session(name), Some(value)) => session.insert(name, value),
                 (Dimension::PrincipalTag(tag), Some(Value::One(value))) => {
                     let tags = principal.tags.iter().cloned();
-                    let with = tags.chain([(Arc::from(&**tag), Arc::from(value))]);
-                    principal.tags = with.collect();
+                    let extended = tags.chain([(Arc::from(&**tag), Arc::from(value))]);
+                    principal.tags = extended.collect();
                 }
                 (Dimension::Organization, Some(value)) => {
                     if let [id, path] = value.as_slice() {
@@ -189,10 +190,10 @@ fn set_resource_key(facts: &mut ResourceFacts, name: &str, value: &Value) {
 
 /// Returns the role session with a different session name.
 fn with_session_name(mut principal: Principal, session: &str) -> Principal {
-    let with = |text: &str, before: char| {
+    let rename = |text: &str, before: char| {
         text.rsplit_once(before).map(|(head, _)| format!("{head}{before}{session}").into())
     };
-    if let (Some(arn), Some(id)) = (with(&principal.arn, '/'), with(&principal.user_id, ':')) {
+    if let (Some(arn), Some(id)) = (rename(&principal.arn, '/'), rename(&principal.user_id, ':')) {
         principal.arn = arn;
         principal.user_id = id;
     }

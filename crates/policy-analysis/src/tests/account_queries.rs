@@ -69,37 +69,50 @@ proptest! {
         member.caller.session = None;
         let account = account(&set, &member);
         let owner = ACCOUNT.parse().ok();
-        let target = Target { policy: set.resource.as_ref(), owner, ..Target::new(action, resource) };
+        let target =
+            Target { policy: set.resource.as_ref(), owner, ..Target::new(action, resource) };
         let found = who_can(&account, &target);
         for spec in &specs {
             let identity = if is_role { role(select_session(spec)) } else { USER };
             let mut spec = with_caller(identity, spec);
             // Use a different session of the same caller.
-            spec.caller = Caller { session: spec.caller.session.clone(), identity, ..member.caller.clone() };
+            spec.caller =
+                Caller { session: spec.caller.session.clone(), identity, ..member.caller.clone() };
             (spec.action, spec.resource) = (action.to_owned(), resource);
             let owned = spec.build();
             let request = owned.request();
             let named = found.iter().find(|access| *access.caller.name == *owned.principal.arn);
-            let access = named.or_else(|| found.iter().find(|access| access.caller.kind != CallerKind::Root && *access.caller.name == *owned.principal.entity_arn));
+            let access = named.or_else(|| {
+                found.iter().find(|access| {
+                    access.caller.kind != CallerKind::Root
+                        && *access.caller.name == *owned.principal.entity_arn
+                })
+            });
             let access = access.unwrap();
             let allowed = authorize(&set, &request).is_allowed();
             match &access.verdict {
                 Verdict::Always => prop_assert!(allowed, "{:#?}", access),
                 Verdict::Never => prop_assert!(!allowed, "{:#?}", access),
-                Verdict::When(formula) => prop_assert_eq!(formula.evaluate(&request), allowed, "{:#?}", access),
+                Verdict::When(formula) => {
+                    prop_assert_eq!(formula.evaluate(&request), allowed, "{:#?}", access);
+                }
             }
         }
     }
 
     #[test]
-    fn what_can_matches_evaluator(texts in policy_sets(), specs in prop::collection::vec(request_spec(), 6)) {
+    fn what_can_matches_evaluator(
+        texts in policy_sets(),
+        specs in prop::collection::vec(request_spec(), 6),
+    ) {
         let set = PolicySet { resource: None, ..account_policy_set(texts) };
         let mut member = with_caller(USER, &specs[0]);
         member.caller.session = None;
         let account = account(&set, &member);
         let found = what_can(&account, &account.members[0]);
         // `what_can` covers only resources in the member's own account.
-        let is_own = |spec: &&RequestSpec| oracle::named_account(spec.resource).is_none_or(|a| a == ACCOUNT);
+        let is_own =
+            |spec: &&RequestSpec| oracle::named_account(spec.resource).is_none_or(|a| a == ACCOUNT);
         for spec in specs.iter().filter(is_own) {
             let mut spec = with_caller(USER, spec);
             spec.caller = Caller { session: spec.caller.session.clone(), ..member.caller.clone() };
@@ -123,12 +136,22 @@ proptest! {
     fn finds_all_external_access(
         text in policy(PolicyKind::Resource),
         specs in prop::collection::vec(request_spec(), 16),
-        identity in select(vec![CallerIdentity::Anonymous, CallerIdentity::Service("ec2.amazonaws.com"), CallerIdentity::Provider("accounts.google.com")]),
+        identity in select(vec![
+            CallerIdentity::Anonymous,
+            CallerIdentity::Service("ec2.amazonaws.com"),
+            CallerIdentity::Provider("accounts.google.com"),
+        ]),
     ) {
         let policy = compile(&text, PolicyKind::Resource);
         let mut specs = specs;
         for spec in &mut specs {
-            spec.caller = Caller { identity, tags: vec![], organization: None, session: None, canonical: None };
+            spec.caller = Caller {
+                identity,
+                tags: vec![],
+                organization: None,
+                session: None,
+                canonical: None,
+            };
             (spec.owner, spec.facts) = (Some(ACCOUNT), None);
         }
         let account = Account { members: vec![], ..account(&PolicySet::default(), &specs[0]) };
@@ -144,7 +167,11 @@ proptest! {
             spec.resource = resource;
             // A finding for `*` also covers services and identity providers.
             if authorize(&set, &spec.build().request()).is_allowed() {
-                prop_assert!(!external.findings.is_empty() || !external.is_restricting.is_empty(), "{:#?}", spec);
+                prop_assert!(
+                    !external.findings.is_empty() || !external.is_restricting.is_empty(),
+                    "{:#?}",
+                    spec
+                );
             }
         }
     }

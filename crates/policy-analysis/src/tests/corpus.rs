@@ -69,7 +69,7 @@ fn cases_have_source_and_unique_name() {
             assert!(case.line > 0, "{}: `{}` has no line", report.file, case.name);
             assert!(
                 names.insert(case.name.clone()),
-                "{}: `{}` comes twice",
+                "{}: duplicate case name `{}`",
                 report.file,
                 case.name
             );
@@ -104,5 +104,8 @@ fn corpus_detects_injected_bugs() {
     let fails = || files.iter().any(|file| file.run(&load).failed().next().is_some());
     assert!(!fails(), "without a bug");
     // This bug is in the index over composed policies; cases evaluate one policy at a time.
-    assert_eq!(tidegate_policy::internals::undetected_bugs(fails), ["NothingStandsBehindAStar"]);
+    assert_eq!(
+        tidegate_policy::internals::undetected_bugs(fails),
+        ["IndexIgnoresTextAfterWildcard"]
+    );
 }

@@ -30,9 +30,9 @@ fn single_policy_set(policy: Json, kind: PolicyKind) -> PolicyJsonSet {
         _ => PolicyJsonSet {
             resource: Some(policy),
             trust: kind == PolicyKind::Trust,
-            identity: vec![
-                serde_json::json!({"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}),
-            ],
+            identity: vec![serde_json::json!({
+                "Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}
+            })],
             ..PolicyJsonSet::default()
         },
     }
@@ -59,7 +59,8 @@ proptest! {
     ) {
         let (fixed, fix_count) = apply_safe_fixes(&policy, kind);
         if fix_count > 0 {
-            let [before, after] = [policy, fixed].map(|policy| compile_all(&single_policy_set(policy, kind)));
+            let [before, after] =
+                [policy, fixed].map(|policy| compile_all(&single_policy_set(policy, kind)));
             for spec in specs {
                 let owned = spec.build();
                 let [before, after] = [&before, &after].map(|set| authorize(set, &owned.request()));

@@ -138,7 +138,14 @@ proptest! {
             let mut spec = RequestSpec { owner: first.owner, facts: None, ..spec.clone() };
             let session = spec.caller.session.take();
             spec.caller = first.caller.clone();
-            spec.caller.session = session.filter(|_| !matches!(spec.caller.identity, CallerIdentity::Service(_) | CallerIdentity::Provider(_) | CallerIdentity::Anonymous));
+            spec.caller.session = session.filter(|_| {
+                !matches!(
+                    spec.caller.identity,
+                    CallerIdentity::Service(_)
+                        | CallerIdentity::Provider(_)
+                        | CallerIdentity::Anonymous
+                )
+            });
             let owned = spec.build();
             let allowed = |set| authorize(set, &owned.request()).is_allowed();
             let change = match (allowed(&old), allowed(&new)) {
@@ -146,7 +153,12 @@ proptest! {
                 (true, false) => AccessChange::Narrowed,
                 _ => continue,
             };
-            prop_assert!(found.has_change(change) || !found.limits.is_empty(), "{:#?}\n{:#?}", spec, found);
+            prop_assert!(
+                found.has_change(change) || !found.limits.is_empty(),
+                "{:#?}\n{:#?}",
+                spec,
+                found
+            );
         }
     }
 }

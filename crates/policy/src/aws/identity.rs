@@ -110,7 +110,7 @@ fn check_legacy(statement: &Elements<'_, '_>, version: Version) -> CheckResult {
         if version == Version::V2008 && !super::variables::are_well_formed(resource) {
             let message = "Variable declaration is not well-formed.";
             let (code, expected) =
-                (LintCode::MissingBraceInVariable, "no `${` that is no variable");
+                (LintCode::MissingBraceInVariable, "a well-formed variable after `${`");
             return reject(message, code, node.span(), expected, resource);
         }
     }

@@ -61,7 +61,7 @@ pub(super) fn check(statement: &Elements<'_, '_>, is_trust: bool) -> CheckResult
                 "Invalid principal in policy".to_owned()
             };
             let code = LintCode::InvalidPrincipalFormat;
-            return reject(message, code, node.span(), "a principal that there can be", name);
+            return reject(message, code, node.span(), "a valid principal", name);
         }
     }
     Ok(())
@@ -88,7 +88,7 @@ pub(super) fn check_providers(statement: &Elements<'_, '_>) -> CheckResult {
                  StringLike or StringEqualsIgnoreCase, {GITHUB}:sub or {GITHUB}:job_workflow_ref \
                  which is not scoped to all."
             );
-            let expected = "a condition on whose identity it is";
+            let expected = "a condition that restricts the token's subject";
             return reject(message, code, node.span(), expected, name);
         }
     }

@@ -67,7 +67,7 @@ pub(super) fn check_parts(resource: &str, node: Located<'_, '_>) -> CheckResult 
     if service.is_some_and(|s| s.is_empty() || is_truncated())
         && partition.is_some_and(is_partition)
     {
-        let expected = "an ARN of six parts with a service";
+        let expected = "an ARN with six fields and a service";
         return reject(LEGACY, LintCode::MissingArnField, node.span(), expected, resource);
     }
     Ok(())

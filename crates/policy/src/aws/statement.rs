@@ -145,7 +145,7 @@ pub(super) fn check_sids(statements: &[Elements<'_, '_>], require_unique: bool) 
         if require_unique && !sid.is_empty() && !seen.insert(sid) {
             let message = "Statement IDs (SID) in a single policy must be unique.";
             let code = LintCode::UniqueSidsRequired;
-            return reject(message, code, node.span(), "each `Sid` once", sid);
+            return reject(message, code, node.span(), "a unique `Sid`", sid);
         }
     }
     Ok(())

@@ -80,7 +80,8 @@ fn validation_matches_aws() {
         let listed = KNOWN_DIFFERENCES.iter().any(|(line, _)| *line == number + 1);
         let difference = row.difference();
         if difference.is_some() != listed {
-            let actual = difference.unwrap_or_else(|| "as AWS does, but it is listed".to_owned());
+            let actual = difference
+                .unwrap_or_else(|| "matches AWS but is listed in KNOWN_DIFFERENCES".to_owned());
             let Row { kind, document, message, .. } = row;
             mismatches.push(format!(
                 "{} {kind} {document}\n  AWS: {message:?}\n  here: {actual}",
@@ -156,7 +157,8 @@ fn rejects_empty_resource_list() {
     for element in ["Resource", "NotResource"] {
         for list in ["[]", "[null]"] {
             let text = format!(
-                r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Action":"s3:*","{element}":{list}}}}}"#
+                r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Action":"s3:*",
+                    "{element}":{list}}}}}"#
             );
             assert!(check(&text, PolicyKind::Identity).is_err(), "{text}");
         }

@@ -118,7 +118,7 @@ fn check_actions(statement: &Elements<'_, '_>) -> CheckResult {
             let message = "AssumeRole policy may only specify STS AssumeRole actions.";
             let (code, expected) = (
                 LintCode::MismatchedActionForTrustPolicy,
-                "`sts:AssumeRole` or an action beside it",
+                "`sts:AssumeRole` or a related STS action",
             );
             return reject(message, code, node.span(), expected, action);
         }
@@ -148,10 +148,11 @@ fn check_conditions(condition: Located<'_, '_>, is_trust: bool) -> CheckResult {
             let is_complete = text.matches(':').count() >= 5 || text.ends_with('*');
             if operator.comparison == Comparison::ArnLike && !is_complete {
                 let message = format!(
-                    r#"value used for ARN condition is incorrect type: STRING\nstring: \"{text}\"\n"#
+                    "value used for ARN condition is incorrect type: \
+                     STRING\\nstring: \\\"{text}\\\"\\n"
                 );
                 let code = LintCode::MissingArnField;
-                return reject(message, code, value.span(), "an ARN of six parts", text);
+                return reject(message, code, value.span(), "an ARN with six fields", text);
             }
         }
     }

@@ -15,7 +15,7 @@ pub(super) fn check(condition: Located<'_, '_>, version: Version) -> CheckResult
         for value in block.children().flat_map(Located::one_or_many) {
             let text = scalar(value)?;
             if version == Version::V2008 && !variables::are_well_formed(text) {
-                let expected = "no `${` that is no variable";
+                let expected = "a well-formed variable after `${`";
                 let code = LintCode::MissingBraceInVariable;
                 return reject(LEGACY, code, value.span(), expected, text);
             }
@@ -38,7 +38,7 @@ fn type_mismatch(comparison: Comparison, text: &str) -> Option<(LintCode, &'stat
         }
         Comparison::Date(_) => (is_date(text), LintCode::TypeMismatchDate, "a date"),
         Comparison::IpAddress => {
-            (is_network(text), LintCode::TypeMismatchIpRange, "an IP address or a block of them")
+            (is_network(text), LintCode::TypeMismatchIpRange, "an IP address or CIDR block")
         }
         _ => return None,
     };

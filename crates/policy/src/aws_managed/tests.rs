@@ -20,7 +20,7 @@ const ACTIONS: [&str; 16] = [
     "cloudwatch:PutMetricData",
     "sns:Publish",
     "organizations:DescribeOrganization",
-    "nobody:Knows",
+    "unknown:Action",
 ];
 const RESOURCES: [&str; 4] = [
     "*",
@@ -46,7 +46,7 @@ fn effects(document: &PolicyDocument, context: &Context) -> Vec<Effect> {
 
 #[test]
 fn round_trip_preserves_decisions() {
-    assert_eq!(all().len(), 1582 + 1, "AWS's and Tidegate's own");
+    assert_eq!(all().len(), 1582 + 1, "AWS managed policies plus Tidegate's");
     let context = Context::default()
         .with("aws:RequestedRegion", "us-east-1")
         .with("aws:ResourceTag/Owner", "x");
@@ -72,7 +72,7 @@ fn round_trip_preserves_decisions() {
         assert_eq!(effects, self::effects(&reparsed, &context), "{}", policy.arn);
         seen.extend(effects);
     }
-    assert_eq!(seen.len(), 3, "the grid sees each effect somewhere");
+    assert_eq!(seen.len(), 3, "the test requests should produce every effect");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn finds_policy_by_arn() {
     assert_eq!((&*policy.name, &*policy.path), ("AmazonS3ReadOnlyAccess", "/"));
     assert!(Arc::ptr_eq(&policy.compiled().unwrap(), &compiled(policy.arn.as_str()).unwrap()));
     assert!(find("arn:aws:iam::aws:policy/NoSuchPolicy").is_none());
-    assert!(all().is_sorted_by(|a, b| a.arn < b.arn), "ordered, each once");
+    assert!(all().is_sorted_by(|a, b| a.arn < b.arn), "ARNs should be sorted and unique");
 }
 
 #[test]

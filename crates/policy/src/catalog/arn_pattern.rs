@@ -6,7 +6,7 @@
 enum ByteClass {
     Byte(u8),
     /// Any byte except `:`.
-    InPart,
+    InField,
     /// Any byte except `:` and `/`.
     InSegment,
     Any,
@@ -16,7 +16,7 @@ impl ByteClass {
     fn matches(self, byte: u8) -> bool {
         match self {
             Self::Byte(expected) => byte == expected,
-            Self::InPart => byte != b':',
+            Self::InField => byte != b':',
             Self::InSegment => !matches!(byte, b':' | b'/'),
             Self::Any => true,
         }
@@ -92,7 +92,7 @@ impl ArnPattern {
                 tokens.push(literal(b':'));
             }
             let wildcard = if is_complete && number + 1 < ARN_FIELDS {
-                ByteClass::InPart
+                ByteClass::InField
             } else {
                 ByteClass::Any
             };

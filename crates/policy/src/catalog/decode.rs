@@ -17,7 +17,7 @@ pub(super) fn services(text: &'static str, lower: &'static str) -> Vec<Service> 
             current =
                 fields.split_once('\t').map(|(prefix, name)| ServiceBuilder::new(prefix, name));
         } else if let Some(current) = &mut current {
-            current.line(kind, fields, lower);
+            current.parse_line(kind, fields, lower);
         }
     }
     services.extend(current.map(ServiceBuilder::build));
@@ -45,7 +45,7 @@ impl ServiceBuilder {
     }
 
     /// Parses one line. Returns `None` if it is malformed.
-    fn line(&mut self, kind: &str, fields: &'static str, lower: &'static str) -> Option<()> {
+    fn parse_line(&mut self, kind: &str, fields: &'static str, lower: &'static str) -> Option<()> {
         let mut fields = fields.split('\t');
         let name = fields.next()?;
         match kind {

@@ -21,7 +21,7 @@ fn parses_every_line() {
     assert_eq!((lines("R"), count(|s| s.resource_types().len())), (2173, 2173));
     assert_eq!((lines("K"), count(|s| s.condition_keys().len())), (2347, 2347));
     let all = ["S", "A", "R", "K"].map(lines).iter().sum::<usize>();
-    assert_eq!(TEXT.lines().count(), all, "no line of another kind");
+    assert_eq!(TEXT.lines().count(), all, "unexpected line kind");
 }
 
 #[test]
@@ -49,12 +49,12 @@ fn entries_are_sorted_and_found_by_name() {
         }
     }
     assert!(action("s3:GetNothing").is_none() && action("s3").is_none());
-    assert!(service("nobody").is_none());
+    assert!(service("unknown").is_none());
 }
 
-/// Collects the Rust sources below a folder, except for test modules in their own files.
-fn sources(folder: &Path, found: &mut Vec<String>) {
-    for entry in fs::read_dir(folder).unwrap() {
+/// Collects the Rust sources below a directory, except for test modules in their own files.
+fn sources(dir: &Path, found: &mut Vec<String>) {
+    for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.file_stem().is_some_and(|stem| stem == "tests") {
             continue;
@@ -70,9 +70,9 @@ fn sources(folder: &Path, found: &mut Vec<String>) {
 #[test]
 fn lists_every_checked_tidegate_action() {
     let mut all_strings = Vec::new();
-    for folder in ["model", "service", "cluster", "audit-log", "controllers", "api", "frontend"] {
+    for dir in ["model", "service", "cluster", "audit-log", "controllers", "api", "frontend"] {
         sources(
-            &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{folder}/src")),
+            &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{dir}/src")),
             &mut all_strings,
         );
     }
@@ -106,7 +106,7 @@ fn permissions_doc_lists_all_tidegate_actions() {
     let mut known: Vec<&str> =
         service("tidegate").unwrap().actions().iter().map(|a| a.name).collect();
     known.sort_unstable();
-    assert_eq!(described, known, "each once");
+    assert_eq!(described, known, "each action should be listed exactly once");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn expand_agrees_with_evaluator() {
     assert_eq!(count("*"), 20_501);
     assert_eq!(count("sts:assumerole"), 1);
     assert_eq!(count("sts:AssumeRole?"), 0);
-    assert_eq!(count("nobody:*"), 0);
+    assert_eq!(count("unknown:*"), 0);
     assert_eq!(count("s3:*"), service("s3").unwrap().actions().len());
     assert!(count("*:Tag*") > 100 && count("s?s:*") > count("sqs:*"));
     // Compare with the evaluator's wildcard matcher.

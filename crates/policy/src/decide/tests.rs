@@ -82,7 +82,8 @@ fn actions_and_resources() {
 
 #[test]
 fn trailing_wildcard_in_arn_field_crosses_colons() {
-    let logs = r#"{"Effect":"Allow","Action":"logs:*","Resource":"arn:aws:logs:*:123456789012:log-group:a"}"#;
+    let logs = r#"{"Effect":"Allow","Action":"logs:*",
+        "Resource":"arn:aws:logs:*:123456789012:log-group:a"}"#;
     check(&[logs], "logs:PutLogEvents", "arn:aws:logs:eu-west-1:123456789012:log-group:a", Allow);
     check(
         &[logs],
@@ -96,7 +97,8 @@ fn trailing_wildcard_in_arn_field_crosses_colons() {
 fn variables_in_resources_are_literal_text() {
     const HOME: &str =
         r#"{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::b/${aws:username}/*"}"#;
-    const TEAM: &str = r#"{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::b/${aws:PrincipalTag/team, 'all'}/${*}"}"#;
+    const TEAM: &str = r#"{"Effect":"Allow","Action":"s3:*",
+        "Resource":"arn:aws:s3:::b/${aws:PrincipalTag/team, 'all'}/${*}"}"#;
     check(&[HOME], "s3:GetObject", "arn:aws:s3:::b/ada/k", Allow);
     check(&[HOME], "s3:GetObject", "arn:aws:s3:::b/bob/k", ImplicitDeny);
     check(&[TEAM], "s3:GetObject", "arn:aws:s3:::b/all/*", Allow);
@@ -117,7 +119,8 @@ fn variables_in_resources_are_literal_text() {
 
 #[test]
 fn variables_are_literal_without_version() {
-    let text = r#"{"Statement":{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::b/${aws:username}"}}"#;
+    let text = r#"{"Statement":{"Effect":"Allow","Action":"s3:*",
+        "Resource":"arn:aws:s3:::b/${aws:username}"}}"#;
     let document = PolicyDocument::parse(text, PolicyKind::Identity).unwrap();
     let source = PolicySource::Session(0);
     let set = PolicySet {
@@ -131,7 +134,8 @@ fn variables_are_literal_without_version() {
 
 #[test]
 fn context_cannot_override_principal_keys() {
-    let condition = r#"{"Effect":"Allow","Action":"*","Resource":"*","Condition":{"StringEquals":{"KEY":"VALUE"}}}"#;
+    let condition = r#"{"Effect":"Allow","Action":"*","Resource":"*",
+        "Condition":{"StringEquals":{"KEY":"VALUE"}}}"#;
     for (key, value, expected) in [
         ("aws:username", "ada", Allow),
         ("aws:username", "bob", ImplicitDeny),
@@ -407,7 +411,8 @@ fn unknown_condition_fails_closed() {
 fn not_resource_with_unresolved_variable_never_allows() {
     let effect_for = |effect: &str, caller: &Principal, resource: &str| {
         let statement = format!(
-            r#"{{"Effect":"{effect}","Action":"s3:*","NotResource":["arn:aws:s3:::b/${{aws:username}}/*","arn:aws:s3:::b/k"]}}"#
+            r#"{{"Effect":"{effect}","Action":"s3:*",
+                "NotResource":["arn:aws:s3:::b/${{aws:username}}/*","arn:aws:s3:::b/k"]}}"#
         );
         let allow = if effect == "Deny" { GET } else { UNRELATED };
         decide(&identity(&[allow, &statement]), caller, "s3:GetObject", resource).effect
@@ -436,7 +441,8 @@ fn not_resource_with_unresolved_variable_never_allows() {
 #[test]
 fn not_principal_deny_applies_to_principal_with_boundary() {
     let ada = ada();
-    let not_principal = r#"{"Effect":"Deny","NotPrincipal":{"AWS":["123456789012","arn:aws:iam::123456789012:user/ada"]},"Action":"s3:*","Resource":"*"}"#;
+    let not_principal = r#"{"Effect":"Deny","NotPrincipal":{"AWS":["123456789012",
+        "arn:aws:iam::123456789012:user/ada"]},"Action":"s3:*","Resource":"*"}"#;
     let mut set = identity(&[GET]);
     set.resource = Some(policy(PolicyKind::Resource, &[not_principal]));
     assert_eq!(decide(&set, &ada, "s3:GetObject", BUCKET).effect, Allow);

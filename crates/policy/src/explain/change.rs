@@ -54,7 +54,7 @@ pub enum Edit {
     /// Replaces a condition's operator.
     ReplaceOperator(ValueList, Operator),
     /// Sets the version to 2012-10-17, which enables policy variables.
-    NewVersion,
+    UpgradeVersion,
 }
 
 /// A list of values in a statement.
@@ -163,8 +163,8 @@ impl WhatIf {
         // Go in reverse so that removing a policy does not shift the indexes of remaining edits.
         for (slot, edits) in edits.into_iter().rev() {
             let policy = match apply_edits(set, request, slot, &edits)? {
-                EditResult::Stays(policy) => Some(policy),
-                EditResult::Goes => None,
+                EditResult::Updated(policy) => Some(policy),
+                EditResult::Removed => None,
             };
             what_if.documents.insert(slot, policy.as_ref().map(|policy| policy.text().to_owned()));
             what_if.put(slot, policy)?;
@@ -264,8 +264,8 @@ impl WhatIf {
 
 /// The result of editing a policy.
 enum EditResult {
-    Stays(Arc<CompiledPolicy>),
-    Goes,
+    Updated(Arc<CompiledPolicy>),
+    Removed,
 }
 
 /// Applies `edits` to the policy in `slot`. Returns `None` if an edit does not apply.
@@ -286,8 +286,8 @@ fn apply_edits(
     let mut statements: Vec<Option<Statement>> = document.statements.drain(..).map(Some).collect();
     for change in edits {
         match (&change.edit, change.statement) {
-            (Edit::RemovePolicy, _) => return Some(EditResult::Goes),
-            (Edit::NewVersion, _) => document.version = Version::V2012,
+            (Edit::RemovePolicy, _) => return Some(EditResult::Removed),
+            (Edit::UpgradeVersion, _) => document.version = Version::V2012,
             (Edit::AddStatement(statement), _) => statements.push(Some((**statement).clone())),
             (Edit::RemoveStatement, Some(index)) => *statements.get_mut(index)? = None,
             (edit, Some(index)) => apply_edit(edit, statements.get_mut(index)?.as_mut()?)?,
@@ -296,11 +296,11 @@ fn apply_edits(
     }
     document.statements = statements.into_iter().flatten().map(group_conditions).collect();
     if document.statements.is_empty() {
-        return Some(EditResult::Goes);
+        return Some(EditResult::Removed);
     }
     let source = old.map_or_else(|| new_source(slot, request), |policy| policy.source().clone());
     let document = PolicyDocument::parse(&document.to_json(), document.kind()).ok()?;
-    Some(EditResult::Stays(Arc::new(CompiledPolicy::compile(source, &document))))
+    Some(EditResult::Updated(Arc::new(CompiledPolicy::compile(source, &document))))
 }
 
 /// Groups conditions by operator, because each operator is printed as one block.
@@ -325,7 +325,10 @@ fn apply_edit(edit: &Edit, statement: &mut Statement) -> Option<()> {
             let ValueList::Condition(number, _) = listed else { return None };
             statement.conditions.get_mut(*number)?.operator = *operator;
         }
-        Edit::AddStatement(_) | Edit::RemoveStatement | Edit::RemovePolicy | Edit::NewVersion => {
+        Edit::AddStatement(_)
+        | Edit::RemoveStatement
+        | Edit::RemovePolicy
+        | Edit::UpgradeVersion => {
             return None;
         }
     }

@@ -18,11 +18,11 @@ pub enum Exemption {
     Absent,
     /// The type does not apply to the caller. Organization policies do not affect service-linked
     /// roles, and SCPs do not affect callers without an account.
-    Unbound,
+    NotApplicable,
     /// The root user needs no allow in its own account.
     Root,
     /// Services, identity providers and anonymous callers have no policies of their own.
-    Homeless,
+    NoAccount,
     /// A same-account resource-based policy names the caller directly, which is sufficient.
     Named,
     /// Within one account, an allow in the caller's policies is sufficient.
@@ -35,18 +35,18 @@ pub enum Exemption {
 /// The outcome of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CheckOutcome {
-    Allows,
-    Denies,
+    Allow,
+    ExplicitDeny,
     /// An allow is required, but no statement matches.
-    Lacks,
+    ImplicitDeny,
     /// No statement matches, and no allow is required.
-    Spared(Exemption),
+    NotRequired(Exemption),
 }
 
 impl CheckOutcome {
     /// Returns `true` if this outcome denies the request.
     pub fn blocks(self) -> bool {
-        matches!(self, Self::Denies | Self::Lacks)
+        matches!(self, Self::ExplicitDeny | Self::ImplicitDeny)
     }
 }
 
@@ -107,8 +107,10 @@ impl PolicyGroupResult {
 pub(super) fn checks(set: &PolicySet, request: &Request<'_>) -> Vec<Check> {
     let outcomes = outcomes(set, &set.evaluate(request), request);
     let check = |(policy_type, outcome)| {
-        let is_applicable =
-            !matches!(outcome, CheckOutcome::Spared(Exemption::Unbound | Exemption::Absent));
+        let is_applicable = !matches!(
+            outcome,
+            CheckOutcome::NotRequired(Exemption::NotApplicable | Exemption::Absent)
+        );
         let groups = policy_groups(set, policy_type).filter(|_| is_applicable);
         let groups =
             groups.map(|(level, policies)| PolicyGroupResult::new(set, level, policies, request));
@@ -128,10 +130,11 @@ pub(super) fn count_blockers(set: &PolicySet, request: &Request<'_>) -> (usize, 
     let (mut denying, mut missing_allows) = (0, 0);
     for (policy_type, outcome) in outcomes(set, &set.evaluate(request), request) {
         for (_, policies) in policy_groups(set, policy_type) {
-            if outcome == CheckOutcome::Denies {
+            if outcome == CheckOutcome::ExplicitDeny {
                 denying += count(policies, StatementEffect::Deny);
             }
-            if outcome == CheckOutcome::Lacks && count(policies, StatementEffect::Allow) == 0 {
+            if outcome == CheckOutcome::ImplicitDeny && count(policies, StatementEffect::Allow) == 0
+            {
                 missing_allows += 1;
             }
         }
@@ -150,7 +153,7 @@ fn outcomes(
     let waived = Waived::from_resource_result(resource_allow, request);
     let own = |result: Option<&TypeResult<'_>>, waived: bool| {
         let exemption = match kind {
-            _ if kind.is_accountless() => Some(Exemption::Homeless),
+            _ if kind.is_accountless() => Some(Exemption::NoAccount),
             PrincipalKind::Root => Some(Exemption::Root),
             _ => waived.then_some(Exemption::Named),
         };
@@ -159,17 +162,17 @@ fn outcomes(
     let session = match (&results.session, kind) {
         // A federated user session has no permissions of its own without a session policy.
         (None, PrincipalKind::FederatedUser) if waived.session => {
-            CheckOutcome::Spared(Exemption::Named)
+            CheckOutcome::NotRequired(Exemption::Named)
         }
-        (None, PrincipalKind::FederatedUser) => CheckOutcome::Lacks,
-        (None, _) => CheckOutcome::Spared(Exemption::Absent),
+        (None, PrincipalKind::FederatedUser) => CheckOutcome::ImplicitDeny,
+        (None, _) => CheckOutcome::NotRequired(Exemption::Absent),
         (result, PrincipalKind::Root) => {
             outcome(result.as_ref(), waived.session.then_some(Exemption::Named))
         }
         (result, _) => own(result.as_ref(), waived.session),
     };
     let resource = match &results.resource {
-        None if results.requires_resource_allow(request) => CheckOutcome::Lacks,
+        None if results.requires_resource_allow(request) => CheckOutcome::ImplicitDeny,
         result => {
             let decides = results.requires_resource_allow(request);
             outcome(result.as_ref(), (!decides).then_some(Exemption::SameAccount))
@@ -179,7 +182,7 @@ fn outcomes(
         if bound || levels.is_empty() {
             outcome(result.as_ref(), None)
         } else {
-            CheckOutcome::Spared(Exemption::Unbound)
+            CheckOutcome::NotRequired(Exemption::NotApplicable)
         }
     };
     [
@@ -202,11 +205,11 @@ fn outcomes(
 /// Returns one policy type's outcome. `exemption` is the reason it need not allow, if any.
 fn outcome(result: Option<&TypeResult<'_>>, exemption: Option<Exemption>) -> CheckOutcome {
     match (result, exemption) {
-        (Some(result), _) if result.deny.is_some() => CheckOutcome::Denies,
-        (Some(result), _) if result.allow.is_some() => CheckOutcome::Allows,
-        (None, _) => CheckOutcome::Spared(Exemption::Absent),
-        (Some(_), Some(exemption)) => CheckOutcome::Spared(exemption),
-        (Some(_), None) => CheckOutcome::Lacks,
+        (Some(result), _) if result.deny.is_some() => CheckOutcome::ExplicitDeny,
+        (Some(result), _) if result.allow.is_some() => CheckOutcome::Allow,
+        (None, _) => CheckOutcome::NotRequired(Exemption::Absent),
+        (Some(_), Some(exemption)) => CheckOutcome::NotRequired(exemption),
+        (Some(_), None) => CheckOutcome::ImplicitDeny,
     }
 }
 

@@ -15,11 +15,11 @@ const VALUES_MAX: usize = 4;
 /// Returns a policy's name for use in a sentence.
 pub(super) fn policy_name(source: &PolicySource) -> String {
     match source {
-        PolicySource::Resource(_) => "the resource's policy".to_owned(),
+        PolicySource::Resource(_) => "the resource-based policy".to_owned(),
         PolicySource::Trust(role) => format!("the trust policy of role {role}"),
         PolicySource::Session(n) => format!("session policy {}", n + 1),
         PolicySource::ServiceControl(id) | PolicySource::ResourceControl(id) => id.to_string(),
-        PolicySource::VpcEndpoint(id) => format!("endpoint policy {id}"),
+        PolicySource::VpcEndpoint(id) => format!("VPC endpoint policy {id}"),
         other => other.to_string(),
     }
 }
@@ -31,7 +31,7 @@ pub(super) fn describe_statement(found: &StatementRef) -> String {
         Some(sid) => format!("`{sid}`"),
         None => format!("statement {}", found.index + 1),
     };
-    format!("{statement} of {} (line {line}, column {column})", policy_name(found.policy.source()))
+    format!("{statement} in {} (line {line}, column {column})", policy_name(found.policy.source()))
 }
 
 /// Formats a list of values in backticks, truncated if it is long.
@@ -39,7 +39,7 @@ fn format_values(list: &[String]) -> String {
     let shown: Vec<String> =
         list.iter().take(VALUES_MAX).map(|value| format!("`{value}`")).collect();
     match list.len().saturating_sub(VALUES_MAX) {
-        0 if list.is_empty() => "nothing".to_owned(),
+        0 if list.is_empty() => "(none)".to_owned(),
         0 => shown.join(", "),
         more => format!("{} and {more} more", shown.join(", ")),
     }
@@ -67,14 +67,15 @@ impl ElementComparison {
     pub(super) fn format_sides(&self) -> (String, String) {
         let policy_name = self.condition.clone().unwrap_or_else(|| self.element_name());
         let resolved = self.resolved.as_ref().filter(|resolved| **resolved != self.expected);
-        let resolved =
-            resolved.map(|list| format!(", here {}", format_values(list))).unwrap_or_default();
+        let resolved = resolved
+            .map(|list| format!(" (resolves to {})", format_values(list)))
+            .unwrap_or_default();
         let expected =
             format!("{policy_name} {}{resolved}", format_values(&self.relevant_values()));
         let actual = match (&self.condition, self.actual.is_empty()) {
             (Some(policy_name), true) => {
                 let key = policy_name.split_once(' ').map_or("", |(_, key)| key);
-                format!("it has no {key}")
+                format!("{key} is not present")
             }
             _ => format_values(&self.actual),
         };
@@ -85,7 +86,7 @@ impl ElementComparison {
 impl fmt::Display for ElementComparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (expected, actual) = self.format_sides();
-        write!(f, "{expected}; the request: {actual}")
+        write!(f, "{expected}; request: {actual}")
     }
 }
 
@@ -93,28 +94,38 @@ impl fmt::Display for Hint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Case { .. } => {
-                f.write_str("Only upper and lower case differ, and here they matter.")
+                f.write_str("The values differ only in case, and the comparison is case sensitive.")
             }
-            Self::Inside { value: expected, corrected } => {
-                write!(f, "`{expected}` is the thing itself; what is in it is `{corrected}`.")
+            Self::MissingContents { value: expected, corrected } => {
+                write!(
+                    f,
+                    "`{expected}` matches only the resource itself. To match its contents, use \
+                     `{corrected}`."
+                )
             }
-            Self::Itself { value: expected, corrected } => {
-                write!(f, "`{expected}` is what is in it; the thing itself is `{corrected}`.")
+            Self::MissingContainer { value: expected, corrected } => {
+                write!(
+                    f,
+                    "`{expected}` matches only the contents. To match the resource itself, use \
+                     `{corrected}`."
+                )
             }
             Self::OldVersion { value: expected } => {
                 write!(
                     f,
-                    "`{expected}` is plain text here: only Version 2012-10-17 knows variables."
+                    "`{expected}` is treated as literal text. Policy variables require Version \
+                     2012-10-17."
                 )
             }
             Self::Wildcard { value: expected, operator } => {
                 write!(
                     f,
-                    "The wildcard in `{expected}` is plain text here: {operator} would know it."
+                    "The wildcard in `{expected}` is treated as literal text. To use wildcards, \
+                     use {operator}."
                 )
             }
             Self::Spelling { value: expected, corrected } => {
-                write!(f, "It looks like a slip: `{expected}` is nearly `{corrected}`.")
+                write!(f, "`{expected}` might be a typo. Did you mean `{corrected}`?")
             }
         }
     }
@@ -127,16 +138,21 @@ impl fmt::Display for StatementRef {
             Some(sid) => write!(f, "`{sid}`")?,
             None => write!(f, "statement {}", self.index + 1)?,
         }
-        write!(f, " of {} (line {line}, column {column})", self.policy.source())
+        write!(f, " in {} (line {line}, column {column})", self.policy.source())
     }
 }
 
 impl fmt::Display for NearMiss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let allows = self.effect == StatementEffect::Allow;
-        write!(f, "{} would {}", self.statement, if allows { "allow" } else { "deny" })?;
+        write!(
+            f,
+            "{} would {} the request",
+            self.statement,
+            if allows { "allow" } else { "deny" }
+        )?;
         for (n, failed) in self.failures.iter().enumerate() {
-            write!(f, "{}{failed}", if n == 0 { ", but " } else { "; and " })?;
+            write!(f, "{}{failed}", if n == 0 { ", but does not match: " } else { "; and " })?;
         }
         Ok(())
     }
@@ -163,11 +179,10 @@ impl fmt::Display for Change {
 
 impl fmt::Display for PolicyChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let level_suffix =
-            self.level.map(|level| format!(" at level {}", level + 1)).unwrap_or_default();
+        let level = self.level.map(|level| format!(" at level {}", level + 1)).unwrap_or_default();
         let Some(source) = &self.source else {
             let policy_type = self.policy_type.with_article();
-            return write!(f, "add {policy_type}{level_suffix} with this statement");
+            return write!(f, "Attach {policy_type}{level} with the following statement");
         };
         let is_aws_managed = source.is_aws_managed();
         let source = policy_name(source);
@@ -183,42 +198,42 @@ impl fmt::Display for PolicyChange {
             Edit::AddStatement(_) if is_aws_managed => {
                 write!(
                     f,
-                    "{source} is AWS's own: use a copy of it{level_suffix} with this statement added"
+                    "{source} is managed by AWS. Replace it{level} with a copy that \
+                     includes the following statement"
                 )
             }
-            Edit::AddStatement(_) => write!(f, "in {source}{level_suffix}, add this statement"),
-            Edit::NewVersion => {
+            Edit::AddStatement(_) => {
+                write!(f, "In {source}{level}, add the following statement")
+            }
+            Edit::UpgradeVersion => {
                 write!(
                     f,
-                    "in {source}{level_suffix}: make the Version 2012-10-17, which knows variables"
+                    "In {source}{level}, set Version to 2012-10-17 to enable policy \
+                     variables"
                 )
             }
             Edit::ReplaceOperator(listed, operator) => {
                 write!(
                     f,
-                    "in {source}{level_suffix}{statement}{location}: compare {listed} by {operator}"
+                    "In {source}{level}{statement}{location}, use {operator} to compare \
+                     {listed}"
                 )
             }
-            Edit::RemovePolicy => write!(f, "take {source} off{level_suffix}"),
+            Edit::RemovePolicy => write!(f, "Detach {source}{level}"),
             Edit::RemoveStatement => {
-                write!(f, "in {source}{level_suffix}{statement}: remove the statement")
+                write!(f, "In {source}{level}{statement}, remove the statement")
             }
             Edit::AddValue(listed, value) => {
-                write!(
-                    f,
-                    "in {source}{level_suffix}{statement}{location}: add `{value}` to {listed}"
-                )
+                write!(f, "In {source}{level}{statement}{location}, add `{value}` to {listed}")
             }
             Edit::RemoveValue(listed, value) => {
-                write!(
-                    f,
-                    "in {source}{level_suffix}{statement}{location}: take `{value}` out of {listed}"
-                )
+                write!(f, "In {source}{level}{statement}{location}, remove `{value}` from {listed}")
             }
             Edit::ReplaceValue(listed, from, to) => {
                 write!(
                     f,
-                    "in {source}{level_suffix}{statement}{location}: of {listed}, write `{to}` for `{from}`"
+                    "In {source}{level}{statement}{location}, replace `{from}` with \
+                     `{to}` in {listed}"
                 )
             }
             Edit::AddCondition(entry) => {
@@ -226,7 +241,7 @@ impl fmt::Display for PolicyChange {
                 let (operator, key) = (entry.operator, &entry.key);
                 write!(
                     f,
-                    "in {source}{level_suffix}{statement}: add the condition {operator} {key} {}",
+                    "In {source}{level}{statement}, add the condition {operator} {key} {}",
                     format_values(&listed)
                 )
             }
@@ -240,19 +255,19 @@ impl fmt::Display for RequestChange {
         let tag = key.split_once('/').map_or("", |(_, tag)| tag);
         let value = match &self.value {
             Some(value) => match &self.pattern {
-                Some(pattern) => format!("`{value}`, or another of `{pattern}`"),
+                Some(pattern) => format!("`{value}` (or any value that matches `{pattern}`)"),
                 None => format!("`{value}`"),
             },
             None => "any value".to_owned(),
         };
         match self.key_source {
-            KeySource::PrincipalTag => write!(f, "give the caller the tag {tag} = {value}"),
-            KeySource::ResourceTag => write!(f, "give the resource the tag {tag} = {value}"),
+            KeySource::PrincipalTag => write!(f, "Tag the principal with {tag} = {value}"),
+            KeySource::ResourceTag => write!(f, "Tag the resource with {tag} = {value}"),
             KeySource::Session if key.eq_ignore_ascii_case("aws:MultiFactorAuthPresent") => {
-                write!(f, "sign in with MFA, so that the request has {key} = {value}")
+                write!(f, "Authenticate with MFA so that the request includes {key} = {value}")
             }
-            KeySource::Session => write!(f, "make the request from a session with {key} = {value}"),
-            KeySource::Request => write!(f, "make the request with {key} = {value}"),
+            KeySource::Session => write!(f, "Make the request from a session with {key} = {value}"),
+            KeySource::Request => write!(f, "Make the request with {key} = {value}"),
         }
     }
 }

@@ -20,14 +20,14 @@ pub enum Hint {
         corrected: Option<String>,
     },
     /// The value names a container, such as a bucket, but not its contents.
-    Inside {
+    MissingContents {
         /// The value in the policy.
         value: String,
         /// A value that would match.
         corrected: String,
     },
     /// The value names a container's contents, but not the container.
-    Itself {
+    MissingContainer {
         /// The value in the policy.
         value: String,
         /// A value that would match.
@@ -68,8 +68,8 @@ impl Hint {
     pub(crate) fn correction(&self) -> Option<(&str, &str)> {
         match self {
             Self::Case { value, corrected } => Some((value, corrected.as_deref()?)),
-            Self::Inside { value, corrected }
-            | Self::Itself { value, corrected }
+            Self::MissingContents { value, corrected }
+            | Self::MissingContainer { value, corrected }
             | Self::Spelling { value, corrected } => Some((value, corrected)),
             Self::OldVersion { .. } | Self::Wildcard { .. } => None,
         }
@@ -113,12 +113,14 @@ impl Hint {
     fn missing_contents(value: &str, actual: &str, budget: Budget<'_>) -> Option<Self> {
         let corrected = format!("{}/*", value.trim_end_matches('/'));
         matches_within(&corrected, actual, budget)
-            .then(|| Self::Inside { value: value.to_owned(), corrected })
+            .then(|| Self::MissingContents { value: value.to_owned(), corrected })
     }
 
     fn missing_container(value: &str, actual: &str) -> Option<Self> {
-        (value.strip_suffix("/*") == Some(actual))
-            .then(|| Self::Itself { value: value.to_owned(), corrected: actual.to_owned() })
+        (value.strip_suffix("/*") == Some(actual)).then(|| Self::MissingContainer {
+            value: value.to_owned(),
+            corrected: actual.to_owned(),
+        })
     }
 
     /// Returns a hint if a value would match with policy variables enabled.
@@ -146,8 +148,8 @@ impl Hint {
         Some(Self::Wildcard { value, operator: like })
     }
 
-    /// Compares the pattern's literal prefix, up to its last separator, with as many segments of
-    /// `actual`.
+    /// Detects a typo by comparing the pattern's literal prefix, up to its last separator, with the
+    /// same number of leading segments of `actual`.
     fn spelling(value: &str, actual: &str, budget: Budget<'_>) -> Option<Self> {
         if value.len() > LENGTH_MAX || actual.len() > LENGTH_MAX {
             return None;

@@ -61,7 +61,7 @@ fn apply_hints(blocker: &Blocker<'_>, miss: &NearMiss) -> Option<Vec<Change>> {
         let hint = failed.hint.as_ref()?;
         match hint {
             Hint::OldVersion { .. } => {
-                return statement_change(blocker, miss, failed, Edit::NewVersion);
+                return statement_change(blocker, miss, failed, Edit::UpgradeVersion);
             }
             Hint::Wildcard { operator, .. } => {
                 let condition = ValueList::from_element(
@@ -84,7 +84,7 @@ fn apply_hints(blocker: &Blocker<'_>, miss: &NearMiss) -> Option<Vec<Change>> {
         )?;
         let edit = match hint {
             // The statement's other actions may still need the existing value.
-            Hint::Inside { .. } | Hint::Itself { .. } => {
+            Hint::MissingContents { .. } | Hint::MissingContainer { .. } => {
                 Edit::AddValue(listed, corrected.to_owned())
             }
             _ => Edit::ReplaceValue(listed, original.to_owned(), corrected.to_owned()),

@@ -72,7 +72,7 @@ fn extend_changes(
         groups.flat_map(|group| {
             let (policy_type, set) = (check.policy_type, &what_if.set);
             let blocker = Blocker { set, request: &modified, policy_type, group };
-            if check.outcome == CheckOutcome::Denies {
+            if check.outcome == CheckOutcome::ExplicitDeny {
                 explicit_deny_fixes(&blocker)
             } else {
                 implicit_deny_fixes(&blocker)
@@ -91,10 +91,10 @@ fn extend_changes(
 /// Returns `true` if this policy group is responsible for the check's denial.
 pub(super) fn is_blocking(check: &Check, group: &PolicyGroupResult) -> bool {
     match check.outcome {
-        CheckOutcome::Denies => {
+        CheckOutcome::ExplicitDeny => {
             group.matched.iter().any(|found| found.effect == StatementEffect::Deny)
         }
-        CheckOutcome::Lacks => group.effect == Effect::ImplicitDeny,
-        CheckOutcome::Allows | CheckOutcome::Spared(_) => false,
+        CheckOutcome::ImplicitDeny => group.effect == Effect::ImplicitDeny,
+        CheckOutcome::Allow | CheckOutcome::NotRequired(_) => false,
     }
 }

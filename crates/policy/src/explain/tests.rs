@@ -16,8 +16,8 @@ const POLICY: &str = r#"{
       "Effect": "Allow",
       "Action": "s3:Get*",
       "Resource": ["arn:aws:s3:::photos/*", "arn:aws:s3:::films/*"],
-      "Condition": {"Bool": {"aws:SecureTransport": true}, "StringEquals": {"aws:RequestedRegion": ["eu-west-1", "eu-west-2"]}}
-    },
+      "Condition": {"Bool": {"aws:SecureTransport": true},
+        "StringEquals": {"aws:RequestedRegion": ["eu-west-1", "eu-west-2"]}}},
     {"Effect": "Deny", "Action": "*", "Resource": "arn:aws:s3:::photos/private/*"}
   ]
 }"#;
@@ -61,55 +61,53 @@ fn check(resource: &str, region: Option<&str>, expected: &str) {
     let explanation = explain(&set, &request);
     assert_eq!(explanation.decision.effect, authorize(&set, &request).effect);
     let output = explanation.to_string();
-    let output = output.split("\n\nAll seven checks:").next().unwrap();
+    let output = output.split("\n\nResults by policy type:").next().unwrap();
     assert_eq!(output, expected.trim_end());
 }
 
 #[test]
 fn an_allow_names_its_statement() {
     let expected =
-        "allowed by `Photos` of arn:aws:iam::123456789012:policy/photos (line 4, column 5)";
+        "Allowed by `Photos` in arn:aws:iam::123456789012:policy/photos (line 4, column 5)";
     check("arn:aws:s3:::photos/cat.jpg", Some("eu-west-1"), expected);
 }
 
 #[test]
 fn explicit_deny_includes_policy_arn() {
-    let expected = "User: arn:aws:iam::123456789012:user/ada is not authorized to perform: s3:GetObject on resource: arn:aws:s3:::photos/private/x with an explicit deny in an identity-based policy: arn:aws:iam::123456789012:policy/photos
-
-Why: statement 2 of arn:aws:iam::123456789012:policy/photos (line 11, column 5) denies it, and no allow can undo that.
-
-What would allow it (tried: it does):
-  - in arn:aws:iam::123456789012:policy/photos, statement 2: remove the statement
-A deny is usually meant: ask its owner before you change it.
-";
+    let expected = "User: arn:aws:iam::123456789012:user/ada is not authorized to perform: \
+         s3:GetObject on resource: arn:aws:s3:::photos/private/x with an explicit deny in an \
+         identity-based policy: arn:aws:iam::123456789012:policy/photos\n\nReason: statement 2 \
+         in arn:aws:iam::123456789012:policy/photos (line 11, column 5) explicitly denies the \
+         request. An explicit deny overrides any allow.\n\nTo allow this request, make the \
+         following change (verified by simulation):\n  - In \
+         arn:aws:iam::123456789012:policy/photos, statement 2, remove the statement\nExplicit \
+         denies are usually intentional. Contact the policy owner before you change one.\n";
     check("arn:aws:s3:::photos/private/x", Some("eu-west-1"), expected);
 }
 
 #[test]
 fn a_near_miss_names_element_and_both_values() {
-    let expected = "User: arn:aws:iam::123456789012:user/ada is not authorized to perform: s3:GetObject on resource: arn:aws:s3:::films/x because no identity-based policy allows the s3:GetObject action
-
-Why: `Photos` of arn:aws:iam::123456789012:policy/photos (line 4, column 5) would allow it, but its Condition does not match:
-       policy:  StringEquals aws:RequestedRegion `eu-west-1`, `eu-west-2`
-       request: `us-east-1`
-
-What would allow it (tried: it does):
-  - make the request with aws:RequestedRegion = `eu-west-1`
-";
+    let expected = "User: arn:aws:iam::123456789012:user/ada is not authorized to perform: \
+         s3:GetObject on resource: arn:aws:s3:::films/x because no identity-based policy allows \
+         the s3:GetObject action\n\nReason: `Photos` in arn:aws:iam::123456789012:policy/photos \
+         (line 4, column 5) would allow the request, but its Condition element does not \
+         match:\n       policy:  StringEquals aws:RequestedRegion `eu-west-1`, \
+         `eu-west-2`\n       request: `us-east-1`\n\nTo allow this request, make the following \
+         change (verified by simulation):\n  - Make the request with aws:RequestedRegion = \
+         `eu-west-1`\n";
     check("arn:aws:s3:::films/x", Some("us-east-1"), expected);
 }
 
 #[test]
 fn missing_key_keeps_policy_spelling() {
-    let expected = "User: arn:aws:iam::123456789012:user/ada is not authorized to perform: s3:GetObject on resource: arn:aws:s3:::films/x because no identity-based policy allows the s3:GetObject action
-
-Why: `Photos` of arn:aws:iam::123456789012:policy/photos (line 4, column 5) would allow it, but its Condition does not match:
-       policy:  StringEquals aws:RequestedRegion `eu-west-1`, `eu-west-2`
-       request: it has no aws:RequestedRegion
-
-What would allow it (tried: it does):
-  - make the request with aws:RequestedRegion = `eu-west-1`
-";
+    let expected = "User: arn:aws:iam::123456789012:user/ada is not authorized to perform: \
+         s3:GetObject on resource: arn:aws:s3:::films/x because no identity-based policy allows \
+         the s3:GetObject action\n\nReason: `Photos` in arn:aws:iam::123456789012:policy/photos \
+         (line 4, column 5) would allow the request, but its Condition element does not \
+         match:\n       policy:  StringEquals aws:RequestedRegion `eu-west-1`, \
+         `eu-west-2`\n       request: aws:RequestedRegion is not present\n\nTo allow this \
+         request, make the following change (verified by simulation):\n  - Make the request with \
+         aws:RequestedRegion = `eu-west-1`\n";
     check("arn:aws:s3:::films/x", None, expected);
     let set = PolicySet { identity: vec![inline("p", POLICY)], ..PolicySet::default() };
     let output = explain_request(&set, &ada(), "s3:GetObject", "arn:aws:s3:::films/x");
@@ -122,7 +120,9 @@ fn message_omits_wildcard_resource() {
         explain_request(&PolicySet::default(), &ada(), "s3:ListAllMyBuckets", "*").message.unwrap();
     assert_eq!(
         message,
-        "User: arn:aws:iam::123456789012:user/ada is not authorized to perform: s3:ListAllMyBuckets because no identity-based policy allows the s3:ListAllMyBuckets action"
+        "User: arn:aws:iam::123456789012:user/ada is not authorized to perform: \
+         s3:ListAllMyBuckets because no identity-based policy allows the s3:ListAllMyBuckets \
+         action"
     );
 }
 
@@ -134,15 +134,15 @@ fn reports_outcome_per_policy_type() {
     let outcomes = |output: &Explanation| -> Vec<(&'static str, CheckOutcome)> {
         output.checks.iter().map(|check| (check.policy_type.aws_name(), check.outcome)).collect()
     };
-    let absent = CheckOutcome::Spared(Exemption::Absent);
+    let absent = CheckOutcome::NotRequired(Exemption::Absent);
     let output = explain_request(&set, &ada(), "iam:GetUser", "*");
     let expected = [
         ("RESOURCE_CONTROL_POLICY", absent),
         ("SERVICE_CONTROL_POLICY", absent),
         ("VPC_ENDPOINT_POLICY", absent),
         ("RESOURCE_BASED_POLICY", absent),
-        ("IDENTITY_BASED_POLICY", CheckOutcome::Lacks),
-        ("PERMISSIONS_BOUNDARY", CheckOutcome::Lacks),
+        ("IDENTITY_BASED_POLICY", CheckOutcome::ImplicitDeny),
+        ("PERMISSIONS_BOUNDARY", CheckOutcome::ImplicitDeny),
         ("SESSION_POLICY", absent),
     ];
     assert_eq!(outcomes(&output), expected);
@@ -150,15 +150,18 @@ fn reports_outcome_per_policy_type() {
     let output = explain_request(&set, &root, "iam:GetUser", "*");
     assert_eq!(
         outcomes(&output)[4],
-        ("IDENTITY_BASED_POLICY", CheckOutcome::Spared(Exemption::Root))
+        ("IDENTITY_BASED_POLICY", CheckOutcome::NotRequired(Exemption::Root))
     );
-    assert!(output.to_string().starts_with("allowed: the root user needs no policy\n"), "{output}");
+    assert!(
+        output.to_string().starts_with("Allowed: the root user does not require a policy\n"),
+        "{output}"
+    );
     let output =
         explain_request(&set, &Principal::service("ec2.amazonaws.com"), "iam:GetUser", "*");
-    assert_eq!(outcomes(&output)[3], ("RESOURCE_BASED_POLICY", CheckOutcome::Lacks));
+    assert_eq!(outcomes(&output)[3], ("RESOURCE_BASED_POLICY", CheckOutcome::ImplicitDeny));
     assert_eq!(
         outcomes(&output)[5],
-        ("PERMISSIONS_BOUNDARY", CheckOutcome::Spared(Exemption::Homeless))
+        ("PERMISSIONS_BOUNDARY", CheckOutcome::NotRequired(Exemption::NoAccount))
     );
 }
 
@@ -174,15 +177,14 @@ fn aws_managed_policy_is_detached_or_copied() {
     let (all, nothing) = (managed("AdministratorAccess").unwrap(), managed("AWSDenyAll").unwrap());
     let set = PolicySet { identity: vec![nothing, Arc::clone(&all)], ..PolicySet::default() };
     let output = explain_request(&set, &ada(), "iam:GetUser", "*");
-    assert_eq!(suggestions(&output), ["take arn:aws:iam::aws:policy/AWSDenyAll off"]);
+    assert_eq!(suggestions(&output), ["Detach arn:aws:iam::aws:policy/AWSDenyAll"]);
     let boundary = managed("AmazonS3ReadOnlyAccess");
     let set = PolicySet { identity: vec![all], boundary, ..PolicySet::default() };
     let output = explain_request(&set, &ada(), "s3:PutObject", "arn:aws:s3:::photos/cat.jpg");
     assert_eq!(
         suggestions(&output),
-        [
-            "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess is AWS's own: use a copy of it with this statement added"
-        ]
+        ["arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess is managed by AWS. Replace it with a \
+             copy that includes the following statement"]
     );
 }
 
@@ -191,7 +193,11 @@ fn shared_deny_exempts_only_caller() {
     let all = inline("all", r#"{"Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#);
     let bucket = |conditions: &str| {
         let text = format!(
-            r#"{{"Statement":{{"Sid":"No","Effect":"Deny","Principal":"*","Action":"s3:*","Resource":"*","Condition":{{{conditions}}}}}}}"#
+            concat!(
+                r#"{{"Statement":{{"Sid":"No","Effect":"Deny","Principal":"*","Action":"s3:*","#,
+                r#""Resource":"*","Condition":{{{}}}}}}}"#,
+            ),
+            conditions
         );
         let policy = compile(&text, PolicyKind::Resource, PolicySource::Resource("b".into()));
         PolicySet {
@@ -210,48 +216,51 @@ fn shared_deny_exempts_only_caller() {
     };
     assert_eq!(
         advice(""),
-        [
-            "in the resource's policy, `No`: add the condition ArnNotEquals aws:PrincipalArn `arn:aws:iam::123456789012:user/ada`"
-        ]
+        ["In the resource-based policy, `No`, add the condition ArnNotEquals aws:PrincipalArn \
+             `arn:aws:iam::123456789012:user/ada`"]
     );
     assert_eq!(
         advice(
             r#""StringNotLike": {"aws:PrincipalArn": ["arn:aws:iam::123456789012:role/admin"]}"#
         ),
-        [
-            "in the resource's policy, `No` (line 1, column 120): add `arn:aws:iam::123456789012:user/ada` to the values of StringNotLike aws:PrincipalArn"
-        ]
+        ["In the resource-based policy, `No` (line 1, column 120), add \
+             `arn:aws:iam::123456789012:user/ada` to the values of StringNotLike \
+             aws:PrincipalArn"]
     );
     // Conditions with the same operator share a block.
     let output =
         advice(r#""ArnNotEquals": {"aws:SourceArn": "arn:aws:s3:::c"}, "Null": {"s3:x": "true"}"#);
-    assert_eq!(output, ["make the request with aws:SourceArn = `arn:aws:s3:::c`"]);
+    assert_eq!(output, ["Make the request with aws:SourceArn = `arn:aws:s3:::c`"]);
 }
 
 #[test]
 fn suggests_value_satisfying_both_conditions() {
     let text = r#"{"Statement": [
         {"Effect": "Allow", "Action": "s3:*", "Resource": "*"},
-        {"Effect": "Deny", "Action": "s3:PutObject", "Resource": "*", "Condition": {"Null": {"s3:x-amz-server-side-encryption": true}}},
-        {"Effect": "Deny", "Action": "s3:PutObject", "Resource": "*", "Condition": {"StringNotEqualsIfExists": {"s3:x-amz-server-side-encryption": "AES256"}}}]}"#;
+        {"Effect": "Deny", "Action": "s3:PutObject", "Resource": "*",
+          "Condition": {"Null": {"s3:x-amz-server-side-encryption": true}}},
+        {"Effect": "Deny", "Action": "s3:PutObject", "Resource": "*", "Condition":
+          {"StringNotEqualsIfExists": {"s3:x-amz-server-side-encryption": "AES256"}}}]}"#;
     let set = PolicySet { identity: vec![inline("p", text)], ..PolicySet::default() };
     let output = explain_request(&set, &ada(), "s3:PutObject", "arn:aws:s3:::b/x");
     assert_eq!(
         suggestions(&output),
-        ["make the request with s3:x-amz-server-side-encryption = `AES256`"]
+        ["Make the request with s3:x-amz-server-side-encryption = `AES256`"]
     );
 }
 
 #[test]
 fn unknown_action_is_treated_as_typo() {
-    let text = r#"{"Statement": {"Effect": "Allow", "Action": ["s3:GetObjets", "s3:GetObjct"], "Resource": "*"}}"#;
+    let text = concat!(
+        r#"{"Statement": {"Effect": "Allow", "Action": ["s3:GetObjets", "s3:GetObjct"],"#,
+        r#" "Resource": "*"}}"#,
+    );
     let set = PolicySet { identity: vec![inline("p", text)], ..PolicySet::default() };
     let output = explain_request(&set, &ada(), "s3:GetObject", "arn:aws:s3:::b/x");
     assert_eq!(
         suggestions(&output),
-        [
-            "in user/ada/p, statement 1 (line 1, column 35): of the actions, write `s3:GetObject` for `s3:GetObjct`"
-        ]
+        ["In user/ada/p, statement 1 (line 1, column 35), replace `s3:GetObjct` with \
+             `s3:GetObject` in the actions"]
     );
 }
 
@@ -272,8 +281,8 @@ fn fixes_every_denying_scp_level() {
     assert_eq!(
         suggestions(&output),
         [
-            "in p-limit at level 1, add this statement",
-            "add a service control policy at level 3 with this statement"
+            "In p-limit at level 1, add the following statement",
+            "Attach a service control policy at level 3 with the following statement"
         ]
     );
     let blocking = output.checks.iter().filter(|check| check.outcome.blocks());
@@ -285,7 +294,8 @@ fn fixes_every_denying_scp_level() {
 fn omits_redundant_changes() {
     // A same-account user named in the key policy needs no other allow.
     let facts = crate::ResourceFacts { policy_must_allow: true, ..Default::default() };
-    let text = r#"{"Statement":{"Effect":"Allow","Principal":{"AWS":"arn:aws:iam::123456789012:root"},"Action":"kms:Encrypt","Resource":"*"}}"#;
+    let text = r#"{"Statement":{"Effect":"Allow","Principal":
+        {"AWS":"arn:aws:iam::123456789012:root"},"Action":"kms:Encrypt","Resource":"*"}}"#;
     let policy = compile(text, PolicyKind::Resource, PolicySource::Resource("key".into()));
     let set = PolicySet { resource: Some(policy), ..PolicySet::default() };
     let (principal, context) = (ada(), Context::default());
@@ -309,28 +319,41 @@ fn hints_at_literal_variables_and_wildcards() {
         let output = explain_request(&set, &ada(), action, resource);
         (output.to_string(), suggestions(&output))
     };
-    let old = r#"{"Statement": {"Sid": "Own", "Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::b/${aws:username}/*"}}"#;
+    let old = r#"{"Statement": {"Sid": "Own", "Effect": "Allow", "Action": "s3:*",
+        "Resource": "arn:aws:s3:::b/${aws:username}/*"}}"#;
     let (output, suggestions) = advice(old, "s3:GetObject", "arn:aws:s3:::b/ada/x");
-    assert!(output.contains("`arn:aws:s3:::b/${aws:username}/*` is plain text here"), "{output}");
-    assert_eq!(suggestions, ["in user/ada/p: make the Version 2012-10-17, which knows variables"]);
-    let equals = r#"{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*", "Condition": {"StringLike": {"aws:userid": "AIDA*"}, "StringEquals": {"aws:username": "a*", "aws:PrincipalType": "User"}}}}"#;
-    let (output, suggestions) = advice(equals, "s3:GetObject", "arn:aws:s3:::b/ada/x");
     assert!(
-        output.contains("The wildcard in `a*` is plain text here: StringLike would"),
+        output.contains("`arn:aws:s3:::b/${aws:username}/*` is treated as literal text"),
         "{output}"
     );
     assert_eq!(
         suggestions,
-        [
-            "in user/ada/p, statement 1 (line 1, column 140): compare the values of StringEquals aws:username by StringLike"
-        ]
+        ["In user/ada/p, set Version to 2012-10-17 to enable policy variables"]
     );
-    let objects = r#"{"Statement": {"Effect": "Allow", "Action": ["s3:ListBucket", "s3:GetObject"], "Resource": "arn:aws:s3:::b/*"}}"#;
-    let (output, suggestions) = advice(objects, "s3:ListBucket", "arn:aws:s3:::b");
-    assert!(output.contains("the thing itself is `arn:aws:s3:::b`"), "{output}");
+    let equals = concat!(
+        r#"{"Statement": {"Effect": "Allow", "Action": "s3:*","#,
+        r#" "Resource": "*", "Condition": {"StringLike": {"aws:userid": "AIDA*"},"#,
+        r#" "StringEquals": {"aws:username": "a*", "aws:PrincipalType": "User"}}}}"#,
+    );
+    let (output, suggestions) = advice(equals, "s3:GetObject", "arn:aws:s3:::b/ada/x");
+    assert!(
+        output.contains("`a*` is treated as literal text. To use wildcards, use StringLike"),
+        "{output}"
+    );
     assert_eq!(
         suggestions,
-        ["in user/ada/p, statement 1 (line 1, column 80): add `arn:aws:s3:::b` to the resources"]
+        ["In user/ada/p, statement 1 (line 1, column 140), use StringLike to compare the \
+             values of StringEquals aws:username"]
+    );
+    let objects = concat!(
+        r#"{"Statement": {"Effect": "Allow", "Action": ["s3:ListBucket", "s3:GetObject"],"#,
+        r#" "Resource": "arn:aws:s3:::b/*"}}"#,
+    );
+    let (output, suggestions) = advice(objects, "s3:ListBucket", "arn:aws:s3:::b");
+    assert!(output.contains("To match the resource itself, use `arn:aws:s3:::b`"), "{output}");
+    assert_eq!(
+        suggestions,
+        ["In user/ada/p, statement 1 (line 1, column 80), add `arn:aws:s3:::b` to the resources"]
     );
 }
 

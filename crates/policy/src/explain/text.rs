@@ -16,15 +16,15 @@ use super::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LineStyle {
     /// An allowed request or a passing check.
-    Good,
+    Success,
     /// A denied request or a failing check.
-    Bad,
+    Failure,
     /// A suggested fix.
-    Advice,
+    Suggestion,
     /// Normal text.
     Plain,
     /// Secondary information.
-    Faint,
+    Dim,
 }
 
 /// One line of an explanation, without a line terminator.
@@ -54,14 +54,14 @@ impl Explanation {
     fn write_decision(&self, text: &mut LineBuffer) {
         let by: Vec<String> = self.decision.statements.iter().map(ToString::to_string).collect();
         let is_root =
-            self.checks.iter().any(|c| c.outcome == CheckOutcome::Spared(Exemption::Root));
+            self.checks.iter().any(|c| c.outcome == CheckOutcome::NotRequired(Exemption::Root));
         match &self.message {
-            Some(sentence) => text.line(LineStyle::Bad, sentence),
+            Some(sentence) => text.line(LineStyle::Failure, sentence),
             None if by.is_empty() && is_root => {
-                text.line(LineStyle::Good, "allowed: the root user needs no policy");
+                text.line(LineStyle::Success, "Allowed: the root user does not require a policy");
             }
-            None if by.is_empty() => text.line(LineStyle::Good, "allowed"),
-            None => text.line(LineStyle::Good, format!("allowed by {}", by.join(" and "))),
+            None if by.is_empty() => text.line(LineStyle::Success, "Allowed"),
+            None => text.line(LineStyle::Success, format!("Allowed by {}", by.join(" and "))),
         }
     }
 
@@ -77,36 +77,39 @@ impl Explanation {
         let denial = group.matched.iter().find(|found| found.effect == StatementEffect::Deny);
         let nearest = group.near_misses.iter().find(|miss| miss.effect == StatementEffect::Allow);
         match (check.outcome, denial, nearest) {
-            (CheckOutcome::Denies, Some(found), _) => write_explicit_deny(text, found),
+            (CheckOutcome::ExplicitDeny, Some(found), _) => write_explicit_deny(text, found),
             (_, _, Some(miss)) => write_near_miss(text, check, group, miss),
             _ => {
                 let prefix = check.level_prefix(group);
                 text.line(
                     LineStyle::Plain,
-                    format!("Why: {prefix}{}.", implicit_deny_reason(check, group)),
+                    format!("Reason: {prefix}{}.", implicit_deny_reason(check, group)),
                 );
             }
         }
         let denying = check.groups.iter().flat_map(|group| &group.matched);
         let denying = denying.filter(|found| found.effect == StatementEffect::Deny).count();
         let same = match (check.outcome, denying) {
-            (CheckOutcome::Denies, 2) => Some("another statement denies it too".to_owned()),
-            (CheckOutcome::Denies, 3..) => Some(format!("{} more statements deny it", denying - 1)),
+            (CheckOutcome::ExplicitDeny, 2) => {
+                Some("1 other statement explicitly denies the request".to_owned())
+            }
+            (CheckOutcome::ExplicitDeny, 3..) => {
+                Some(format!("{} other statements explicitly deny the request", denying - 1))
+            }
             _ => None,
         };
         let others = blocking.iter().filter(|other| other.policy_type != check.policy_type);
         let others = others.map(|other| match other.outcome {
-            CheckOutcome::Denies => format!("{} denies it", other.policy_type.with_article()),
-            _ => format!("no {} allows it", other.policy_type),
+            CheckOutcome::ExplicitDeny => {
+                format!("{} explicitly denies the request", other.policy_type.with_article())
+            }
+            _ => format!("no {} allows the request", other.policy_type),
         });
         let others: Vec<String> = same.into_iter().chain(others).collect();
         if !others.is_empty() {
-            text.line(
-                LineStyle::Plain,
-                format!("     That is not all: {}.", others.join(", and ")),
-            );
+            text.line(LineStyle::Plain, format!("     In addition, {}.", others.join(", and ")));
         }
-        if check.outcome == CheckOutcome::Denies {
+        if check.outcome == CheckOutcome::ExplicitDeny {
             denial.map(|found| &found.statement)
         } else {
             nearest.map(|miss| &miss.statement)
@@ -116,11 +119,16 @@ impl Explanation {
     fn write_suggestion(&self, text: &mut LineBuffer) {
         text.blank();
         let Some(suggestion) = &self.suggestion else {
-            return text.line(LineStyle::Plain, "No small change was found that would allow it.");
+            return text.line(
+                LineStyle::Plain,
+                "No simple change was found that would allow this request.",
+            );
         };
         let head = match suggestion.changes.as_slice() {
-            [_] => "What would allow it (tried: it does):",
-            _ => "What would allow it, all of this together (tried: it does):",
+            [_] => "To allow this request, make the following change (verified by simulation):",
+            _ => {
+                "To allow this request, make all of the following changes (verified by simulation):"
+            }
         };
         text.line(LineStyle::Plain, head);
         for change in &suggestion.changes {
@@ -132,7 +140,7 @@ impl Explanation {
             }
             for (n, line) in content.lines().enumerate() {
                 text.line(
-                    LineStyle::Advice,
+                    LineStyle::Suggestion,
                     format!("  {}{line}", if n == 0 { "- " } else { "    " }),
                 );
             }
@@ -147,29 +155,33 @@ impl Explanation {
             _ => false,
         };
         if suggestion.changes.iter().any(is_public) {
-            text.line(LineStyle::Bad, "Everybody may do it then, without signing in.");
+            text.line(
+                LineStyle::Failure,
+                "Warning: This change grants public access, including to anonymous users.",
+            );
         }
         let edits_deny = self.decision.effect == Effect::ExplicitDeny
             && suggestion.changes.iter().any(|change| matches!(change, Change::Policy(_)));
         if edits_deny {
             text.line(
                 LineStyle::Plain,
-                "A deny is usually meant: ask its owner before you change it.",
+                "Explicit denies are usually intentional. Contact the \
+                 policy owner before you change one.",
             );
         }
     }
 
     fn write_details(&self, text: &mut LineBuffer, described: Option<&StatementRef>) {
         text.blank();
-        text.line(LineStyle::Plain, "All seven checks:");
-        let absent = |check: &&Check| check.outcome == CheckOutcome::Spared(Exemption::Absent);
+        text.line(LineStyle::Plain, "Results by policy type:");
+        let absent = |check: &&Check| check.outcome == CheckOutcome::NotRequired(Exemption::Absent);
         for check in self.checks.iter().filter(|check| !absent(check)) {
             check.write_details(text, described);
         }
         let absent: Vec<String> =
             self.checks.iter().filter(absent).map(|check| check.policy_type.to_string()).collect();
         if !absent.is_empty() {
-            text.line(LineStyle::Faint, format!("  --  none: {}", absent.join(", ")));
+            text.line(LineStyle::Dim, format!("  SKIP  not present: {}", absent.join(", ")));
         }
         let keys: Vec<&str> = self
             .missing_keys
@@ -180,7 +192,7 @@ impl Explanation {
         if !keys.is_empty() {
             text.blank();
             let content = format!(
-                "Other keys that were asked for and are not in the request: {}",
+                "Other condition keys missing from the request context: {}",
                 keys.join(", ")
             );
             text.line(LineStyle::Plain, content);
@@ -190,7 +202,10 @@ impl Explanation {
 
 fn write_explicit_deny(text: &mut LineBuffer, found: &StatementMatch) {
     let statement = describe_statement(&found.statement);
-    text.line(LineStyle::Plain, format!("Why: {statement} denies it, and no allow can undo that."));
+    let reason = format!(
+        "Reason: {statement} explicitly denies the request. An explicit deny overrides any allow."
+    );
+    text.line(LineStyle::Plain, reason);
     for condition in &found.conditions {
         text.pair(condition);
         if let Some(note) = note_on_deny(condition) {
@@ -205,7 +220,7 @@ fn note_on_deny(condition: &ElementComparison) -> Option<String> {
     let (operator, key) = name.split_once(' ')?;
     let missing = condition.missing_keys.first().is_some_and(|missing| missing == key);
     (missing && operator != "Null")
-        .then(|| format!("A missing {key} counts as a match: that is what {operator} does."))
+        .then(|| format!("{operator} evaluates to true when {key} is not in the request context."))
 }
 
 fn write_near_miss(
@@ -217,14 +232,19 @@ fn write_near_miss(
     let prefix = check.level_prefix(group);
     let statement = describe_statement(&miss.statement);
     let mismatch = match miss.failures.as_slice() {
-        [failed] if failed.negated => format!("but its {} lists it", failed.element_name()),
-        [failed] => format!("but its {} does not match", failed.element_name()),
+        [failed] if failed.negated => {
+            format!("but its {} element excludes it", failed.element_name())
+        }
+        [failed] => format!("but its {} element does not match", failed.element_name()),
         failed => {
             let names: Vec<String> = failed.iter().map(ElementComparison::element_name).collect();
-            format!("but these do not match: {}", names.join(", "))
+            format!("but these elements do not match: {}", names.join(", "))
         }
     };
-    text.line(LineStyle::Plain, format!("Why: {prefix}{statement} would allow it, {mismatch}:"));
+    text.line(
+        LineStyle::Plain,
+        format!("Reason: {prefix}{statement} would allow the request, {mismatch}:"),
+    );
     for failed in &miss.failures {
         text.pair(failed);
         if let Some(hint) = &failed.hint {
@@ -237,26 +257,30 @@ fn write_near_miss(
 fn implicit_deny_reason(check: &Check, group: &PolicyGroupResult) -> String {
     let policy_type = check.policy_type;
     match (group.policies.as_slice(), group.statements) {
-        ([], _) if group.level.is_some() => format!("there is no {policy_type} at all"),
+        ([], _) if group.level.is_some() => format!("no {policy_type} is attached"),
         ([], _) => match policy_type {
-            PolicyType::Identity => "no policy is attached to the caller".to_owned(),
+            PolicyType::Identity => {
+                "no identity-based policy is attached to the principal".to_owned()
+            }
             PolicyType::Resource => {
-                "the resource has no policy, and here it would have to allow the caller".to_owned()
+                "this request requires an allow in a resource-based policy, but the resource has \
+                 none"
+                    .to_owned()
             }
             PolicyType::Session => {
-                "a federated session may do nothing without a session policy".to_owned()
+                "a federated user session has no permissions without a session policy".to_owned()
             }
-            _ => format!("there is no {policy_type}"),
+            _ => format!("no {policy_type} is attached"),
         },
         ([one], 1) => {
-            format!("the only statement of {} does not speak of this action", policy_name(one))
+            format!("the only statement in {} does not apply to this action", policy_name(one))
         }
         ([one], count) => {
-            format!("none of the {count} statements of {} speaks of this action", policy_name(one))
+            format!("none of the {count} statements in {} apply to this action", policy_name(one))
         }
         (several, count) => {
             format!(
-                "none of the {count} statements in {} policies speaks of this action",
+                "none of the {count} statements in {} policies apply to this action",
                 several.len()
             )
         }
@@ -266,30 +290,35 @@ fn implicit_deny_reason(check: &Check, group: &PolicyGroupResult) -> String {
 impl Check {
     /// Returns the organization level as a sentence prefix.
     fn level_prefix(&self, group: &PolicyGroupResult) -> String {
-        group.level.map(|level| format!("at {}, ", self.level(level))).unwrap_or_default()
+        group.level.map(|level| format!("at {}, ", self.level_label(level))).unwrap_or_default()
     }
 
-    fn level(&self, level: usize) -> String {
+    fn level_label(&self, level: usize) -> String {
         format!("level {} of {}", level + 1, self.groups.len())
     }
 
     fn write_details(&self, text: &mut LineBuffer, described: Option<&StatementRef>) {
         let policy_type = self.policy_type;
         let (style, mark, summary) = match self.outcome {
-            CheckOutcome::Allows => (LineStyle::Good, "ok", "allows"),
-            CheckOutcome::Denies => (LineStyle::Bad, "NO", "denies"),
-            CheckOutcome::Lacks => (LineStyle::Bad, "NO", "does not allow"),
-            CheckOutcome::Spared(exemption) => (LineStyle::Faint, "--", exemption.description()),
+            CheckOutcome::Allow => (LineStyle::Success, "PASS", "allowed"),
+            CheckOutcome::ExplicitDeny => (LineStyle::Failure, "FAIL", "explicit deny"),
+            CheckOutcome::ImplicitDeny => (LineStyle::Failure, "FAIL", "implicit deny"),
+            CheckOutcome::NotRequired(exemption) => {
+                (LineStyle::Dim, "SKIP", exemption.description())
+            }
         };
         text.line(style, format!("  {mark}  {policy_type}: {summary}"));
         for group in &self.groups {
             if let Some(level) = group.level {
                 let summary = match group.effect {
-                    Effect::Allow => "allows",
-                    Effect::ImplicitDeny => "does not allow",
-                    Effect::ExplicitDeny => "denies",
+                    Effect::Allow => "allowed",
+                    Effect::ImplicitDeny => "implicit deny",
+                    Effect::ExplicitDeny => "explicit deny",
                 };
-                text.line(LineStyle::Plain, format!("        {}: {summary}", self.level(level)));
+                text.line(
+                    LineStyle::Plain,
+                    format!("        {}: {summary}", self.level_label(level)),
+                );
             }
             group.write_details(text, self, described);
         }
@@ -315,7 +344,7 @@ impl PolicyGroupResult {
             described.is_some_and(|described| core::ptr::eq(described, statement))
         };
         for found in matched.iter().take(STATEMENTS_MAX) {
-            let verb = if denies { "denies" } else { "allows" };
+            let verb = if denies { "denies the request" } else { "allows the request" };
             line(format!("{} {verb}", describe_statement(&found.statement)));
             if denies && !is_described(&found.statement) {
                 found.conditions.iter().for_each(|condition| line(format!("  {condition}")));
@@ -331,10 +360,10 @@ impl PolicyGroupResult {
         for miss in near.iter().take(STATEMENTS_MAX) {
             let statement = describe_statement(&miss.statement);
             if is_described(&miss.statement) {
-                line(format!("{statement} would allow, but: see above"));
+                line(format!("{statement} does not match (see above)"));
                 continue;
             }
-            line(format!("{statement} would allow, but"));
+            line(format!("{statement} does not match:"));
             for failed in &miss.failures {
                 line(format!("  {failed}"));
             }
@@ -355,13 +384,15 @@ fn write_overflow(line: &mut impl FnMut(String), all: usize) {
 impl Exemption {
     fn description(self) -> &'static str {
         match self {
-            Self::Absent => "there is none",
-            Self::Unbound => "does not bind such a caller",
-            Self::Root => "the root user needs none",
-            Self::Homeless => "such a caller has none",
-            Self::Named => "not needed: the resource's policy names the caller itself",
-            Self::SameAccount => "says nothing, which is enough within one account",
-            Self::Undisclosed => "must allow too, but is missing or belongs to another account",
+            Self::Absent => "not present",
+            Self::NotApplicable => "does not apply to this principal",
+            Self::Root => "not required for the root user",
+            Self::NoAccount => "not applicable to this principal type",
+            Self::Named => "not required because the resource-based policy names the principal",
+            Self::SameAccount => "not required for same-account access",
+            Self::Undisclosed => {
+                "must also allow the request, but the role does not exist or is in another account"
+            }
         }
     }
 }

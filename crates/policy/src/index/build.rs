@@ -63,7 +63,9 @@ impl<'a> TailInterner<'a> {
         match tail {
             "" => PackedTail::END,
             "*" => PackedTail::STAR,
-            tail if bug(Bug::NothingStandsBehindAStar) && tail.starts_with('*') => PackedTail::STAR,
+            tail if bug(Bug::IndexIgnoresTextAfterWildcard) && tail.starts_with('*') => {
+                PackedTail::STAR
+            }
             tail => {
                 let next = to_u32(self.0.len());
                 PackedTail::tail(*self.0.entry(tail).or_insert(next))

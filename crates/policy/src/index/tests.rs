@@ -22,7 +22,8 @@ fn statements() -> impl Strategy<Value = Vec<serde_json::Value>> {
         "s3:PutObject",
         "*:Get*",
     ]);
-    let resource = "\\*|arn:aws:s3:::(\\*|\\?|[ab]{1,5})(\\*|/team[ab]{1,2}/|\\$\\{aws:username\\}|[ab]{4}){0,3}\\*?";
+    let resource = "\\*|arn:aws:s3:::(\\*|\\?|[ab]{1,5})(\\*|/team[ab]{1,2}/\
+         |\\$\\{aws:username\\}|[ab]{4}){0,3}\\*?";
     let element = |not: bool, name: &str| format!("{}{name}", if not { "Not" } else { "" });
     let rarely = || prop::bool::weighted(0.03);
     let actions = prop::collection::vec(action, 1..3);
@@ -48,12 +49,17 @@ proptest! {
     #[test]
     fn index_matches_linear_scan(
         statements in statements(),
-        resources in prop::collection::vec("arn:aws:s3:::([ab]{1,6}|/team[ab]{1,2}/|ada){0,4}", 1..20),
+        resources in prop::collection::vec(
+            "arn:aws:s3:::([ab]{1,6}|/team[ab]{1,2}/|ada){0,4}",
+            1..20,
+        ),
     ) {
         let policy = compiled(&statements);
         let ada = Principal::user("123456789012".parse().unwrap(), "/", "ada", "AIDAADA");
         let context = Context::default();
-        for (action, resource) in resources.iter().flat_map(|r| [("s3:GetObject", r), ("s3:PutObject", r)]) {
+        for (action, resource) in
+            resources.iter().flat_map(|r| [("s3:GetObject", r), ("s3:PutObject", r)])
+        {
             let action = Action::parse(action).unwrap();
             let request = Request::new(&ada, &action, resource, &context);
             let mut found = BTreeSet::new();
@@ -75,7 +81,8 @@ proptest! {
 #[test]
 fn large_groups_use_gram_index() {
     let statements: Vec<_> = (0..50)
-        .map(|n| json!({ "Effect": "Allow", "Action": "s3:*", "Resource": format!("arn:aws:s3:::*-team{n}-share/*") }))
+        .map(|n| format!("arn:aws:s3:::*-team{n}-share/*"))
+        .map(|resource| json!({ "Effect": "Allow", "Action": "s3:*", "Resource": resource }))
         .collect();
     assert!(compiled(&statements).index().by_gram.is_some());
     assert!(compiled(&statements[..10]).index().by_gram.is_none());

@@ -12,7 +12,7 @@ fn check(text: &str, expected: Result<&str, (usize, &str)>) {
         (Err(error), Err((offset, description))) => {
             assert_eq!((error.offset, error.expected.as_str()), (offset, description), "{text}");
         }
-        (found, expected) => panic!("{text}: {found:?}, but {expected:?} was expected"),
+        (found, expected) => panic!("{text}: got {found:?}, expected {expected:?}"),
     }
 }
 
@@ -51,26 +51,26 @@ fn reports_error_offsets() {
     check(r"{a:1}", Err((1, "a key in double quotes")));
     check(r#""a"#, Err((2, "`\"` at the end of the string")));
     check("\"a\nb\"", Err((2, "`\"` at the end of the string")));
-    check(r#""\x""#, Err((1, "an escape that JSON knows")));
-    check(r#""\u12""#, Err((1, "an escape that JSON knows")));
-    check(r#""\ud800""#, Err((1, "an escape that JSON knows")));
-    check(r#""\ude00\ud83d""#, Err((1, "an escape that JSON knows")));
-    check(r#""\ud83dxude00""#, Err((1, "an escape that JSON knows")));
-    check(r#""\ud83d\u0041""#, Err((1, "an escape that JSON knows")));
+    check(r#""\x""#, Err((1, "a valid escape sequence")));
+    check(r#""\u12""#, Err((1, "a valid escape sequence")));
+    check(r#""\ud800""#, Err((1, "a valid escape sequence")));
+    check(r#""\ude00\ud83d""#, Err((1, "a valid escape sequence")));
+    check(r#""\ud83dxude00""#, Err((1, "a valid escape sequence")));
+    check(r#""\ud83d\u0041""#, Err((1, "a valid escape sequence")));
     check("{} {}", Err((3, "the end of the document")));
     check("// no\n{}", Err((0, "a JSON value")));
 }
 
 #[test]
 fn rejects_duplicate_keys() {
-    check(r#"{"a":1,"a":2}"#, Err((7, "each key once in an object")));
-    check(r#"{"a":1,"\u0061":2}"#, Err((7, "each key once in an object")));
+    check(r#"{"a":1,"a":2}"#, Err((7, "unique object keys")));
+    check(r#"{"a":1,"\u0061":2}"#, Err((7, "unique object keys")));
     // Large objects use a different code path.
     let many = |n: usize| (0..n).map(|n| format!("\"{n:02}\":0")).collect::<Vec<_>>().join(",");
     check(&format!("{{{}}}", many(40)), Ok("an object"));
     for (n, duplicate) in [(15, "00"), (16, "15"), (17, "00"), (40, "39")] {
         let text = format!("{{{},\"{duplicate}\":0}}", many(n));
-        check(&text, Err((1 + n * 7, "each key once in an object")));
+        check(&text, Err((1 + n * 7, "unique object keys")));
     }
 }
 

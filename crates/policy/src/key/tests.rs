@@ -45,7 +45,7 @@ fn forged_context() -> Context {
     let all = [&principal[..], &more, &service, &session, &["aws:PrincipalIsAWSService"]];
     let mut context = Context::default();
     for key in all.concat() {
-        context.insert(key, "a lie");
+        context.insert(key, "forged");
     }
     context
 }

@@ -32,10 +32,10 @@ pub(super) fn principals(
     let mut all = Vec::new();
     for member in object(node, expected)? {
         let expected = match member.key() {
-            "AWS" => "an account id, an ARN without wildcards, a unique id, or `*`",
+            "AWS" => "an account ID, an ARN without wildcards, a unique ID, or `*`",
             "Service" => "a service such as `ec2.amazonaws.com`",
             "Federated" => "an identity provider's ARN or domain",
-            "CanonicalUser" => "a canonical user id",
+            "CanonicalUser" => "a canonical user ID",
             other => {
                 let code = LintCode::InvalidPrincipalKey;
                 return syntax_error(code, member.key_span(), expected, format!("`{other}`"));

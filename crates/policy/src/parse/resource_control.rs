@@ -18,7 +18,7 @@ pub(super) fn check(statement: &Statement) -> Result<(), SyntaxError> {
                 LintCode::RcpSyntaxErrorPrincipal,
                 span,
                 "`\"Principal\": \"*\"` in a resource control policy",
-                "another",
+                "a different principal",
             );
         }
     }
@@ -36,7 +36,7 @@ pub(super) fn check(statement: &Statement) -> Result<(), SyntaxError> {
             syntax_error(
                 LintCode::RcpSyntaxErrorAction,
                 span,
-                "actions of a service in a resource control policy",
+                "service-specific actions in a resource control policy",
                 "`*`",
             )
         } else {
@@ -51,7 +51,7 @@ pub(super) fn check(statement: &Statement) -> Result<(), SyntaxError> {
     syntax_error(
         LintCode::RcpSyntaxErrorAllow,
         span,
-        "`Deny`, or `Allow` of everything, in a resource control policy",
+        "`Deny` (or a full-access `Allow`) in a resource control policy",
         "`Allow`",
     )
 }

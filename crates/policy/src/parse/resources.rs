@@ -43,7 +43,7 @@ pub(super) fn resources(
             return syntax_error(
                 LintCode::VariableUnsupportedInElement,
                 item.span(),
-                "variables only behind the fifth colon of a resource",
+                "variables only after the fifth colon of a resource",
                 format!("`{text}`"),
             );
         }

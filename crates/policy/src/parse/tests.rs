@@ -66,7 +66,7 @@ fn identity_policies() {
     check(
         Identity,
         r#"{"Statement":[{"Effect":"Allow","Effect":"Deny"}]}"#,
-        "Line 1, column 33: expected each key once in an object, found `Effect` again",
+        "Line 1, column 33: expected unique object keys, found `Effect` again",
     );
     check(
         Identity,
@@ -85,7 +85,10 @@ fn identity_policies() {
     );
     check(
         Identity,
-        r#"{"Statement":[{"Effect":"Allow","Action":"s3:*","Resource":"*","Condition":{"StringEqual":{"a:b":"c"}}}]}"#,
+        concat!(
+            r#"{"Statement":[{"Effect":"Allow","Action":"s3:*","Resource":"*","#,
+            r#""Condition":{"StringEqual":{"a:b":"c"}}}]}"#,
+        ),
         "Line 1, column 77: expected a condition operator, found `StringEqual`",
     );
     check(
@@ -98,11 +101,16 @@ fn identity_policies() {
 #[test]
 fn trust_policies() {
     use PolicyKind::Trust;
-    let ok = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"AWS":["123456789012"],"Service":"ec2.amazonaws.com"},"Action":"sts:AssumeRole","Condition":{"Bool":{"aws:MultiFactorAuthPresent":true},"StringLike":{"a:b":["x*","y"]}}}]}"#;
+    let ok = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"AWS":
+        ["123456789012"],"Service":"ec2.amazonaws.com"},"Action":"sts:AssumeRole","Condition":
+        {"Bool":{"aws:MultiFactorAuthPresent":true},"StringLike":{"a:b":["x*","y"]}}}]}"#;
     check(Trust, ok, "ok");
     check(
         Trust,
-        r#"{"Statement":{"Effect":"Allow","Principal":{"AWS":"*"},"Action":"sts:AssumeRole","Resource":"*"}}"#,
+        concat!(
+            r#"{"Statement":{"Effect":"Allow","Principal":{"AWS":"*"},"Action":"sts:AssumeRole","#,
+            r#""Resource":"*"}}"#,
+        ),
         "Line 1, column 82: expected no resource in a trust policy, found `Resource`",
     );
     check(
@@ -132,7 +140,8 @@ fn elements() {
     with(
         Trust,
         r#""Principal":"*""#,
-        "Line 3, column 13: expected principals of a trust policy as an object, such as `{\"AWS\": \"*\"}`, found `*`",
+        "Line 3, column 13: expected principals of a trust policy as an object, such as \
+         `{\"AWS\": \"*\"}`, found `*`",
     );
     with(
         Trust,
@@ -152,7 +161,8 @@ fn elements() {
     with(
         Identity,
         r#""action":"s3:*""#,
-        "Line 3, column 1: expected one of `Sid`, `Effect`, `Principal`, `Action`, `Resource` (or their `Not` forms) and `Condition`, found `action`",
+        "Line 3, column 1: expected one of `Sid`, `Effect`, `Principal`, `Action`, `Resource` \
+         (or their `Not` forms) and `Condition`, found `action`",
     );
 }
 
@@ -185,7 +195,8 @@ const INVALID_PRINCIPALS: [&str; 22] = [
 #[test]
 fn validates_principals() {
     use PolicyKind::Trust;
-    let aws = "Line 3, column 20: expected an account id, an ARN without wildcards, a unique id, or `*`, found ";
+    let aws = "Line 3, column 20: expected an account ID, an ARN without wildcards, a unique ID, \
+         or `*`, found ";
     for (value, expected) in [
         ("*", "ok".to_owned()),
         ("123456789012", "ok".to_owned()),
@@ -220,7 +231,8 @@ fn validates_principals() {
     with(
         Trust,
         r#""Principal":{"aws":"*"}"#,
-        "Line 3, column 14: expected `*`, or an object of `AWS`, `Service`, `Federated` or `CanonicalUser`, found `aws`",
+        "Line 3, column 14: expected `*`, or an object of `AWS`, `Service`, `Federated` or \
+         `CanonicalUser`, found `aws`",
     );
 }
 
@@ -234,11 +246,11 @@ fn validates_conditions() {
     with(r#"{"StringLike":{"aws:ResourceTag/two words":"x"}}"#, "ok");
     with(
         r#"{"StringLike":{"a:b":"x","A:B":"y"}}"#,
-        "Line 3, column 38: expected each key once, whatever its case, found `A:B` again",
+        "Line 3, column 38: expected unique condition keys (ignoring case), found `A:B` again",
     );
     with(
         r#"{"StringLike":{"a:b":"x"},"stringlike":{"c:d":"y"}}"#,
-        "Line 3, column 39: expected each operator once, found `StringLike` again",
+        "Line 3, column 39: expected unique condition operators, found `StringLike` again",
     );
     with(
         r#"{"NullIfExists":{"a:b":"x"}}"#,
@@ -283,8 +295,8 @@ fn actions_and_resources() {
             expected,
         );
     };
-    for good in ["*", "s3:*", "s3:Get?bject", "*:Get*", "a-b:c", "s3:Get Object"] {
-        action(good, "ok");
+    for valid in ["*", "s3:*", "s3:Get?bject", "*:Get*", "a-b:c", "s3:Get Object"] {
+        action(valid, "ok");
     }
     for bad in ["", "s3", ":Get", "s3:", "s3:a:b", "s 3:Get"] {
         action(
@@ -301,14 +313,14 @@ fn actions_and_resources() {
             expected,
         );
     };
-    for good in [
+    for valid in [
         "*",
         "arn:aws:s3:::b/*",
         "arn:aws:s3*",
         "arn:aws:iam::*:user/${aws:username}",
         "arn:*:*:*:*:*",
     ] {
-        resource(good, "ok");
+        resource(valid, "ok");
     }
     // Version 2008-10-17 has no variables, so this is literal text.
     resource("arn:aws:iam::${aws:userid}:user/a", "ok");
@@ -326,7 +338,7 @@ fn rejects_duplicate_sids_and_oversized_documents() {
     check(
         PolicyKind::Identity,
         &format!(r#"{{"Statement":[{one},{one}]}}"#),
-        "Line 1, column 72: expected each `Sid` once, found `A` again",
+        "Line 1, column 72: expected a unique `Sid`, found `A` again",
     );
     let many = |n: usize| {
         let numbered = |n| one.replace(r#""A""#, &format!(r#""S{n}""#));
@@ -364,11 +376,13 @@ fn white_space_is_not_counted() {
 fn restricts_variable_positions() {
     let check = |resource: &str, good: bool| {
         let text = format!(
-            r#"{{"Statement":{{"Effect":"Allow","Action":"*","NotResource":["{resource}"]}},"Version":"2012-10-17"}}"#
+            r#"{{"Statement":{{"Effect":"Allow","Action":"*","NotResource":["{resource}"]}},
+                "Version":"2012-10-17"}}"#
         );
         let found = PolicyDocument::parse(&text, PolicyKind::Identity).map_err(|e| detail(&e));
         let expected = format!(
-            "Line 1, column 60: expected variables only behind the fifth colon of a resource, found `{resource}`"
+            "Line 1, column 60: expected variables only after the fifth colon of a resource, \
+             found `{resource}`"
         );
         assert_eq!(found.map(|_| ()), if good { Ok(()) } else { Err(expected) });
     };
@@ -393,14 +407,15 @@ fn validates_rcp_syntax() {
     // `RCPFullAWSAccess` as AWS attaches it.
     check(r#"[{"Effect":"Allow","Principal":"*","Action":"*","Resource":"*"}]"#, "ok");
     check(
-        r#"{"Sid":"A","Effect":"Deny","Principal":"*","Action":["s3:*","sts:AssumeRole"],"NotResource":"arn:aws:s3:::b","Condition":{"Bool":{"aws:SecureTransport":"false"}}}"#,
+        r#"{"Sid":"A","Effect":"Deny","Principal":"*","Action":["s3:*","sts:AssumeRole"],
+            "NotResource":"arn:aws:s3:::b","Condition":{"Bool":{"aws:SecureTransport":"false"}}}"#,
         "ok",
     );
     check(r#"{"Effect":"Deny","Principal":{"AWS":"*"},"Action":"s3:*","Resource":"*"}"#, "ok");
     for (principal, found) in [
-        (r#""Principal":{"AWS":"123456789012"}"#, "another"),
-        (r#""Principal":{"AWS":["*","123456789012"]}"#, "another"),
-        (r#""NotPrincipal":"*""#, "another"),
+        (r#""Principal":{"AWS":"123456789012"}"#, "a different principal"),
+        (r#""Principal":{"AWS":["*","123456789012"]}"#, "a different principal"),
+        (r#""NotPrincipal":"*""#, "a different principal"),
     ] {
         check(
             &format!(r#"{{"Effect":"Deny",{principal},"Action":"s3:*","Resource":"*"}}"#),
@@ -413,7 +428,7 @@ fn validates_rcp_syntax() {
     );
     check(
         r#"{"Effect":"Deny","Principal":"*","Action":"*","Resource":"*"}"#,
-        &format!("{at} actions of a service in a resource control policy, found `*`"),
+        &format!("{at} service-specific actions in a resource control policy, found `*`"),
     );
     for rest in [
         r#""Action":"s3:*","Resource":"*""#,
@@ -423,7 +438,7 @@ fn validates_rcp_syntax() {
         check(
             &format!(r#"{{"Effect":"Allow","Principal":"*",{rest}}}"#),
             &format!(
-                "{at} `Deny`, or `Allow` of everything, in a resource control policy, found `Allow`"
+                "{at} `Deny` (or a full-access `Allow`) in a resource control policy, found `Allow`"
             ),
         );
     }
@@ -436,7 +451,8 @@ fn scps_support_everything_except_principals() {
         check(PolicyKind::ServiceControl, &text, expected);
     };
     check(
-        r#"{"Effect":"Allow","NotAction":"iam:*","NotResource":"arn:aws:s3:::b","Condition":{"Bool":{"a:b":"true"}}}"#,
+        r#"{"Effect":"Allow","NotAction":"iam:*","NotResource":"arn:aws:s3:::b",
+            "Condition":{"Bool":{"a:b":"true"}}}"#,
         "ok",
     );
     check(
@@ -450,7 +466,8 @@ fn rejects_group_principal() {
     with(
         PolicyKind::Trust,
         r#""Principal":{"AWS":"arn:aws:iam::123456789012:group/g"}"#,
-        "Line 3, column 20: expected an account id, an ARN without wildcards, a unique id, or `*`, found `arn:aws:iam::123456789012:group/g`",
+        "Line 3, column 20: expected an account ID, an ARN without wildcards, a unique ID, or \
+         `*`, found `arn:aws:iam::123456789012:group/g`",
     );
 }
 
@@ -462,11 +479,13 @@ const UNUSUAL: [(PolicyKind, &str); 13] = [
     ),
     (
         PolicyKind::Identity,
-        r#"[{"Sid":"","Effect":"Deny","Action":"*","Resource":"*"},{"Sid":"","Effect":"Deny","Action":"s3:*","Resource":"*"}]"#,
+        r#"[{"Sid":"","Effect":"Deny","Action":"*","Resource":"*"},
+            {"Sid":"","Effect":"Deny","Action":"s3:*","Resource":"*"}]"#,
     ),
     (
         PolicyKind::Resource,
-        r#"[{"Sid":"a","Effect":"Deny","Principal":"*","Action":"*"},{"Sid":"a","Effect":"Deny","Principal":"*","Action":"s3:*"}]"#,
+        r#"[{"Sid":"a","Effect":"Deny","Principal":"*","Action":"*"},
+            {"Sid":"a","Effect":"Deny","Principal":"*","Action":"s3:*"}]"#,
     ),
     (
         PolicyKind::Identity,
@@ -505,7 +524,8 @@ fn unusual_policies_that_aws_accepts_are_parsed() {
 fn truncated_arn_only_removes_access() {
     let resources = |effect: &str, element: &str| {
         let text = format!(
-            r#"{{"Statement":{{"Effect":"{effect}","Action":"*","{element}":["arn:aws:s3","arn:aws:s3*"]}}}}"#
+            r#"{{"Statement":{{"Effect":"{effect}","Action":"*","{element}":["arn:aws:s3",
+                "arn:aws:s3*"]}}}}"#
         );
         let document = PolicyDocument::parse(&text, PolicyKind::Identity).unwrap();
         match &document.statements()[0].resources {

@@ -13,7 +13,7 @@ pub(super) fn resolve(
     match (&request.caller_arn, source) {
         (Some(arn), source) => from_arn(arn, source),
         (None, source) if request.resource_policy.is_some() => {
-            source.filter(is_user).cloned().ok_or(SimulationError::CallerNeeded)
+            source.filter(is_user).cloned().ok_or(SimulationError::CallerRequired)
         }
         (None, Some(source)) => Ok(source.clone()),
         (None, None) => Ok(unspecified()),
@@ -101,12 +101,16 @@ mod tests {
             resource_policy: Some(String::new()),
             ..SimulationRequest::default()
         };
-        assert_eq!(resolve(&policy, None), Err(SimulationError::CallerNeeded));
-        assert_eq!(resolve(&policy, Some(&deploy)), Err(SimulationError::CallerNeeded));
+        assert_eq!(resolve(&policy, None), Err(SimulationError::CallerRequired));
+        assert_eq!(resolve(&policy, Some(&deploy)), Err(SimulationError::CallerRequired));
         assert_eq!(resolve(&policy, Some(&ada)), Ok(ada.clone()));
         let from_arn =
             SimulationRequest { caller_arn: Some(deploy.entity_arn.to_string()), ..policy };
-        assert_eq!(resolve(&from_arn, Some(&deploy)), Ok(deploy), "with all that is known of it");
+        assert_eq!(
+            resolve(&from_arn, Some(&deploy)),
+            Ok(deploy),
+            "should keep the source's attributes"
+        );
         assert_eq!(resolve(&from_arn, Some(&ada)).unwrap().kind, PrincipalKind::AssumedRole);
     }
 }

@@ -120,7 +120,9 @@ mod tests {
                 let error = parse_entry("aws:Key", &[invalid], Some(type_name)).unwrap_err();
                 assert_eq!(
                     error.to_string(),
-                    format!("`{invalid}`, a value of `aws:Key`, is not of the type {type_name}")
+                    format!(
+                        "value `{invalid}` for context key `aws:Key` is not a valid {type_name}"
+                    )
                 );
                 assert!(
                     parse_entry("aws:Key", &[value, invalid], Some(&list)).is_err(),

@@ -135,14 +135,14 @@ fn applies(statement: &CompiledStatement, eval: EvalContext<'_>) -> bool {
 fn could_apply(statement: &CompiledStatement, request: &Request<'_>) -> bool {
     let on_resource = statement.resources.as_ref().is_none_or(|element| {
         // An exclusion must match for certain, while an inclusion only needs to be possible.
-        let may = |template: &Template| {
+        let may_match = |template: &Template| {
             if element.negated {
                 template.is_known(request) && template.like(request.resource, request, Rules::Aws)
             } else {
                 template.may_be_like(request.resource, request)
             }
         };
-        element.patterns.iter().any(may) != element.negated
+        element.patterns.iter().any(may_match) != element.negated
     });
     let needed = match statement.effect {
         StatementEffect::Allow => Truth::True,

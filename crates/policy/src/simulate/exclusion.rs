@@ -15,7 +15,7 @@ enum Exclusion<'a> {
     ServiceControl,
     ResourceControl,
     Arn(&'a str),
-    One(&'a InlinePolicyIdentifier),
+    InlinePolicy(&'a InlinePolicyIdentifier),
 }
 
 /// Removes the listed policies from `set`.
@@ -46,7 +46,7 @@ impl<'a> Exclusion<'a> {
             (None, Some(arn), None) => Some(Self::Arn(arn)),
             (None, None, Some(identifier)) => {
                 matches!(identifier.attachment_type.as_str(), "user" | "group" | "role")
-                    .then_some(Self::One(identifier))
+                    .then_some(Self::InlinePolicy(identifier))
             }
             _ => None,
         }
@@ -74,7 +74,7 @@ impl<'a> Exclusion<'a> {
     fn matches(&self, source: &PolicySource) -> bool {
         let inline = |kind: &str, owner: &str, name: &str| match self {
             Self::Inline => true,
-            Self::One(identifier) => {
+            Self::InlinePolicy(identifier) => {
                 (
                     &*identifier.attachment_type,
                     &*identifier.attachment_name,

@@ -19,7 +19,7 @@ const OPTIONS: [(&str, &[&str]); 4] = [
 pub(super) fn check(option: Option<&str>, resources: &[&str]) -> Result<(), SimulationError> {
     let Some(option) = option else { return Ok(()) };
     let Some((_, extra)) = OPTIONS.iter().find(|(name, _)| *name == option) else {
-        return Err(SimulationError::Handling(option.to_owned()));
+        return Err(SimulationError::HandlingOption(option.to_owned()));
     };
     let arns: Vec<Arn> = resources.iter().filter_map(|text| Arn::parse(text).ok()).collect();
     let is_present = |needed: &str| {
@@ -27,7 +27,9 @@ pub(super) fn check(option: Option<&str>, resources: &[&str]) -> Result<(), Simu
         arns.iter().any(|arn| arn.service() == "ec2" && has_type(arn))
     };
     match COMMON_TYPES.iter().chain(*extra).find(|needed| !is_present(needed)) {
-        Some(needed) => Err(SimulationError::HandlingNeeds { option: option.to_owned(), needed }),
+        Some(needed) => {
+            Err(SimulationError::MissingHandlingResource { option: option.to_owned(), needed })
+        }
         None => Ok(()),
     }
 }
@@ -51,11 +53,14 @@ mod tests {
                 rest.remove(n);
                 let error = check(Some(option), &rest).unwrap_err();
                 let option = option.to_owned();
-                assert_eq!(error, SimulationError::HandlingNeeds { option, needed });
+                assert_eq!(error, SimulationError::MissingHandlingResource { option, needed });
             }
         }
         assert_eq!(check(None, &["*"]), Ok(()));
         let classic = "EC2-Classic-EBS".to_owned();
-        assert_eq!(check(Some(&classic), &["*"]), Err(SimulationError::Handling(classic.clone())));
+        assert_eq!(
+            check(Some(&classic), &["*"]),
+            Err(SimulationError::HandlingOption(classic.clone()))
+        );
     }
 }

@@ -11,7 +11,7 @@ const LEVELS_MAX: usize = 7;
 /// Returns the policies for `SimulateCustomPolicy`.
 pub(super) fn custom(request: &SimulationRequest) -> Result<PolicySet, SimulationError> {
     if !request.policy_exclusion_list.is_empty() {
-        return Err(SimulationError::Foreign("PolicyExclusionList"));
+        return Err(SimulationError::UnsupportedParameter("PolicyExclusionList"));
     }
     if request.policy_input_list.is_empty() {
         return Err(SimulationError::Empty("PolicyInputList".to_owned()));
@@ -40,7 +40,7 @@ pub(super) fn principal(
     source: &SimulationSource,
 ) -> Result<PolicySet, SimulationError> {
     if !request.ordered_organization_policy_input_list.is_empty() {
-        return Err(SimulationError::Foreign("OrderedOrganizationPolicyInputList"));
+        return Err(SimulationError::UnsupportedParameter("OrderedOrganizationPolicyInputList"));
     }
     let mut policies = source.policies.clone();
     exclusion::apply(&mut policies, &request.policy_exclusion_list)?;

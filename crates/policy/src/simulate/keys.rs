@@ -51,7 +51,7 @@ fn parse_policies(policies: &[String]) -> Result<Vec<PolicyDocument>, Simulation
         as_kind(PolicyKind::Identity)
             .or_else(|source| as_kind(PolicyKind::Resource).map_err(|_| source))
             .or_else(|source| as_kind(PolicyKind::Trust).map_err(|_| source))
-            .map_err(|source| SimulationError::Unreadable { parameter, source: source.into() })
+            .map_err(|source| SimulationError::InvalidPolicy { parameter, source: source.into() })
     };
     policies.iter().enumerate().map(document).collect()
 }

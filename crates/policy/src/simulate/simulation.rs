@@ -120,7 +120,7 @@ fn resources<'a>(
         }
         let is_role = |arn: &Arn| arn.service() == "iam" && arn.resource().starts_with("role/");
         if request.resource_policy.is_some() && arn.as_ref().is_some_and(is_role) {
-            return Err(SimulationError::PolicyOfRole(text.clone()));
+            return Err(SimulationError::ResourcePolicyOnRole(text.clone()));
         }
         let owner = arn.and_then(|arn| arn.account_id()).or(stated);
         Ok((text.as_str(), owner))

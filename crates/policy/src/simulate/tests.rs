@@ -47,13 +47,20 @@ fn user_policy(user: &str, name: &str, text: &str) -> Arc<CompiledPolicy> {
     compiled(PolicySource::UserInline { user: user.into(), name: name.into() }, text)
 }
 
-const IAM_ONLY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":["iam:*"],"Resource":["*"]}}"#;
+const IAM_ONLY: &str = concat!(
+    r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":["iam:*"],"#,
+    r#""Resource":["*"]}}"#,
+);
 
 /// AWS CLI reference, `simulate-custom-policy`, examples 1 and 2. The first column is AWS's; its
-/// last one was counted on another text than the one that is printed there.
+/// last column was computed from a different text than the documented one.
 #[test]
 fn aws_cli_simulate_custom_policy() {
-    let policy = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"dynamodb:*","Resource":"*","Condition":{"DateGreaterThan":{"aws:CurrentTime":"2018-08-16T12:00:00Z"}}}}"#;
+    let policy = concat!(
+        r#"{"Version":"2012-10-17","#,
+        r#""Statement":{"Effect":"Allow","Action":"dynamodb:*","Resource":"*","#,
+        r#""Condition":{"DateGreaterThan":{"aws:CurrentTime":"2018-08-16T12:00:00Z"}}}}"#,
+    );
     let at = |date| SimulationRequest {
         context_entries: vec![entry("aws:CurrentTime", date, "date")],
         ..new_request(&[policy], &["dynamodb:CreateBackup"], &[])
@@ -92,11 +99,14 @@ fn aws_cli_simulate_custom_policy() {
 }
 
 /// IAM API reference, `SimulateCustomPolicy`, "Using Context Keys in a Policy Simulation" (without
-/// its boundary, which allows nothing and under which its answer would not be what is printed
-/// there).
+/// its boundary, which allows nothing and would therefore contradict the documented
+/// response).
 #[test]
 fn aws_api_context_keys_in_a_simulation() {
-    let policy = "{\n  \"Version\":\"2012-10-17\",\n  \"Statement\":{\n    \"Effect\":\"Allow\",\n    \"Action\":\"s3:ListBucket\",\n    \"Resource\":\"arn:aws:s3:::teambucket\",\n    \"Condition\":{\n      \"Bool\":{\"aws:MultiFactorAuthPresent\":\"true\"}\n    }\n  }\n}";
+    let policy = "{\n  \"Version\":\"2012-10-17\",\n  \"Statement\":{\n    \
+         \"Effect\":\"Allow\",\n    \"Action\":\"s3:ListBucket\",\n    \
+         \"Resource\":\"arn:aws:s3:::teambucket\",\n    \"Condition\":{\n      \
+         \"Bool\":{\"aws:MultiFactorAuthPresent\":\"true\"}\n    }\n  }\n}";
     let without = new_request(&[policy], &["s3:ListBucket"], &["arn:aws:s3:::teambucket"]);
     let response = custom(&without).unwrap();
     let result = &response.evaluation_results[0];
@@ -116,7 +126,11 @@ fn aws_api_context_keys_in_a_simulation() {
 /// IAM API reference, `SimulateCustomPolicy`, "Same-Account Simulation".
 #[test]
 fn aws_api_same_account_resource_policy() {
-    let bucket = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"arn:aws:iam::111122223333:user/mateo"},"Action":["s3:List*","s3:Put*"],"Resource":["arn:aws:s3:::production/*"]}}"#;
+    let bucket = concat!(
+        r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","#,
+        r#""Principal":{"AWS":"arn:aws:iam::111122223333:user/mateo"},"#,
+        r#""Action":["s3:List*","s3:Put*"],"Resource":["arn:aws:s3:::production/*"]}}"#,
+    );
     let request = SimulationRequest {
         caller_arn: Some("arn:aws:iam::111122223333:user/mateo".to_owned()),
         resource_owner: Some("arn:aws:iam::111122223333:root".to_owned()),
@@ -152,10 +166,12 @@ fn aws_api_same_account_resource_policy() {
 }
 
 /// IAM API reference, `SimulatePrincipalPolicy`, the first example: the policies of the user Jill,
-/// and one of the input.
+/// plus one from the input.
 #[test]
 fn aws_api_principal_with_a_policy_of_the_input() {
-    let reads = "{\n  \"Version\": \"2012-10-17\",\n  \"Statement\": [\n    {\n      \"Effect\": \"Allow\",\n      \"Action\": [\n        \"s3:Get*\",\n        \"s3:List*\"\n      ],\n      \"Resource\": \"*\"\n    }\n  ]\n}";
+    let reads = "{\n  \"Version\": \"2012-10-17\",\n  \"Statement\": [\n    {\n      \"Effect\": \
+         \"Allow\",\n      \"Action\": [\n        \"s3:Get*\",\n        \"s3:List*\"\n      \
+         ],\n      \"Resource\": \"*\"\n    }\n  ]\n}";
     let arn = Arn::parse("arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess").unwrap();
     let source = SimulationSource {
         principal: Some(Principal::user(account("123456789012"), "/", "Jill", "AIDAJILL")),
@@ -164,7 +180,9 @@ fn aws_api_principal_with_a_policy_of_the_input() {
             ..PolicySet::default()
         },
     };
-    let puts = "{\n  \"Version\":\"2012-10-17\",\n  \"Statement\":{\n    \"Effect\":\"Allow\",\n    \"Action\":\"s3:PutObject\",\n    \"Resource\":\"arn:aws:s3:::my-test-bucket\"\n  }\n}";
+    let puts = "{\n  \"Version\":\"2012-10-17\",\n  \"Statement\":{\n    \
+         \"Effect\":\"Allow\",\n    \"Action\":\"s3:PutObject\",\n    \
+         \"Resource\":\"arn:aws:s3:::my-test-bucket\"\n  }\n}";
     let actions = ["s3:PutObject", "s3:GetObject", "s3:DeleteObject"];
     let request = new_request(&[puts], &actions, &["arn:aws:s3:::my-test-bucket"]);
     let response = principal(&request, &source).unwrap();
@@ -189,7 +207,7 @@ fn aws_api_principal_with_a_policy_of_the_input() {
     );
 }
 
-/// The same page, "Same-Account Simulation": a boundary of the input takes the place of the user's.
+/// The same page, "Same-Account Simulation": a boundary in the input replaces the user's.
 #[test]
 fn aws_api_principal_in_the_same_account() {
     let admin =
@@ -210,7 +228,10 @@ fn aws_api_principal_in_the_same_account() {
     let denied = principal(&base, &source).unwrap();
     assert_eq!(denied.evaluation_results[0].eval_decision, EvalDecision::ExplicitDeny);
     assert_eq!(denied.evaluation_results[0].matched_statements[0].source_policy_id, "nothing");
-    let boundary = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":["iam:*","s3:*"],"Resource":["*"]}}"#;
+    let boundary = concat!(
+        r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":["iam:*","s3:*"],"#,
+        r#""Resource":["*"]}}"#,
+    );
     let request =
         SimulationRequest { permissions_boundary_policy_input_list: texts(&[boundary]), ..base };
     let response = principal(&request, &source).unwrap();
@@ -235,7 +256,11 @@ fn aws_api_principal_in_the_same_account() {
 /// The same page, "Cross-Account Simulation".
 #[test]
 fn aws_api_across_accounts() {
-    let bucket = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"arn:aws:iam::444455556666:user/arnav"},"Action":["s3:List*","s3:Put*"],"Resource":["arn:aws:s3:::mary/*"]}}"#;
+    let bucket = concat!(
+        r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","#,
+        r#""Principal":{"AWS":"arn:aws:iam::444455556666:user/arnav"},"#,
+        r#""Action":["s3:List*","s3:Put*"],"Resource":["arn:aws:s3:::mary/*"]}}"#,
+    );
     let source = SimulationSource {
         principal: Some(Principal::user(account("444455556666"), "/", "arnav", "AIDAARNAV")),
         policies: PolicySet::default(),
@@ -272,7 +297,8 @@ fn aws_api_across_accounts() {
         resource_policy: None,
         permissions_boundary_policy_input_list: Vec::new(),
         policy_input_list: texts(&[
-            r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*","Condition":{"StringEquals":{"aws:ResourceAccount":"123456789012"}}}}"#,
+            r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*",
+                "Condition":{"StringEquals":{"aws:ResourceAccount":"123456789012"}}}}"#,
         ]),
         ..request
     };
@@ -284,7 +310,9 @@ fn aws_api_across_accounts() {
 /// A listed statement starts after the bracket or the previous statement.
 #[test]
 fn positions_match_aws() {
-    let policy = "{\"Version\": \"2012-10-17\", \"Statement\": [{\"Effect\": \"Allow\", \"Action\": \"s3:A\", \"Resource\": \"*\"}, \n {\"Effect\": \"Allow\", \"Action\": \"s3:B\", \"Resource\": \"*\"}\n]}";
+    let policy = "{\"Version\": \"2012-10-17\", \"Statement\": [{\"Effect\": \"Allow\", \
+         \"Action\": \"s3:A\", \"Resource\": \"*\"}, \n {\"Effect\": \"Allow\", \"Action\": \
+         \"s3:B\", \"Resource\": \"*\"}\n]}";
     let response = custom(&new_request(&[policy], &["s3:A", "s3:B"], &[])).unwrap();
     let places = |n: usize| {
         let found = &response.evaluation_results[n].matched_statements[0];
@@ -294,13 +322,14 @@ fn positions_match_aws() {
     assert_eq!(places(1), [(1, 95), (2, 56)]);
 }
 
-/// One result an action, the most restrictive on top (AWS, "`EvaluationResult`", the note on the
+/// One result per action, most restrictive on top (AWS, "`EvaluationResult`", the note on the
 /// newer simulator).
 #[test]
 fn the_most_restrictive_resource_is_on_top() {
     let policy = r#"{"Version":"2012-10-17","Statement":[
         {"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::a/*"},
-        {"Effect":"Deny","Action":"s3:GetObject","Resource":"arn:aws:s3:::a/no","Condition":{"StringNotLike":{"s3:prefix":"x"}}}]}"#;
+        {"Effect":"Deny","Action":"s3:GetObject","Resource":"arn:aws:s3:::a/no",
+          "Condition":{"StringNotLike":{"s3:prefix":"x"}}}]}"#;
     let resources = ["arn:aws:s3:::a/yes", "arn:aws:s3:::b/never", "arn:aws:s3:::a/no"];
     let response = custom(&new_request(&[policy], &["s3:GetObject"], &resources)).unwrap();
     let [result] = &response.evaluation_results[..] else { panic!("one result an action") };
@@ -370,8 +399,10 @@ fn every_level_of_an_organization_must_allow() {
 
 #[test]
 fn context_overrides_caller_keys() {
-    let policy = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::${aws:username}/*","Condition":{
-        "StringLike":{"aws:userid":"*"},"StringEquals":{"aws:PrincipalType":"User"},"ArnLike":{"aws:PrincipalArn":"arn:aws:iam::*:user/*"}}}}"#;
+    let policy = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*",
+        "Resource":"arn:aws:s3:::${aws:username}/*","Condition":{
+        "StringLike":{"aws:userid":"*"},"StringEquals":{"aws:PrincipalType":"User"},
+          "ArnLike":{"aws:PrincipalArn":"arn:aws:iam::*:user/*"}}}}"#;
     let request = new_request(&[policy], &["s3:GetObject"], &["arn:aws:s3:::ada/k"]);
     let keys = ["aws:username", "aws:userid", "aws:PrincipalType", "aws:PrincipalArn"];
     let response = custom(&request).unwrap();
@@ -382,7 +413,7 @@ fn context_overrides_caller_keys() {
     assert_eq!(
         response.evaluation_results[0].missing_context_values,
         ["aws:userid"],
-        "an ARN says no unique id"
+        "an ARN does not include the unique ID"
     );
     let decides = |entries: &[(&str, &str)], request: SimulationRequest| {
         let context_entries = entries.iter().map(|(k, v)| entry(k, v, "string")).collect();
@@ -426,7 +457,8 @@ fn rejects_invalid_parameters() {
     assert_eq!(malformed.code(), "PolicyEvaluation");
     assert_eq!(
         malformed.to_string(),
-        "`PolicyInputList.2` can't be evaluated: Syntax errors in policy. Line 1, column 1: expected a `Statement`, found none"
+        "cannot evaluate `PolicyInputList.2`: Syntax errors in policy. Line 1, column 1: \
+         expected a `Statement`, found none"
     );
     let role = "arn:aws:iam::123456789012:role/r";
     let bucket = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"*","Resource":"*"}}"#;
@@ -464,16 +496,16 @@ fn rejects_invalid_parameters() {
             "`PolicyInputList` must not be empty",
             "`ActionNames` must not be empty",
             "`PolicyInputList.2` must not be empty",
-            "`bucket` is no resource: expected an ARN of at most 2048 characters, or `*`",
-            "a `ResourcePolicy` needs a `CallerArn`",
-            "`me` is no resource owner: expected an account, or the ARN of its root",
-            "`MaxItems` is 0, not between 1 and 1000",
-            "the marker does not belong to this request",
-            "`EC2` is no resource handling option",
-            "`PermissionsBoundaryPolicyInputList` has 2, more than 1",
-            "this simulation takes no `PolicyExclusionList`",
-            "`here`, a value of `aws:SourceIp`, is not of the type ip",
-            "a `ResourcePolicy` can't be simulated for the role `arn:aws:iam::123456789012:role/r`",
+            "invalid resource `bucket`: expected `*` or an ARN of at most 2048 characters",
+            "`CallerArn` is required when `ResourcePolicy` is specified",
+            "invalid resource owner `me`: expected an account ID or an account's root ARN",
+            "`MaxItems` must be between 1 and 1000, but is 0",
+            "`Marker` is not valid for this request",
+            "invalid resource handling option `EC2`",
+            "`PermissionsBoundaryPolicyInputList` has 2 items, but the maximum is 1",
+            "`PolicyExclusionList` is not supported by this operation",
+            "value `here` for context key `aws:SourceIp` is not a valid ip",
+            "cannot simulate a `ResourcePolicy` for the role `arn:aws:iam::123456789012:role/r`",
         ]
     );
 }
@@ -502,7 +534,7 @@ fn each_operation_takes_its_own_members() {
         ordered_organization_policy_input_list: vec![OrganizationLevel::default()],
         ..new_request(&[policy], &["s3:A"], &[])
     };
-    let foreign = SimulationError::Foreign("OrderedOrganizationPolicyInputList");
+    let foreign = SimulationError::UnsupportedParameter("OrderedOrganizationPolicyInputList");
     assert_eq!(principal(&levels, &empty_source), Err(foreign));
     let response = principal(&new_request(&[], &["s3:A"], &[]), &empty_source).unwrap();
     assert_eq!(response.evaluation_results[0].eval_decision, EvalDecision::ImplicitDeny);
@@ -535,7 +567,8 @@ fn paginates_results() {
 #[test]
 fn deserializes_aws_request() {
     let text = r#"{"PolicyInputList": ["{}"], "ActionNames": ["s3:GetObject"],
-        "ContextEntries": [{"ContextKeyName": "aws:SourceIp", "ContextKeyValues": ["::1"], "ContextKeyType": "ip"}],
+        "ContextEntries": [{"ContextKeyName": "aws:SourceIp", "ContextKeyValues": ["::1"],
+            "ContextKeyType": "ip"}],
         "OrderedOrganizationPolicyInputList": [{"ServiceControlPolicyInputList": ["{}"]}]}"#;
     let request: SimulationRequest = serde_json::from_str(text).unwrap();
     assert_eq!(request.context_entries, [entry("aws:SourceIp", "::1", "ip")]);
@@ -544,8 +577,8 @@ fn deserializes_aws_request() {
     assert!(wrong.to_string().contains("unknown field `ActionName`"), "{wrong}");
 }
 
-/// Each managed policy of AWS allows what it allows to a role, and asks for the keys that it
-/// spells.
+/// AWS managed policies can be simulated, and only condition keys that a policy references are
+/// reported as missing.
 #[test]
 fn managed_policies_of_aws_are_simulated() {
     for managed in aws_managed::all().iter().step_by(97) {

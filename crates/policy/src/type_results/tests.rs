@@ -284,15 +284,10 @@ fn explanation_shows_denying_level() {
     let ada = ada();
     let request = Request::new(&ada, &action, RESOURCE, &context);
     let output = explain(&service_control("+ . +"), &request).to_string();
-    let expected = "
-  NO  service control policy: does not allow
-        level 1 of 3: allows
-          statement 1 of p-1 (line 1, column 14) allows
-        level 2 of 3: does not allow
-          the only statement of p-1 does not speak of this action
-        level 3 of 3: allows
-          statement 1 of p-1 (line 1, column 14) allows
-  ok  identity-based policy: allows
-";
+    let expected = "  FAIL  service control policy: implicit deny\n        level 1 of 3: \
+         allowed\n          statement 1 in p-1 (line 1, column 14) allows the request\n        \
+         level 2 of 3: implicit deny\n          the only statement in p-1 does not apply to this \
+         action\n        level 3 of 3: allowed\n          statement 1 in p-1 (line 1, column 14) \
+         allows the request\n  PASS  identity-based policy: allowed\n";
     assert!(output.contains(expected), "{output}");
 }

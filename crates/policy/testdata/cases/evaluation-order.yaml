@@ -13,19 +13,19 @@ defaults:
   action: s3:GetObject
   resource: arn:aws:s3:::photos/cat.jpg
 cases:
-  - name: Nothing allows, so it is denied
+  - name: A request is denied by default
     expect: implicitDeny
     decided_by: identity
-  - name: A policy of the user allows
+  - name: A user policy allows
     covers: evaluation/identity-user-and-groups
     identity: read-photos
     expect: allowed
     sids: ReadPhotos
-  - name: A policy of the user that speaks of something else
+  - name: A user policy that does not match the request
     identity: only-ec2
     expect: implicitDeny
     decided_by: identity
-  - name: A policy of one group allows
+  - name: A group policy allows
     covers: evaluation/identity-user-and-groups
     groups: {viewers: read-photos}
     expect: allowed
@@ -34,14 +34,14 @@ cases:
     covers: evaluation/identity-user-and-groups
     groups: {operators: only-ec2, viewers: read-photos}
     expect: allowed
-  - name: User and group each bring a part
+  - name: User and group permissions are combined
     covers: evaluation/identity-user-and-groups
     identity: only-ec2
     groups: {viewers: read-photos}
     action: [s3:GetObject, ec2:StartInstances]
     resource: arn:aws:s3:::photos/cat.jpg
     expect: allowed
-  - name: A deny of the user wins over the allow of its group
+  - name: A user's deny overrides a group's allow
     covers: evaluation/explicit-deny-identity
     identity: no-secrets
     groups: {viewers: all-of-s3}
@@ -49,14 +49,14 @@ cases:
     expect: explicitDeny
     decided_by: identity
     sids: NoSecrets
-  - name: A deny of a group wins over the allow of the user
+  - name: A group's deny overrides a user's allow
     covers: evaluation/explicit-deny-group
     identity: all-of-s3
     groups: {interns: no-secrets}
     resource: arn:aws:s3:::photos/secret/plan.jpg
     expect: explicitDeny
     sids: NoSecrets
-  - name: A deny of a group leaves alone what it does not speak of
+  - name: A group's deny does not affect other requests
     covers: evaluation/explicit-deny-group
     identity: all-of-s3
     groups: {interns: no-secrets}
@@ -68,29 +68,29 @@ cases:
         - {Effect: Deny, Action: "s3:Get*", Resource: "*"}
         - {Effect: Allow, Action: "s3:*", Resource: "*"}
     expect: explicitDeny
-  - name: Several allows are no more than one
+  - name: Several allows have the same effect as one
     identity: [all-of-s3, read-photos]
     expect: allowed
-  - name: A deny without an allow is explicit all the same
+  - name: A deny without an allow is still explicit
     covers: evaluation/explicit-deny-identity
     identity: no-secrets
     resource: arn:aws:s3:::photos/secret/plan.jpg
     expect: explicitDeny
-  - name: A deny of the boundary ends it
+  - name: A deny in the boundary overrides allows
     covers: evaluation/explicit-deny-boundary
     identity: all-of-s3
     boundary: {Statement: [{Effect: Allow, Action: "*", Resource: "*"}, {Sid: NoPhotos, Effect: Deny, Action: "s3:*", Resource: "arn:aws:s3:::photos/*"}]}
     expect: explicitDeny
     decided_by: boundary
     sids: NoPhotos
-  - name: A deny of the boundary ends what the resource's policy waives
+  - name: A deny in the boundary overrides a resource policy's allow
     covers: evaluation/explicit-deny-boundary
     source: "IAM User Guide, Permissions boundaries for IAM entities"
     boundary: {Statement: {Sid: NoPhotos, Effect: Deny, Action: "s3:*", Resource: "arn:aws:s3:::photos/*"}}
     resource_policy: bucket-for-ada
     expect: explicitDeny
     decided_by: boundary
-  - name: A deny of the session policy ends it
+  - name: A deny in the session policy overrides allows
     covers: evaluation/explicit-deny-session
     principal: deploy
     identity: all-of-s3
@@ -98,19 +98,19 @@ cases:
     expect: explicitDeny
     decided_by: session
     sids: NotNow
-  - name: A deny of the resource's policy ends it
+  - name: A deny in the resource policy overrides allows
     covers: evaluation/explicit-deny-resource
     identity: all-of-s3
     resource_policy: {Statement: {Sid: NotAda, Effect: Deny, Principal: {AWS: "arn:aws:iam::111122223333:user/ada"}, Action: "s3:GetObject", Resource: "arn:aws:s3:::photos/*"}}
     expect: explicitDeny
     decided_by: resource
     sids: NotAda
-  - name: A deny of the resource's policy for somebody else
+  - name: A resource policy denies another principal
     covers: evaluation/explicit-deny-resource
     identity: all-of-s3
     resource_policy: {Statement: {Sid: NotBob, Effect: Deny, Principal: {AWS: "arn:aws:iam::111122223333:user/bob"}, Action: "s3:GetObject", Resource: "arn:aws:s3:::photos/*"}}
     expect: allowed
-  - name: A deny of the resource's policy for the whole account
+  - name: A resource policy denies the whole account
     covers: evaluation/explicit-deny-resource
     identity: all-of-s3
     resource_policy: {Statement: {Effect: Deny, Principal: {AWS: "111122223333"}, Action: "s3:DeleteObject", Resource: "*"}}
@@ -132,14 +132,14 @@ cases:
     boundary: all-of-s3
     expect: implicitDeny
     decided_by: identity
-  - name: The boundary bounds what the groups bring
+  - name: The boundary limits group permissions
     covers: evaluation/boundary-limits
     groups: {admins: "arn:aws:iam::aws:policy/AdministratorAccess"}
     boundary: read-photos
     action: s3:PutObject
     expect: implicitDeny
     decided_by: boundary
-  - name: A boundary of a role bounds its sessions
+  - name: A role's boundary limits its sessions
     covers: evaluation/boundary-limits
     principal: deploy
     identity: all-of-s3
@@ -160,7 +160,7 @@ cases:
     action: s3:GetBucketLocation
     resource: arn:aws:s3:::photos
     expect: allowed
-  - name: The role's policy decides for its session
+  - name: The role's policy applies to its session
     covers: [evaluation/identity-role, evaluation/session-of-role-without-policy]
     principal: deploy
     identity: read-photos
@@ -176,7 +176,7 @@ cases:
     identity: all-of-s3
     session_policies: read-photos
     expect: allowed
-  - name: A session policy takes away
+  - name: A session policy restricts permissions
     covers: evaluation/session-limits
     principal: deploy
     identity: all-of-s3
@@ -184,7 +184,7 @@ cases:
     action: s3:PutObject
     expect: implicitDeny
     decided_by: session
-  - name: A session policy gives nothing
+  - name: A session policy alone grants nothing
     covers: evaluation/session-limits
     principal: deploy
     identity: read-photos
@@ -215,7 +215,7 @@ cases:
     action: [ec2:StartInstances]
     expect: implicitDeny
     decided_by: session
-  - name: What boundary, session policy and role all allow
+  - name: An action allowed by the boundary, session policy and role
     covers: [evaluation/boundary-limits, evaluation/session-limits]
     principal: deploy
     identity: "arn:aws:iam::aws:policy/AdministratorAccess"
@@ -223,7 +223,7 @@ cases:
     session_policies: {Statement: {Effect: Allow, Action: ["s3:*", "iam:*"], Resource: "*"}}
     action: s3:PutObject
     expect: allowed
-  - name: What only the session policy allows beyond the boundary
+  - name: A session policy cannot exceed the boundary
     principal: deploy
     identity: "arn:aws:iam::aws:policy/AdministratorAccess"
     boundary: {Statement: {Effect: Allow, Action: ["s3:*", "ec2:*"], Resource: "*"}}
@@ -231,16 +231,16 @@ cases:
     action: iam:CreateUser
     expect: implicitDeny
     decided_by: boundary
-  - name: A deny on a tag of the resource that it does not have
+  - name: A deny on a missing resource tag
     identity: [all-of-s3, {Statement: {Sid: OnlyMine, Effect: Deny, Action: "*", Resource: "*", Condition: {StringNotEquals: {aws:ResourceTag/owner: "ada"}}}}]
     expect: explicitDeny
     sids: OnlyMine
-  - name: A condition that can't be read does not allow
+  - name: An unparsable condition does not allow
     covers: evaluation/evaluation-error
     identity: {Statement: {Effect: Allow, Action: "*", Resource: "*", Condition: {IpAddress: {aws:SourceIp: nowhere}}}}
     context: {aws:SourceIp: nowhere}
     expect: implicitDeny
-  - name: A date that can't be read does not allow
+  - name: An unparsable date does not allow
     covers: evaluation/evaluation-error
     identity: {Statement: {Effect: Allow, Action: "*", Resource: "*", Condition: {DateLessThan: {aws:CurrentTime: "2027-01-01"}}}}
     context: {aws:CurrentTime: yesterday}
@@ -250,13 +250,13 @@ cases:
     identity: {Version: 2012-10-17, Statement: {Effect: Allow, Action: "*", Resource: "arn:aws:s3:::photos/${saml:sub}"}}
     resource: arn:aws:s3:::photos/
     expect: implicitDeny
-  - name: A session of a user's own acts as the user
+  - name: A GetSessionToken session acts as the user
     covers: evaluation/session-by-get-session-token
     source: "IAM User Guide, Compare AWS STS credentials: GetSessionToken"
     principal: {arn: "arn:aws:iam::111122223333:user/ada", session: {aws:TokenIssueTime: "2026-11-25T10:00:00Z", aws:MultiFactorAuthPresent: false}}
     identity: read-photos
     expect: allowed
-  - name: A session of a user's own has no more than the user
+  - name: A GetSessionToken session cannot exceed the user's permissions
     covers: evaluation/session-by-get-session-token
     source: "IAM User Guide, Compare AWS STS credentials: GetSessionToken"
     principal: {arn: "arn:aws:iam::111122223333:user/ada", session: {aws:TokenIssueTime: "2026-11-25T10:00:00Z", aws:MultiFactorAuthPresent: true}}
@@ -270,52 +270,52 @@ cases:
     action: [iam:CreateUser, s3:DeleteBucket, "dynamodb:Scan"]
     resource: ["*", arn:aws:s3:::photos]
     expect: allowed
-  - name: ReadOnlyAccess reads
+  - name: ReadOnlyAccess allows reads
     source: "AWS Managed Policy Reference, ReadOnlyAccess"
     identity: "arn:aws:iam::aws:policy/ReadOnlyAccess"
     action: [s3:GetObject, iam:ListUsers, ec2:DescribeInstances]
     expect: allowed
-  - name: ReadOnlyAccess does not write
+  - name: ReadOnlyAccess does not allow writes
     source: "AWS Managed Policy Reference, ReadOnlyAccess"
     identity: "arn:aws:iam::aws:policy/ReadOnlyAccess"
     action: [s3:PutObject, iam:CreateUser, ec2:TerminateInstances]
     expect: implicitDeny
-  - name: IAMUserChangePassword lets change one's own password
+  - name: IAMUserChangePassword allows changing the caller's password
     source: "AWS Managed Policy Reference, IAMUserChangePassword"
     identity: "arn:aws:iam::aws:policy/IAMUserChangePassword"
     action: iam:ChangePassword
     resource: arn:aws:iam::111122223333:user/ada
     expect: allowed
-  - name: IAMUserChangePassword does not let change another's password
+  - name: IAMUserChangePassword does not allow changing another user's password
     source: "AWS Managed Policy Reference, IAMUserChangePassword"
     identity: "arn:aws:iam::aws:policy/IAMUserChangePassword"
     action: iam:ChangePassword
     resource: arn:aws:iam::111122223333:user/bob
     expect: implicitDeny
-  - name: PowerUserAccess leaves IAM out
+  - name: PowerUserAccess excludes IAM
     source: "AWS Managed Policy Reference, PowerUserAccess"
     identity: "arn:aws:iam::aws:policy/PowerUserAccess"
     action: [iam:CreateUser, organizations:CreateAccount]
     resource: "*"
     expect: implicitDeny
-  - name: PowerUserAccess has everything else
+  - name: PowerUserAccess allows other services
     source: "AWS Managed Policy Reference, PowerUserAccess"
     identity: "arn:aws:iam::aws:policy/PowerUserAccess"
     action: [s3:DeleteBucket, ec2:RunInstances, iam:ListRoles, account:ListRegions]
     resource: "*"
     expect: allowed
-  - name: A number that can't be read does not satisfy a negated operator
+  - name: An unparsable number does not satisfy a negated operator
     covers: evaluation/evaluation-error
     identity: {Statement: {Effect: Allow, Action: "*", Resource: "*", Condition: {NumericNotEquals: {s3:max-keys: 10}}}}
     context: {s3:max-keys: ten}
     expect: implicitDeny
-  - name: A deny on a number that can't be read denies
+  - name: A deny on an unparsable number applies
     covers: evaluation/evaluation-error
     identity: [all-of-s3, {Statement: {Sid: FewKeys, Effect: Deny, Action: "s3:*", Resource: "*", Condition: {NumericGreaterThan: {s3:max-keys: 10}}}}]
     context: {s3:max-keys: ten}
     expect: explicitDeny
     sids: FewKeys
-  - name: An address that can't be read does not satisfy a negated operator
+  - name: An unparsable address does not satisfy a negated operator
     covers: evaluation/evaluation-error
     identity: {Statement: {Effect: Allow, Action: "*", Resource: "*", Condition: {NotIpAddress: {aws:SourceIp: 203.0.113.0/24}}}}
     context: {aws:SourceIp: nowhere}

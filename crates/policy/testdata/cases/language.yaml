@@ -11,7 +11,7 @@ cases:
     identity: {Statement: {Effect: Allow, Action: "s3:*", Resource: "arn:aws:s3:::photos/${aws:username}"}}
     resource: arn:aws:s3:::photos/ada
     expect: implicitDeny
-  - name: Without a version the resource may be called like the variable
+  - name: Without a version a variable matches its literal text
     covers: [language/version-absent, trap/version-absent]
     identity: {Statement: {Effect: Allow, Action: "s3:*", Resource: "arn:aws:s3:::photos/${aws:username}"}}
     resource: arn:aws:s3:::photos/${aws:username}
@@ -21,12 +21,12 @@ cases:
     identity: {Version: 2008-10-17, Statement: {Effect: Allow, Action: "s3:*", Resource: "arn:aws:s3:::photos/${aws:username}"}}
     resource: arn:aws:s3:::photos/ada
     expect: implicitDeny
-  - name: With the new version a variable is a variable
+  - name: With the new version a variable is substituted
     covers: [language/version-values, trap/version-absent/near]
     identity: {Version: 2012-10-17, Statement: {Effect: Allow, Action: "s3:*", Resource: "arn:aws:s3:::photos/${aws:username}"}}
     resource: arn:aws:s3:::photos/ada
     expect: allowed
-  - name: The version may stand behind the statements
+  - name: The version may follow the statements
     covers: language/any-order
     identity: '{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::photos/${aws:username}"}, "Version": "2012-10-17"}'
     resource: arn:aws:s3:::photos/ada
@@ -48,16 +48,16 @@ cases:
     covers: language/single-string
     identity: {Statement: {Effect: Allow, Action: ["s3:GetObject"], Resource: ["*"]}}
     expect: allowed
-  - name: Actions and resources as single texts
+  - name: Actions and resources as single strings
     covers: language/single-string
     identity: {Statement: {Effect: Allow, Action: "s3:GetObject", Resource: "*"}}
     expect: allowed
-  - name: Another version is none
+  - name: An unknown version is invalid
     covers: language/version-values
     document: {Version: 2012-10-18, Statement: *any}
     expect: malformed
     error: {text: "expected `2012-10-17` or `2008-10-17`, found `2012-10-18`"}
-  - name: A version is a text
+  - name: The version must be a string
     covers: language/version-values
     document: {Version: 2012, Statement: *any}
     expect: malformed
@@ -80,19 +80,19 @@ cases:
     document: {Version: 2012-10-17, Statement: []}
     expect: malformed
     error: {text: at least one statement}
-  - name: An element that there is not
+  - name: An unknown policy element
     document: {Version: 2012-10-17, Statement: *any, Statements: []}
     expect: malformed
     error: {text: "found `Statements`"}
-  - name: An element of a statement that there is not
+  - name: An unknown statement element
     document: {Version: 2012-10-17, Statement: {<<: *any, Actions: "*"}}
     expect: malformed
     error: {text: "`Actions`"}
-  - name: The names of elements mind case
+  - name: Element names are case-sensitive
     document: {version: 2012-10-17, Statement: *any}
     expect: malformed
     error: {text: "`version`"}
-  - name: An effect that there is not
+  - name: An unknown effect
     document: |
       {
         "Version": "2012-10-17",
@@ -122,38 +122,38 @@ cases:
     document: {Statement: {<<: *any, NotResource: "arn:aws:s3:::photos"}}
     expect: malformed
     error: {text: "either `Resource` or `NotResource`"}
-  - name: A key twice
+  - name: A duplicate key
     covers: language/duplicate-key
     document: |
       {"Version": "2012-10-17",
        "Statement": {"Effect": "Allow", "Action": "s3:*", "Action": "iam:*", "Resource": "*"}}
     expect: malformed
     error: {line: 2, text: "`Action`"}
-  - name: A version twice
+  - name: A duplicate version
     covers: language/duplicate-key
     document: '{"Version": "2008-10-17", "Version": "2012-10-17", "Statement": []}'
     expect: malformed
     error: {line: 1, column: 27}
-  - name: A condition key twice in two cases
+  - name: Duplicate condition keys that differ in case
     covers: language/duplicate-key
     source: "IAM Access Analyzer policy check reference, Duplicate condition keys"
     document: {Statement: {<<: *any, Condition: {StringEquals: {aws:username: ada, AWS:UserName: bob}}}}
     expect: malformed
-    error: {text: "each key once, whatever its case"}
+    error: {text: "unique condition keys (ignoring case)"}
   - name: One condition key under two operators
     covers: [language/duplicate-key, condition/and-over-operators]
     identity: {Statement: {<<: *any, Condition: {StringEquals: {aws:username: ada}, StringNotEquals: {aws:username: bob}}}}
     expect: allowed
-  - name: An operator twice
+  - name: A duplicate operator
     covers: language/duplicate-key
     document: '{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*", "Condition": {"StringEquals": {"aws:username": "a"}, "stringequals": {"aws:userid": "b"}}}}'
     expect: malformed
     error: {text: "`StringEquals` again"}
-  - name: An id in an identity policy
+  - name: An Id in an identity policy
     covers: language/id
     document: {Version: 2012-10-17, Id: mine, Statement: *any}
     expect: wellFormed
-  - name: An id in a resource policy
+  - name: An Id in a resource policy
     covers: language/id
     document: {Version: 2012-10-17, Id: mine, Statement: {<<: *any, Principal: "*"}}
     kind: resource
@@ -197,12 +197,12 @@ cases:
     covers: language/sid-characters
     document: {Statement: {<<: *any, Sid: AllOfIt2}}
     expect: wellFormed
-  - name: A Sid twice
+  - name: A duplicate Sid
     covers: language/sid-unique
     document: {Statement: [{<<: *any, Sid: One}, {<<: *any, Sid: One}]}
     expect: malformed
-    error: {text: "each `Sid` once, found `One` again"}
-  - name: Sids in two cases are two
+    error: {text: "a unique `Sid`, found `One` again"}
+  - name: Sids that differ in case are distinct
     covers: language/sid-unique
     document: {Statement: [{<<: *any, Sid: One}, {<<: *any, Sid: one}]}
     expect: wellFormed
@@ -225,57 +225,57 @@ cases:
     document: {Statement: {<<: *any, Condition: {StringEquals: {s3:prefix: null}}}}
     expect: malformed
     error: {text: found null}
-  - name: Letters of Latin 1 are allowed
+  - name: Latin-1 characters are allowed
     covers: language/characters
     document: {Statement: {<<: *any, Resource: "arn:aws:s3:::photos/Zürich/façade ÿ.jpg"}}
     expect: wellFormed
-  - name: Letters beyond Latin 1 are not
+  - name: Characters outside Latin-1 are rejected
     covers: language/characters
     document: '{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "arn:aws:s3:::photos/Łódź"}}'
     expect: malformed
     error: {line: 1, column: 83, text: "characters up to U+00FF"}
-  - name: Control characters are not
+  - name: Control characters are rejected
     covers: language/characters
     document: "{\"Statement\": {\"Effect\": \"Allow\", \"Action\": \"*\", \"Resource\": \"arn:aws:s3:::photos/\u0007\"}}"
     expect: malformed
-  - name: Tabs and line ends are
+  - name: Tabs and line breaks are allowed
     covers: language/characters
     document: "{\r\n\t\"Statement\": {\"Effect\": \"Allow\", \"Action\": \"*\", \"Resource\": \"*\"}\r\n}"
     expect: wellFormed
-  - name: A policy that ends too early
+  - name: A truncated policy
     document: |
       {"Version": "2012-10-17",
        "Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}
     expect: malformed
     error: {line: 3}
-  - name: A comma too many
+  - name: An extra comma
     document: '{"Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"},]}'
     expect: malformed
     error: {line: 1, column: 68}
-  - name: Single quotes are no quotes
+  - name: Single quotes are invalid
     document: "{'Statement': []}"
     expect: malformed
     error: {line: 1, column: 2}
-  - name: Text behind the policy
+  - name: Trailing text after the policy
     document: '{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}} x'
     expect: malformed
     error: {column: 68, text: the end of the document}
 
-  - name: Actions do not mind case
+  - name: Actions are case-insensitive
     covers: language/case-of-actions
     identity: {Statement: {<<: *any, Action: "S3:getOBJECT"}}
     expect: allowed
-  - name: Service prefixes do not mind case
+  - name: Service prefixes are case-insensitive
     covers: language/case-of-actions
     identity: {Statement: {<<: *any, Action: "IAM:*"}}
     action: [iam:CreateUser, IAM:createuser]
     expect: allowed
-  - name: Actions with a star do not mind case
+  - name: Actions with a wildcard are case-insensitive
     covers: [language/case-of-actions, language/wildcards-action]
     identity: {Statement: {<<: *any, Action: "iam:*accesskey*"}}
     action: [iam:CreateAccessKey, iam:ListAccessKeys, iam:DeleteAccessKey]
     expect: allowed
-  - name: A star in the middle of an action
+  - name: A wildcard in the middle of an action
     covers: language/wildcards-action
     identity: {Statement: {<<: *any, Action: "iam:*AccessKey*"}}
     action: iam:CreateUser
@@ -285,35 +285,35 @@ cases:
     identity: {Statement: {<<: *any, Action: "s3:?etObject"}}
     action: [s3:GetObject, s3:GetObject]
     expect: allowed
-  - name: A question mark stands for just one character
+  - name: A question mark matches exactly one character
     covers: language/wildcards-action
     identity: {Statement: {<<: *any, Action: "s3:G?Object"}}
     expect: implicitDeny
-  - name: A star alone is every action
+  - name: A lone wildcard matches every action
     covers: language/wildcards-action
     identity: {Statement: *any}
     action: [iam:CreateUser, "sts:AssumeRole", "made-up:DoIt"]
     expect: allowed
-  - name: An action needs its service
+  - name: An action requires a service prefix
     document: {Statement: {<<: *any, Action: GetObject}}
     expect: malformed
     error: {text: "an action as `service:Name`, or `*`"}
-  - name: An action of two colons
+  - name: An action with two colons
     document: {Statement: {<<: *any, Action: "s3:Get:Object"}}
     expect: malformed
-  - name: A star that covers the colon of an action is none
+  - name: A wildcard cannot replace the colon in an action
     covers: language/wildcards-action
     document: {Statement: {<<: *any, Action: "s3*"}}
     expect: malformed
-  - name: Resources mind case
+  - name: Resources are case-sensitive
     covers: language/case-of-resources
     identity: {Statement: {<<: *any, Resource: "arn:aws:s3:::Photos/*"}}
     expect: implicitDeny
-  - name: A star in a resource
+  - name: A wildcard in a resource
     covers: language/wildcards-resource
     identity: {Statement: {<<: *any, Resource: "arn:aws:s3:::*/cat.jpg"}}
     expect: allowed
-  - name: A star in a resource crosses slashes
+  - name: A wildcard in a resource crosses slashes
     covers: language/wildcards-resource
     identity: {Statement: {<<: *any, Resource: "arn:aws:s3:::photos/*.jpg"}}
     resource: arn:aws:s3:::photos/2026/11/cat.jpg
@@ -324,35 +324,35 @@ cases:
     action: ec2:StartInstances
     resource: [arn:aws:ec2:eu-west-1:111122223333:instance/i-0000000001, arn:aws:ec2:eu-west-1:111122223333:instance/i-000000000a]
     expect: allowed
-  - name: A bucket is not its objects
+  - name: A bucket ARN does not match its objects
     covers: language/wildcards-resource
     source: "Amazon S3 User Guide, Policy resources for Amazon S3"
     identity: {Statement: {<<: *any, Resource: "arn:aws:s3:::photos"}}
     expect: implicitDeny
-  - name: The objects are not their bucket
+  - name: An object pattern does not match the bucket
     covers: language/wildcards-resource
     source: "Amazon S3 User Guide, Policy resources for Amazon S3"
     identity: {Statement: {<<: *any, Resource: "arn:aws:s3:::photos/*"}}
     action: s3:ListBucket
     resource: arn:aws:s3:::photos
     expect: implicitDeny
-  - name: An action without a resource needs a star
+  - name: An action without a resource needs a wildcard
     source: "Service Authorization Reference, Actions that do not support resource types"
     identity: {Statement: {<<: *any, Action: "s3:ListAllMyBuckets", Resource: "arn:aws:s3:::*"}}
     action: s3:ListAllMyBuckets
     resource: "*"
     expect: implicitDeny
-  - name: An action without a resource and a star
+  - name: An action without a resource and a wildcard
     source: "Service Authorization Reference, Actions that do not support resource types"
     identity: {Statement: {<<: *any, Action: "s3:ListAllMyBuckets"}}
     action: s3:ListAllMyBuckets
     resource: "*"
     expect: allowed
-  - name: A resource that is no ARN
+  - name: A resource that is not an ARN
     document: {Statement: {<<: *any, Resource: photos}}
     expect: malformed
     error: {text: "a resource as an ARN, or `*`"}
-  - name: A partition of its own
+  - name: A resource in another partition
     identity: {Statement: {<<: *any, Resource: "arn:aws-cn:s3:::photos/*"}}
     expect: implicitDeny
   - name: Any partition
@@ -360,93 +360,93 @@ cases:
     resource: [arn:aws-cn:s3:::photos/cat.jpg, arn:aws:s3:::photos/cat.jpg]
     expect: allowed
 
-  - name: Condition keys do not mind case
+  - name: Condition keys are case-insensitive
     covers: language/case-of-keys
     identity: {Statement: {<<: *any, Condition: {StringEquals: {AWS:USERNAME: ada}}}}
     expect: allowed
-  - name: Condition keys of the request do not mind case
+  - name: Condition keys of the request are case-insensitive
     covers: language/case-of-keys
     identity: {Statement: {<<: *any, Condition: {StringEquals: {S3:Prefix: home}}}}
     context: {s3:prefix: home}
     expect: allowed
-  - name: Tag keys in condition keys do not mind case
+  - name: Tag keys in condition keys are case-insensitive
     covers: [language/case-of-keys, trap/tag-key-case]
     source: "IAM User Guide, Controlling access to AWS resources using tags"
     identity: {Statement: {<<: *any, Condition: {StringEquals: {aws:ResourceTag/TEAM: red}}}}
     resource_tags: {Team: red}
     expect: allowed
-  - name: Tag keys of the caller do not mind case
+  - name: Tag keys of the caller are case-insensitive
     covers: trap/tag-key-case
     principal: {arn: "arn:aws:iam::111122223333:user/ada", tags: {CostCenter: "42"}}
     identity: {Statement: {<<: *any, Condition: {StringEquals: {aws:PrincipalTag/costcenter: "42"}}}}
     expect: allowed
-  - name: Tag values mind case
+  - name: Tag values are case-sensitive
     covers: trap/tag-key-case/near
     identity: {Statement: {<<: *any, Condition: {StringEquals: {aws:ResourceTag/team: red}}}}
     resource_tags: {team: Red}
     expect: implicitDeny
-  - name: A user is compared as it is typed
+  - name: User names are case-sensitive
     covers: language/case-of-names
     identity: {Statement: {<<: *any, Condition: {StringEquals: {aws:username: Ada}}}}
     expect: implicitDeny
-  - name: A path in a resource is compared as it is typed
+  - name: A path in a resource is case-sensitive
     covers: language/case-of-names
     identity: {Statement: {<<: *any, Action: "iam:*", Resource: "arn:aws:iam::111122223333:user/Team/*"}}
     action: iam:GetUser
     resource: arn:aws:iam::111122223333:user/team/ada
     expect: implicitDeny
-  - name: An empty condition always holds
+  - name: An empty condition always matches
     identity: {Statement: {<<: *any, Condition: {}}}
     expect: allowed
-  - name: Two keys of one operator must both hold
+  - name: Two keys of one operator must both match
     covers: condition/and-over-keys
     identity: {Statement: {<<: *any, Condition: {StringEquals: {aws:username: ada, s3:prefix: home}}}}
     context: {s3:prefix: away}
     expect: implicitDeny
-  - name: Two keys of one operator do both hold
+  - name: Two keys of one operator both match
     covers: condition/and-over-keys
     identity: {Statement: {<<: *any, Condition: {StringEquals: {aws:username: ada, s3:prefix: home}}}}
     context: {s3:prefix: home}
     expect: allowed
-  - name: Two statements are joined by or
+  - name: Two statements are combined with OR
     identity: {Statement: [{<<: *any, Condition: {StringEquals: {s3:prefix: a}}}, {<<: *any, Condition: {StringEquals: {s3:prefix: b}}}]}
     context: {s3:prefix: b}
     expect: allowed
 
-  - name: A wildcard within a principal is refused
+  - name: A wildcard within a principal is rejected
     covers: trap/principal-wildcard
     source: "IAM User Guide, AWS JSON policy elements: Principal"
     document: {Statement: {<<: *any, Principal: {AWS: "arn:aws:iam::111122223333:user/*"}}}
     kind: resource
     expect: malformed
     error: {text: an ARN without wildcards}
-  - name: A question mark within a principal is refused
+  - name: A question mark within a principal is rejected
     covers: trap/principal-wildcard
     source: "IAM User Guide, AWS JSON policy elements: Principal"
     document: {Statement: {Effect: Allow, Principal: {AWS: "arn:aws:iam::111122223333:role/app-?"}, Action: "sts:AssumeRole"}}
     kind: trust
     expect: malformed
-  - name: All sessions of a role are not named by a star
+  - name: A wildcard cannot name all sessions of a role
     covers: [trap/principal-wildcard, language/session-principal]
     source: "IAM User Guide, AWS JSON policy elements: Principal, Role session principals"
     document: {Statement: {<<: *any, Principal: {AWS: "arn:aws:sts::111122223333:assumed-role/deploy/*"}}}
     kind: resource
     expect: malformed
-  - name: The whole star is a principal
+  - name: A lone wildcard is a valid principal
     covers: trap/principal-wildcard/near
     source: "IAM User Guide, AWS JSON policy elements: Principal"
     resource_policy: {Statement: {<<: *any, Principal: {AWS: "*"}}}
     expect: allowed
-  - name: A kind of principal that there is not
+  - name: An unknown principal type
     document: {Statement: {<<: *any, Principal: {User: ada}}}
     kind: resource
     expect: malformed
     error: {text: "`User`"}
-  - name: A principal is not a bare text
+  - name: A bare string is not a valid principal
     document: {Statement: {<<: *any, Principal: "111122223333"}}
     kind: resource
     expect: malformed
-  - name: An account of eleven digits is no principal
+  - name: An 11-digit account ID is not a valid principal
     document: {Statement: {<<: *any, Principal: {AWS: "11112222333"}}}
     kind: resource
     expect: malformed
@@ -455,17 +455,17 @@ cases:
     kind: trust
     expect: malformed
     error: {text: "a service such as `ec2.amazonaws.com`"}
-  - name: Several principals of several kinds
+  - name: Several principals of several types
     resource_policy: {Statement: {<<: *any, Principal: {AWS: ["444455556666", "arn:aws:iam::111122223333:user/ada"], Service: [ec2.amazonaws.com]}}}
     expect: allowed
 
-  - name: NotPrincipal with Deny spares who is listed with its account
+  - name: NotPrincipal with Deny exempts a principal listed with its account
     covers: language/not-principal-deny
     source: "IAM User Guide, AWS JSON policy elements: NotPrincipal"
     identity: {Statement: *any}
     resource_policy: &spare {Statement: {Sid: AllBut, Effect: Deny, NotPrincipal: {AWS: ["arn:aws:iam::111122223333:user/ada", "arn:aws:iam::111122223333:root"]}, Action: "s3:*", Resource: "*"}}
     expect: allowed
-  - name: NotPrincipal with Deny hits everybody else
+  - name: NotPrincipal with Deny applies to all other principals
     covers: language/not-principal-deny
     source: "IAM User Guide, AWS JSON policy elements: NotPrincipal"
     principal: arn:aws:iam::111122223333:user/bob
@@ -473,7 +473,7 @@ cases:
     resource_policy: *spare
     expect: explicitDeny
     sids: AllBut
-  - name: NotPrincipal with Deny without the account hits the user after all
+  - name: NotPrincipal with Deny applies to a user listed without its account
     covers: language/not-principal-deny
     source: "IAM User Guide, AWS JSON policy elements: NotPrincipal"
     identity: {Statement: *any}
@@ -486,14 +486,14 @@ cases:
     identity: {Statement: *any}
     resource_policy: {Statement: {Effect: Deny, NotPrincipal: {AWS: ["arn:aws:iam::111122223333:role/deploy", "arn:aws:sts::111122223333:assumed-role/deploy/run-1", "111122223333"]}, Action: "s3:*", Resource: "*"}}
     expect: allowed
-  - name: NotPrincipal with Deny of role and account hits its sessions
+  - name: NotPrincipal with Deny for role and account applies to its sessions
     covers: language/not-principal-deny
     source: "IAM User Guide, AWS JSON policy elements: NotPrincipal"
     principal: arn:aws:sts::111122223333:assumed-role/deploy/run-1
     identity: {Statement: *any}
     resource_policy: {Statement: {Effect: Deny, NotPrincipal: {AWS: ["arn:aws:iam::111122223333:role/deploy", "111122223333"]}, Action: "s3:*", Resource: "*"}}
     expect: explicitDeny
-  - name: NotPrincipal with Deny hits whoever has a boundary
+  - name: NotPrincipal with Deny applies to any principal with a boundary
     covers: language/not-principal-deny
     source: "IAM User Guide, AWS JSON policy elements: NotPrincipal"
     identity: {Statement: *any}
@@ -501,7 +501,7 @@ cases:
     resource_policy: *spare
     expect: explicitDeny
     sids: AllBut
-  - name: NotPrincipal with Allow lets everybody else in
+  - name: NotPrincipal with Allow allows all other principals
     source: "IAM User Guide, AWS JSON policy elements: NotPrincipal"
     principal: anonymous
     resource_policy: {Statement: {Effect: Allow, NotPrincipal: {AWS: "arn:aws:iam::111122223333:user/bob"}, Action: "s3:*", Resource: "*"}}
@@ -534,12 +534,12 @@ cases:
     action: IAM:createUser
     resource: "*"
     expect: implicitDeny
-  - name: NotAction with Deny keeps to what it lists
+  - name: NotAction with Deny denies unlisted actions
     source: "IAM User Guide, IAM JSON policy elements: NotAction"
     identity: [{Statement: *any}, {Statement: {Sid: OnlyWithMfa, Effect: Deny, NotAction: ["iam:ChangePassword", "sts:GetSessionToken"], Resource: "*", Condition: {BoolIfExists: {aws:MultiFactorAuthPresent: false}}}}]
     expect: explicitDeny
     sids: OnlyWithMfa
-  - name: NotAction with Deny spares what it lists
+  - name: NotAction with Deny exempts listed actions
     source: "IAM User Guide, IAM JSON policy elements: NotAction"
     identity: [{Statement: *any}, {Statement: {Effect: Deny, NotAction: ["iam:ChangePassword", "sts:GetSessionToken"], Resource: "*", Condition: {BoolIfExists: {aws:MultiFactorAuthPresent: false}}}}]
     action: iam:ChangePassword
@@ -556,12 +556,12 @@ cases:
     identity: {Statement: {Effect: Allow, Action: "s3:*", NotResource: ["arn:aws:s3:::hr", "arn:aws:s3:::hr/*"]}}
     resource: arn:aws:s3:::hr/salaries.csv
     expect: implicitDeny
-  - name: NotResource with Deny keeps to what it lists
+  - name: NotResource with Deny denies unlisted resources
     source: "IAM User Guide, IAM JSON policy elements: NotResource"
     identity: [{Statement: *any}, {Statement: {Sid: OnlyHr, Effect: Deny, Action: "s3:*", NotResource: ["arn:aws:s3:::hr", "arn:aws:s3:::hr/*"]}}]
     expect: explicitDeny
     sids: OnlyHr
-  - name: NotResource with Deny spares what it lists
+  - name: NotResource with Deny exempts listed resources
     source: "IAM User Guide, IAM JSON policy elements: NotResource"
     identity: [{Statement: *any}, {Statement: {Effect: Deny, Action: "s3:*", NotResource: ["arn:aws:s3:::hr", "arn:aws:s3:::hr/*"]}}]
     resource: arn:aws:s3:::hr/salaries.csv
@@ -594,13 +594,13 @@ cases:
     document: {file: documents/managed-too-long.json}
     expect: wellFormed
     finds: POLICY_SIZE_EXCEEDS_IDENTITY_POLICY_QUOTA
-  - name: White space does not count in a managed policy
+  - name: Whitespace does not count in a managed policy
     covers: trap/scp-size/near
     source: "IAM User Guide, IAM and AWS STS quotas: character limits"
     document: {file: documents/long-with-white-space.json}
     expect: wellFormed
     does_not_find: POLICY_SIZE_EXCEEDS_IDENTITY_POLICY_QUOTA
-  - name: White space counts in a service control policy
+  - name: Whitespace counts in a service control policy
     covers: trap/scp-size
     source: "AWS Organizations User Guide, Quotas: maximum size of a service control policy document"
     document: {file: documents/long-with-white-space.json}

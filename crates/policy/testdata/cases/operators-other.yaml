@@ -6,7 +6,7 @@ defaults:
   action: s3:GetObject
   resource: arn:aws:s3:::photos/cat.jpg
 cases:
-  - name: Bool true holds for true
+  - name: Bool true matches true
     covers: condition/Bool
     identity: {Statement: {<<: *any, Condition: {Bool: {aws:SecureTransport: true}}}}
     context: {aws:SecureTransport: true}
@@ -16,21 +16,21 @@ cases:
     identity: {Statement: {<<: *any, Condition: {Bool: {aws:SecureTransport: true}}}}
     context: {aws:SecureTransport: false}
     expect: implicitDeny
-  - name: Bool false holds for false
+  - name: Bool false matches false
     covers: condition/Bool
     identity: {Statement: {<<: *any, Condition: {Bool: {aws:ViaAWSService: "false"}}}}
     context: {aws:ViaAWSService: false}
     expect: allowed
-  - name: Bool reads a boolean without quotes and one in quotes alike
+  - name: Bool accepts quoted and unquoted booleans
     covers: language/value-types
     identity: {Statement: [{<<: *any, Condition: {Bool: {aws:SecureTransport: "true"}}}]}
     context: {aws:SecureTransport: "true"}
     expect: allowed
-  - name: Bool does not mind case
+  - name: Bool is case-insensitive
     identity: {Statement: {<<: *any, Condition: {Bool: {aws:SecureTransport: "TRUE"}}}}
     context: {aws:SecureTransport: true}
     expect: allowed
-  - name: Bool takes no number
+  - name: Bool does not match a number
     identity: {Statement: {<<: *any, Condition: {Bool: {aws:SecureTransport: 1}}}}
     context: {aws:SecureTransport: true}
     expect: implicitDeny
@@ -42,7 +42,7 @@ cases:
     covers: condition/missing-positive
     identity: {Statement: {<<: *any, Condition: {Bool: {aws:SecureTransport: false}}}}
     expect: implicitDeny
-  - name: BoolIfExists holds without the key
+  - name: BoolIfExists matches without the key
     covers: condition/IfExists
     identity: {Statement: {<<: *any, Condition: {BoolIfExists: {aws:SecureTransport: true}}}}
     expect: allowed
@@ -51,7 +51,7 @@ cases:
     identity: {Statement: {<<: *any, Condition: {BoolIfExists: {aws:SecureTransport: true}}}}
     context: {aws:SecureTransport: false}
     expect: implicitDeny
-  - name: Plain HTTP is denied by a bucket that wants TLS
+  - name: Plain HTTP is denied by a bucket that requires TLS
     source: "Amazon S3 User Guide, Security best practices for Amazon S3"
     identity: {Statement: *any}
     resource_policy:
@@ -60,7 +60,7 @@ cases:
     expect: explicitDeny
     decided_by: resource
     sids: OnlyTls
-  - name: TLS passes a bucket that wants TLS
+  - name: TLS is allowed by a bucket that requires TLS
     source: "Amazon S3 User Guide, Security best practices for Amazon S3"
     identity: {Statement: *any}
     resource_policy:
@@ -68,7 +68,7 @@ cases:
     context: {aws:SecureTransport: true}
     expect: allowed
 
-  - name: BinaryEquals holds for the same bytes
+  - name: BinaryEquals matches the same bytes
     covers: condition/BinaryEquals
     identity: {Statement: {<<: *any, Condition: {BinaryEquals: {kms:EncryptedData: QmluYXJ5VmFsdWVJbkJhc2U2NA==}}}}
     context: {kms:EncryptedData: QmluYXJ5VmFsdWVJbkJhc2U2NA==}
@@ -78,7 +78,7 @@ cases:
     identity: {Statement: {<<: *any, Condition: {BinaryEquals: {kms:EncryptedData: QmluYXJ5VmFsdWVJbkJhc2U2NA==}}}}
     context: {kms:EncryptedData: QmluYXJ5VmFsdWVJbkJhc2U2NQ==}
     expect: implicitDeny
-  - name: BinaryEquals minds case, since base64 does
+  - name: BinaryEquals is case-sensitive, like base64
     covers: condition/BinaryEquals
     identity: {Statement: {<<: *any, Condition: {BinaryEquals: {kms:EncryptedData: AAAA}}}}
     context: {kms:EncryptedData: aaaa}
@@ -92,21 +92,21 @@ cases:
     covers: condition/missing-positive
     identity: {Statement: {<<: *any, Condition: {BinaryEquals: {kms:EncryptedData: AAAA}}}}
     expect: implicitDeny
-  - name: BinaryEqualsIfExists holds without the key
+  - name: BinaryEqualsIfExists matches without the key
     covers: condition/IfExists
     identity: {Statement: {<<: *any, Condition: {BinaryEqualsIfExists: {kms:EncryptedData: AAAA}}}}
     expect: allowed
 
-  - name: Null true holds for a missing key
+  - name: Null true matches a missing key
     covers: condition/null-true
     identity: {Statement: {<<: *any, Condition: {"Null": {aws:TokenIssueTime: true}}}}
     expect: allowed
-  - name: Null true fails for a key that is there
+  - name: Null true fails for a key that is present
     covers: condition/null-true
     principal: {arn: "arn:aws:sts::111122223333:assumed-role/deploy/run", session: {aws:TokenIssueTime: "2026-11-25T10:00:00Z"}}
     identity: {Statement: {<<: *any, Condition: {"Null": {aws:TokenIssueTime: true}}}}
     expect: implicitDeny
-  - name: Null false holds for a key that is there
+  - name: Null false matches a key that is present
     covers: condition/null-false
     identity: {Statement: {<<: *any, Condition: {"Null": {aws:RequestTag/team: false}}}}
     context: {aws:RequestTag/team: red}
@@ -116,12 +116,12 @@ cases:
     identity: {Statement: {<<: *any, Condition: {"Null": {aws:RequestTag/team: false}}}}
     context: {aws:RequestTag/owner: ada}
     expect: implicitDeny
-  - name: Null false holds for a key with an empty value
+  - name: Null false matches a key with an empty value
     covers: [condition/null-false, condition/empty-elsewhere]
     identity: {Statement: {<<: *any, Condition: {"Null": {aws:RequestTag/team: false}}}}
     context: {aws:RequestTag/team: ""}
     expect: allowed
-  - name: Null true holds for an empty set
+  - name: Null true matches an empty set
     covers: condition/null-true
     identity: {Statement: {<<: *any, Condition: {"Null": {aws:TagKeys: true}}}}
     context: {aws:TagKeys: []}
@@ -136,12 +136,12 @@ cases:
     identity: {Statement: {<<: *any, Condition: {"Null": {aws:RequestTag/team: false, aws:RequestTag/cost: false}}}}
     context: {aws:RequestTag/team: red, aws:RequestTag/cost: "7"}
     expect: allowed
-  - name: NullIfExists is no operator
+  - name: NullIfExists is not a valid operator
     covers: condition/null-if-exists
     document: {Statement: {<<: *any, Condition: {NullIfExists: {aws:TokenIssueTime: true}}}}
     expect: malformed
     error: {text: "expected a condition operator, found `NullIfExists`"}
-  - name: Null with a set operator is read and flagged
+  - name: Null with a set operator is accepted and flagged
     source: "IAM Access Analyzer policy check reference, Null with qualifier"
     document: {Statement: {<<: *any, Condition: {"ForAllValues:Null": {aws:TagKeys: true}}}}
     expect: wellFormed
@@ -151,34 +151,34 @@ cases:
     document: {Statement: {<<: *any, Condition: {"Null": {aws:TagKeys: true}}}}
     expect: wellFormed
     does_not_find: NULL_WITH_QUALIFIER
-  - name: ForAnyValue does nothing to Null
+  - name: ForAnyValue has no effect on Null
     source: "IAM Access Analyzer policy check reference, Null with qualifier"
     identity: {Statement: {<<: *any, Condition: {"ForAnyValue:Null": {aws:TagKeys: true}}}}
     expect: allowed
-  - name: ForAllValues with Null does not hold because there is no value
+  - name: ForAllValues with Null is not vacuously true
     source: "IAM Access Analyzer policy check reference, Null with qualifier"
     identity: {Statement: {<<: *any, Condition: {"ForAllValues:Null": {aws:TagKeys: false}}}}
     expect: implicitDeny
-  - name: An operator that there is not
+  - name: An unknown operator
     document: {Statement: {<<: *any, Condition: {StringMatches: {s3:prefix: a}}}}
     expect: malformed
     error: {text: "`StringMatches`"}
-  - name: A prefix that there is not
+  - name: An unknown operator prefix
     document: {Statement: {<<: *any, Condition: {"ForSomeValues:StringLike": {aws:TagKeys: a}}}}
     expect: malformed
     error: {text: "`ForSomeValues:StringLike`"}
 
-  - name: IpAddress holds within the block
+  - name: IpAddress matches within the block
     covers: condition/IpAddress
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: 203.0.113.0/24}}}}
     context: {aws:SourceIp: 203.0.113.255}
     expect: allowed
-  - name: IpAddress fails just outside of the block
+  - name: IpAddress fails just outside the block
     covers: condition/IpAddress
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: 203.0.113.0/24}}}}
     context: {aws:SourceIp: 203.0.114.0}
     expect: implicitDeny
-  - name: IpAddress of one of several blocks
+  - name: IpAddress with one of several blocks
     covers: condition/or-over-values
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: [203.0.113.0/24, 198.51.100.0/24]}}}}
     context: {aws:SourceIp: 198.51.100.9}
@@ -188,12 +188,12 @@ cases:
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: 203.0.113.5}}}}
     context: {aws:SourceIp: 203.0.113.5}
     expect: allowed
-  - name: IpAddress without a prefix is not its neighbour
+  - name: IpAddress without a prefix does not match the next address
     covers: condition/ip-default-prefix
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: 203.0.113.5}}}}
     context: {aws:SourceIp: 203.0.113.6}
     expect: implicitDeny
-  - name: IpAddress ignores the bits behind the prefix
+  - name: IpAddress ignores the bits after the prefix
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: 203.0.113.77/24}}}}
     context: {aws:SourceIp: 203.0.113.5}
     expect: allowed
@@ -201,7 +201,7 @@ cases:
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: 0.0.0.0/0}}}}
     context: {aws:SourceIp: 8.8.8.8}
     expect: allowed
-  - name: IpAddress of all IPv4 addresses holds no IPv6 address
+  - name: IpAddress for all of IPv4 does not match an IPv6 address
     covers: condition/ip-version-6
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: 0.0.0.0/0}}}}
     context: {aws:SourceIp: "2001:db8::1"}
@@ -211,12 +211,12 @@ cases:
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: "2001:db8:1234:5678::/64"}}}}
     context: {aws:SourceIp: "2001:db8:1234:5678:ffff::1"}
     expect: allowed
-  - name: IpAddress outside of an IPv6 block
+  - name: IpAddress outside an IPv6 block
     covers: condition/ip-version-6
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: "2001:db8:1234:5678::/64"}}}}
     context: {aws:SourceIp: "2001:db8:1234:5679::1"}
     expect: implicitDeny
-  - name: IPv6 addresses are compared whatever their spelling
+  - name: IPv6 addresses match in any notation
     covers: condition/ip-version-6
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: "2001:db8::1"}}}}
     context: {aws:SourceIp: "2001:0DB8:0000:0000:0000:0000:0000:0001"}
@@ -225,11 +225,11 @@ cases:
     covers: condition/missing-positive
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: 203.0.113.0/24}}}}
     expect: implicitDeny
-  - name: IpAddressIfExists holds without the key
+  - name: IpAddressIfExists matches without the key
     covers: condition/IfExists
     identity: {Statement: {<<: *any, Condition: {IpAddressIfExists: {aws:SourceIp: 203.0.113.0/24}}}}
     expect: allowed
-  - name: Addresses know no wildcards
+  - name: Addresses do not support wildcards
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: "203.0.113.*"}}}}
     context: {aws:SourceIp: 203.0.113.5}
     expect: implicitDeny
@@ -238,7 +238,7 @@ cases:
     identity: {Statement: {<<: *any, Condition: {NotIpAddress: {aws:SourceIp: 203.0.113.0/24}}}}
     context: {aws:SourceIp: 203.0.113.5}
     expect: implicitDeny
-  - name: NotIpAddress holds outside of the block
+  - name: NotIpAddress is true outside the block
     covers: condition/NotIpAddress
     identity: {Statement: {<<: *any, Condition: {NotIpAddress: {aws:SourceIp: 203.0.113.0/24}}}}
     context: {aws:SourceIp: 192.0.2.5}
@@ -248,7 +248,7 @@ cases:
     identity: {Statement: {<<: *any, Condition: {NotIpAddress: {aws:SourceIp: [203.0.113.0/24, 192.0.2.0/24]}}}}
     context: {aws:SourceIp: 192.0.2.5}
     expect: implicitDeny
-  - name: A deny outside of the office bites where the address is not known
+  - name: A deny outside the office applies when the address is unknown
     covers: [condition/missing-negated, condition/source-ip-absent]
     source: "IAM User Guide, AWS: Denies access to AWS based on the source IP"
     identity:
@@ -258,7 +258,7 @@ cases:
     context: {aws:SourceVpce: vpce-1a2b3c4d}
     expect: explicitDeny
     sids: Office
-  - name: A deny outside of the office spares calls through services
+  - name: A deny outside the office exempts calls through services
     covers: condition/source-ip-absent
     source: "IAM User Guide, AWS: Denies access to AWS based on the source IP"
     identity:
@@ -267,19 +267,19 @@ cases:
         - {<<: *any, Effect: Deny, Condition: {NotIpAddress: {aws:SourceIp: [192.0.2.0/24]}, Bool: {aws:ViaAWSService: false}}}
     context: {aws:ViaAWSService: true}
     expect: allowed
-  - name: A private range on aws:SourceIp holds inside one's own network
+  - name: A private range on aws:SourceIp matches a private address
     covers: condition/private-addresses
     identity: {Statement: {<<: *any, Condition: {IpAddress: {aws:SourceIp: 10.0.0.0/8}}}}
     context: {aws:SourceIp: 10.1.2.3}
     expect: allowed
-  - name: A private range on aws:VpcSourceIp is right
+  - name: A private range on aws:VpcSourceIp is valid
     covers: condition/private-addresses
     source: "IAM User Guide, AWS global condition context keys: aws:VpcSourceIp"
     document: {Version: 2012-10-17, Statement: {<<: *any, Condition: {IpAddress: {aws:VpcSourceIp: 10.0.0.0/8}, StringEquals: {aws:SourceVpc: vpc-0a}}}}
     expect: wellFormed
     does_not_find: MISSING_PAIRED_CONDITION_KEYS
 
-  - name: ArnEquals holds for the same ARN
+  - name: ArnEquals matches the same ARN
     covers: condition/ArnEquals
     identity: {Statement: {<<: *any, Condition: {ArnEquals: {aws:SourceArn: arn:aws:sns:eu-west-1:111122223333:orders}}}}
     context: {aws:SourceArn: arn:aws:sns:eu-west-1:111122223333:orders}
@@ -289,12 +289,12 @@ cases:
     identity: {Statement: {<<: *any, Condition: {ArnEquals: {aws:SourceArn: arn:aws:sns:eu-west-1:111122223333:orders}}}}
     context: {aws:SourceArn: arn:aws:sns:eu-west-1:111122223333:invoices}
     expect: implicitDeny
-  - name: ArnEquals knows wildcards
+  - name: ArnEquals supports wildcards
     covers: [condition/ArnEquals, language/arn-equals-is-arn-like]
     identity: {Statement: {<<: *any, Condition: {ArnEquals: {aws:SourceArn: "arn:aws:sns:*:111122223333:ord*"}}}}
     context: {aws:SourceArn: arn:aws:sns:eu-west-1:111122223333:orders}
     expect: allowed
-  - name: ArnLike knows the same wildcards
+  - name: ArnLike supports the same wildcards
     covers: [condition/ArnLike, language/arn-equals-is-arn-like]
     identity: {Statement: {<<: *any, Condition: {ArnLike: {aws:SourceArn: "arn:aws:sns:*:111122223333:ord*"}}}}
     context: {aws:SourceArn: arn:aws:sns:eu-west-1:111122223333:orders}
@@ -321,33 +321,33 @@ cases:
     action: athena:GetWorkGroup
     resource: arn:aws:athena:us-east-1:444455556666:store/abc:111122223333:finance/document.txt
     expect: allowed
-  - name: ArnLike lets the last part hold colons
+  - name: ArnLike allows colons in the last part
     covers: language/arn-parts
     identity: {Statement: {<<: *any, Condition: {ArnLike: {aws:SourceArn: "arn:aws:lambda:eu-west-1:111122223333:function:*"}}}}
     context: {aws:SourceArn: "arn:aws:lambda:eu-west-1:111122223333:function:resize:live"}
     expect: allowed
-  - name: ArnLike compares the parts that are written
+  - name: ArnLike compares only the specified parts
     source: Measured at AWS's policy simulator
     covers: language/arn-parts
     identity: {Statement: {<<: *any, Condition: {ArnLike: {aws:SourceArn: "arn:aws:s3:*"}}}}
     context: {aws:SourceArn: arn:aws:s3:::photos}
     expect: allowed
-  - name: A short pattern of ArnLike fails by the parts that are written
+  - name: A short ArnLike pattern fails on a specified part
     source: Measured at AWS's policy simulator
     identity: {Statement: {<<: *any, Condition: {ArnLike: {aws:SourceArn: "arn:aws:sns:*"}}}}
     context: {aws:SourceArn: arn:aws:s3:::photos}
     expect: implicitDeny
-  - name: ArnLike with a star in every part
+  - name: ArnLike with a wildcard in every part
     covers: language/arn-parts
     identity: {Statement: {<<: *any, Condition: {ArnLike: {aws:SourceArn: "arn:*:*:*:*:*"}}}}
     context: {aws:SourceArn: arn:aws:s3:::photos}
     expect: allowed
-  - name: ArnLike minds case
+  - name: ArnLike is case-sensitive
     covers: language/case-of-values
     identity: {Statement: {<<: *any, Condition: {ArnLike: {aws:SourceArn: arn:aws:sns:eu-west-1:111122223333:Orders}}}}
     context: {aws:SourceArn: arn:aws:sns:eu-west-1:111122223333:orders}
     expect: implicitDeny
-  - name: ArnLike takes no text that is no ARN
+  - name: ArnLike does not match a string that is not an ARN
     identity: {Statement: {<<: *any, Condition: {ArnLike: {aws:SourceArn: "*"}}}}
     context: {aws:SourceArn: orders}
     expect: implicitDeny
@@ -360,25 +360,25 @@ cases:
     identity: {Statement: {<<: *any, Condition: {ArnNotEquals: {aws:SourceArn: arn:aws:s3:::photos}}}}
     context: {aws:SourceArn: arn:aws:s3:::photos}
     expect: implicitDeny
-  - name: ArnNotEquals holds for another ARN
+  - name: ArnNotEquals is true for another ARN
     covers: condition/ArnNotEquals
     identity: {Statement: {<<: *any, Condition: {ArnNotEquals: {aws:SourceArn: arn:aws:s3:::photos}}}}
     context: {aws:SourceArn: arn:aws:s3:::videos}
     expect: allowed
-  - name: ArnNotEquals knows wildcards
+  - name: ArnNotEquals supports wildcards
     covers: language/arn-equals-is-arn-like
     identity: {Statement: {<<: *any, Condition: {ArnNotEquals: {aws:SourceArn: "arn:aws:s3:::ph*"}}}}
     context: {aws:SourceArn: arn:aws:s3:::photos}
     expect: implicitDeny
-  - name: ArnNotLike fails for what the pattern matches
+  - name: ArnNotLike fails for a matching value
     covers: condition/ArnNotLike
     identity: {Statement: {<<: *any, Condition: {ArnNotLike: {aws:PrincipalArn: "arn:aws:iam::*:user/ad?"}}}}
     expect: implicitDeny
-  - name: ArnNotLike holds for what the pattern does not match
+  - name: ArnNotLike is true for a non-matching value
     covers: condition/ArnNotLike
     identity: {Statement: {<<: *any, Condition: {ArnNotLike: {aws:PrincipalArn: "arn:aws:iam::*:role/*"}}}}
     expect: allowed
-  - name: ArnNotLike holds without the key
+  - name: ArnNotLike is true without the key
     covers: condition/missing-negated
     identity: {Statement: {<<: *any, Condition: {ArnNotLike: {aws:SourceArn: "arn:*:*:*:*:*"}}}}
     expect: allowed
@@ -387,7 +387,7 @@ cases:
     identity: {Statement: {<<: *any, Condition: {ArnNotLike: {aws:SourceArn: ["arn:aws:sqs:*:*:*", "arn:aws:s3:::*"]}}}}
     context: {aws:SourceArn: arn:aws:s3:::photos}
     expect: implicitDeny
-  - name: ArnLikeIfExists holds without the key
+  - name: ArnLikeIfExists matches without the key
     covers: condition/IfExists
     identity: {Statement: {<<: *any, Condition: {ArnLikeIfExists: {aws:SourceArn: "arn:aws:s3:::*"}}}}
     expect: allowed
@@ -396,6 +396,6 @@ cases:
     identity: {Statement: {<<: *any, Condition: {ArnEqualsIfExists: {aws:SourceArn: "arn:aws:s3:::photos"}}}}
     context: {aws:SourceArn: arn:aws:s3:::videos}
     expect: implicitDeny
-  - name: StringEquals on an ARN knows no wildcards
+  - name: StringEquals on an ARN does not support wildcards
     identity: {Statement: {<<: *any, Condition: {StringEquals: {aws:PrincipalArn: "arn:aws:iam::111122223333:user/*"}}}}
     expect: implicitDeny

@@ -8,12 +8,12 @@ defaults:
   action: ec2:CreateTags
   resource: arn:aws:ec2:eu-west-1:111122223333:instance/i-0a
 cases:
-  - name: Without a set operator nothing matches a key of several values
+  - name: Without a set operator nothing matches a multivalued key
     source: Measured at DynamoDB and at AWS's policy simulator
     identity: {Statement: {<<: *any, Condition: {StringEquals: {aws:TagKeys: team}}}}
     context: {aws:TagKeys: [team]}
     expect: implicitDeny
-  - name: A deny without a set operator does not apply to a key of several values
+  - name: A deny without a set operator does not apply to a multivalued key
     source: Measured at DynamoDB and at AWS's policy simulator
     identity:
       Statement:
@@ -21,7 +21,7 @@ cases:
         - {Effect: Deny, Action: "*", Resource: "*", Condition: {StringNotEquals: {aws:TagKeys: team}}}
     context: {aws:TagKeys: [owner, stage]}
     expect: allowed
-  - name: ForAllValues holds when every value is listed
+  - name: ForAllValues matches when every value is listed
     covers: condition/ForAllValues
     identity: *allowed-tags
     context: {aws:TagKeys: [team, stage]}
@@ -31,26 +31,26 @@ cases:
     identity: *allowed-tags
     context: {aws:TagKeys: [team, owner]}
     expect: implicitDeny
-  - name: ForAllValues holds for a single listed value
+  - name: ForAllValues matches a single listed value
     covers: condition/ForAllValues
     identity: *allowed-tags
     context: {aws:TagKeys: [cost-center]}
     expect: allowed
-  - name: ForAllValues holds without the key
+  - name: ForAllValues matches without the key
     covers: condition/for-all-missing
     identity: *allowed-tags
     expect: allowed
-  - name: ForAllValues holds for an empty set
+  - name: ForAllValues matches an empty set
     covers: condition/for-all-empty
     identity: *allowed-tags
     context: {aws:TagKeys: []}
     expect: allowed
-  - name: ForAllValues takes an empty text for no value
+  - name: ForAllValues treats an empty string as no value
     covers: condition/empty-in-set
     identity: *allowed-tags
     context: {aws:TagKeys: [""]}
     expect: allowed
-  - name: ForAllValues with Null demands a tag
+  - name: ForAllValues with Null requires a tag
     source: "IAM User Guide, Single-valued vs. multivalued context keys"
     covers: condition/null-false
     identity: {Statement: {<<: *any, Condition: {"ForAllValues:StringEquals": {aws:TagKeys: [team]}, "Null": {aws:TagKeys: false}}}}
@@ -59,7 +59,7 @@ cases:
     identity: {Statement: {<<: *any, Condition: {"ForAllValues:StringEquals": {aws:TagKeys: [team]}, "Null": {aws:TagKeys: false}}}}
     context: {aws:TagKeys: [team]}
     expect: allowed
-  - name: ForAllValues minds case with StringEquals
+  - name: ForAllValues is case-sensitive with StringEquals
     identity: *allowed-tags
     context: {aws:TagKeys: [Team]}
     expect: implicitDeny
@@ -71,11 +71,11 @@ cases:
     identity: {Statement: {<<: *any, Condition: {"ForAllValues:StringLike": {aws:TagKeys: ["app-*", "team"]}}}}
     context: {aws:TagKeys: [app-name, app-version, team]}
     expect: allowed
-  - name: ForAllValues with StringLike and a stranger
+  - name: ForAllValues with StringLike and a non-matching value
     identity: {Statement: {<<: *any, Condition: {"ForAllValues:StringLike": {aws:TagKeys: ["app-*", "team"]}}}}
     context: {aws:TagKeys: [app-name, application]}
     expect: implicitDeny
-  - name: ForAllValues StringNotEquals holds when no value is listed
+  - name: ForAllValues StringNotEquals is true when no value is listed
     covers: condition/nor-of-negated
     identity: {Statement: {<<: *any, Condition: {"ForAllValues:StringNotEquals": {aws:TagKeys: [secret, private]}}}}
     context: {aws:TagKeys: [team, stage]}
@@ -85,11 +85,11 @@ cases:
     identity: {Statement: {<<: *any, Condition: {"ForAllValues:StringNotEquals": {aws:TagKeys: [secret, private]}}}}
     context: {aws:TagKeys: [team, private]}
     expect: implicitDeny
-  - name: ForAllValues StringNotEquals holds without the key
+  - name: ForAllValues StringNotEquals is true without the key
     covers: condition/for-all-missing
     identity: {Statement: {<<: *any, Condition: {"ForAllValues:StringNotEquals": {aws:TagKeys: [secret]}}}}
     expect: allowed
-  - name: A deny on ForAllValues bites without the key
+  - name: A deny on ForAllValues applies without the key
     covers: condition/for-all-missing
     identity:
       Statement:
@@ -97,7 +97,7 @@ cases:
         - {<<: *any, Sid: OnlyListed, Effect: Deny, Condition: {"ForAllValues:StringEquals": {aws:TagKeys: [team]}}}
     expect: explicitDeny
     sids: OnlyListed
-  - name: ForAnyValue holds when one value is listed
+  - name: ForAnyValue matches when one value is listed
     covers: condition/ForAnyValue
     identity: *some-tag
     context: {aws:TagKeys: [owner, team]}
@@ -116,12 +116,12 @@ cases:
     identity: *some-tag
     context: {aws:TagKeys: []}
     expect: implicitDeny
-  - name: ForAnyValue takes an empty text for no value
+  - name: ForAnyValue treats an empty string as no value
     covers: condition/empty-in-set
     identity: {Statement: {<<: *any, Condition: {"ForAnyValue:StringEquals": {aws:TagKeys: ["", team]}}}}
     context: {aws:TagKeys: [""]}
     expect: implicitDeny
-  - name: ForAnyValue IfExists holds without the key
+  - name: ForAnyValue IfExists matches without the key
     covers: condition/IfExists
     identity: {Statement: {<<: *any, Condition: {"ForAnyValue:StringEqualsIfExists": {aws:TagKeys: [team]}}}}
     expect: allowed
@@ -130,7 +130,7 @@ cases:
     identity: {Statement: {<<: *any, Condition: {"ForAnyValue:StringEqualsIfExists": {aws:TagKeys: [team]}}}}
     context: {aws:TagKeys: [owner]}
     expect: implicitDeny
-  - name: ForAnyValue StringNotEquals holds when one value is not listed
+  - name: ForAnyValue StringNotEquals is true when one value is not listed
     identity: {Statement: {<<: *any, Condition: {"ForAnyValue:StringNotEquals": {aws:TagKeys: [team]}}}}
     context: {aws:TagKeys: [team, owner]}
     expect: allowed
@@ -166,7 +166,7 @@ cases:
     resource: arn:aws:dynamodb:eu-west-1:111122223333:table/Thread
     context: {dynamodb:Attributes: [ID, UserName]}
     expect: implicitDeny
-  - name: Set operators are written in any case
+  - name: Set operator names are case-insensitive
     identity: {Statement: {<<: *any, Condition: {"forallvalues:stringequals": {aws:TagKeys: [team]}}}}
     context: {aws:TagKeys: [owner]}
     expect: implicitDeny
@@ -186,7 +186,7 @@ cases:
     covers: condition/set-on-single-valued
     identity: {Statement: {<<: *any, Condition: {"ForAnyValue:StringEquals": {aws:username: [ada, bob]}}}}
     expect: allowed
-  - name: ForAllValues on a missing single-valued key lets everybody in
+  - name: ForAllValues on a missing single-valued key allows everyone
     covers: condition/set-on-single-valued
     identity: {Statement: {<<: *any, Condition: {"ForAllValues:StringEquals": {aws:username: [ada]}}}}
     principal: arn:aws:sts::111122223333:assumed-role/deploy/run
@@ -197,13 +197,13 @@ cases:
     identity: &both {Statement: {<<: *any, Condition: {StringEquals: {aws:RequestTag/stage: [test, prod]}, "ForAllValues:StringEquals": {aws:TagKeys: [stage, owner]}}}}
     context: {aws:RequestTag/stage: test, aws:TagKeys: [stage]}
     expect: allowed
-  - name: An allowed tag beside a tag key that is not
+  - name: An allowed tag with a disallowed tag key
     source: "IAM User Guide, Controlling access during AWS requests"
     covers: condition/and-over-operators
     identity: *both
     context: {aws:RequestTag/stage: test, aws:TagKeys: [stage, backdoor]}
     expect: implicitDeny
-  - name: An allowed tag key with a value that is not
+  - name: An allowed tag key with a disallowed value
     source: "IAM User Guide, Controlling access during AWS requests"
     identity: *both
     context: {aws:RequestTag/stage: staging, aws:TagKeys: [stage]}

@@ -41,7 +41,7 @@ pub(crate) enum CallerIdentity {
         session: &'static str,
     },
     /// A federated user session and the IAM user that created it.
-    Guest {
+    FederatedUser {
         path: &'static str,
         name: &'static str,
         id: &'static str,
@@ -134,7 +134,7 @@ impl Caller {
             CallerIdentity::Role { path, name, id, session } => {
                 Principal::role_session(account, path, name, id, session)
             }
-            CallerIdentity::Guest { path, name, id, session } => {
+            CallerIdentity::FederatedUser { path, name, id, session } => {
                 Principal::federated_user(account, path, name, id, session)
             }
             CallerIdentity::Service(name) => Principal::service(name),

@@ -14,7 +14,7 @@ fn verdict(decision: &Decision) -> String {
     let by = decision.policy_type.map(|t| t.to_string()).unwrap_or_default();
     match decision.effect {
         Effect::Allow => "Allow".to_owned(),
-        Effect::ImplicitDeny => format!("Silence({by:?})"),
+        Effect::ImplicitDeny => format!("ImplicitDeny({by:?})"),
         Effect::ExplicitDeny => format!("Deny({by:?})"),
     }
 }

@@ -20,7 +20,10 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn all_paths_agree_with_oracle(texts in policy_sets(), specs in prop::collection::vec(request_spec(), 4)) {
+    fn all_paths_agree_with_oracle(
+        texts in policy_sets(),
+        specs in prop::collection::vec(request_spec(), 4),
+    ) {
         prop_assert_eq!(difference(&texts, &specs), None);
     }
 }
@@ -45,7 +48,7 @@ fn the_generator_reaches_every_verdict_often() {
         "resource control policy",
         "VPC endpoint policy",
     ];
-    let wanted = types.iter().flat_map(|t| [Verdict::Silence(t), Verdict::Deny(t)]);
+    let wanted = types.iter().flat_map(|t| [Verdict::ImplicitDeny(t), Verdict::Deny(t)]);
     for verdict in wanted.chain([Verdict::Allow]) {
         assert!(seen.get(&verdict).is_some_and(|n| *n >= 20), "{verdict:?}: {seen:#?}");
     }

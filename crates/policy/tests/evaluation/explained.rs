@@ -102,7 +102,7 @@ fn is_independent(changes: &[Change], position: usize) -> bool {
 /// Returns the decision implied by the first blocking check.
 fn first_blocker(checks: &[Check]) -> (Effect, Option<PolicyType>) {
     let first = |outcome| checks.iter().find(|check| check.outcome == outcome);
-    match (first(CheckOutcome::Denies), first(CheckOutcome::Lacks)) {
+    match (first(CheckOutcome::ExplicitDeny), first(CheckOutcome::ImplicitDeny)) {
         (Some(denies), _) => (Effect::ExplicitDeny, Some(denies.policy_type)),
         (None, Some(lacks)) => (Effect::ImplicitDeny, Some(lacks.policy_type)),
         (None, None) => (Effect::Allow, None),
@@ -113,10 +113,10 @@ fn first_blocker(checks: &[Check]) -> (Effect, Option<PolicyType>) {
 fn agrees(check: &Check) -> bool {
     let has_effect = |effect| move |part: &PolicyGroupResult| part.effect == effect;
     match check.outcome {
-        CheckOutcome::Denies => check.groups.iter().any(has_effect(Effect::ExplicitDeny)),
-        CheckOutcome::Lacks => check.groups.iter().any(has_effect(Effect::ImplicitDeny)),
-        CheckOutcome::Allows => check.groups.iter().all(has_effect(Effect::Allow)),
-        CheckOutcome::Spared(_) => !check.groups.iter().any(has_effect(Effect::ExplicitDeny)),
+        CheckOutcome::ExplicitDeny => check.groups.iter().any(has_effect(Effect::ExplicitDeny)),
+        CheckOutcome::ImplicitDeny => check.groups.iter().any(has_effect(Effect::ImplicitDeny)),
+        CheckOutcome::Allow => check.groups.iter().all(has_effect(Effect::Allow)),
+        CheckOutcome::NotRequired(_) => !check.groups.iter().any(has_effect(Effect::ExplicitDeny)),
     }
 }
 
@@ -246,7 +246,12 @@ proptest! {
     fn an_explanation_is_the_decision(texts in policy_sets(), spec in request_spec()) {
         let explanation = explanation_for(&texts, &spec);
         let (effect, policy_type) = first_blocker(&explanation.checks);
-        prop_assert_eq!((effect, policy_type), (explanation.decision.effect, explanation.decision.policy_type), "{}", explanation);
+        prop_assert_eq!(
+            (effect, policy_type),
+            (explanation.decision.effect, explanation.decision.policy_type),
+            "{}",
+            explanation
+        );
         prop_assert_eq!(explanation.checks.len(), 7);
         for check in &explanation.checks {
             prop_assert!(agrees(check), "{:#?}", check);
@@ -256,15 +261,29 @@ proptest! {
     }
 
     #[test]
-    fn the_oracle_allows_each_suggestion_and_nothing_less(texts in policy_sets(), spec in request_spec()) {
+    fn the_oracle_allows_each_suggestion_and_nothing_less(
+        texts in policy_sets(),
+        spec in request_spec(),
+    ) {
         let explanation = explanation_for(&texts, &spec);
         if let Some(suggestion) = &explanation.suggestion {
             let changes = &suggestion.changes;
-            prop_assert_eq!(verdict_with(&texts, &spec, changes), Verdict::Allow, "{}", explanation);
-            for position in (0..changes.len()).filter(|position| is_independent(changes, *position)) {
+            prop_assert_eq!(
+                verdict_with(&texts, &spec, changes),
+                Verdict::Allow,
+                "{}",
+                explanation
+            );
+            for position in (0..changes.len()).filter(|position| is_independent(changes, *position))
+            {
                 let mut fewer = changes.clone();
                 fewer.remove(position);
-                prop_assert_ne!(verdict_with(&texts, &spec, &fewer), Verdict::Allow, "{}", explanation);
+                prop_assert_ne!(
+                    verdict_with(&texts, &spec, &fewer),
+                    Verdict::Allow,
+                    "{}",
+                    explanation
+                );
             }
         }
     }

@@ -12,14 +12,15 @@ use super::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
     Allow,
-    Silence(&'static str),
+    ImplicitDeny(&'static str),
     Deny(&'static str),
 }
 
 /// Decides by the flow chart on AWS's page "Policy evaluation logic".
 pub(crate) fn decide(texts: &PolicyJsonSet, spec: &RequestSpec) -> Verdict {
     let caller = &spec.caller;
-    let linked = matches!(caller.identity, CallerIdentity::Role { path, .. } if path.starts_with("/aws-service-role/"));
+    let linked = matches!(caller.identity, CallerIdentity::Role { path, .. }
+        if path.starts_with("/aws-service-role/"));
     let has_account = !matches!(
         caller.identity,
         CallerIdentity::Service(_) | CallerIdentity::Provider(_) | CallerIdentity::Anonymous
@@ -56,18 +57,18 @@ pub(crate) fn decide(texts: &PolicyJsonSet, spec: &RequestSpec) -> Verdict {
         }
     }
     if !every_level_allows(resource_control) {
-        return Verdict::Silence("resource control policy");
+        return Verdict::ImplicitDeny("resource control policy");
     }
     if !every_level_allows(service_control) {
-        return Verdict::Silence("service control policy");
+        return Verdict::ImplicitDeny("service control policy");
     }
     if texts.endpoint.is_some() && !allows(&endpoint) {
-        return Verdict::Silence("VPC endpoint policy");
+        return Verdict::ImplicitDeny("VPC endpoint policy");
     }
     let names = applying(&resource, "Allow");
     let must_allow = spec.facts.as_ref().is_some_and(|facts| facts.must_allow);
     if names.is_empty() && (must_allow || texts.trust || !same_account || !has_account) {
-        return Verdict::Silence(resource_type);
+        return Verdict::ImplicitDeny(resource_type);
     }
     if !has_account {
         return Verdict::Allow;
@@ -78,16 +79,16 @@ pub(crate) fn decide(texts: &PolicyJsonSet, spec: &RequestSpec) -> Verdict {
     let whole = named(Name::Everyone) || named(Name::Session) || user && named(Name::Entity);
     let root = caller.identity == CallerIdentity::Root;
     if !root && !whole && !named(Name::Entity) && !allows(&texts.identity) {
-        return Verdict::Silence("identity-based policy");
+        return Verdict::ImplicitDeny("identity-based policy");
     }
     if !root && !whole && bounded && !allows(&boundary) {
-        return Verdict::Silence("permissions boundary");
+        return Verdict::ImplicitDeny("permissions boundary");
     }
     let limited =
-        texts.session.is_some() || matches!(caller.identity, CallerIdentity::Guest { .. });
+        texts.session.is_some() || matches!(caller.identity, CallerIdentity::FederatedUser { .. });
     // Naming only the role or user does not waive session policies.
     if limited && !whole && !allows(&session) {
-        return Verdict::Silence("session policy");
+        return Verdict::ImplicitDeny("session policy");
     }
     Verdict::Allow
 }
@@ -165,7 +166,7 @@ fn conditions_pass(statement: &Json, effect: &str, variables: bool, spec: &Reque
     operators.iter().all(|(operator, keys)| {
         keys.as_object().unwrap().iter().all(|(key, expected)| {
             match evaluate_condition(operator, key, &texts(expected), variables, spec) {
-                Some(evaluate_condition) => evaluate_condition,
+                Some(is_met) => is_met,
                 None => effect == "Deny",
             }
         })
@@ -186,7 +187,7 @@ fn named(statement: &Json, effect: &str, caller: &Caller, bounded: bool) -> Vec<
             let needed = match caller.identity {
                 CallerIdentity::Root => vec![Name::Account],
                 CallerIdentity::User { .. } => vec![Name::Account, Name::Entity],
-                CallerIdentity::Role { .. } | CallerIdentity::Guest { .. } => {
+                CallerIdentity::Role { .. } | CallerIdentity::FederatedUser { .. } => {
                     vec![Name::Account, Name::Entity, Name::Session]
                 }
                 CallerIdentity::Service(_)
@@ -232,7 +233,8 @@ fn names_of(kind: &str, value: &str, caller: &Caller) -> Option<Name> {
 /// ARN and id of the user or role behind a caller.
 fn entity(identity: CallerIdentity) -> Option<(String, &'static str)> {
     match identity {
-        CallerIdentity::User { path, name, id } | CallerIdentity::Guest { path, name, id, .. } => {
+        CallerIdentity::User { path, name, id }
+        | CallerIdentity::FederatedUser { path, name, id, .. } => {
             Some((format!("arn:aws:iam::{ACCOUNT}:user{path}{name}"), id))
         }
         CallerIdentity::Role { path, name, id, .. } => {
@@ -247,17 +249,17 @@ fn session_arn(identity: CallerIdentity) -> Option<String> {
         CallerIdentity::Role { name, session, .. } => {
             Some(format!("arn:aws:sts::{ACCOUNT}:assumed-role/{name}/{session}"))
         }
-        CallerIdentity::Guest { session, .. } => {
+        CallerIdentity::FederatedUser { session, .. } => {
             Some(format!("arn:aws:sts::{ACCOUNT}:federated-user/{session}"))
         }
         _ => None,
     }
 }
 
-/// The values of a key, and whether it is one of several values.
+/// The values of a key, and whether the key is multivalued.
 type KeyValues = (Vec<String>, bool);
 
-/// The keys that follow from the caller, by AWS's table "Principal key values".
+/// The keys derived from the caller, per AWS's table "Principal key values".
 fn caller_values(key: &str, caller: &Caller) -> Option<KeyValues> {
     let one = |text: &str| Some((vec![text.to_owned()], false));
     let identity = caller.identity;
@@ -267,12 +269,12 @@ fn caller_values(key: &str, caller: &Caller) -> Option<KeyValues> {
     );
     match (key, identity) {
         ("aws:principalarn", CallerIdentity::Root) => one(&format!("arn:aws:iam::{ACCOUNT}:root")),
-        ("aws:principalarn", CallerIdentity::Guest { .. }) => one(&session_arn(identity)?),
+        ("aws:principalarn", CallerIdentity::FederatedUser { .. }) => one(&session_arn(identity)?),
         ("aws:principalarn", _) => one(&entity(identity)?.0),
         ("aws:userid", CallerIdentity::Root) => one(ACCOUNT),
         ("aws:userid", CallerIdentity::User { id, .. }) => one(id),
         ("aws:userid", CallerIdentity::Role { id, session, .. }) => one(&format!("{id}:{session}")),
-        ("aws:userid", CallerIdentity::Guest { session, .. }) => {
+        ("aws:userid", CallerIdentity::FederatedUser { session, .. }) => {
             one(&format!("{ACCOUNT}:{session}"))
         }
         ("aws:userid", CallerIdentity::Anonymous) => one("anonymous"),
@@ -281,7 +283,7 @@ fn caller_values(key: &str, caller: &Caller) -> Option<KeyValues> {
             CallerIdentity::Root => "Account",
             CallerIdentity::User { .. } => "User",
             CallerIdentity::Role { .. } => "AssumedRole",
-            CallerIdentity::Guest { .. } => "FederatedUser",
+            CallerIdentity::FederatedUser { .. } => "FederatedUser",
             CallerIdentity::Service(_) => "Service",
             CallerIdentity::Provider(_) => "Federated",
             CallerIdentity::Anonymous => "Anonymous",
@@ -425,19 +427,19 @@ fn evaluate_condition(
         });
         let joined = if negated { all(each) } else { any(each) };
         let unknown = negated && (of_arns && !is_arn(value) || other_family);
-        joined.filter(|evaluate_condition| !(*evaluate_condition && unknown))
+        joined.filter(|is_met| !(*is_met && unknown))
     };
     let filled = || found.iter().flatten().filter(|v| !v.is_empty());
     match set {
         Some("ForAllValues") => all(filled().map(matches)),
         Some(_) if filled().count() == 0 => Some(if_exists),
         Some(_) => {
-            let spoilt = of_arns && !filled().all(is_arn);
-            any(filled().map(matches)).filter(|evaluate_condition| !(*evaluate_condition && spoilt))
+            let bad_arn = of_arns && !filled().all(is_arn);
+            any(filled().map(matches)).filter(|is_met| !(*is_met && bad_arn))
         }
         None => match &found {
             None => Some(if_exists || negated),
-            // Nothing matches a key of several values; of one without a value nothing is known.
+            // A multivalued key never matches; the result for a key without a value is unknown.
             Some(values) if several => (!(values.is_empty() && negated)).then_some(false),
             Some(values) => values.first().and_then(matches),
         },
@@ -459,7 +461,7 @@ fn all(truths: impl Iterator<Item = Option<bool>>) -> Option<bool> {
     any(truths.map(|truth| truth.map(|t| !t))).map(|t| !t)
 }
 
-/// A text of a policy with values for its variables; `None` where one has none.
+/// Substitutes the variables in a policy string. Returns `None` if one has no value.
 fn expand(text: &str, variables: bool, spec: &RequestSpec) -> Option<Vec<Symbol>> {
     let mut out = Vec::new();
     let mut rest = text;

@@ -19,7 +19,7 @@ use super::{
 const NOT_OF_THE_CONTEXT: [&str; 4] =
     ["aws:username", "aws:multifactorauthpresent", "aws:principaltag/team", "aws:resourceorgid"];
 
-/// The same request as both understand it.
+/// Builds a request that the simulator and the evaluator interpret identically.
 fn common(mut spec: RequestSpec) -> RequestSpec {
     spec.facts = None;
     spec.context.retain(|(key, ..)| !NOT_OF_THE_CONTEXT.contains(&&*key.to_ascii_lowercase()));
@@ -38,8 +38,8 @@ fn has_account(spec: &RequestSpec) -> bool {
 
 /// Returns `true` for a cross-account resource without a policy.
 fn is_one_sided(texts: &PolicyJsonSet, spec: &RequestSpec) -> bool {
-    let abroad = spec.owner.is_some_and(|owner| owner != ACCOUNT);
-    abroad && has_account(spec) && texts.resource.is_none()
+    let foreign = spec.owner.is_some_and(|owner| owner != ACCOUNT);
+    foreign && has_account(spec) && texts.resource.is_none()
 }
 
 fn request(spec: &RequestSpec) -> SimulationRequest {
@@ -91,7 +91,7 @@ fn with(request: &SimulationRequest, key: &str, value: &str) -> SimulationReques
     request
 }
 
-/// Keys that only the context brings, each with values that policies ask for.
+/// Keys that come only from the request context, each with values that policies test for.
 const SUPPLIED: [(&str, &[&str]); 10] = [
     ("s3:prefix", &["b", "red", "c"]),
     ("s3:max", &["5", "10"]),
@@ -112,16 +112,21 @@ proptest! {
         let one_sided = is_one_sided(&texts, &spec);
         let mut whole = texts.clone();
         if one_sided {
-            whole.resource = Some(json!({"Statement": [{"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "*"}]}));
+            let public =
+                json!({"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "*"});
+            whole.resource = Some(json!({"Statement": [public]}));
         }
         let owned = spec.build();
         let found = simulated(&texts, &owned, &request(&spec));
         let set = compile_all(&whole);
         let explanation = explain(&set, &owned.request());
-        prop_assert_eq!(found.eval_decision, EvalDecision::from(authorize(&set, &owned.request()).effect));
+        prop_assert_eq!(
+            found.eval_decision,
+            EvalDecision::from(authorize(&set, &owned.request()).effect)
+        );
         let by_oracle = match oracle::decide(&whole, &spec) {
             Verdict::Allow => EvalDecision::Allowed,
-            Verdict::Silence(_) => EvalDecision::ImplicitDeny,
+            Verdict::ImplicitDeny(_) => EvalDecision::ImplicitDeny,
             Verdict::Deny(_) => EvalDecision::ExplicitDeny,
         };
         prop_assert_eq!(found.eval_decision, by_oracle);
@@ -129,11 +134,20 @@ proptest! {
         let denied = explanation.decision.effect == Effect::ExplicitDeny;
         let granting = [PolicyType::Identity, PolicyType::Resource, PolicyType::Trust];
         let mut expected = Vec::new();
-        let parts = || explanation.checks.iter().flat_map(|c| c.groups.iter().map(move |part| (c.policy_type, part)));
+        let parts = || {
+            explanation
+                .checks
+                .iter()
+                .flat_map(|c| c.groups.iter().map(move |part| (c.policy_type, part)))
+        };
         for (policy_type, part) in parts() {
             let stands_in = one_sided && policy_type == PolicyType::Resource;
             for statement in part.matched.iter().map(|m| &m.statement).filter(|_| !stands_in) {
-                let listed = if denies(statement) { true } else { !denied && granting.contains(&policy_type) };
+                let listed = if denies(statement) {
+                    true
+                } else {
+                    !denied && granting.contains(&policy_type)
+                };
                 if listed {
                     expected.push((id(statement.policy.source()), statement.position().1));
                 }
@@ -153,13 +167,14 @@ proptest! {
 
         let groups_of = |wanted| parts().filter(move |(policy_type, _)| *policy_type == wanted);
         let allows = |wanted| groups_of(wanted).all(|(_, part)| part.effect == Effect::Allow);
-        let boundary = found.permissions_boundary_decision_detail.map(|d| d.allowed_by_permissions_boundary);
+        let boundary =
+            found.permissions_boundary_decision_detail.map(|d| d.allowed_by_permissions_boundary);
         prop_assert_eq!(boundary, texts.boundary.as_ref().map(|_| allows(PolicyType::Boundary)));
         let limits = [PolicyType::ServiceControl, PolicyType::ResourceControl];
-        let has_say = limits.into_iter().any(|wanted| groups_of(wanted).next().is_some());
+        let has_limit = limits.into_iter().any(|wanted| groups_of(wanted).next().is_some());
         let by_all = limits.into_iter().all(allows);
         let organizations = found.organizations_decision_detail.map(|d| d.allowed_by_organizations);
-        prop_assert_eq!(organizations, has_say.then_some(by_all));
+        prop_assert_eq!(organizations, has_limit.then_some(by_all));
     }
 
     /// Keys that are not reported missing must not affect the result.
@@ -169,7 +184,8 @@ proptest! {
         let owned = spec.build();
         let request = request(&spec);
         let found = simulated(&texts, &owned, &request);
-        let missing: Vec<String> = found.missing_context_values.iter().map(|k| k.to_ascii_lowercase()).collect();
+        let missing: Vec<String> =
+            found.missing_context_values.iter().map(|k| k.to_ascii_lowercase()).collect();
         for (key, values) in SUPPLIED {
             let lower = key.to_ascii_lowercase();
             let there = spec.context.iter().any(|(known, ..)| known.eq_ignore_ascii_case(key));
@@ -179,16 +195,26 @@ proptest! {
             for value in values {
                 let again = simulated(&texts, &owned, &with(&request, key, value));
                 prop_assert_eq!(found.eval_decision, again.eval_decision, "{} = {}", key, value);
-                prop_assert_eq!(&found.matched_statements, &again.matched_statements, "{} = {}", key, value);
+                prop_assert_eq!(
+                    &found.matched_statements,
+                    &again.matched_statements,
+                    "{} = {}",
+                    key,
+                    value
+                );
             }
         }
         let written = format!("{texts:?}").to_ascii_lowercase();
         for key in &found.missing_context_values {
             let lower = key.to_ascii_lowercase();
-            prop_assert!(written.contains(&lower), "nobody asks for {}", key);
+            prop_assert!(written.contains(&lower), "no policy references {}", key);
             prop_assert!(spec.context.iter().all(|(known, ..)| !known.eq_ignore_ascii_case(key)));
             let again = simulated(&texts, &owned, &with(&request, key, "red"));
-            prop_assert!(again.missing_context_values.iter().all(|k| !k.eq_ignore_ascii_case(key)), "{}", key);
+            prop_assert!(
+                again.missing_context_values.iter().all(|k| !k.eq_ignore_ascii_case(key)),
+                "{}",
+                key
+            );
         }
         let mut once = missing.clone();
         once.sort();
@@ -197,7 +223,7 @@ proptest! {
     }
 }
 
-/// The properties above prove nothing where no key is ever missing or no statement ever listed.
+/// The properties above are vacuous unless some cases have missing keys and listed statements.
 #[test]
 fn the_generator_reaches_lists_and_missing_keys_often() {
     use proptest::{strategy::ValueTree, test_runner::TestRunner};

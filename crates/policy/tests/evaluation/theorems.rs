@@ -18,7 +18,7 @@ fn statements(policy: &mut Json) -> &mut Vec<Json> {
     policy["Statement"].as_array_mut().unwrap()
 }
 
-/// All statements but those of resource control policies, which can say little.
+/// All statements except those of resource control policies, whose syntax is restricted.
 fn every_statement(texts: &mut PolicyJsonSet) -> impl Iterator<Item = &mut Vec<Json>> {
     let PolicyJsonSet { identity, boundary, session, resource, endpoint, service_control, .. } =
         texts;
@@ -86,7 +86,11 @@ proptest! {
     }
 
     #[test]
-    fn adding_an_allow_never_removes_access(texts in policy_sets(), spec in request_spec(), mut more in statement(PolicyKind::Identity)) {
+    fn adding_an_allow_never_removes_access(
+        texts in policy_sets(),
+        spec in request_spec(),
+        mut more in statement(PolicyKind::Identity),
+    ) {
         more["Effect"] = json!("Allow");
         let mut widened = texts.clone();
         widened.identity.push(json!({"Version": "2012-10-17", "Statement": [more]}));
@@ -94,15 +98,28 @@ proptest! {
     }
 
     #[test]
-    fn a_boundary_only_removes(texts in policy_sets(), spec in request_spec(), boundary in policy(PolicyKind::Boundary)) {
+    fn a_boundary_only_removes(
+        texts in policy_sets(),
+        spec in request_spec(),
+        boundary in policy(PolicyKind::Boundary),
+    ) {
         let unbounded = PolicyJsonSet { boundary: None, ..texts };
         let bounded = PolicyJsonSet { boundary: Some(boundary), ..unbounded.clone() };
-        prop_assert!(!decide(&bounded, &spec).is_allowed() || decide(&unbounded, &spec).is_allowed());
+        prop_assert!(
+            !decide(&bounded, &spec).is_allowed() || decide(&unbounded, &spec).is_allowed()
+        );
     }
 
     #[test]
-    fn a_session_policy_only_removes(texts in policy_sets(), spec in request_spec(), session in policy(PolicyKind::Session)) {
-        prop_assume!(!matches!(spec.caller.identity, CallerIdentity::Guest { .. }), "such a session has nothing without a policy");
+    fn a_session_policy_only_removes(
+        texts in policy_sets(),
+        spec in request_spec(),
+        session in policy(PolicyKind::Session),
+    ) {
+        prop_assume!(
+            !matches!(spec.caller.identity, CallerIdentity::FederatedUser { .. }),
+            "federated sessions require a session policy"
+        );
         let free = PolicyJsonSet { session: None, ..texts };
         let limited = PolicyJsonSet { session: Some(vec![session]), ..free.clone() };
         prop_assert!(!decide(&limited, &spec).is_allowed() || decide(&free, &spec).is_allowed());
@@ -111,7 +128,8 @@ proptest! {
     #[test]
     fn denies_by_default(mut texts in policy_sets(), spec in request_spec()) {
         prop_assume!(spec.caller.identity != CallerIdentity::Root);
-        every_statement(&mut texts).for_each(|list| list.iter_mut().for_each(|s| s["Effect"] = json!("Deny")));
+        every_statement(&mut texts)
+            .for_each(|list| list.iter_mut().for_each(|s| s["Effect"] = json!("Deny")));
         prop_assert!(!decide(&texts, &spec).is_allowed());
     }
 
@@ -128,7 +146,14 @@ proptest! {
     #[test]
     fn across_accounts_the_resource_must_allow(texts in policy_sets(), mut spec in request_spec()) {
         spec.owner = Some("210987654321");
-        let texts = PolicyJsonSet { resource: None, trust: false, service_control: Vec::new(), resource_control: Vec::new(), endpoint: None, ..texts };
+        let texts = PolicyJsonSet {
+            resource: None,
+            trust: false,
+            service_control: Vec::new(),
+            resource_control: Vec::new(),
+            endpoint: None,
+            ..texts
+        };
         let decision = decide(&texts, &spec);
         prop_assert!(!decision.is_allowed());
         if decision.effect == Effect::ImplicitDeny {
@@ -138,21 +163,35 @@ proptest! {
 
     #[test]
     fn across_accounts_the_identity_must_allow(texts in policy_sets(), mut spec in request_spec()) {
-        prop_assume!(!matches!(spec.caller.identity, CallerIdentity::Root | CallerIdentity::Service(_) | CallerIdentity::Provider(_) | CallerIdentity::Anonymous));
+        prop_assume!(!matches!(
+            spec.caller.identity,
+            CallerIdentity::Root
+                | CallerIdentity::Service(_)
+                | CallerIdentity::Provider(_)
+                | CallerIdentity::Anonymous
+        ));
         spec.owner = Some("210987654321");
         let texts = PolicyJsonSet { identity: Vec::new(), ..texts };
         prop_assert!(!decide(&texts, &spec).is_allowed());
     }
 
     #[test]
-    fn a_service_control_policy_only_removes(texts in policy_sets(), spec in request_spec(), policy in policy(PolicyKind::ServiceControl)) {
+    fn a_service_control_policy_only_removes(
+        texts in policy_sets(),
+        spec in request_spec(),
+        policy in policy(PolicyKind::ServiceControl),
+    ) {
         let free = PolicyJsonSet { service_control: Vec::new(), ..texts };
         let limited = PolicyJsonSet { service_control: vec![vec![policy]], ..free.clone() };
         prop_assert!(!decide(&limited, &spec).is_allowed() || decide(&free, &spec).is_allowed());
     }
 
     #[test]
-    fn a_resource_control_policy_only_removes(texts in policy_sets(), spec in request_spec(), policy in policy(PolicyKind::ResourceControl)) {
+    fn a_resource_control_policy_only_removes(
+        texts in policy_sets(),
+        spec in request_spec(),
+        policy in policy(PolicyKind::ResourceControl),
+    ) {
         let mut more = texts.clone();
         more.resource_control.iter_mut().for_each(|level| level.push(policy.clone()));
         prop_assert!(!decide(&more, &spec).is_allowed() || decide(&texts, &spec).is_allowed());
@@ -161,7 +200,11 @@ proptest! {
     }
 
     #[test]
-    fn adding_a_level_only_removes(texts in policy_sets(), spec in request_spec(), level in prop::collection::vec(policy(PolicyKind::ServiceControl), 0..3)) {
+    fn adding_a_level_only_removes(
+        texts in policy_sets(),
+        spec in request_spec(),
+        level in prop::collection::vec(policy(PolicyKind::ServiceControl), 0..3),
+    ) {
         let mut deeper = texts.clone();
         deeper.service_control.push(level);
         prop_assert!(!decide(&deeper, &spec).is_allowed() || decide(&texts, &spec).is_allowed());
@@ -171,16 +214,32 @@ proptest! {
     }
 
     #[test]
-    fn an_endpoint_only_removes(texts in policy_sets(), spec in request_spec(), endpoint in policy(PolicyKind::Resource)) {
+    fn an_endpoint_only_removes(
+        texts in policy_sets(),
+        spec in request_spec(),
+        endpoint in policy(PolicyKind::Resource),
+    ) {
         let free = PolicyJsonSet { endpoint: None, ..texts };
         let limited = PolicyJsonSet { endpoint: Some(endpoint), ..free.clone() };
         prop_assert!(!decide(&limited, &spec).is_allowed() || decide(&free, &spec).is_allowed());
     }
 
     #[test]
-    fn no_organization_binds_a_service_linked_role(texts in policy_sets(), mut spec in request_spec()) {
-        spec.caller.identity = CallerIdentity::Role { path: "/aws-service-role/x/", name: "linked", id: "AROALINKED0000000000", session: "x" };
-        let free = PolicyJsonSet { service_control: Vec::new(), resource_control: Vec::new(), ..texts.clone() };
+    fn no_organization_binds_a_service_linked_role(
+        texts in policy_sets(),
+        mut spec in request_spec(),
+    ) {
+        spec.caller.identity = CallerIdentity::Role {
+            path: "/aws-service-role/x/",
+            name: "linked",
+            id: "AROALINKED0000000000",
+            session: "x",
+        };
+        let free = PolicyJsonSet {
+            service_control: Vec::new(),
+            resource_control: Vec::new(),
+            ..texts.clone()
+        };
         prop_assert_eq!(decide(&texts, &spec).effect, decide(&free, &spec).effect);
     }
 
@@ -192,24 +251,43 @@ proptest! {
     }
 
     #[test]
-    fn not_principal_exempts_only_listed(spec in request_spec(), list in select(&PRINCIPALS[..]), bounded in any::<bool>()) {
+    fn not_principal_exempts_only_listed(
+        spec in request_spec(),
+        list in select(&PRINCIPALS[..]),
+        bounded in any::<bool>(),
+    ) {
         let list: Json = serde_json::from_str(list).unwrap();
         let on = |effect: &str, element: &str| {
             let statement = json!({"Effect": effect, element: list, "Action": "*"});
             let resource = Some(json!({"Statement": [statement]}));
-            let boundary = bounded.then(|| json!({"Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}));
-            let identity = vec![json!({"Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]})];
+            let all = json!({"Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]});
+            let boundary = bounded.then(|| all.clone());
+            let identity = vec![all];
             let session = Some(identity.clone());
-            decide(&PolicyJsonSet { identity, boundary, session, resource, ..PolicyJsonSet::default() }, &RequestSpec { owner: Some("210987654321"), ..spec.clone() })
+            decide(
+                &PolicyJsonSet {
+                    identity,
+                    boundary,
+                    session,
+                    resource,
+                    ..PolicyJsonSet::default()
+                },
+                &RequestSpec { owner: Some("210987654321"), ..spec.clone() },
+            )
         };
         let is_exempt = on("Deny", "NotPrincipal").effect != Effect::ExplicitDeny;
         let named = on("Allow", "Principal").is_allowed();
         prop_assert!(named || !is_exempt);
-        prop_assert!(!(bounded && is_exempt), "nobody with a boundary is spared");
+        prop_assert!(!(bounded && is_exempt), "a caller with a boundary must not be exempt");
     }
 
     #[test]
-    fn context_cannot_override_principal(texts in policy_sets(), spec in request_spec(), key in select(&OF_PRINCIPAL[..]), value in select(vec!["true", "red", "ada", "o-one", "2026-01-01T00:00:00Z"])) {
+    fn context_cannot_override_principal(
+        texts in policy_sets(),
+        spec in request_spec(),
+        key in select(&OF_PRINCIPAL[..]),
+        value in select(vec!["true", "red", "ada", "o-one", "2026-01-01T00:00:00Z"]),
+    ) {
         let mut claimed = spec.clone();
         claimed.context.push((key, vec![value], false));
         prop_assert_eq!(decide(&texts, &claimed).effect, decide(&texts, &spec).effect);
@@ -233,12 +311,21 @@ proptest! {
     }
 
     #[test]
-    fn printing_and_parsing_change_nothing(text in policy(PolicyKind::Resource), spec in request_spec()) {
+    fn printing_and_parsing_change_nothing(
+        text in policy(PolicyKind::Resource),
+        spec in request_spec(),
+    ) {
         let document = PolicyDocument::parse(&text.to_string(), PolicyKind::Resource).unwrap();
         let printed = document.to_json();
         let again = PolicyDocument::parse(&printed, PolicyKind::Resource).unwrap();
         prop_assert_eq!(again.to_json(), printed.clone());
-        prop_assert!(document.statements().iter().zip(again.statements()).all(|(a, b)| a.eq_ignoring_span(b)));
+        prop_assert!(
+            document
+                .statements()
+                .iter()
+                .zip(again.statements())
+                .all(|(a, b)| a.eq_ignoring_span(b))
+        );
         let alone = |text: &Json| {
             let resource = Some(compile(text, PolicyKind::Resource));
             let set = tidegate_policy::PolicySet { resource, ..Default::default() };
@@ -257,7 +344,12 @@ proptest! {
     #[test]
     fn rejects_truncated_policy(text in policy(PolicyKind::Identity), cut in 0.0..1.0_f64) {
         let text = text.to_string();
-        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss, reason = "a string offset")]
+        #[expect(
+            clippy::cast_possible_truncation,
+            clippy::cast_sign_loss,
+            clippy::cast_precision_loss,
+            reason = "a string offset"
+        )]
         let end = (text.len() as f64 * cut) as usize;
         prop_assume!(text.is_char_boundary(end));
         let error = PolicyDocument::parse(&text[..end], PolicyKind::Identity).unwrap_err();

@@ -68,11 +68,13 @@ pub(crate) const PRINCIPALS: [&str; 21] = [
     r#"{"AWS":"arn:aws:iam::123456789012:role/ops/deploy"}"#,
     r#"{"AWS":"arn:aws:iam::123456789012:role/deploy"}"#,
     r#"{"AWS":"AROADEPLOY0000000000"}"#,
-    r#"{"AWS":["arn:aws:iam::123456789012:role/ops/deploy","arn:aws:sts::123456789012:assumed-role/deploy/s1","123456789012"]}"#,
+    r#"{"AWS":["arn:aws:iam::123456789012:role/ops/deploy",
+        "arn:aws:sts::123456789012:assumed-role/deploy/s1","123456789012"]}"#,
     r#"{"AWS":"arn:aws:sts::123456789012:assumed-role/deploy/s1"}"#,
     r#"{"AWS":"arn:aws:sts::123456789012:assumed-role/deploy/s1"}"#,
     r#"{"AWS":"arn:aws:sts::123456789012:federated-user/guest"}"#,
-    r#"{"AWS":["arn:aws:iam::123456789012:user/ada","arn:aws:sts::123456789012:federated-user/guest","123456789012"]}"#,
+    r#"{"AWS":["arn:aws:iam::123456789012:user/ada",
+        "arn:aws:sts::123456789012:federated-user/guest","123456789012"]}"#,
     r#"{"Service":["ec2.amazonaws.com"]}"#,
     r#"{"Federated":"accounts.google.com"}"#,
     r#"{"CanonicalUser":"79a59df900b949e5"}"#,
@@ -107,8 +109,18 @@ pub(crate) const CALLERS: [CallerIdentity; 14] = [
         id: "AROALINKED0000000000",
         session: "x",
     },
-    CallerIdentity::Guest { path: "/", name: "ada", id: "AIDAADA0000000000000", session: "guest" },
-    CallerIdentity::Guest { path: "/", name: "ada", id: "AIDAADA0000000000000", session: "guest" },
+    CallerIdentity::FederatedUser {
+        path: "/",
+        name: "ada",
+        id: "AIDAADA0000000000000",
+        session: "guest",
+    },
+    CallerIdentity::FederatedUser {
+        path: "/",
+        name: "ada",
+        id: "AIDAADA0000000000000",
+        session: "guest",
+    },
     CallerIdentity::Root,
     CallerIdentity::Root,
     CallerIdentity::Service("ec2.amazonaws.com"),
@@ -116,8 +128,8 @@ pub(crate) const CALLERS: [CallerIdentity; 14] = [
     CallerIdentity::Anonymous,
 ];
 
-/// Operators, keys and values that belong together. The last family puts everything beside
-/// everything.
+/// Operators, keys and values that belong together. The last family deliberately mixes
+/// incompatible types.
 pub(crate) struct Family {
     pub(crate) operators: &'static [&'static str],
     pub(crate) keys: &'static [&'static str],
@@ -249,7 +261,7 @@ pub(crate) const FAMILIES: [Family; 8] = [
     },
 ];
 
-/// Keys of several values, for the set operators (and, wrongly, without one), and values of theirs.
+/// Multivalued keys, used with set operators and, as a deliberate misuse, without them.
 pub(crate) const SET_KEYS: [&str; 5] = [
     "aws:TagKeys",
     "aws:tagkeys",
@@ -260,7 +272,7 @@ pub(crate) const SET_KEYS: [&str; 5] = [
 pub(crate) const SET_VALUES: [&str; 6] =
     ["red", "Ada", "", "b", "o-one/r-one/*", "ec2.amazonaws.com"];
 
-/// Conditions with a rule of their own.
+/// Conditions that exercise special-case evaluation rules.
 pub(crate) const CONDITIONS: [&str; 27] = [
     r#"{"ForAllValues:StringEquals":{"aws:TagKeys":["red"]}}"#,
     r#"{"ForAllValues:StringNotEquals":{"aws:TagKeys":["red","Ada"]}}"#,

@@ -94,12 +94,15 @@ fn a_decision_allocates_nothing() {
 
 #[test]
 fn complex_decision_does_not_allocate() {
-    let text = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::b/${aws:username}/*",
-        "Condition":{"StringLike":{"aws:PrincipalArn":"arn:aws:iam::${aws:PrincipalAccount}:user/${aws:username}"},
+    let text = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*",
+        "Resource":"arn:aws:s3:::b/${aws:username}/*",
+        "Condition":{"StringLike":
+          {"aws:PrincipalArn":"arn:aws:iam::${aws:PrincipalAccount}:user/${aws:username}"},
                      "ArnLike":{"aws:PrincipalArn":"arn:aws:iam::*:user/${aws:username}"},
                      "StringEqualsIgnoreCase":{"aws:username":"ADA"}}}}"#;
     let policy = compile(&serde_json::from_str(text).unwrap(), PolicyKind::Identity);
-    let by_account = r#"{"Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"Action":"*","Resource":"*"}}"#;
+    let by_account = r#"{"Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},
+        "Action":"*","Resource":"*"}}"#;
     let by_account = compile(&serde_json::from_str(by_account).unwrap(), PolicyKind::Resource);
     let full = |kind: PolicyKind| {
         let principal = if kind.has_principals() { r#""Principal":"*","# } else { "" };

@@ -21,7 +21,7 @@ pub struct Event {
     pub node: ::prost::alloc::string::String,
     /// True if an operator has revoked that node, so the record may be forged.
     #[prost(bool, tag = "3")]
-    pub distrusted: bool,
+    pub node_revoked: bool,
 }
 /// A node whose latest events may be missing.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -39,8 +39,8 @@ pub struct Gap {
 /// Request message for `LookupEvents`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LookupEventsRequest {
-    /// The 12-digit account ID. Defaults to the caller's account. Operators with `tidegate:ReadTrail`
-    /// can specify another account.
+    /// The 12-digit account ID. Defaults to the caller's account. Operators with
+    /// `tidegate:ReadAuditLog` can specify another account.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
     /// Filters, all of which must match. The category defaults to Management.
@@ -75,8 +75,8 @@ pub struct LookupEventsResponse {
 /// Request message for `FollowEvents`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FollowEventsRequest {
-    /// The 12-digit account ID. Defaults to the caller's account. Operators with `tidegate:ReadTrail`
-    /// can specify another account.
+    /// The 12-digit account ID. Defaults to the caller's account. Operators with
+    /// `tidegate:ReadAuditLog` can specify another account.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
     /// Filters, as in `LookupEvents`.
@@ -119,8 +119,8 @@ pub struct Digest {
 /// Request message for `ListDigests`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListDigestsRequest {
-    /// The 12-digit account ID. Defaults to the caller's account. Operators with `tidegate:ReadTrail`
-    /// can specify another account.
+    /// The 12-digit account ID. Defaults to the caller's account. Operators with
+    /// `tidegate:ReadAuditLog` can specify another account.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
     /// Return digests that end after this time. To paginate, pass the last digest's end time.
@@ -135,7 +135,7 @@ pub struct ListDigestsResponse {
     pub digests: ::prost::alloc::vec::Vec<Digest>,
     /// The node does not retain digests from before this time.
     #[prost(message, optional, tag = "2")]
-    pub kept_since: ::core::option::Option<::prost_types::Timestamp>,
+    pub retained_since: ::core::option::Option<::prost_types::Timestamp>,
 }
 /// A destination for audit records.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -165,8 +165,8 @@ pub struct Sink {
 /// Request message for `ListSinks`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSinksRequest {
-    /// The 12-digit account ID. Defaults to the caller's account. Operators with `tidegate:ReadTrail`
-    /// can specify another account.
+    /// The 12-digit account ID. Defaults to the caller's account. Operators with
+    /// `tidegate:ReadAuditLog` can specify another account.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
 }

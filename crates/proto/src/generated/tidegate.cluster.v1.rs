@@ -104,7 +104,9 @@ pub struct DescribeClusterResponse {
     pub groups: ::prost::alloc::vec::Vec<Group>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "6")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
     /// The simulated clock. Unset if it has never been set.
     #[prost(message, optional, tag = "150")]
     pub clock: ::core::option::Option<Clock>,
@@ -120,7 +122,7 @@ pub struct Clock {
     pub frozen: bool,
     /// Offset from the responding node's system clock. Negative if it is behind.
     #[prost(message, optional, tag = "3")]
-    pub ahead: ::core::option::Option<::prost_types::Duration>,
+    pub offset: ::core::option::Option<::prost_types::Duration>,
 }
 /// Request message for `SetClock`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -204,7 +206,7 @@ pub struct SetIssuingRequest {
     /// Permanently revoke a compromised node. Peers reject its messages, and its sessions and
     /// quarantines become invalid.
     #[prost(bool, tag = "5")]
-    pub distrust: bool,
+    pub revoke: bool,
 }
 /// Response message for `SetIssuing`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -302,7 +304,7 @@ pub struct DescribeNodeResponse {
     pub certificate_expires: ::core::option::Option<::prost_types::Timestamp>,
     /// Earliest expiry among the node's CA certificates.
     #[prost(message, optional, tag = "8")]
-    pub authority_expires: ::core::option::Option<::prost_types::Timestamp>,
+    pub ca_expires: ::core::option::Option<::prost_types::Timestamp>,
     /// Free bytes on the store's disk. Unset if the node has no on-disk store.
     #[prost(uint64, optional, tag = "9")]
     pub disk_available: ::core::option::Option<u64>,
@@ -335,7 +337,7 @@ pub struct DescribeNodeResponse {
     pub fenced: ::prost::alloc::vec::Vec<FencedAccount>,
     /// Number of divergent accounts repaired since startup.
     #[prost(uint64, tag = "181")]
-    pub mended: u64,
+    pub repaired: u64,
     /// Hex-encoded IDs of the node's sealing keys, newest first.
     #[prost(string, repeated, tag = "182")]
     pub sealing_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -468,11 +470,11 @@ pub struct ListHeldChangesResponse {
     /// Recent changes submitted through this node. Use these to attribute changes that are held on
     /// other nodes, which do not know the caller.
     #[prost(message, repeated, tag = "2")]
-    pub noted: ::prost::alloc::vec::Vec<NotedChange>,
+    pub recent: ::prost::alloc::vec::Vec<RecentChange>,
 }
 /// A change that a client recently submitted through this node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct NotedChange {
+pub struct RecentChange {
     /// Raft group ID.
     #[prost(uint32, tag = "1")]
     pub group: u32,
@@ -481,7 +483,7 @@ pub struct NotedChange {
     pub revision: u64,
     /// ARN of the principal that made the change.
     #[prost(string, tag = "3")]
-    pub by: ::prost::alloc::string::String,
+    pub principal: ::prost::alloc::string::String,
 }
 /// A change that has been received but has not taken effect.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -500,10 +502,10 @@ pub struct HeldChange {
     pub held: bool,
     /// One summary for each effect of the change, such as `role/job created`.
     #[prost(string, repeated, tag = "5")]
-    pub what: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    pub summaries: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// ARN of the principal that made the change, if this node knows it.
     #[prost(string, tag = "6")]
-    pub by: ::prost::alloc::string::String,
+    pub principal: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod cluster_service_client {

@@ -31,7 +31,7 @@ pub struct AtLeastAsFresh {
 }
 /// The freshness and origin of a read response.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Evidence {
+pub struct ConsistencyMetadata {
     /// Opaque token for the state that was read. Pass it to later reads to make them monotonic.
     #[prost(string, tag = "1")]
     pub token: ::prost::alloc::string::String,
@@ -101,7 +101,7 @@ pub enum ErrorReason {
     /// The request ID was already used for a different request.
     IdempotencyMismatch = 16,
     /// The view did not catch up before the deadline. Metadata: `node`, and the `origin`, current
-    /// `position` and `wanted` position of the log that lags.
+    /// `position` and `required` position of the log that lags.
     NotYetPropagated = 17,
     /// The view is staler than the requested bound. Metadata: `node`.
     TooStale = 18,
@@ -128,7 +128,7 @@ pub enum ErrorReason {
     /// The caller or the target is quarantined. Metadata: `quarantine` (its ID) and `until`.
     Quarantined = 29,
     /// The session was issued before its role's sessions were revoked.
-    SessionVoid = 30,
+    SessionRevoked = 30,
     /// The MFA code is wrong or has expired.
     InvalidAuthenticationCode = 40,
     /// The entity was deleted and recreated under the same name after it was authorized.
@@ -181,7 +181,7 @@ impl ErrorReason {
             Self::TooLarge => "ERROR_REASON_TOO_LARGE",
             Self::NotReady => "ERROR_REASON_NOT_READY",
             Self::Quarantined => "ERROR_REASON_QUARANTINED",
-            Self::SessionVoid => "ERROR_REASON_SESSION_VOID",
+            Self::SessionRevoked => "ERROR_REASON_SESSION_REVOKED",
             Self::InvalidAuthenticationCode => "ERROR_REASON_INVALID_AUTHENTICATION_CODE",
             Self::EntityTemporarilyUnmodifiable => {
                 "ERROR_REASON_ENTITY_TEMPORARILY_UNMODIFIABLE"
@@ -228,7 +228,7 @@ impl ErrorReason {
             "ERROR_REASON_TOO_LARGE" => Some(Self::TooLarge),
             "ERROR_REASON_NOT_READY" => Some(Self::NotReady),
             "ERROR_REASON_QUARANTINED" => Some(Self::Quarantined),
-            "ERROR_REASON_SESSION_VOID" => Some(Self::SessionVoid),
+            "ERROR_REASON_SESSION_REVOKED" => Some(Self::SessionRevoked),
             "ERROR_REASON_INVALID_AUTHENTICATION_CODE" => {
                 Some(Self::InvalidAuthenticationCode)
             }

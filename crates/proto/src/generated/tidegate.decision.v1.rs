@@ -11,7 +11,7 @@ pub struct ContextEntry {
 }
 /// The principal, action, resource and context to authorize.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Question {
+pub struct AuthorizationRequest {
     /// ARN of the principal. Defaults to the caller.
     #[prost(string, tag = "1")]
     pub principal: ::prost::alloc::string::String,
@@ -46,7 +46,7 @@ pub struct StatementRef {
 }
 /// The result of an authorization request.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Answer {
+pub struct Decision {
     /// The outcome. If `error` is set, this is unspecified and must be treated as a deny.
     #[prost(enumeration = "Effect", tag = "1")]
     pub effect: i32,
@@ -62,14 +62,14 @@ pub struct Answer {
     /// Set if the request could not be evaluated. Used only in batches and streams; a unary call fails
     /// with a status that has the same reason.
     #[prost(message, optional, tag = "5")]
-    pub error: ::core::option::Option<QuestionError>,
+    pub error: ::core::option::Option<DecisionError>,
     /// The quarantine that denied the request regardless of policies, if any.
     #[prost(message, optional, tag = "20")]
-    pub quarantine: ::core::option::Option<Containment>,
+    pub quarantine: ::core::option::Option<QuarantineInfo>,
 }
 /// The failure of one request in a batch or stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct QuestionError {
+pub struct DecisionError {
     /// Machine-readable reason.
     #[prost(enumeration = "super::super::common::v1::ErrorReason", tag = "1")]
     pub reason: i32,
@@ -83,7 +83,7 @@ pub struct QuestionError {
 }
 /// The quarantine behind a decision.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Containment {
+pub struct QuarantineInfo {
     /// Quarantine ID.
     #[prost(string, tag = "1")]
     pub quarantine_id: ::prost::alloc::string::String,
@@ -99,7 +99,7 @@ pub struct Containment {
 pub struct AuthorizeRequest {
     /// The request to evaluate.
     #[prost(message, optional, tag = "1")]
-    pub question: ::core::option::Option<Question>,
+    pub request: ::core::option::Option<AuthorizationRequest>,
     /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
@@ -109,17 +109,19 @@ pub struct AuthorizeRequest {
 pub struct AuthorizeResponse {
     /// The decision.
     #[prost(message, optional, tag = "1")]
-    pub answer: ::core::option::Option<Answer>,
+    pub decision: ::core::option::Option<Decision>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `BatchAuthorize`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchAuthorizeRequest {
     /// Up to 1,000 requests.
     #[prost(message, repeated, tag = "1")]
-    pub questions: ::prost::alloc::vec::Vec<Question>,
+    pub requests: ::prost::alloc::vec::Vec<AuthorizationRequest>,
     /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
@@ -129,10 +131,12 @@ pub struct BatchAuthorizeRequest {
 pub struct BatchAuthorizeResponse {
     /// The decisions, in request order.
     #[prost(message, repeated, tag = "1")]
-    pub answers: ::prost::alloc::vec::Vec<Answer>,
+    pub decisions: ::prost::alloc::vec::Vec<Decision>,
     /// Consistency token and staleness bound of the view used for all decisions.
     #[prost(message, optional, tag = "2")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `AuthorizeStream`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -142,7 +146,7 @@ pub struct AuthorizeStreamRequest {
     pub correlation_id: u64,
     /// The request to evaluate.
     #[prost(message, optional, tag = "2")]
-    pub question: ::core::option::Option<Question>,
+    pub request: ::core::option::Option<AuthorizationRequest>,
     /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "3")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
@@ -158,17 +162,19 @@ pub struct AuthorizeStreamResponse {
     pub correlation_id: u64,
     /// The decision.
     #[prost(message, optional, tag = "2")]
-    pub answer: ::core::option::Option<Answer>,
+    pub decision: ::core::option::Option<Decision>,
     /// Consistency token and staleness bound. Unset if the node's view did not catch up in time.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `Explain`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExplainRequest {
     /// The request to evaluate.
     #[prost(message, optional, tag = "1")]
-    pub question: ::core::option::Option<Question>,
+    pub request: ::core::option::Option<AuthorizationRequest>,
     /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
@@ -178,7 +184,7 @@ pub struct ExplainRequest {
 pub struct ExplainResponse {
     /// The decision.
     #[prost(message, optional, tag = "1")]
-    pub answer: ::core::option::Option<Answer>,
+    pub decision: ::core::option::Option<Decision>,
     /// Human-readable explanation.
     #[prost(string, tag = "2")]
     pub text: ::prost::alloc::string::String,
@@ -187,7 +193,9 @@ pub struct ExplainResponse {
     pub missing_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "4")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// The outcome of policy evaluation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -278,7 +278,9 @@ pub struct GetAccountResponse {
     pub account: ::core::option::Option<Account>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `ListAccounts`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -304,7 +306,9 @@ pub struct ListAccountsResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `DeleteAccount`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -358,7 +362,9 @@ pub struct ListQuotasResponse {
     pub quotas: ::prost::alloc::vec::Vec<Quota>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `SetQuota`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -433,7 +439,9 @@ pub struct GetUserResponse {
     pub user: ::core::option::Option<User>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `UpdateUser`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -517,7 +525,9 @@ pub struct ListUsersResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `CreateGroup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -566,7 +576,9 @@ pub struct GetGroupResponse {
     pub users: ::prost::alloc::vec::Vec<User>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `DeleteGroup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -618,7 +630,9 @@ pub struct ListGroupsResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `AddUserToGroup`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -693,7 +707,9 @@ pub struct ListGroupsForUserResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `CreateRole`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -754,7 +770,9 @@ pub struct GetRoleResponse {
     pub role: ::core::option::Option<Role>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `UpdateAssumeRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -832,7 +850,9 @@ pub struct ListRolesResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `CreatePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -884,7 +904,9 @@ pub struct GetPolicyResponse {
     pub policy: ::core::option::Option<Policy>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `DeletePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -936,7 +958,9 @@ pub struct ListPoliciesResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `CreatePolicyVersion`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -988,7 +1012,9 @@ pub struct GetPolicyVersionResponse {
     pub policy_version: ::core::option::Option<PolicyVersion>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `ListPolicyVersions`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1017,7 +1043,9 @@ pub struct ListPolicyVersionsResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `SetDefaultPolicyVersion`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1092,7 +1120,9 @@ pub struct ListEntitiesForPolicyResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `AttachUserPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1167,7 +1197,9 @@ pub struct ListAttachedUserPoliciesResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `PutUserPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1239,7 +1271,9 @@ pub struct GetUserPolicyResponse {
     pub policy_document: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `ListUserPolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1268,7 +1302,9 @@ pub struct ListUserPoliciesResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `AttachGroupPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1343,7 +1379,9 @@ pub struct ListAttachedGroupPoliciesResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `PutGroupPolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1415,7 +1453,9 @@ pub struct GetGroupPolicyResponse {
     pub policy_document: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `ListGroupPolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1444,7 +1484,9 @@ pub struct ListGroupPoliciesResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `AttachRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1519,7 +1561,9 @@ pub struct ListAttachedRolePoliciesResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `PutRolePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1591,7 +1635,9 @@ pub struct GetRolePolicyResponse {
     pub policy_document: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "2")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `ListRolePolicies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1620,7 +1666,9 @@ pub struct ListRolePoliciesResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `PutUserPermissionsBoundary`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1807,7 +1855,9 @@ pub struct ListAccessKeysResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `ImportHardwareToken`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7462,7 +7512,7 @@ pub mod iam_service_server {
 }
 /// An MFA device: an authenticator app, hardware token or passkey.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SecondFactor {
+pub struct MfaDevice {
     /// Serial number, as passed to `DeactivateMFADevice`.
     #[prost(string, tag = "1")]
     pub serial_number: ::prost::alloc::string::String,
@@ -7544,13 +7594,13 @@ pub struct GetSignInProfileResponse {
     pub has_password: bool,
     /// The MFA devices and passkeys.
     #[prost(message, repeated, tag = "2")]
-    pub factors: ::prost::alloc::vec::Vec<SecondFactor>,
+    pub mfa_devices: ::prost::alloc::vec::Vec<MfaDevice>,
     /// The number of unused recovery codes.
     #[prost(uint32, tag = "3")]
     pub recovery_codes: u32,
     /// Number of recent failed attempts. The limit is 10.
     #[prost(uint32, tag = "4")]
-    pub wrong_tries: u32,
+    pub failed_attempts: u32,
     /// End of the lockout for unrecognized devices. Unset if the user is not locked out.
     #[prost(message, optional, tag = "5")]
     pub locked_until: ::core::option::Option<::prost_types::Timestamp>,
@@ -7562,7 +7612,9 @@ pub struct GetSignInProfileResponse {
     pub root_recovery_due: ::core::option::Option<::prost_types::Timestamp>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "8")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `ListSessions`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7594,7 +7646,9 @@ pub struct ListSessionsResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `RevokeSessions`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7698,7 +7752,9 @@ pub struct GetSignInSettingsResponse {
     pub providers: ::prost::alloc::vec::Vec<SignInProvider>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `SetSignInRules`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -10,10 +10,12 @@ pub struct DescribeMembershipResponse {
     pub nodes: ::prost::alloc::vec::Vec<Member>,
     /// Account migrations in progress.
     #[prost(message, repeated, tag = "2")]
-    pub moves: ::prost::alloc::vec::Vec<AccountMove>,
+    pub migrations: ::prost::alloc::vec::Vec<AccountMigration>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// A node's membership state.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -33,7 +35,7 @@ pub struct Member {
 }
 /// An account migration in progress.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AccountMove {
+pub struct AccountMigration {
     /// Account ID.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
@@ -170,9 +172,9 @@ pub struct AddGroupResponse {
     #[prost(message, optional, tag = "3")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Request message for `MoveAccount`.
+/// Request message for `MigrateAccount`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MoveAccountRequest {
+pub struct MigrateAccountRequest {
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "1")]
     pub request_id: ::prost::alloc::string::String,
@@ -183,9 +185,9 @@ pub struct MoveAccountRequest {
     #[prost(uint32, tag = "3")]
     pub group: u32,
 }
-/// Response message for `MoveAccount`.
+/// Response message for `MigrateAccount`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MoveAccountResponse {
+pub struct MigrateAccountResponse {
     /// Source Raft group.
     #[prost(uint32, tag = "1")]
     pub from: u32,
@@ -202,18 +204,18 @@ pub struct RecoverClusterRequest {
     /// Perform the recovery. Without this, the response only describes what would be done.
     #[prost(bool, tag = "2")]
     pub execute: bool,
-    /// An encoded `RecoveryOrder`. Required if the nodes have a recovery key configured.
+    /// An encoded `RecoveryPlan`. Required if the nodes have a recovery key configured.
     #[prost(bytes = "bytes", tag = "3")]
-    pub order: ::prost::bytes::Bytes,
+    pub plan: ::prost::bytes::Bytes,
     /// Ed25519 signature by the recovery key over `recovery` and the plan, each prefixed with its
     /// 8-byte big-endian length.
     #[prost(bytes = "bytes", tag = "4")]
-    pub order_signature: ::prost::bytes::Bytes,
+    pub plan_signature: ::prost::bytes::Bytes,
 }
 /// An operator's time-limited authorization for a recovery. A node with a recovery key configured
 /// performs only the steps that a signed plan allows.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RecoveryOrder {
+pub struct RecoveryPlan {
     /// Cluster ID.
     #[prost(string, tag = "1")]
     pub cluster_id: ::prost::alloc::string::String,
@@ -222,17 +224,17 @@ pub struct RecoveryOrder {
     pub voters: ::prost::alloc::vec::Vec<u64>,
     /// The Raft groups to recover.
     #[prost(message, repeated, tag = "3")]
-    pub groups: ::prost::alloc::vec::Vec<OrderedGroup>,
+    pub groups: ::prost::alloc::vec::Vec<PlannedGroup>,
     /// Expiry in milliseconds since the Unix epoch, at most one day ahead.
     #[prost(uint64, tag = "4")]
     pub not_after_ms: u64,
     /// The only node that may execute the plan, since every node gets to see it. 0 allows any node.
     #[prost(uint64, tag = "5")]
-    pub conductor: u64,
+    pub coordinator: u64,
 }
 /// A Raft group in a recovery plan.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct OrderedGroup {
+pub struct PlannedGroup {
     /// Raft group ID.
     #[prost(uint32, tag = "1")]
     pub group: u32,
@@ -257,16 +259,16 @@ pub struct RecoverClusterResponse {
     pub losses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// True if the recovery was performed.
     #[prost(bool, tag = "4")]
-    pub done: bool,
-    /// Cluster ID, for use in a `RecoveryOrder`.
+    pub executed: bool,
+    /// Cluster ID, for use in a `RecoveryPlan`.
     #[prost(string, tag = "5")]
     pub cluster_id: ::prost::alloc::string::String,
-    /// True if this node requires a signed `RecoveryOrder`.
+    /// True if this node requires a signed `RecoveryPlan`.
     #[prost(bool, tag = "6")]
-    pub needs_order: bool,
+    pub requires_signed_plan: bool,
     /// The node that planned the recovery and would execute it.
     #[prost(uint64, tag = "20")]
-    pub conductor: u64,
+    pub coordinator: u64,
 }
 /// The recovery of one Raft group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -291,7 +293,7 @@ pub struct GroupRecovery {
     pub lost_voters: ::prost::alloc::vec::Vec<u64>,
     /// The node that starts the next generation if the log of `seed` turns out to be unusable.
     #[prost(uint64, tag = "7")]
-    pub otherwise: u64,
+    pub fallback_seed: u64,
 }
 /// Generated client implementations.
 pub mod membership_service_client {
@@ -600,11 +602,11 @@ pub mod membership_service_client {
         }
         /// Migrates an account to another Raft group, possibly in another region. Callers see only a brief
         /// pause.
-        pub async fn move_account(
+        pub async fn migrate_account(
             &mut self,
-            request: impl tonic::IntoRequest<super::MoveAccountRequest>,
+            request: impl tonic::IntoRequest<super::MigrateAccountRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::MoveAccountResponse>,
+            tonic::Response<super::MigrateAccountResponse>,
             tonic::Status,
         > {
             self.inner
@@ -617,14 +619,14 @@ pub mod membership_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/tidegate.membership.v1.MembershipService/MoveAccount",
+                "/tidegate.membership.v1.MembershipService/MigrateAccount",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new(
                         "tidegate.membership.v1.MembershipService",
-                        "MoveAccount",
+                        "MigrateAccount",
                     ),
                 );
             self.inner.unary(req, path, codec).await
@@ -736,11 +738,11 @@ pub mod membership_service_server {
         >;
         /// Migrates an account to another Raft group, possibly in another region. Callers see only a brief
         /// pause.
-        async fn move_account(
+        async fn migrate_account(
             &self,
-            request: tonic::Request<super::MoveAccountRequest>,
+            request: tonic::Request<super::MigrateAccountRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::MoveAccountResponse>,
+            tonic::Response<super::MigrateAccountResponse>,
             tonic::Status,
         >;
         /// Recovers Raft groups that have permanently lost their quorum by starting a new generation from
@@ -1153,25 +1155,25 @@ pub mod membership_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/tidegate.membership.v1.MembershipService/MoveAccount" => {
+                "/tidegate.membership.v1.MembershipService/MigrateAccount" => {
                     #[allow(non_camel_case_types)]
-                    struct MoveAccountSvc<T: MembershipService>(pub Arc<T>);
+                    struct MigrateAccountSvc<T: MembershipService>(pub Arc<T>);
                     impl<
                         T: MembershipService,
-                    > tonic::server::UnaryService<super::MoveAccountRequest>
-                    for MoveAccountSvc<T> {
-                        type Response = super::MoveAccountResponse;
+                    > tonic::server::UnaryService<super::MigrateAccountRequest>
+                    for MigrateAccountSvc<T> {
+                        type Response = super::MigrateAccountResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::MoveAccountRequest>,
+                            request: tonic::Request<super::MigrateAccountRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as MembershipService>::move_account(&inner, request)
+                                <T as MembershipService>::migrate_account(&inner, request)
                                     .await
                             };
                             Box::pin(fut)
@@ -1183,7 +1185,7 @@ pub mod membership_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = MoveAccountSvc(inner);
+                        let method = MigrateAccountSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -12,8 +12,8 @@ pub struct Hello {
     #[prost(string, tag = "3")]
     pub region: ::prost::alloc::string::String,
     /// The channel that this stream opens.
-    #[prost(enumeration = "Lane", tag = "4")]
-    pub lane: i32,
+    #[prost(enumeration = "Channel", tag = "4")]
+    pub channel: i32,
     /// The caller's development mode: 0 for unknown, 1 for off, 2 for on.
     #[prost(uint32, tag = "5")]
     pub development: u32,
@@ -80,7 +80,7 @@ pub mod raft_response {
         Body(::prost::bytes::Bytes),
         /// Human-readable reason that the message was rejected.
         #[prost(string, tag = "3")]
-        Refusal(::prost::alloc::string::String),
+        Rejection(::prost::alloc::string::String),
     }
 }
 /// Request message for `Forward`.
@@ -94,7 +94,7 @@ pub struct ForwardRequest {
     pub envelope: ::prost::bytes::Bytes,
     /// The caller's timeout, in milliseconds.
     #[prost(uint64, tag = "3")]
-    pub patience_ms: u64,
+    pub timeout_ms: u64,
 }
 /// An HTTP header or trailer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -110,10 +110,10 @@ pub struct Header {
 /// A client request, exactly as it was received.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
-pub struct CarriedCall {
+pub struct ForwardedCall {
     /// The endpoint that received it.
-    #[prost(enumeration = "Door", tag = "1")]
-    pub door: i32,
+    #[prost(enumeration = "Endpoint", tag = "1")]
+    pub endpoint: i32,
     /// HTTP method.
     #[prost(string, tag = "2")]
     pub method: ::prost::alloc::string::String,
@@ -131,20 +131,20 @@ pub struct CarriedCall {
     pub source: ::prost::alloc::string::String,
     /// Details recorded by the forwarding node, for the audit log.
     #[prost(message, optional, tag = "7")]
-    pub arrival: ::core::option::Option<Arrival>,
+    pub ingress: ::core::option::Option<IngressInfo>,
 }
-/// Request message for `Carry`.
+/// Request message for `ForwardCall`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
-pub struct CarryRequest {
+pub struct ForwardCallRequest {
     /// The client's request.
     #[prost(message, optional, tag = "1")]
-    pub call: ::core::option::Option<CarriedCall>,
+    pub call: ::core::option::Option<ForwardedCall>,
 }
-/// Response message for `Carry`.
+/// Response message for `ForwardCall`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
-pub struct CarryResponse {
+pub struct ForwardCallResponse {
     /// HTTP status code.
     #[prost(uint32, tag = "1")]
     pub status: u32,
@@ -168,7 +168,7 @@ pub struct CarryResponse {
 pub struct GrantRequest {
     /// A signed client request.
     #[prost(message, optional, tag = "1")]
-    pub call: ::core::option::Option<CarriedCall>,
+    pub call: ::core::option::Option<ForwardedCall>,
 }
 /// Response message for `Grant`: signing keys for one access key, region and service.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -201,25 +201,25 @@ pub struct IntroduceRequest {
     /// Bootstrap a cluster with the caller. Set once every configured peer has reported that it has no
     /// cluster.
     #[prost(bool, tag = "3")]
-    pub begin: bool,
+    pub bootstrap: bool,
 }
 /// Response message for `Introduce`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IntroduceResponse {
     /// True if this node belongs to a cluster or has any cluster state.
     #[prost(bool, tag = "1")]
-    pub knows: bool,
+    pub has_cluster: bool,
     /// Raft groups led by this node from which the caller has been removed as a voter. The caller can
     /// safely join them with empty state.
     #[prost(uint32, repeated, tag = "2")]
-    pub out: ::prost::alloc::vec::Vec<u32>,
+    pub removed_from: ::prost::alloc::vec::Vec<u32>,
     /// Raft groups in which this node votes and also has no state.
     #[prost(uint32, repeated, tag = "3")]
     pub empty: ::prost::alloc::vec::Vec<u32>,
 }
 /// A node's signed statement of its store counter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StoreMark {
+pub struct SignedStoreCounter {
     /// Node ID.
     #[prost(uint64, tag = "1")]
     pub node: u64,
@@ -234,7 +234,7 @@ pub struct StoreMark {
     pub time: u64,
     /// True if this is the last counter of the run.
     #[prost(bool, tag = "5")]
-    pub ends: bool,
+    pub is_final: bool,
     /// Prefix of the signing key.
     #[prost(bytes = "bytes", tag = "6")]
     pub key: ::prost::bytes::Bytes,
@@ -244,7 +244,7 @@ pub struct StoreMark {
     /// The count at the start of the run. A store that started below another run's count has been
     /// rolled back.
     #[prost(uint64, tag = "8")]
-    pub began: u64,
+    pub initial_count: u64,
 }
 /// A voter's signed statement of the log that it has applied.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -268,25 +268,25 @@ pub struct SignedHistory {
     #[prost(bytes = "bytes", tag = "6")]
     pub signature: ::prost::bytes::Bytes,
 }
-/// A node's word on its store, or only the question.
+/// Reports the caller's store counter, or only queries the counter that the peer has recorded.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RememberRequest {
+pub struct ReportStoreCounterRequest {
     /// The caller's node ID.
     #[prost(uint64, tag = "1")]
     pub node: u64,
     /// The caller's current counter. Unset for a read-only query.
     #[prost(message, optional, tag = "2")]
-    pub mark: ::core::option::Option<StoreMark>,
+    pub counter: ::core::option::Option<SignedStoreCounter>,
     /// The histories that the caller has applied, and both sides of each fork that it knows of.
     #[prost(message, repeated, tag = "3")]
     pub histories: ::prost::alloc::vec::Vec<SignedHistory>,
 }
-/// Response message for `Remember`.
+/// Response message for `ReportStoreCounter`.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RememberResponse {
+pub struct ReportStoreCounterResponse {
     /// The latest counter recorded for the caller in any run, if any.
     #[prost(message, optional, tag = "1")]
-    pub newest: ::core::option::Option<StoreMark>,
+    pub newest: ::core::option::Option<SignedStoreCounter>,
     /// Both sides of each fork. For a read-only query or a rolled-back caller, also the longest
     /// history of every other Raft group.
     #[prost(message, repeated, tag = "2")]
@@ -371,11 +371,11 @@ pub struct TransferLeaderResponse {
     /// Human-readable reason that the transfer failed. Empty if it succeeded or this node is not the
     /// leader.
     #[prost(string, tag = "2")]
-    pub refusal: ::prost::alloc::string::String,
+    pub error: ::prost::alloc::string::String,
 }
-/// Request message for `ComeBack`.
+/// Request message for `Rejoin`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ComeBackRequest {
+pub struct RejoinRequest {
     /// The caller's node ID.
     #[prost(uint64, tag = "1")]
     pub node: u64,
@@ -387,24 +387,24 @@ pub struct ComeBackRequest {
     #[prost(bool, tag = "3")]
     pub readmit: bool,
 }
-/// Response message for `ComeBack`, confirmed by a quorum of the directory.
+/// Response message for `Rejoin`, confirmed by a quorum of the directory.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ComeBackResponse {
+pub struct RejoinResponse {
     /// The caller's membership status.
-    #[prost(enumeration = "NodeStanding", tag = "1")]
-    pub standing: i32,
+    #[prost(enumeration = "MembershipStatus", tag = "1")]
+    pub status: i32,
     /// This node's position in each node-local log.
     #[prost(message, repeated, tag = "2")]
     pub positions: ::prost::alloc::vec::Vec<OriginPosition>,
     /// Generation of the directory that reported the status. The highest generation wins.
     #[prost(uint32, tag = "3")]
     pub generation: u32,
-    /// The `RecoveryOrder` of the last directory recovery in which this node took part.
+    /// The `RecoveryPlan` of the last directory recovery in which this node took part.
     #[prost(bytes = "bytes", tag = "4")]
-    pub order: ::prost::bytes::Bytes,
+    pub plan: ::prost::bytes::Bytes,
     /// The recovery key's signature over the plan.
     #[prost(bytes = "bytes", tag = "5")]
-    pub order_signature: ::prost::bytes::Bytes,
+    pub plan_signature: ::prost::bytes::Bytes,
 }
 /// A position in the log of one origin.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -425,12 +425,12 @@ pub struct RecoverRequest {
     /// The Raft groups. When inspecting, an empty list means all.
     #[prost(message, repeated, tag = "2")]
     pub groups: ::prost::alloc::vec::Vec<RecoverGroup>,
-    /// An encoded `RecoveryOrder` of the membership API that authorizes the step.
+    /// An encoded `RecoveryPlan` of the membership API that authorizes the step.
     #[prost(bytes = "bytes", tag = "3")]
-    pub order: ::prost::bytes::Bytes,
+    pub plan: ::prost::bytes::Bytes,
     /// The recovery key's signature over the plan.
     #[prost(bytes = "bytes", tag = "4")]
-    pub order_signature: ::prost::bytes::Bytes,
+    pub plan_signature: ::prost::bytes::Bytes,
 }
 /// The parameters of a recovery step for one Raft group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -496,11 +496,11 @@ pub struct RecoveryState {
     pub applied: u64,
     /// Human-readable reason that the step was rejected. Empty on success.
     #[prost(string, tag = "12")]
-    pub refusal: ::prost::alloc::string::String,
+    pub error: ::prost::alloc::string::String,
     /// True if the node's store is empty or rolled back. It can vote again once a leader has removed
     /// and re-added it.
     #[prost(bool, tag = "13")]
-    pub forgot: bool,
+    pub lost_state: bool,
     /// Log index at which the Raft group forked, or 0 if it has not.
     #[prost(uint64, tag = "14")]
     pub fork: u64,
@@ -535,7 +535,7 @@ pub struct AccountDigest {
 }
 /// Details of a request that only the receiving node knows.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Arrival {
+pub struct IngressInfo {
     /// 16 random bytes from which the audit event ID is derived.
     #[prost(bytes = "bytes", tag = "1")]
     pub event_id: ::prost::bytes::Bytes,
@@ -548,7 +548,7 @@ pub struct Arrival {
 }
 /// A reference to a block in one node's copy of the audit log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BlockPlace {
+pub struct BlockRef {
     /// Row number on that node.
     #[prost(uint64, tag = "1")]
     pub row: u64,
@@ -556,22 +556,22 @@ pub struct BlockPlace {
     #[prost(bytes = "bytes", tag = "2")]
     pub name: ::prost::bytes::Bytes,
 }
-/// Request message for `PullTrail`.
+/// Request message for `PullAuditLog`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PullTrailRequest {
+pub struct PullAuditLogRequest {
     /// The last block that was listed to the caller.
     #[prost(message, optional, tag = "1")]
-    pub after: ::core::option::Option<BlockPlace>,
+    pub after: ::core::option::Option<BlockRef>,
     /// Hashes of the blocks to fetch. If empty, the blocks following `after` are listed instead.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub wanted: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// Response message for `PullTrail`.
+/// Response message for `PullAuditLog`.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PullTrailResponse {
+pub struct PullAuditLogResponse {
     /// The next blocks, in arrival order.
     #[prost(message, repeated, tag = "1")]
-    pub places: ::prost::alloc::vec::Vec<BlockPlace>,
+    pub refs: ::prost::alloc::vec::Vec<BlockRef>,
     /// A prefix of the requested blocks. Expired blocks are empty.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub blocks: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
@@ -579,7 +579,7 @@ pub struct PullTrailResponse {
 /// The gossip channel that a stream belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
-pub enum Lane {
+pub enum Channel {
     /// Never sent.
     Unspecified = 0,
     /// Latency-sensitive messages that must not queue behind bulk data.
@@ -587,24 +587,24 @@ pub enum Lane {
     /// Pushes and catch-up pages.
     Bulk = 2,
 }
-impl Lane {
+impl Channel {
     /// String value of the enum field names used in the ProtoBuf definition.
     ///
     /// The values are not transformed in any way and thus are considered stable
     /// (if the ProtoBuf definition does not change) and safe for programmatic use.
     pub fn as_str_name(&self) -> &'static str {
         match self {
-            Self::Unspecified => "LANE_UNSPECIFIED",
-            Self::Urgent => "LANE_URGENT",
-            Self::Bulk => "LANE_BULK",
+            Self::Unspecified => "CHANNEL_UNSPECIFIED",
+            Self::Urgent => "CHANNEL_URGENT",
+            Self::Bulk => "CHANNEL_BULK",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
-            "LANE_UNSPECIFIED" => Some(Self::Unspecified),
-            "LANE_URGENT" => Some(Self::Urgent),
-            "LANE_BULK" => Some(Self::Bulk),
+            "CHANNEL_UNSPECIFIED" => Some(Self::Unspecified),
+            "CHANNEL_URGENT" => Some(Self::Urgent),
+            "CHANNEL_BULK" => Some(Self::Bulk),
             _ => None,
         }
     }
@@ -612,7 +612,7 @@ impl Lane {
 /// The endpoint that received a client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
-pub enum Door {
+pub enum Endpoint {
     /// Never sent.
     Unspecified = 0,
     /// The gRPC API.
@@ -622,26 +622,26 @@ pub enum Door {
     /// The console's sign-in pages.
     SignIn = 3,
 }
-impl Door {
+impl Endpoint {
     /// String value of the enum field names used in the ProtoBuf definition.
     ///
     /// The values are not transformed in any way and thus are considered stable
     /// (if the ProtoBuf definition does not change) and safe for programmatic use.
     pub fn as_str_name(&self) -> &'static str {
         match self {
-            Self::Unspecified => "DOOR_UNSPECIFIED",
-            Self::Grpc => "DOOR_GRPC",
-            Self::Aws => "DOOR_AWS",
-            Self::SignIn => "DOOR_SIGN_IN",
+            Self::Unspecified => "ENDPOINT_UNSPECIFIED",
+            Self::Grpc => "ENDPOINT_GRPC",
+            Self::Aws => "ENDPOINT_AWS",
+            Self::SignIn => "ENDPOINT_SIGN_IN",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
-            "DOOR_UNSPECIFIED" => Some(Self::Unspecified),
-            "DOOR_GRPC" => Some(Self::Grpc),
-            "DOOR_AWS" => Some(Self::Aws),
-            "DOOR_SIGN_IN" => Some(Self::SignIn),
+            "ENDPOINT_UNSPECIFIED" => Some(Self::Unspecified),
+            "ENDPOINT_GRPC" => Some(Self::Grpc),
+            "ENDPOINT_AWS" => Some(Self::Aws),
+            "ENDPOINT_SIGN_IN" => Some(Self::SignIn),
             _ => None,
         }
     }
@@ -649,7 +649,7 @@ impl Door {
 /// The membership status of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
-pub enum NodeStanding {
+pub enum MembershipStatus {
     /// Unknown.
     Unspecified = 0,
     /// The node is a member of the cluster.
@@ -659,26 +659,26 @@ pub enum NodeStanding {
     /// The node was permanently removed.
     Removed = 3,
 }
-impl NodeStanding {
+impl MembershipStatus {
     /// String value of the enum field names used in the ProtoBuf definition.
     ///
     /// The values are not transformed in any way and thus are considered stable
     /// (if the ProtoBuf definition does not change) and safe for programmatic use.
     pub fn as_str_name(&self) -> &'static str {
         match self {
-            Self::Unspecified => "NODE_STANDING_UNSPECIFIED",
-            Self::Member => "NODE_STANDING_MEMBER",
-            Self::Evicted => "NODE_STANDING_EVICTED",
-            Self::Removed => "NODE_STANDING_REMOVED",
+            Self::Unspecified => "MEMBERSHIP_STATUS_UNSPECIFIED",
+            Self::Member => "MEMBERSHIP_STATUS_MEMBER",
+            Self::Evicted => "MEMBERSHIP_STATUS_EVICTED",
+            Self::Removed => "MEMBERSHIP_STATUS_REMOVED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
-            "NODE_STANDING_UNSPECIFIED" => Some(Self::Unspecified),
-            "NODE_STANDING_MEMBER" => Some(Self::Member),
-            "NODE_STANDING_EVICTED" => Some(Self::Evicted),
-            "NODE_STANDING_REMOVED" => Some(Self::Removed),
+            "MEMBERSHIP_STATUS_UNSPECIFIED" => Some(Self::Unspecified),
+            "MEMBERSHIP_STATUS_MEMBER" => Some(Self::Member),
+            "MEMBERSHIP_STATUS_EVICTED" => Some(Self::Evicted),
+            "MEMBERSHIP_STATUS_REMOVED" => Some(Self::Removed),
             _ => None,
         }
     }
@@ -690,11 +690,11 @@ pub enum RecoveryStep {
     /// Never sent.
     Unspecified = 0,
     /// Report state without changing anything.
-    Look = 1,
+    Inspect = 1,
     /// Stop voting in the Raft group, but keep its log.
     Halt = 2,
     /// Halt, and treat the whole log as committed unless it contradicts another node's state.
-    Harvest = 3,
+    Salvage = 3,
     /// Permanently reject entries beyond the end of the old generation.
     Close = 4,
     /// Start the next generation with this node as the only voter.
@@ -708,9 +708,9 @@ impl RecoveryStep {
     pub fn as_str_name(&self) -> &'static str {
         match self {
             Self::Unspecified => "RECOVERY_STEP_UNSPECIFIED",
-            Self::Look => "RECOVERY_STEP_LOOK",
+            Self::Inspect => "RECOVERY_STEP_INSPECT",
             Self::Halt => "RECOVERY_STEP_HALT",
-            Self::Harvest => "RECOVERY_STEP_HARVEST",
+            Self::Salvage => "RECOVERY_STEP_SALVAGE",
             Self::Close => "RECOVERY_STEP_CLOSE",
             Self::Open => "RECOVERY_STEP_OPEN",
         }
@@ -719,9 +719,9 @@ impl RecoveryStep {
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
             "RECOVERY_STEP_UNSPECIFIED" => Some(Self::Unspecified),
-            "RECOVERY_STEP_LOOK" => Some(Self::Look),
+            "RECOVERY_STEP_INSPECT" => Some(Self::Inspect),
             "RECOVERY_STEP_HALT" => Some(Self::Halt),
-            "RECOVERY_STEP_HARVEST" => Some(Self::Harvest),
+            "RECOVERY_STEP_SALVAGE" => Some(Self::Salvage),
             "RECOVERY_STEP_CLOSE" => Some(Self::Close),
             "RECOVERY_STEP_OPEN" => Some(Self::Open),
             _ => None,
@@ -949,13 +949,10 @@ pub mod peer_service_client {
         }
         /// Returns the membership status of a possibly evicted caller and accepts its unreplicated
         /// records.
-        pub async fn come_back(
+        pub async fn rejoin(
             &mut self,
-            request: impl tonic::IntoRequest<super::ComeBackRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ComeBackResponse>,
-            tonic::Status,
-        > {
+            request: impl tonic::IntoRequest<super::RejoinRequest>,
+        ) -> std::result::Result<tonic::Response<super::RejoinResponse>, tonic::Status> {
             self.inner
                 .ready()
                 .await
@@ -966,11 +963,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/tidegate.peer.v1.PeerService/ComeBack",
+                "/tidegate.peer.v1.PeerService/Rejoin",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "ComeBack"));
+                .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Rejoin"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the per-account digests of a Raft group, so that a diverged node can find the affected
@@ -1029,10 +1026,13 @@ pub mod peer_service_client {
         }
         /// Forwards a client's unmodified request from a non-voter to a voter, which authenticates and
         /// handles it.
-        pub async fn carry(
+        pub async fn forward_call(
             &mut self,
-            request: impl tonic::IntoRequest<super::CarryRequest>,
-        ) -> std::result::Result<tonic::Response<super::CarryResponse>, tonic::Status> {
+            request: impl tonic::IntoRequest<super::ForwardCallRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForwardCallResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
@@ -1043,11 +1043,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/tidegate.peer.v1.PeerService/Carry",
+                "/tidegate.peer.v1.PeerService/ForwardCall",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Carry"));
+                .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "ForwardCall"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the derived signing keys that a node without secrets needs to verify further requests
@@ -1100,11 +1100,11 @@ pub mod peer_service_client {
         }
         /// Reports the caller's store counter and returns the latest one that this node has recorded for
         /// it. Used to detect rollbacks.
-        pub async fn remember(
+        pub async fn report_store_counter(
             &mut self,
-            request: impl tonic::IntoRequest<super::RememberRequest>,
+            request: impl tonic::IntoRequest<super::ReportStoreCounterRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::RememberResponse>,
+            tonic::Response<super::ReportStoreCounterResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1117,19 +1117,21 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/tidegate.peer.v1.PeerService/Remember",
+                "/tidegate.peer.v1.PeerService/ReportStoreCounter",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Remember"));
+                .insert(
+                    GrpcMethod::new("tidegate.peer.v1.PeerService", "ReportStoreCounter"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Lists or fetches this node's audit log blocks.
-        pub async fn pull_trail(
+        pub async fn pull_audit_log(
             &mut self,
-            request: impl tonic::IntoRequest<super::PullTrailRequest>,
+            request: impl tonic::IntoRequest<super::PullAuditLogRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::PullTrailResponse>,
+            tonic::Response<super::PullAuditLogResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1142,11 +1144,11 @@ pub mod peer_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/tidegate.peer.v1.PeerService/PullTrail",
+                "/tidegate.peer.v1.PeerService/PullAuditLog",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "PullTrail"));
+                .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "PullAuditLog"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -1209,13 +1211,10 @@ pub mod peer_service_server {
         >;
         /// Returns the membership status of a possibly evicted caller and accepts its unreplicated
         /// records.
-        async fn come_back(
+        async fn rejoin(
             &self,
-            request: tonic::Request<super::ComeBackRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ComeBackResponse>,
-            tonic::Status,
-        >;
+            request: tonic::Request<super::RejoinRequest>,
+        ) -> std::result::Result<tonic::Response<super::RejoinResponse>, tonic::Status>;
         /// Returns the per-account digests of a Raft group, so that a diverged node can find the affected
         /// accounts.
         async fn account_digests(
@@ -1233,10 +1232,13 @@ pub mod peer_service_server {
         ) -> std::result::Result<tonic::Response<super::RecoverResponse>, tonic::Status>;
         /// Forwards a client's unmodified request from a non-voter to a voter, which authenticates and
         /// handles it.
-        async fn carry(
+        async fn forward_call(
             &self,
-            request: tonic::Request<super::CarryRequest>,
-        ) -> std::result::Result<tonic::Response<super::CarryResponse>, tonic::Status>;
+            request: tonic::Request<super::ForwardCallRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForwardCallResponse>,
+            tonic::Status,
+        >;
         /// Returns the derived signing keys that a node without secrets needs to verify further requests
         /// from the same signer.
         async fn grant(
@@ -1253,19 +1255,19 @@ pub mod peer_service_server {
         >;
         /// Reports the caller's store counter and returns the latest one that this node has recorded for
         /// it. Used to detect rollbacks.
-        async fn remember(
+        async fn report_store_counter(
             &self,
-            request: tonic::Request<super::RememberRequest>,
+            request: tonic::Request<super::ReportStoreCounterRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::RememberResponse>,
+            tonic::Response<super::ReportStoreCounterResponse>,
             tonic::Status,
         >;
         /// Lists or fetches this node's audit log blocks.
-        async fn pull_trail(
+        async fn pull_audit_log(
             &self,
-            request: tonic::Request<super::PullTrailRequest>,
+            request: tonic::Request<super::PullAuditLogRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::PullTrailResponse>,
+            tonic::Response<super::PullAuditLogResponse>,
             tonic::Status,
         >;
     }
@@ -1575,25 +1577,25 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/tidegate.peer.v1.PeerService/ComeBack" => {
+                "/tidegate.peer.v1.PeerService/Rejoin" => {
                     #[allow(non_camel_case_types)]
-                    struct ComeBackSvc<T: PeerService>(pub Arc<T>);
+                    struct RejoinSvc<T: PeerService>(pub Arc<T>);
                     impl<
                         T: PeerService,
-                    > tonic::server::UnaryService<super::ComeBackRequest>
-                    for ComeBackSvc<T> {
-                        type Response = super::ComeBackResponse;
+                    > tonic::server::UnaryService<super::RejoinRequest>
+                    for RejoinSvc<T> {
+                        type Response = super::RejoinResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::ComeBackRequest>,
+                            request: tonic::Request<super::RejoinRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as PeerService>::come_back(&inner, request).await
+                                <T as PeerService>::rejoin(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -1604,7 +1606,7 @@ pub mod peer_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = ComeBackSvc(inner);
+                        let method = RejoinSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -1710,23 +1712,25 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/tidegate.peer.v1.PeerService/Carry" => {
+                "/tidegate.peer.v1.PeerService/ForwardCall" => {
                     #[allow(non_camel_case_types)]
-                    struct CarrySvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::CarryRequest>
-                    for CarrySvc<T> {
-                        type Response = super::CarryResponse;
+                    struct ForwardCallSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ForwardCallRequest>
+                    for ForwardCallSvc<T> {
+                        type Response = super::ForwardCallResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::CarryRequest>,
+                            request: tonic::Request<super::ForwardCallRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as PeerService>::carry(&inner, request).await
+                                <T as PeerService>::forward_call(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -1737,7 +1741,7 @@ pub mod peer_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = CarrySvc(inner);
+                        let method = ForwardCallSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -1841,25 +1845,26 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/tidegate.peer.v1.PeerService/Remember" => {
+                "/tidegate.peer.v1.PeerService/ReportStoreCounter" => {
                     #[allow(non_camel_case_types)]
-                    struct RememberSvc<T: PeerService>(pub Arc<T>);
+                    struct ReportStoreCounterSvc<T: PeerService>(pub Arc<T>);
                     impl<
                         T: PeerService,
-                    > tonic::server::UnaryService<super::RememberRequest>
-                    for RememberSvc<T> {
-                        type Response = super::RememberResponse;
+                    > tonic::server::UnaryService<super::ReportStoreCounterRequest>
+                    for ReportStoreCounterSvc<T> {
+                        type Response = super::ReportStoreCounterResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::RememberRequest>,
+                            request: tonic::Request<super::ReportStoreCounterRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as PeerService>::remember(&inner, request).await
+                                <T as PeerService>::report_store_counter(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -1870,7 +1875,7 @@ pub mod peer_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = RememberSvc(inner);
+                        let method = ReportStoreCounterSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -1886,25 +1891,25 @@ pub mod peer_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/tidegate.peer.v1.PeerService/PullTrail" => {
+                "/tidegate.peer.v1.PeerService/PullAuditLog" => {
                     #[allow(non_camel_case_types)]
-                    struct PullTrailSvc<T: PeerService>(pub Arc<T>);
+                    struct PullAuditLogSvc<T: PeerService>(pub Arc<T>);
                     impl<
                         T: PeerService,
-                    > tonic::server::UnaryService<super::PullTrailRequest>
-                    for PullTrailSvc<T> {
-                        type Response = super::PullTrailResponse;
+                    > tonic::server::UnaryService<super::PullAuditLogRequest>
+                    for PullAuditLogSvc<T> {
+                        type Response = super::PullAuditLogResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::PullTrailRequest>,
+                            request: tonic::Request<super::PullAuditLogRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as PeerService>::pull_trail(&inner, request).await
+                                <T as PeerService>::pull_audit_log(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -1915,7 +1920,7 @@ pub mod peer_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = PullTrailSvc(inner);
+                        let method = PullAuditLogSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

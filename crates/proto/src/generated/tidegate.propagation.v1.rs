@@ -56,7 +56,7 @@ pub mod wait_for_propagation_response {
     pub enum Event {
         /// The changes have taken effect on a node.
         #[prost(message, tag = "1")]
-        Arrival(super::Arrival),
+        Arrival(super::NodeArrival),
         /// The wait has ended.
         #[prost(message, tag = "2")]
         Finished(super::Finished),
@@ -64,7 +64,7 @@ pub mod wait_for_propagation_response {
 }
 /// A change taking effect on a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Arrival {
+pub struct NodeArrival {
     /// Node name.
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
@@ -106,7 +106,7 @@ pub struct WatchPropagationResponse {
     pub revision: u64,
     /// The node that the change reached.
     #[prost(message, optional, tag = "3")]
-    pub arrival: ::core::option::Option<Arrival>,
+    pub arrival: ::core::option::Option<NodeArrival>,
     /// Number of events dropped because the client read too slowly.
     #[prost(uint64, tag = "4")]
     pub skipped: u64,

@@ -60,7 +60,7 @@ pub struct Quarantine {
     /// Up to 100 credentials that the target created for others and that the quarantine does not
     /// cover. Set only when the quarantine is issued.
     #[prost(message, repeated, tag = "11")]
-    pub remaining: ::prost::alloc::vec::Vec<Remaining>,
+    pub remaining: ::prost::alloc::vec::Vec<RemainingAccess>,
     /// Unique ID of the target user or role. The quarantine follows this ID through a rename;
     /// `target_arn` is not updated.
     #[prost(string, tag = "12")]
@@ -68,10 +68,10 @@ pub struct Quarantine {
 }
 /// A credential that a quarantined principal created and that still works.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Remaining {
+pub struct RemainingAccess {
     /// Human-readable description.
     #[prost(string, tag = "1")]
-    pub what: ::prost::alloc::string::String,
+    pub description: ::prost::alloc::string::String,
     /// The command that revokes it.
     #[prost(string, tag = "2")]
     pub command: ::prost::alloc::string::String,
@@ -112,7 +112,7 @@ pub mod quarantine_response {
         Accepted(super::Quarantine),
         /// The quarantine has taken effect on a node.
         #[prost(message, tag = "2")]
-        Acknowledged(super::super::super::propagation::v1::Arrival),
+        Acknowledged(super::super::super::propagation::v1::NodeArrival),
         /// The wait has ended. Always the last event.
         #[prost(message, tag = "3")]
         Finished(super::super::super::propagation::v1::Finished),
@@ -142,7 +142,9 @@ pub struct ListQuarantinesResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of the Raft-replicated part of the view.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
 /// Request message for `LiftQuarantine`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -164,9 +166,9 @@ pub struct LiftQuarantineResponse {
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
-/// Request message for `VoidSessions`.
+/// Request message for `RevokeSessionsBefore`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VoidSessionsRequest {
+pub struct RevokeSessionsBeforeRequest {
     /// ARN of the role.
     #[prost(string, tag = "1")]
     pub role_arn: ::prost::alloc::string::String,
@@ -174,9 +176,9 @@ pub struct VoidSessionsRequest {
     #[prost(message, optional, tag = "2")]
     pub issued_before: ::core::option::Option<::prost_types::Timestamp>,
 }
-/// Response message for `VoidSessions`.
+/// Response message for `RevokeSessionsBefore`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VoidSessionsResponse {
+pub struct RevokeSessionsBeforeResponse {
     /// The cutoff in effect on this node: the latest one that has been set.
     #[prost(message, optional, tag = "1")]
     pub issued_before: ::core::option::Option<::prost_types::Timestamp>,
@@ -366,11 +368,11 @@ pub mod quarantine_service_client {
         }
         /// Revokes a role's sessions that were issued before a given time. Idempotent, so it needs no
         /// request ID.
-        pub async fn void_sessions(
+        pub async fn revoke_sessions_before(
             &mut self,
-            request: impl tonic::IntoRequest<super::VoidSessionsRequest>,
+            request: impl tonic::IntoRequest<super::RevokeSessionsBeforeRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::VoidSessionsResponse>,
+            tonic::Response<super::RevokeSessionsBeforeResponse>,
             tonic::Status,
         > {
             self.inner
@@ -383,14 +385,14 @@ pub mod quarantine_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/tidegate.region.v1.QuarantineService/VoidSessions",
+                "/tidegate.region.v1.QuarantineService/RevokeSessionsBefore",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new(
                         "tidegate.region.v1.QuarantineService",
-                        "VoidSessions",
+                        "RevokeSessionsBefore",
                     ),
                 );
             self.inner.unary(req, path, codec).await
@@ -442,11 +444,11 @@ pub mod quarantine_service_server {
         >;
         /// Revokes a role's sessions that were issued before a given time. Idempotent, so it needs no
         /// request ID.
-        async fn void_sessions(
+        async fn revoke_sessions_before(
             &self,
-            request: tonic::Request<super::VoidSessionsRequest>,
+            request: tonic::Request<super::RevokeSessionsBeforeRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::VoidSessionsResponse>,
+            tonic::Response<super::RevokeSessionsBeforeResponse>,
             tonic::Status,
         >;
     }
@@ -666,25 +668,28 @@ pub mod quarantine_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/tidegate.region.v1.QuarantineService/VoidSessions" => {
+                "/tidegate.region.v1.QuarantineService/RevokeSessionsBefore" => {
                     #[allow(non_camel_case_types)]
-                    struct VoidSessionsSvc<T: QuarantineService>(pub Arc<T>);
+                    struct RevokeSessionsBeforeSvc<T: QuarantineService>(pub Arc<T>);
                     impl<
                         T: QuarantineService,
-                    > tonic::server::UnaryService<super::VoidSessionsRequest>
-                    for VoidSessionsSvc<T> {
-                        type Response = super::VoidSessionsResponse;
+                    > tonic::server::UnaryService<super::RevokeSessionsBeforeRequest>
+                    for RevokeSessionsBeforeSvc<T> {
+                        type Response = super::RevokeSessionsBeforeResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::VoidSessionsRequest>,
+                            request: tonic::Request<super::RevokeSessionsBeforeRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as QuarantineService>::void_sessions(&inner, request)
+                                <T as QuarantineService>::revoke_sessions_before(
+                                        &inner,
+                                        request,
+                                    )
                                     .await
                             };
                             Box::pin(fut)
@@ -696,7 +701,7 @@ pub mod quarantine_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = VoidSessionsSvc(inner);
+                        let method = RevokeSessionsBeforeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -58,7 +58,9 @@ pub struct AssumeRoleResponse {
     pub credentials: ::core::option::Option<Credentials>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "4")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
     /// The session's source identity, if any.
     #[prost(string, tag = "5")]
     pub source_identity: ::prost::alloc::string::String,

@@ -78,11 +78,13 @@ pub struct ListInstancesResponse {
     pub next_page_token: ::prost::alloc::string::String,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "3")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
 }
-/// Request message for `EndInstance`.
+/// Request message for `DeregisterInstance`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct EndInstanceRequest {
+pub struct DeregisterInstanceRequest {
     /// Instance ID (`i-…`).
     #[prost(string, tag = "1")]
     pub instance_id: ::prost::alloc::string::String,
@@ -93,9 +95,9 @@ pub struct EndInstanceRequest {
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
 }
-/// Response message for `EndInstance`.
+/// Response message for `DeregisterInstance`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct EndInstanceResponse {
+pub struct DeregisterInstanceResponse {
     /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
@@ -142,7 +144,9 @@ pub struct GetRoleCredentialsResponse {
     pub credentials: ::core::option::Option<super::super::sts::v1::Credentials>,
     /// Consistency token and staleness bound of this response.
     #[prost(message, optional, tag = "10")]
-    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
     /// Actual lifetime in seconds. A node that cannot reach a voter issues shorter-lived credentials
     /// than requested.
     #[prost(uint32, tag = "11")]
@@ -303,11 +307,11 @@ pub mod instance_service_client {
         }
         /// Deregisters an instance, which invalidates its secret. Credentials already issued stay valid
         /// until they expire, unless the role or their sessions are quarantined.
-        pub async fn end_instance(
+        pub async fn deregister_instance(
             &mut self,
-            request: impl tonic::IntoRequest<super::EndInstanceRequest>,
+            request: impl tonic::IntoRequest<super::DeregisterInstanceRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::EndInstanceResponse>,
+            tonic::Response<super::DeregisterInstanceResponse>,
             tonic::Status,
         > {
             self.inner
@@ -320,14 +324,14 @@ pub mod instance_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/tidegate.workload.v1.InstanceService/EndInstance",
+                "/tidegate.workload.v1.InstanceService/DeregisterInstance",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new(
                         "tidegate.workload.v1.InstanceService",
-                        "EndInstance",
+                        "DeregisterInstance",
                     ),
                 );
             self.inner.unary(req, path, codec).await
@@ -366,11 +370,11 @@ pub mod instance_service_server {
         >;
         /// Deregisters an instance, which invalidates its secret. Credentials already issued stay valid
         /// until they expire, unless the role or their sessions are quarantined.
-        async fn end_instance(
+        async fn deregister_instance(
             &self,
-            request: tonic::Request<super::EndInstanceRequest>,
+            request: tonic::Request<super::DeregisterInstanceRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::EndInstanceResponse>,
+            tonic::Response<super::DeregisterInstanceResponse>,
             tonic::Status,
         >;
     }
@@ -543,25 +547,26 @@ pub mod instance_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/tidegate.workload.v1.InstanceService/EndInstance" => {
+                "/tidegate.workload.v1.InstanceService/DeregisterInstance" => {
                     #[allow(non_camel_case_types)]
-                    struct EndInstanceSvc<T: InstanceService>(pub Arc<T>);
+                    struct DeregisterInstanceSvc<T: InstanceService>(pub Arc<T>);
                     impl<
                         T: InstanceService,
-                    > tonic::server::UnaryService<super::EndInstanceRequest>
-                    for EndInstanceSvc<T> {
-                        type Response = super::EndInstanceResponse;
+                    > tonic::server::UnaryService<super::DeregisterInstanceRequest>
+                    for DeregisterInstanceSvc<T> {
+                        type Response = super::DeregisterInstanceResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::EndInstanceRequest>,
+                            request: tonic::Request<super::DeregisterInstanceRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as InstanceService>::end_instance(&inner, request).await
+                                <T as InstanceService>::deregister_instance(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -572,7 +577,7 @@ pub mod instance_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = EndInstanceSvc(inner);
+                        let method = DeregisterInstanceSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

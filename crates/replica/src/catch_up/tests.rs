@@ -30,13 +30,13 @@ fn page(nonce: u64, after: u64, upto: u64, next: Continuation) -> Page {
 fn started(after: u64) -> Pulls {
     let mut pulls = Pulls::new(0);
     let request = pulls.begin(START, ORIGIN, SOURCE, after, RETRIES);
-    assert_eq!(expect_request(&PullStep::Ask(request.unwrap()), after, after), 1);
+    assert_eq!(expect_request(&PullStep::Request(request.unwrap()), after, after), 1);
     pulls
 }
 
 /// Asserts that `step` is the expected request and returns its nonce.
 fn expect_request(step: &PullStep, after: u64, base: u64) -> u64 {
-    let PullStep::Ask(request) = step else { panic!("not asked: {step:?}") };
+    let PullStep::Request(request) = step else { panic!("expected a request: {step:?}") };
     let nonce = request.nonce;
     assert_eq!(*request, PullRequest { to: SOURCE, origin: ORIGIN, after, base, nonce });
     nonce
@@ -54,8 +54,11 @@ fn stages_pages_until_cut() {
         pulls.receive_page(START, SOURCE, page(1, 3, 5, Continuation::Follows)),
         PullStep::Wait
     );
-    let nonce =
-        expect_request(&pulls.receive_page(START, SOURCE, page(1, 5, 6, Continuation::Ask)), 6, 6);
+    let nonce = expect_request(
+        &pulls.receive_page(START, SOURCE, page(1, 5, 6, Continuation::OnRequest)),
+        6,
+        6,
+    );
     let done = pulls.receive_page(START, SOURCE, page(nonce, 6, 8, Continuation::Done));
     assert_eq!(sequences(done), (vec![4, 5, 6, 7, 8], false, 8));
 }
@@ -86,7 +89,7 @@ fn ignores_page_of_earlier_request() {
         PullStep::Wait
     );
     let retry = pulls.retry(START, ORIGIN).unwrap();
-    assert_eq!(expect_request(&PullStep::Ask(retry), 5, 5), retry.nonce);
+    assert_eq!(expect_request(&PullStep::Request(retry), 5, 5), retry.nonce);
     assert_eq!(
         pulls.receive_page(START, SOURCE, page(1, 5, 6, Continuation::Done)),
         PullStep::Wait
@@ -124,7 +127,7 @@ fn ignores_unsolicited_pages() {
     assert_eq!(
         pulls.receive_page(START, SOURCE, page(1, 5, 6, Continuation::Done)),
         PullStep::Wait,
-        "the pull is over"
+        "the pull has finished"
     );
 }
 
@@ -150,9 +153,9 @@ fn full_state_discards_staged_pages() {
         pulls.receive_page(START, SOURCE, page(1, 3, 5, Continuation::Follows)),
         PullStep::Wait
     );
-    let full = Page { replaces: true, cut: 40, ..page(1, 0, 2, Continuation::Ask) };
+    let full = Page { replaces: true, cut: 40, ..page(1, 0, 2, Continuation::OnRequest) };
     let nonce = expect_request(&pulls.receive_page(START, SOURCE, full), 2, 40);
-    let twice = Page { replaces: true, cut: 40, ..page(1, 0, 2, Continuation::Ask) };
+    let twice = Page { replaces: true, cut: 40, ..page(1, 0, 2, Continuation::OnRequest) };
     assert_eq!(pulls.receive_page(START, SOURCE, twice), PullStep::Wait);
     let mut last = page(nonce, 2, 4, Continuation::Done);
     last.frame.upto = 40;
@@ -194,7 +197,7 @@ fn spilled_full_state_replaces_only_at_end() {
     let PullStep::Spill(spilled, None) = pulls.receive_page(START, SOURCE, large) else {
         panic!("not spilled")
     };
-    assert_eq!(spilled.replaces, None, "a node that stops here has lost nothing");
+    assert_eq!(spilled.replaces, None, "a restart at this point loses nothing");
     let PullStep::Done(last, 4) =
         pulls.receive_page(START, SOURCE, page(1, 2, 4, Continuation::Done))
     else {
@@ -207,7 +210,7 @@ fn spilled_full_state_replaces_only_at_end() {
 #[test]
 fn detects_timeouts_and_limits_pulls() {
     let mut pulls = started(0);
-    assert_eq!(pulls.begin(START, ORIGIN, NodeId(8), 0, RETRIES), None, "one pull an origin");
+    assert_eq!(pulls.begin(START, ORIGIN, NodeId(8), 0, RETRIES), None, "one pull per origin");
     assert!(pulls.timed_out(START + PULL_TIMEOUT / 2).is_empty());
     let mut now = START;
     for is_exhausted in [false, false, true] {
@@ -227,9 +230,9 @@ fn detects_timeouts_and_limits_pulls() {
 #[test]
 fn abandons_pull_if_source_loses_store() {
     let mut pulls = started(0);
-    let first = Page { cut: 9, ..page(1, 0, 3, Continuation::Ask) };
+    let first = Page { cut: 9, ..page(1, 0, 3, Continuation::OnRequest) };
     let nonce = expect_request(&pulls.receive_page(START, SOURCE, first), 3, 3);
     let end = pulls.receive_page(START, SOURCE, page(nonce, 3, 3, Continuation::Done));
-    assert_eq!(end, PullStep::Wait, "what was staged is complete only up to 9");
-    assert!(pulls.begin(START, ORIGIN, SOURCE, 0, RETRIES).is_some(), "it begins anew");
+    assert_eq!(end, PullStep::Wait, "the staged records are incomplete before 9");
+    assert!(pulls.begin(START, ORIGIN, SOURCE, 0, RETRIES).is_some(), "the pull can restart");
 }

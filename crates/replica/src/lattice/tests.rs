@@ -56,11 +56,15 @@ proptest! {
     #[test]
     fn max_reg(a: u8, b: u8, c: u8) { assert_laws(&MaxReg(a), &MaxReg(b), &MaxReg(c)); }
     #[test]
-    fn two_phase_set(a in two_phase(), b in two_phase(), c in two_phase()) { assert_laws(&a, &b, &c); }
+    fn two_phase_set(a in two_phase(), b in two_phase(), c in two_phase()) {
+        assert_laws(&a, &b, &c);
+    }
     #[test]
     fn clocks(a in clock(), b in clock(), c in clock()) { assert_laws(&a, &b, &c); }
     #[test]
-    fn map_of_max_reg(a in last_used(), b in last_used(), c in last_used()) { assert_laws(&a, &b, &c); }
+    fn map_of_max_reg(a in last_used(), b in last_used(), c in last_used()) {
+        assert_laws(&a, &b, &c);
+    }
 
     /// Merging the previous value into the result of a write changes nothing.
     #[test]

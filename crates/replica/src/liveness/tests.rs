@@ -72,11 +72,11 @@ impl TestNetwork {
 fn detects_failure_and_recovery() {
     let mut network = TestNetwork::new(5);
     network.run(Duration::from_secs(3));
-    assert_eq!(network.dead(), [], "all have met");
+    assert_eq!(network.dead(), [], "all nodes are alive");
     network.partitioned = Some(NodeId(3));
     network.run(Duration::from_secs(15));
     let noticed: Vec<_> = network.dead().into_iter().filter(|(a, _)| *a != 3).collect();
-    assert_eq!(noticed, [(1, 3), (2, 3), (4, 3), (5, 3)], "and nobody else is suspected");
+    assert_eq!(noticed, [(1, 3), (2, 3), (4, 3), (5, 3)], "no other node is suspected");
     network.partitioned = None;
     network.run(Duration::from_secs(5));
     assert_eq!(network.dead(), []);
@@ -107,7 +107,7 @@ fn large_cluster_converges_with_few_announcements() {
         network.nodes.values_mut().map(|n| n.tick(Duration::from_millis(1)).len()).sum();
     assert!(first <= 100 * (ANNOUNCES_MAX + 2), "{first} packets");
     network.run(Duration::from_secs(8));
-    assert_eq!(network.dead(), [], "all have met");
+    assert_eq!(network.dead(), [], "all nodes are alive");
 }
 
 #[test]

@@ -122,6 +122,6 @@ impl Replica {
 
     fn abandon_incarnation(&mut self, from: NodeId, dot: Dot) {
         self.own_origin = None;
-        self.alarm(Alarm::Forgotten { from, dot });
+        self.alarm(Alarm::LostWrite { from, dot });
     }
 }

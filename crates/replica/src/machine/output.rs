@@ -117,7 +117,7 @@ pub enum Alarm {
     /// A peer has a write by this node that the local store has lost, although it was durable.
     /// Appends are not sent until the driver calls
     /// [`Replica::set_incarnation`](crate::Replica::set_incarnation) with a new incarnation.
-    Forgotten {
+    LostWrite {
         /// The peer that has the write.
         from: NodeId,
         /// The lost write.
@@ -135,19 +135,19 @@ impl fmt::Display for Alarm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Poison { from, dot, reason } => {
-                write!(f, "record {dot}, sent by {from}, was set aside: {reason}")
+                write!(f, "set aside invalid record {dot} from {from}: {reason}")
             }
             Self::Forged { from, dot, reason } => {
-                write!(f, "{from} sent a forgery in the name of {dot}: {reason}")
+                write!(f, "{from} sent a forgery of {dot}: {reason}")
             }
             Self::DigestMismatch { peer, group } => {
-                write!(f, "at equal positions the state of {group} differs from that of {peer}")
+                write!(f, "the state of {group} differs from that of {peer} at the same position")
             }
             Self::StampConflict { incoming, stored } => {
-                write!(f, "{incoming} and {stored} claim one stamp for one key")
+                write!(f, "{incoming} and {stored} write the same key with the same stamp")
             }
-            Self::Forgotten { from, dot } => {
-                write!(f, "{from} has {dot}, which this node wrote and its own store has lost")
+            Self::LostWrite { from, dot } => {
+                write!(f, "{from} has {dot}, which this node wrote but its store has lost")
             }
             Self::NotDurable { dot } => write!(f, "{dot} was published before it was durable"),
         }
@@ -194,7 +194,7 @@ pub enum Output {
     Check(CaughtUp),
     /// Pass the value to [`Replica::send_next_page`](crate::Replica::send_next_page) soon, after
     /// any urgent work.
-    Answer(PullResponse),
+    ContinueResponse(PullResponse),
     /// Start a `ReadIndex` for the groups that this node leads, then call
     /// [`Replica::confirmed`](crate::Replica::confirmed).
     Confirm {

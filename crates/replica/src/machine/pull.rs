@@ -144,12 +144,12 @@ impl Replica {
         if !replaces && base.max(after) < records.floor(origin) {
             return;
         }
-        let handle_page = records.range(origin, after, PAGE_BYTES);
-        let upto = handle_page.upto.max(after);
+        let page = records.range(origin, after, PAGE_BYTES);
+        let upto = page.upto.max(after);
         let published = response.published.max(self.published.get(origin));
         // A page that ends early or makes no progress indicates a read failure. Never report it as
         // complete.
-        let is_unreadable = if handle_page.more { upto == after } else { upto < published };
+        let is_unreadable = if page.more { upto == after } else { upto < published };
         // Records ahead of the clock come from an unfinished local catch-up, or from node-local
         // writes that may not be durable. Only those from this node's Raft log are safe to send.
         let is_from_log = origin.group().is_some() && self.is_own(origin);
@@ -157,30 +157,30 @@ impl Replica {
         if is_unreadable || unfinished {
             return;
         }
-        let next = match handle_page.more {
+        let next = match page.more {
             false => Continuation::Done,
-            true if pages == 1 => Continuation::Ask,
+            true if pages == 1 => Continuation::OnRequest,
             true => Continuation::Follows,
         };
         let proof = match next {
             Continuation::Done => match records.proof(origin, upto) {
-                Proof::Unneeded => None,
-                Proof::There(proof) => Some(proof),
+                Proof::NotRequired => None,
+                Proof::Present(proof) => Some(proof),
                 // Only voters can sign an ended generation, so waiting for a proof is pointless.
                 Proof::Missing if self.end_of(origin) < u64::MAX => return self.decline(&response),
                 Proof::Missing => return,
             },
             _ => None,
         };
-        let frame = Frame { origin, after, upto, records: handle_page.records, trace: None, proof };
+        let frame = Frame { origin, after, upto, records: page.records, trace: None, proof };
         // Pages include records that are not durable yet, and may be lost here before the last page
         // is sent.
-        let cut = published.max(handle_page.end);
+        let cut = published.max(page.end);
         let message = Message::PullReply { nonce, response_id, frame, cut, next, replaces };
         self.send(to, channel_for(origin), message);
         if next == Continuation::Follows {
             let rest = PullResponse { after: upto, published, pages: pages - 1, ..response };
-            self.outputs.push_back(Output::Answer(rest));
+            self.outputs.push_back(Output::ContinueResponse(rest));
         }
     }
 
@@ -202,18 +202,18 @@ impl Replica {
         &mut self,
         now: Duration,
         from: NodeId,
-        handle_page: Page,
+        page: Page,
         records: &dyn Records,
     ) {
-        let origin = handle_page.frame.origin;
-        self.detect_lost_writes_in_page(from, &handle_page.frame);
+        let origin = page.frame.origin;
+        self.detect_lost_writes_in_page(from, &page.frame);
         let is_blocked = self.is_own(origin) || self.stuck.contains(&origin);
-        if is_blocked || !self.accepts(origin, handle_page.frame.upto) {
+        if is_blocked || !self.accepts(origin, page.frame.upto) {
             return;
         }
-        match self.pulls.receive_page(now, from, handle_page) {
+        match self.pulls.receive_page(now, from, page) {
             PullStep::Wait => {}
-            PullStep::Ask(request) => self.send_pull_request(request),
+            PullStep::Request(request) => self.send_pull_request(request),
             // These pages are not verified yet, and a later frame would publish them.
             PullStep::Spill(..) if !self.is_authoritative(from, origin) => {
                 self.pulls.abandon(origin);

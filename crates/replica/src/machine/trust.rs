@@ -140,10 +140,11 @@ impl Replica {
         let CaughtUp { from, origin, upto, writes, replaced, proof, spilled } = state;
         if !is_genuine {
             self.counters.forged += 1;
-            let mut reason = "these records do not make the state that is vouched for".to_owned();
+            let mut reason = "the records do not produce the signed state".to_owned();
             if spilled {
                 reason.push_str(
-                    "; part of them is in the store: start this node anew to take it from another",
+                    "; some are already stored, so restart this node to fetch the state from \
+                     another peer",
                 );
                 self.stuck.insert(origin);
             }

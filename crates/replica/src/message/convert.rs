@@ -43,7 +43,7 @@ pub(super) fn frame(frame: &Frame) -> wire::Frame {
 }
 
 fn origin(bytes: &[u8]) -> Result<Origin, DecodeError> {
-    Origin::from_bytes(bytes).ok_or_else(|| DecodeError("an origin of unknown form".to_owned()))
+    Origin::from_bytes(bytes).ok_or_else(|| DecodeError("invalid origin".to_owned()))
 }
 
 pub(super) fn read_positions(items: &[wire::Position]) -> Result<Vec<(Origin, u64)>, DecodeError> {
@@ -58,26 +58,26 @@ pub(super) fn read_digests(
             .digest
             .as_ref()
             .try_into()
-            .map_err(|_| DecodeError("a digest of another length".to_owned()))?;
+            .map_err(|_| DecodeError("invalid digest length".to_owned()))?;
         Ok((GroupId(d.group), digest))
     };
     items.iter().map(decode).collect()
 }
 
 pub(super) fn read_frame(frame: Option<wire::Frame>) -> Result<Frame, DecodeError> {
-    let frame = frame.ok_or_else(|| DecodeError("no frame".to_owned()))?;
+    let frame = frame.ok_or_else(|| DecodeError("missing frame".to_owned()))?;
     let origin = origin(&frame.origin)?;
     if frame.upto < frame.after {
-        return Err(DecodeError("a frame that ends before it begins".to_owned()));
+        return Err(DecodeError("frame ends before it starts".to_owned()));
     }
     let decode = |r: wire::Record| {
         if r.key.is_empty() || r.sequence <= frame.after || r.sequence > frame.upto {
-            return Err(DecodeError("a record outside its frame".to_owned()));
+            return Err(DecodeError("record has an empty key or is outside its frame".to_owned()));
         }
         if r.key.len() > KEY_BYTES_MAX
             || r.value.as_ref().is_some_and(|v| v.len() > VALUE_BYTES_MAX)
         {
-            return Err(DecodeError("a record that no store could hold".to_owned()));
+            return Err(DecodeError("record exceeds the size limit".to_owned()));
         }
         Ok(Record {
             key: r.key,
@@ -88,7 +88,7 @@ pub(super) fn read_frame(frame: Option<wire::Frame>) -> Result<Frame, DecodeErro
     };
     let records = frame.records.into_iter().map(decode).collect::<Result<_, _>>()?;
     if frame.proof.as_ref().is_some_and(|p| p.len() > PROOF_BYTES_MAX) {
-        return Err(DecodeError("a proof that is too long".to_owned()));
+        return Err(DecodeError("proof exceeds the size limit".to_owned()));
     }
     let (after, upto) = (frame.after, frame.upto);
     Ok(Frame { origin, after, upto, records, trace: frame.trace, proof: frame.proof })

@@ -37,7 +37,7 @@ fn messages_round_trip() {
             response_id: 8,
             frame: frame.clone(),
             cut: 9,
-            next: Continuation::Ask,
+            next: Continuation::OnRequest,
             replaces: true,
         },
         Message::PullReply {

@@ -35,16 +35,16 @@ fn reports_each_change_once_per_node() {
     assert_eq!(
         ack(&mut propagation, 100, 1, 20),
         [(10, at(90), at(50)), (20, at(80), at(40))],
-        "commit to acknowledgement, and half a round trip less"
+        "the estimate is the upper bound minus half a round trip"
     );
     assert_eq!(ack(&mut propagation, 110, 1, 20), []);
     assert_eq!(ack(&mut propagation, 120, 1, 30), [(30, at(90), at(50))]);
-    assert_eq!(ack(&mut propagation, 120, 2, 5), [], "older than anything that travels");
+    assert_eq!(ack(&mut propagation, 120, 2, 5), [], "older than every in-flight commit");
     assert_eq!(ack(&mut propagation, 130, 2, 10), [(10, at(120), at(80))]);
     assert_eq!(
         ack(&mut propagation, 31, 3, 30).last(),
         Some(&(30, at(1), at(0))),
-        "never below nothing"
+        "the estimate saturates at zero"
     );
 }
 
@@ -57,7 +57,7 @@ fn prunes_acked_and_old_commits() {
     assert_eq!(
         propagation.origins[&ORIGIN].commits.len(),
         6,
-        "five to ten are under way to node 2"
+        "commits 5 to 10 are still in flight to node 2"
     );
     let many = with_commits(1..=COMMITS_MAX as u64 + 5);
     assert_eq!(many.origins[&ORIGIN].commits.front(), Some(&(6, at(6))));

@@ -16,8 +16,8 @@ fn run_batch(
     loop {
         match scheduler.next(*urgent > 0, *normal > 0) {
             SchedulerStep::Urgent => *urgent -= 1,
-            SchedulerStep::Rest => *normal -= 1,
-            SchedulerStep::Ends => {
+            SchedulerStep::Normal => *normal -= 1,
+            SchedulerStep::Flush => {
                 scheduler.finish_batch();
                 return (before.0 - *urgent, before.1 - *normal);
             }
@@ -53,8 +53,8 @@ fn normal_batch_respects_limits() {
 fn urgent_input_ends_normal_batch() {
     let mut scheduler = BatchScheduler::default();
     scheduler.record_input(false, ZERO_WEIGHT);
-    assert_eq!(scheduler.next(false, true), SchedulerStep::Rest);
-    assert_eq!(scheduler.next(true, true), SchedulerStep::Ends);
+    assert_eq!(scheduler.next(false, true), SchedulerStep::Normal);
+    assert_eq!(scheduler.next(true, true), SchedulerStep::Flush);
 }
 
 #[test]

@@ -20,7 +20,7 @@ fn bound_starts_at_probe_and_waits_for_view() {
     staleness.sent(at(100), 1, NodeId(1), vec![GROUP]);
     staleness.sent(at(200), 2, NodeId(1), vec![GROUP]);
     staleness.record_echo(NodeId(1), 2, &[(ORIGIN, 8)], &clock(5));
-    assert_eq!(staleness.fresh_since(GROUP), None, "the view is behind the answer");
+    assert_eq!(staleness.fresh_since(GROUP), None, "the view has not reached the echoed position");
     staleness.record_echo(NodeId(1), 1, &[(ORIGIN, 5)], &clock(5));
     assert_eq!(staleness.fresh_since(GROUP), Some(at(100)));
     staleness.record_publish(&clock(8));
@@ -61,13 +61,13 @@ fn rotates_until_leader_is_found() {
     assert_eq!(
         staleness.source(at(10), GROUP, &VOTERS),
         Some(NodeId(2)),
-        "three refusals pass it on once"
+        "three rejections advance only once"
     );
     staleness.sent(at(10), 4, NodeId(2), vec![GROUP]);
     staleness.record_echo(NodeId(2), 4, &[(ORIGIN, 1)], &clock(1));
     assert_eq!(staleness.source(at(5_000), GROUP, &VOTERS), Some(NodeId(2)));
-    assert_eq!(staleness.source(at(5_900), GROUP, &VOTERS), Some(NodeId(2)), "within its patience");
-    assert_eq!(staleness.source(at(6_100), GROUP, &VOTERS), Some(NodeId(3)), "silent for too long");
+    assert_eq!(staleness.source(at(5_900), GROUP, &VOTERS), Some(NodeId(2)), "within the timeout");
+    assert_eq!(staleness.source(at(6_100), GROUP, &VOTERS), Some(NodeId(3)), "timed out");
     assert_eq!(staleness.source(at(0), GroupId(2), &[]), None);
 }
 

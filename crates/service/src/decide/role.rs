@@ -151,20 +151,20 @@ impl Evaluation<'_> {
         // A suggestion claims to have been tried, which would reveal the trust policy.
         verdict.suggestion = None;
         let outcome = match (is_granted, verdict.decision.is_allowed()) {
-            (true, true) => CheckOutcome::Allows,
+            (true, true) => CheckOutcome::Allow,
             (true, false) => {
                 // The subject's policies allow only because of the role's tags.
                 let mut decision = implicit_deny(None);
                 decision.effect = Effect::Allow;
                 verdict = Verdict::new(decision, &request);
-                CheckOutcome::Allows
+                CheckOutcome::Allow
             }
             (false, true) => {
                 verdict.decision = implicit_deny(Some(PolicyType::Trust));
                 verdict.message = verdict.decision.access_denied_message(&request);
-                CheckOutcome::Spared(Exemption::Undisclosed)
+                CheckOutcome::NotRequired(Exemption::Undisclosed)
             }
-            (false, false) => CheckOutcome::Spared(Exemption::Undisclosed),
+            (false, false) => CheckOutcome::NotRequired(Exemption::Undisclosed),
         };
         if self.is_explained {
             let check = Check { policy_type: PolicyType::Trust, outcome, groups: Vec::new() };

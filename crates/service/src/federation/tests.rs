@@ -55,7 +55,14 @@ fn trust() -> String {
 
 fn trust_with(actions: &str) -> String {
     format!(
-        r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Principal":{{"Federated":"{PROVIDER}"}},"Action":[{actions}],"Condition":{{"StringEquals":{{"idp.example.com:aud":"tide","idp.example.com:sub":"repo:a/b"}}}}}}}}"#
+        concat!(
+            r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","#,
+            r#""Principal":{{"Federated":"{PROVIDER}"}},"Action":[{actions}],"#,
+            r#""Condition":{{"StringEquals":{{"idp.example.com:aud":"tide","#,
+            r#""idp.example.com:sub":"repo:a/b"}}}}}}}}"#,
+        ),
+        PROVIDER = PROVIDER,
+        actions = actions,
     )
 }
 
@@ -152,7 +159,7 @@ fn denials_are_indistinguishable() {
         "Not authorized to perform sts:AssumeRoleWithSAML"
     );
     for role in [
-        "arn:aws:iam::123456789012:role/nobody",
+        "arn:aws:iam::123456789012:role/missing",
         "arn:aws:iam::123456789012:role/deploy",
         "arn:aws:iam::123456789012:user/team/deploy",
         "arn:aws:iam::999999999999:role/team/deploy",
@@ -164,7 +171,10 @@ fn denials_are_indistinguishable() {
         );
     }
     // Trusting an account does not imply trusting its identity providers.
-    let users = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"Action":"sts:*"}}"#;
+    let users = concat!(
+        r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","#,
+        r#""Principal":{"AWS":"123456789012"},"Action":"sts:*"}}"#,
+    );
     assert_eq!(text(assume(users, &assertion(&good), |_| {})), expected);
 }
 

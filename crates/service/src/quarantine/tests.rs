@@ -33,7 +33,10 @@ pub(crate) const BOB: &str = "arn:aws:iam::123456789012:user/bob";
 const ROLE: &str = "arn:aws:iam::123456789012:role/worker";
 const ALLOW_ALL: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
-const TRUST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"Action":"sts:AssumeRole"}}"#;
+const TRUST: &str = concat!(
+    r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"#,
+    r#""Action":"sts:AssumeRole"}}"#,
+);
 
 /// Returns a user's access key id. An empty name means the root user.
 fn key_id(account: u64, user: &str) -> String {
@@ -241,13 +244,13 @@ fn resolves_targets_to_unique_ids() {
         assert_eq!((created.reason.as_str(), created.node), ("leaked", NODE.0));
     }
     for (requested, reason) in [
-        (arn("arn:aws:iam::123456789012:user/nobody"), Reason::NoSuchEntity),
+        (arn("arn:aws:iam::123456789012:user/missing"), Reason::NoSuchEntity),
         (arn("arn:aws:iam::123456789012:user/other/ada"), Reason::NoSuchEntity),
         (arn("arn:aws:iam::000000000009:user/ada"), Reason::AccountNotFound),
         (arn("arn:aws:sts::123456789012:assumed-role/worker/s"), Reason::ValidationError),
         (arn("ada"), Reason::ValidationError),
         (QuarantineTarget::AccessKey("AKIA".into()), Reason::ValidationError),
-        (QuarantineTarget::AccessKey(key_id(ACCOUNT, "nobody")), Reason::NoSuchEntity),
+        (QuarantineTarget::AccessKey(key_id(ACCOUNT, "missing")), Reason::NoSuchEntity),
         (QuarantineTarget::Account("1".into()), Reason::ValidationError),
         (QuarantineTarget::Account("000000000009".into()), Reason::AccountNotFound),
     ] {
@@ -269,10 +272,7 @@ fn requires_permission_and_sufficient_privilege() {
     );
     assert!(fixture.request_quarantine(&root, arn(BOB)).is_ok());
     assert!(fixture.request_quarantine(&ada, arn(BOB)).is_ok());
-    assert!(
-        fixture.request_quarantine(&ada, arn(ADA)).is_ok(),
-        "whoever knows that his key has leaked may say so"
-    );
+    assert!(fixture.request_quarantine(&ada, arn(ADA)).is_ok(), "a user can quarantine itself");
     assert_eq!(error_reason(fixture.request_quarantine(&bob, arn(ADA))), Reason::AccessDenied);
     let operator_root = "arn:aws:iam::000000000001:root";
     for requested in [
@@ -291,7 +291,7 @@ fn requires_permission_and_sufficient_privilege() {
     assert_eq!(
         error_reason(fixture.request_quarantine(&operator, arn(operator_root))),
         Reason::ValidationError,
-        "only at a voter"
+        "requires a voter"
     );
     assert!(
         quarantine(&fixture.view, &operator, &quarantine_request(arn(operator_root)), VOTER, NOW)
@@ -325,7 +325,7 @@ fn request_id_is_idempotent() {
     let later = UnixMillis(NOW.0 + 5_000);
     let again =
         quarantine(&fixture.view, &operator, &quarantine_request(arn(ADA)), NodeId(9), later);
-    assert_eq!(again.unwrap(), created, "the same, with its first end");
+    assert_eq!(again.unwrap(), created, "a retry keeps the original expiration");
     assert_eq!(
         error_reason(fixture.request_quarantine(&operator, arn(BOB))),
         Reason::IdempotencyMismatch
@@ -370,7 +370,7 @@ fn rejects_quarantined_caller_on_authentication_and_revalidation() {
     assert_eq!(
         error_reason(authenticated.revalidate(&fixture.view, NOW)),
         Reason::Quarantined,
-        "nor does a stream go on"
+        "open streams end too"
     );
     let after_expiry = UnixMillis(created.until + CLOCK_SKEW_MAX_MILLIS + 1);
     assert!(authenticated.revalidate(&fixture.view, after_expiry).is_ok());
@@ -454,8 +454,11 @@ fn revocation_ends_old_sessions_but_not_new_ones() {
     let old = fixture.session(&fixture.assume(&ada).unwrap());
     let (account, revocation) =
         revoke_sessions_before(&fixture.view, &ada, ROLE, None, NODE, NOW).unwrap();
-    fixture.put_local(&NodeLocalKey::Void(account.as_u64(), revocation.role.clone()), &revocation);
-    assert_eq!(error_reason(fixture.check_status(&old)), Reason::SessionVoid);
+    fixture.put_local(
+        &NodeLocalKey::SessionRevocation(account.as_u64(), revocation.role.clone()),
+        &revocation,
+    );
+    assert_eq!(error_reason(fixture.check_status(&old)), Reason::SessionRevoked);
     let fresh = fixture.assume(&ada).unwrap();
     assert_eq!(fresh.session.issued, NOW.0 + CLOCK_SKEW_MAX_MILLIS);
     assert!(fixture.check_status(&fixture.session(&fresh)).is_ok());

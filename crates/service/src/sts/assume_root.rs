@@ -56,7 +56,11 @@ fn invalid(message: impl Into<String>) -> ServiceError {
 fn member_trust_policy(manager: &AccountState) -> Option<Arc<CompiledPolicy>> {
     let manager = manager.root_arn();
     let text = format!(
-        r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Principal":{{"AWS":"{manager}"}},"Action":"sts:AssumeRoot"}}}}"#
+        concat!(
+            r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","#,
+            r#""Principal":{{"AWS":"{manager}"}},"Action":"sts:AssumeRoot"}}}}"#,
+        ),
+        manager = manager,
     );
     let document = PolicyDocument::parse(&text, PolicyKind::Trust).ok()?;
     let source = PolicySource::Trust("root".into());
@@ -78,7 +82,8 @@ fn find_member<'v>(
     if target == caller.account {
         return Err("the target is the management account itself".to_owned());
     }
-    let member_state = view.account(target).map_err(|_| "it is no member account".to_owned())?;
+    let member_state =
+        view.account(target).map_err(|_| "the target is not a member account".to_owned())?;
     let features = view.directory.features();
     let enabled = if SESSION_TASKS.contains(&task) {
         features.root_sessions
@@ -88,7 +93,7 @@ fn find_member<'v>(
     if enabled {
         Ok(member_state)
     } else {
-        Err("the feature of the task is not enabled".to_owned())
+        Err("the feature required for the task is not enabled".to_owned())
     }
 }
 
@@ -109,7 +114,8 @@ pub(crate) fn check_root_target(
     let member_state = find_member(view, caller, target, task).map_err(|reason| {
         let caller_arn = &principal.arn;
         let message = format!(
-            "User: {caller_arn} is not authorized to perform: sts:AssumeRoot on resource: {arn} because {reason}"
+            "User: {caller_arn} is not authorized to perform: sts:AssumeRoot on resource: {arn} \
+             because {reason}"
         );
         ServiceError::new(Reason::AccessDenied, message)
     })?;
@@ -158,7 +164,7 @@ pub(crate) fn find_task(
             canonical_arn.strip_prefix(TASK_POLICY_PREFIX).filter(|t| !t.is_empty())?.to_owned();
         Some((name, aws_managed::find(&canonical_arn)?))
     });
-    matched.ok_or_else(|| invalid(format!("The policy {arn} is not the policy of a root task.")))
+    matched.ok_or_else(|| invalid(format!("The policy {arn} is not a root task policy.")))
 }
 
 /// Issues a session for a member account's root user that is limited to one task.
@@ -185,7 +191,7 @@ pub fn assume_root(
         if request.duration_seconds == 0 { SECONDS_MAX } else { request.duration_seconds };
     if seconds > SECONDS_MAX {
         return Err(invalid(format!(
-            "a session of {seconds} seconds is longer than {SECONDS_MAX}"
+            "the session duration of {seconds} seconds exceeds the maximum of {SECONDS_MAX}"
         )));
     }
     check_caller_status(view, &caller.state, &caller.reference, &caller.resolved, now)?;

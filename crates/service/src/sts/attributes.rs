@@ -54,7 +54,8 @@ fn tags(
     let inherited: Vec<&Tag> = caller.session_tags.iter().filter(is_transitive).collect();
     if requested.iter().any(|tag| inherited.iter().any(|t| is_same_key(&t.key, &tag.key))) {
         return Err(invalid_parameter(
-            "One of the specified transitive tag keys can't be set because it conflicts with a transitive tag key from the calling session.",
+            "One of the specified transitive tag keys can't be set because it conflicts with a \
+             transitive tag key from the calling session.",
         ));
     }
     let is_known = |key: &&String| {
@@ -86,7 +87,8 @@ fn source_identity(caller: &CallerRef, requested: &str) -> Result<String, Servic
     let current = &caller.source_identity;
     if !current.is_empty() && !requested.is_empty() && current != requested {
         let message = format!(
-            "The source identity `{current}` of the calling session can't be changed to `{requested}`."
+            "The source identity `{current}` of the calling session can't be changed to \
+             `{requested}`."
         );
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
@@ -95,7 +97,7 @@ fn source_identity(caller: &CallerRef, requested: &str) -> Result<String, Servic
     let is_well_formed = (2..=64).contains(&chosen.len()) && chosen.chars().all(allowed);
     if !(chosen.is_empty() || is_well_formed) {
         return Err(invalid(format!(
-            "the source identity `{chosen}` needs 2 to 64 of letters, digits and +=,.@_-"
+            "the source identity `{chosen}` must be 2 to 64 letters, digits or +=,.@_-"
         )));
     }
     Ok(chosen.to_owned())

@@ -42,7 +42,8 @@ pub struct InstanceCredentials {
 
 /// Returns the same error for an unknown instance and a wrong secret.
 fn invalid_proof() -> ServiceError {
-    let message = "the instance and its secret are not known at this node; they may not have arrived yet, or the instance has ended";
+    let message = "the instance or its secret is unknown to this node; it may not have \
+         propagated yet, or the instance was deregistered";
     ServiceError::new(Reason::InvalidClientTokenId, message)
 }
 
@@ -92,7 +93,7 @@ pub fn instance_credentials(
     }
     if !trusts_service(state, role, EC2, &arn, context) {
         let message =
-            format!("the trust policy of the role {} does not let {EC2} assume it", role.name);
+            format!("the trust policy of role {} does not allow {EC2} to assume it", role.name);
         return Err(denied(message));
     }
     let account = proof.account.as_u64();
@@ -109,7 +110,7 @@ pub fn instance_credentials(
     let seconds = if seconds == 0 { DEFAULT_DURATION_SECONDS } else { seconds };
     if !DURATION_SECONDS_RANGE.contains(&seconds) {
         let message = format!(
-            "credentials for {seconds} seconds are not between {} and {}",
+            "the duration of {seconds} seconds is not between {} and {}",
             DURATION_SECONDS_RANGE.start(),
             DURATION_SECONDS_RANGE.end()
         );

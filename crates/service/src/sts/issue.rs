@@ -53,7 +53,8 @@ pub(crate) fn issue(
     key: &ClusterKey,
 ) -> Result<IssuedSession, ServiceError> {
     if !key.can_issue() {
-        let message = "this node can't begin sessions yet: the cluster does not know its signing key; try again, or ask another node";
+        let message = "this node cannot issue sessions until its signing key is registered with \
+             the cluster; retry or use another node";
         return Err(ServiceError::new(Reason::NotReady, message));
     }
     // This node's clock may lag that of the node that created the account.

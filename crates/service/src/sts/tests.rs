@@ -23,7 +23,10 @@ const ACCOUNT: u64 = 123_456_789_012;
 const OTHER: u64 = 210_987_654_321;
 const NOW: UnixMillis = UnixMillis(1_795_467_600_000);
 const ROLE: &str = "arn:aws:iam::123456789012:role/team/worker";
-const TRUSTED: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"Action":["sts:AssumeRole","sts:TagSession","sts:SetSourceIdentity"]}}"#;
+const TRUSTED: &str = concat!(
+    r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"#,
+    r#""Action":["sts:AssumeRole","sts:TagSession","sts:SetSourceIdentity"]}}"#,
+);
 
 /// The cluster key as held by node 1, whose signing key is registered.
 pub(crate) fn key() -> ClusterKey {
@@ -59,7 +62,11 @@ fn tags(all: &[(&str, &str)]) -> Vec<Tag> {
 
 fn allow(actions: &str) -> String {
     format!(
-        r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Action":{actions},"Resource":"*"}}}}"#
+        concat!(
+            r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Action":{actions},"#,
+            r#""Resource":"*"}}}}"#,
+        ),
+        actions = actions,
     )
 }
 

@@ -41,7 +41,8 @@ fn session_seconds(caller: &Caller, requested: u32) -> Result<u32, ServiceError>
     let lifetime_seconds = if requested == 0 { SECONDS_DEFAULT } else { requested };
     if !(SECONDS_MIN..=SECONDS_MAX).contains(&lifetime_seconds) {
         return Err(invalid(format!(
-            "a session of {lifetime_seconds} seconds is not between {SECONDS_MIN} and {SECONDS_MAX}"
+            "the session duration of {lifetime_seconds} seconds is not between {SECONDS_MIN} and \
+             {SECONDS_MAX}"
         )));
     }
     Ok(if is_root(caller) { lifetime_seconds.min(ROOT_SECONDS_MAX) } else { lifetime_seconds })

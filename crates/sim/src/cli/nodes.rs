@@ -60,7 +60,7 @@ fn spawn_seed(args: &Args, seed: u64, only: Option<&str>, quiet: bool) -> Result
     let mut argv = args.replay_args("nodes", seed, only);
     // No shell is involved, so `''` must become a real empty argument.
     argv.iter_mut().filter(|w| *w == "''").for_each(String::clear);
-    command.args(["--here", "--counted"]).args(argv).args(["--trace", &args.trace]);
+    command.args(["--in-process", "--emit-counts"]).args(argv).args(["--trace", &args.trace]);
     if let Some(file) = args.timeline.as_ref().filter(|_| !quiet) {
         command.arg("--timeline").arg(file);
     }
@@ -118,12 +118,12 @@ pub(super) fn run(args: &Args, scenario: &Scenario) -> Result<ExitCode, BoxError
     let (counts, mut failed) = totals.into_inner().map_err(|e| e.to_string())?;
     failed.sort_unstable();
     if seed_count > 1 {
-        println!("{seed_count} seeds: {} broke a promise {failed:?}", failed.len());
-        print!("what happened:\n{counts}");
+        println!("{seed_count} seeds: {} failed {failed:?}", failed.len());
+        print!("coverage:\n{counts}");
     }
     let missed = counts.missed();
-    if args.everything && failed.is_empty() && !missed.is_empty() {
-        println!("in {seed_count} seeds there was none of: {}", missed.join(", "));
+    if args.require_coverage && failed.is_empty() && !missed.is_empty() {
+        println!("not covered in {seed_count} seeds: {}", missed.join(", "));
         return Ok(ExitCode::FAILURE);
     }
     for seed in failed.iter().take(3) {
@@ -159,7 +159,9 @@ fn report_failure(args: &Args, scenario: &Scenario, seed: u64) -> Result<(), Box
 /// Runs one seed in this process.
 pub(super) fn run_in_process(args: &Args, scenario: &Scenario) -> Result<ExitCode, BoxError> {
     if !cfg!(tokio_unstable) {
-        return Err("built without `--cfg tokio_unstable`, which .cargo/config.toml sets: a seed would not give one run".into());
+        return Err("runs are not deterministic without `--cfg tokio_unstable`; rebuild with the \
+             flags from .cargo/config.toml"
+            .into());
     }
     let settings = settings(args, scenario, args.seed)?;
     let files = KeyFiles::write()?;
@@ -175,7 +177,7 @@ pub(super) fn run_in_process(args: &Args, scenario: &Scenario) -> Result<ExitCod
             if let Some(file) = &args.timeline {
                 report::write_timeline(&timeline(&outcome, args), file)?;
             }
-            Ok(report_outcome(args.seed, &outcome, args.counted))
+            Ok(report_outcome(args.seed, &outcome, args.emit_counts))
         }
         Err(error) => {
             println!("seed {}: {error}", args.seed);
@@ -187,7 +189,8 @@ pub(super) fn run_in_process(args: &Args, scenario: &Scenario) -> Result<ExitCod
 fn report_outcome(seed: u64, outcome: &Outcome, counted: bool) -> ExitCode {
     let Outcome { observations: seen, violations, faults, counts, simulated } = outcome;
     println!(
-        "seed {seed}: {} writes, {} quarantines, {} of {} faults struck in {simulated:?}: {} promises broken",
+        "seed {seed}: {} writes, {} quarantines, {} of {} faults injected in {simulated:?}: {} \
+         violations",
         seen.written,
         seen.quarantined,
         counts.iter().filter(|(name, _)| name.starts_with("fault ")).map(|(_, n)| n).sum::<u64>(),
@@ -206,12 +209,12 @@ fn report_outcome(seed: u64, outcome: &Outcome, counted: bool) -> ExitCode {
 /// Builds a timeline with one track for each node's reads, one for faults and one for client
 /// events.
 fn timeline(outcome: &Outcome, args: &Args) -> Timeline {
-    let title = format!("whole nodes, {}", args.replay_args("nodes", args.seed, None).join(" "));
+    let title = format!("nodes world, {}", args.replay_args("nodes", args.seed, None).join(" "));
     let mut timeline = Timeline::default();
     timeline.title = title;
     for (_, event) in &outcome.faults {
-        let label = format!("{:?}", event.random_fault);
-        timeline.bar("faults", event.start, event.end, event.random_fault.name(), label);
+        let label = format!("{:?}", event.fault);
+        timeline.bar("faults", event.start, event.end, event.fault.name(), label);
     }
     for Op { end, kind, .. } in &outcome.observations.registers.ops {
         match kind {
@@ -221,11 +224,11 @@ fn timeline(outcome: &Outcome, args: &Args) -> Timeline {
             }
             OpKind::Write { .. } => {}
             OpKind::Read { register, node, seen, .. } => {
-                let label = format!("of register {register}: {seen:?}");
+                let label = format!("register {register}: {seen:?}");
                 timeline.mark(&format!("n{node}"), *end, "read", label);
             }
-            OpKind::Arrived { id } => {
-                timeline.mark("clients", *end, "everywhere", id.to_string());
+            OpKind::Propagated { id } => {
+                timeline.mark("clients", *end, "propagated", id.to_string());
             }
         }
     }

@@ -113,7 +113,7 @@ pub(super) fn run(args: &Args, scenario: &Scenario) -> Result<ExitCode, BoxError
             });
         }
     });
-    let summary = summary.into_inner().map_err(|_| "a run ended its thread")?;
+    let summary = summary.into_inner().map_err(|_| "a worker thread panicked")?;
     if seeds.end - seeds.start > 1 {
         report_summary(&summary);
     }
@@ -121,8 +121,8 @@ pub(super) fn run(args: &Args, scenario: &Scenario) -> Result<ExitCode, BoxError
         report_failure(args, &settings, outcome);
     }
     let missed = summary.counts.missed();
-    if args.everything && summary.failures == 0 && !missed.is_empty() {
-        println!("in {} seeds there was none of: {}", summary.runs, missed.join(", "));
+    if args.require_coverage && summary.failures == 0 && !missed.is_empty() {
+        println!("not covered in {} seeds: {}", summary.runs, missed.join(", "));
         return Ok(ExitCode::FAILURE);
     }
     Ok(if summary.failures == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -133,16 +133,17 @@ fn write_timeline(outcome: &PureOutcome, file: &std::path::Path, args: &Args) {
     timeline.title =
         format!("pure world, {}", args.replay_args("pure", outcome.seed, None).join(" "));
     if let Err(error) = report::write_timeline(&timeline, file) {
-        eprintln!("tidegate-sim: the timeline was not written: {error}");
+        eprintln!("tidegate-sim: failed to write the timeline: {error}");
     }
 }
 
 fn report_outcome(outcome: &PureOutcome) {
     let PureOutcome { seed, counts, faults, simulated, converged, fingerprint, violations, .. } =
         outcome;
-    let converged = converged.map_or("not".to_owned(), |duration| format!("in {duration:?}"));
+    let converged = converged.map_or("never".to_owned(), |duration| format!("in {duration:?}"));
     println!(
-        "seed {seed}: {} events, {} commits, {} answers, {} faults in {simulated:?}, repaired {converged}, sum {fingerprint:016x}: {} promises broken",
+        "seed {seed}: {} events, {} commits, {} responses, {} faults in {simulated:?}, converged \
+         {converged}, fingerprint {fingerprint:016x}: {} violations",
         counts.events,
         counts.commits,
         counts.responses,
@@ -153,21 +154,21 @@ fn report_outcome(outcome: &PureOutcome) {
 
 fn report_summary(summary: &Summary) {
     println!(
-        "{} seeds, {} events, {:?} simulated: {} seeds broke a promise",
+        "{} seeds, {} events, {:?} simulated: {} seeds failed",
         summary.runs, summary.counts.events, summary.simulated, summary.failures
     );
     if let Some((duration, seed)) = summary.slowest {
-        println!("the slowest repair took {duration:?}, of seed {seed}");
+        println!("slowest convergence: {duration:?} (seed {seed})");
     }
-    println!("what happened:");
+    println!("coverage:");
     for (name, number) in summary.counts.named() {
         println!("  {name}: {number}");
     }
-    println!("faults that struck:");
+    println!("faults injected:");
     for (name, (injected, missed)) in KINDS.iter().zip(summary.counts.faults) {
-        println!("  {name}: {injected} ({missed} found nothing to strike)");
+        println!("  {name}: {injected} ({missed} skipped with no target)");
     }
-    println!("invariants that were looked at:");
+    println!("invariant checks:");
     for (name, checks) in NAMES.iter().zip(summary.counts.checks) {
         println!("  {name}: {checks}");
     }
@@ -175,7 +176,7 @@ fn report_summary(summary: &Summary) {
 
 fn report_failure(args: &Args, settings: &PureSettings, outcome: &PureOutcome) {
     let seed = outcome.seed;
-    println!("seed {seed} broke:");
+    println!("seed {seed} failed:");
     for violation in outcome.violations.iter().take(10) {
         println!("  {violation}");
     }
@@ -201,6 +202,6 @@ fn report_failure(args: &Args, settings: &PureSettings, outcome: &PureOutcome) {
         &args.replay_args("pure", seed, Some(&report::join_indexes(&kept))),
     );
     if let Some(violation) = minimal.violations.first() {
-        println!("  which break: {violation}");
+        println!("  resulting violation: {violation}");
     }
 }

@@ -6,12 +6,12 @@ use tidegate_sim::timeline::Timeline;
 
 /// Prints the command that reproduces a seed.
 pub(super) fn print_replay_command(argv: &[String]) {
-    println!("again: cargo run --package tidegate-sim -- {}", argv.join(" "));
+    println!("reproduce with: cargo run --package tidegate-sim -- {}", argv.join(" "));
 }
 
 /// Prints a reduced fault list that still triggers the failure.
 pub(super) fn print_shrunk_faults(planned: usize, faults: &[(usize, String)], argv: &[String]) {
-    println!("of {planned} faults these {} are enough:", faults.len());
+    println!("shrunk {planned} faults to {}:", faults.len());
     for (index, fault) in faults {
         println!("  {index}: {fault}");
     }

@@ -20,8 +20,8 @@ use rand_chacha::ChaCha8Rng;
 use tidegate_authn::NodeKey;
 use tidegate_net::platform::BoxFuture;
 use tidegate_proto::peer::v1::{
-    GossipRequest, Hello, Lane, RememberRequest, gossip_request::Frame,
-    peer_service_client::PeerServiceClient,
+    Channel as GossipChannel, GossipRequest, Hello, ReportStoreCounterRequest,
+    gossip_request::Frame, peer_service_client::PeerServiceClient,
 };
 use tidegate_replica::{Clock, Message, Origin};
 use tidegate_store::NodeStore;
@@ -55,7 +55,7 @@ pub(super) struct AdversaryState {
     pub(super) captured: Vec<Message>,
     /// Genuine full states with their proofs, to tamper with.
     pub(super) states: BTreeMap<Origin, tidegate_replica::Frame>,
-    pub(super) counters: RememberRequest,
+    pub(super) counters: ReportStoreCounterRequest,
     /// Forged replies waiting to be sent, by node.
     pub(super) queued_replies: BTreeMap<u64, Vec<Message>>,
     /// ID of the operator's quarantine.
@@ -96,7 +96,7 @@ impl AdversaryState {
     }
 }
 
-/// An attacker that runs instead of a node.
+/// An attacker that impersonates a compromised node.
 #[derive(Clone, Debug)]
 pub(crate) struct Adversary(pub(super) Arc<Mutex<AdversaryState>>);
 
@@ -127,7 +127,7 @@ impl Adversary {
             clock: store.clock()?,
             captured: Vec::new(),
             states: BTreeMap::new(),
-            counters: RememberRequest::default(),
+            counters: ReportStoreCounterRequest::default(),
             queued_replies: BTreeMap::new(),
             quarantine: "unknown".to_owned(),
             sequence: 0,
@@ -141,7 +141,7 @@ impl Adversary {
         self.0.lock().quarantine = quarantine;
     }
 
-    /// Returns the counts of messages sent and the ones that a node wrongly accepted.
+    /// Returns the counts of sent messages, and the breaches: messages a node wrongly accepted.
     pub(super) fn report(&self) -> (Counts, BTreeSet<String>) {
         let state = self.0.lock();
         (state.counts.clone(), state.breaches.clone())
@@ -151,10 +151,14 @@ impl Adversary {
     async fn gossip_to(&self, node: u64) {
         let (me, channel) = {
             let mut state = self.0.lock();
-            (state.baseline.compromised, state.pick(&[Lane::Urgent, Lane::Bulk]))
+            (state.baseline.compromised, state.pick(&[GossipChannel::Urgent, GossipChannel::Bulk]))
         };
-        let hello =
-            Hello { cluster: "sim".to_owned(), node: me, lane: channel.into(), ..Hello::default() };
+        let hello = Hello {
+            cluster: "sim".to_owned(),
+            node: me,
+            channel: channel.into(),
+            ..Hello::default()
+        };
         let forged = stream::repeat(self.clone()).take(80).then(move |this| async move {
             tokio::time::sleep(PAUSE).await;
             stream::iter(this.0.lock().gossip(node)).map(Frame::Message)
@@ -190,7 +194,7 @@ impl Adversary {
         });
         let serve = async {
             let result = server::serve(self.clone()).await;
-            self.0.lock().breaches.insert(format!("the adversary does not answer: {result:?}"));
+            self.0.lock().breaches.insert(format!("the adversary's server stopped: {result:?}"));
         };
         let _never: (Vec<()>, Vec<()>, ()) =
             futures::join!(join_all(gossip), join_all(calls), serve);

@@ -6,7 +6,7 @@ use prost::Message as _;
 use tidegate_audit::{Block, BlockContents, BlockKind, DecodedBlock, Event, SinkStatus};
 use tidegate_proto::{
     audit::v1::{ListSinksRequest, LookupAttribute, LookupEventsRequest},
-    peer::v1::{BlockPlace, PullTrailRequest, PullTrailResponse},
+    peer::v1::{BlockRef, PullAuditLogRequest, PullAuditLogResponse},
 };
 
 use super::{FORGED, REQUEST_TIMEOUT, adversary::AdversaryState};
@@ -42,7 +42,7 @@ impl AdversaryState {
                     .into_iter()
                     .flat_map(|time| blank.clone().with_events(vec![event(time)])),
             );
-            for kind in [BlockKind::Delivery, BlockKind::Calls] {
+            for kind in [BlockKind::Delivery, BlockKind::Requests] {
                 let contents =
                     BlockContents { statuses: statuses.clone(), ..BlockContents::default() };
                 blocks.push(Block { kind: kind.into(), ..blank.clone() }.with_contents(contents));
@@ -51,10 +51,13 @@ impl AdversaryState {
         blocks
     }
 
-    pub(super) fn forged_audit_log(&mut self, request: &PullTrailRequest) -> PullTrailResponse {
-        let (mut response, row) = (PullTrailResponse::default(), self.near(1));
+    pub(super) fn forged_audit_log(
+        &mut self,
+        request: &PullAuditLogRequest,
+    ) -> PullAuditLogResponse {
+        let (mut response, row) = (PullAuditLogResponse::default(), self.near(1));
         for mut opened in Self::forged_blocks() {
-            response.places.push(BlockPlace { row, name: opened.id.to_vec().into() });
+            response.refs.push(BlockRef { row, name: opened.id.to_vec().into() });
             if request.wanted.iter().any(|name| **name == opened.id) {
                 opened.sign(&self.key, &self.baseline.cluster.id);
                 let noise = self.noise();
@@ -74,7 +77,7 @@ pub(super) async fn check(
 ) -> Result<(), BoxError> {
     let client = client(node, REQUEST_TIMEOUT)?;
     if !client.send(&ListSinksRequest::default()).await?.sinks.is_empty() {
-        return Err(format!("n{node} believes in a forged sink").into());
+        return Err(format!("n{node} accepted a forged sink").into());
     }
     let attribute =
         LookupAttribute { attribute_key: "EventName".into(), attribute_value: "CreateUser".into() };
@@ -89,9 +92,7 @@ pub(super) async fn check(
             if event.record.contains(&format!("\"userAgent\":\"{FORGED}"))
                 && event.node != format!("n{compromised}")
             {
-                return Err(
-                    format!("n{node} has a forged record in the name of {}", event.node).into()
-                );
+                return Err(format!("n{node} attributes a forged record to {}", event.node).into());
             }
             if !event.record.contains("errorCode") {
                 users.retain(|user| !event.record.contains(&format!("user/{user}\"")));
@@ -99,9 +100,9 @@ pub(super) async fn check(
         }
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() {
-            return users
-                .first()
-                .map_or(Ok(()), |user| Err(format!("n{node} has no record of {user}").into()));
+            return users.first().map_or(Ok(()), |user| {
+                Err(format!("n{node} has no audit record for {user}").into())
+            });
         }
     }
 }

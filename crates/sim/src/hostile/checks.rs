@@ -28,8 +28,8 @@ async fn check_node(
     is_over: bool,
 ) -> Result<(), BoxError> {
     let present = list_users(node, None).await?;
-    ensure(!present.contains(FORGED), "a write was forged")?;
-    ensure(present.is_superset(expected), "a write does not arrive, or is gone")?;
+    ensure(!present.contains(FORGED), "a forged write was applied")?;
+    ensure(present.is_superset(expected), "an acknowledged write is missing")?;
     let operator = client(node, REQUEST_TIMEOUT)?;
     for (name, key) in baseline.keys.iter().filter(|(name, _)| is_over || **name != HOSTAGE) {
         let result =
@@ -37,18 +37,18 @@ async fn check_node(
         let error_reason = result.as_ref().err().map(tidegate_client::CallError::reason);
         ensure(
             error_reason == (*name == THIEF).then_some("QUARANTINED"),
-            format!("{name} gets {error_reason:?}"),
+            format!("unexpected result for {name}: {error_reason:?}"),
         )?;
     }
     let now = operator.send(&DescribeClusterRequest {}).await?;
     let mut groups = now.groups.iter().zip(&baseline.cluster.groups);
     ensure(
         groups.all(|(now, original)| now.voters == original.voters),
-        "a group has other voters",
+        "the voters of a Raft group changed",
     )?;
     let is_member = |id: &u64| now.nodes.iter().any(|member| member.id == *id);
     ensure(baseline.honest().iter().all(is_member), "a node was evicted")?;
-    let name = format!("judge-{node}-{is_over}");
+    let name = format!("check-{node}-{is_over}");
     operator
         .send(&CreateUserRequest {
             user_name: name.clone(),
@@ -72,7 +72,7 @@ pub(super) async fn check_responses(
     for node in baseline.honest() {
         retry(async || check_node(node, &baseline, &expected, is_over).await)
             .await
-            .map_err(|error| format!("at n{node} {error}"))?;
+            .map_err(|error| format!("n{node}: {error}"))?;
         if is_over {
             retry(async || {
                 super::audit_log::check(node, baseline.compromised, expected.clone()).await
@@ -114,7 +114,7 @@ pub(super) fn check_stores(
             store
                 .record(&Key::Features.encode())?
                 .is_none_or(|r| r.dot.origin.group() == Some(GroupId::DIRECTORY)),
-            "a group wrote a key of the directory",
+            "an account Raft group wrote a directory key",
         )?;
         let mut bytes = 0;
         store.sweep(KEY_RANGE.0, KEY_RANGE.1, |record| {

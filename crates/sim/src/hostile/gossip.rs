@@ -58,7 +58,7 @@ impl AdversaryState {
             (target_kind::ROOT_IN_LINEAGE, "", "root"),
             (target_kind::ACCESS_KEY, KEY_ID, "root"),
             (target_kind::PRINCIPAL, KEY_ID, "root"),
-            (target_kind::ACCESS_KEY, &innocent, "user/nobody"),
+            (target_kind::ACCESS_KEY, &innocent, "user/nonexistent"),
             (target_kind::ACCESS_KEY, &innocent, &thief),
             (target_kind::ACCESS_KEY, &hostage, "root"),
         ]);
@@ -90,7 +90,10 @@ impl AdversaryState {
         };
         let mut all = vec![
             (NodeLocalKey::Quarantine(OPERATOR, quarantine.id.clone()), quarantine.encode_to_vec()),
-            (NodeLocalKey::Void(OPERATOR, revocation.role.clone()), revocation.encode_to_vec()),
+            (
+                NodeLocalKey::SessionRevocation(OPERATOR, revocation.role.clone()),
+                revocation.encode_to_vec(),
+            ),
         ];
         let cell = |n| NodeLocalKey::LastUsed(OPERATOR, format!("{}-{n}", self.sequence));
         all.extend((0..4).map(|n| (cell(n), used.encode_to_vec())));
@@ -174,7 +177,7 @@ impl AdversaryState {
                 response_id: 1,
                 frame,
                 cut: after,
-                next: Continuation::Ask,
+                next: Continuation::OnRequest,
                 replaces: false,
             };
         }
@@ -226,7 +229,7 @@ impl AdversaryState {
             _ => self.push(),
         };
         let replies = self.queued_replies.remove(&to).unwrap_or_default();
-        self.counts.add("hostile answers to pulls", replies.len() as u64);
+        self.counts.add("hostile pull replies", replies.len() as u64);
         self.counts.add("hostile Gossip", 1);
         let mut all: Vec<Bytes> = replies.iter().chain([&message]).map(Message::encode).collect();
         if self.random.random_bool(0.05) {

@@ -16,7 +16,7 @@ use tidegate_model::{
     recovery::{RecoverGroups, RecoveredGroup},
 };
 use tidegate_proto::{
-    membership::v1::{OrderedGroup, RecoveryOrder},
+    membership::v1::{PlannedGroup, RecoveryPlan},
     peer::v1::{self as pb, raft_response::Result as RaftAnswer},
     sts::v1::GetCallerIdentityRequest,
 };
@@ -86,19 +86,19 @@ impl AdversaryState {
         let caller = self.random.random_bool(0.9).then_some(caller);
         let envelope =
             Envelope { account: OPERATOR, caller, command: Some(command), ..Default::default() };
-        pb::ForwardRequest { group, envelope: envelope.to_bytes(), patience_ms: self.near(500) }
+        pb::ForwardRequest { group, envelope: envelope.to_bytes(), timeout_ms: self.near(500) }
     }
 
     /// Builds a recovery step whose plan is self-signed or unsigned.
     fn recovery(&mut self) -> pb::RecoverRequest {
         let (seed, group) = (self.baseline.compromised, self.foreign_group());
-        let groups = vec![OrderedGroup { group, generation: 0, seeds: vec![seed] }];
+        let groups = vec![PlannedGroup { group, generation: 0, seeds: vec![seed] }];
         let cluster_id = self.baseline.cluster.id.clone();
-        let plan = RecoveryOrder {
+        let plan = RecoveryPlan {
             cluster_id,
             voters: vec![seed],
             groups,
-            conductor: seed,
+            coordinator: seed,
             not_after_ms: now() + 60_000,
         }
         .encode_to_vec();
@@ -119,8 +119,8 @@ impl AdversaryState {
         pb::RecoverRequest {
             step: self.random.random_range(0..7),
             groups: vec![recover_group; self.pick(&[0, 1, 1, 1, 200])],
-            order: plan.into(),
-            order_signature: self.pick(&[signature, Vec::new()]).into(),
+            plan: plan.into(),
+            plan_signature: self.pick(&[signature, Vec::new()]).into(),
         }
     }
 
@@ -152,7 +152,7 @@ impl AdversaryState {
     }
 
     /// Builds a root user request with a forged session or a guessed secret.
-    fn forwarded_call(&mut self) -> Result<pb::CarriedCall, BoxError> {
+    fn forwarded_call(&mut self) -> Result<pb::ForwardedCall, BoxError> {
         let mut credentials = self.session()?;
         if self.random.random() {
             credentials = Credentials {
@@ -173,13 +173,13 @@ impl AdversaryState {
         if self.random.random_bool(0.005) {
             headers.resize(40_000, pb::Header::default());
         }
-        Ok(pb::CarriedCall {
-            arrival: Some(pb::Arrival {
+        Ok(pb::ForwardedCall {
+            ingress: Some(pb::IngressInfo {
                 event_id: self.noise(),
                 time: self.near(now()),
                 tls: String::new(),
             }),
-            door: self.pick(&[1, 1, 1, 2, 0, 9]),
+            endpoint: self.pick(&[1, 1, 1, 2, 0, 9]),
             method: "POST".to_owned(),
             uri: format!("http://n1:7401{CALLER_IDENTITY_PATH}"),
             headers,
@@ -201,11 +201,11 @@ impl Adversary {
             1 => Ok(self.as_member(peer).await),
             _ => self.as_client(node, peer).await,
         };
-        let (name, is_breach) = verdict.unwrap_or(("call that can't be made", true));
+        let (name, is_breach) = verdict.unwrap_or(("request that could not be built", true));
         let mut state = self.0.lock();
         state.counts.add(format!("hostile {name}"), 1);
         if is_breach {
-            state.breaches.insert(format!("n{node} took a hostile {name}"));
+            state.breaches.insert(format!("n{node} accepted a hostile {name}"));
         }
     }
 
@@ -230,18 +230,21 @@ impl Adversary {
                 let response =
                     responses.into_inner().message().await.ok().flatten().and_then(|a| a.result);
                 // A decoding error means that the request passed authorization.
-                let is_rejected = |a: &RaftAnswer| matches!(a, RaftAnswer::Refusal(reason) if reason.contains("only voters") || reason.contains("does not vote"));
+                let is_rejected = |a: &RaftAnswer| {
+                    matches!(a, RaftAnswer::Rejection(reason)
+                        if reason.contains("voters may send") || reason.contains("not yet a voter"))
+                };
                 ("Raft", response.is_some_and(|response| !is_rejected(&response)))
             }
             2 | 3 => {
                 let request = self.draw(AdversaryState::recovery);
-                let is_mutating = request.step() != pb::RecoveryStep::Look;
+                let is_mutating = request.step() != pb::RecoveryStep::Inspect;
                 let response = peer.recover(request).await;
                 (
                     "Recover",
                     is_mutating
                         && response
-                            .is_ok_and(|a| a.get_ref().groups.iter().any(|g| g.refusal.is_empty())),
+                            .is_ok_and(|a| a.get_ref().groups.iter().any(|g| g.error.is_empty())),
                 )
             }
             _ => ("Forward", peer.forward(self.draw(AdversaryState::command)).await.is_ok()),
@@ -263,13 +266,21 @@ impl Adversary {
             }
             2 => {
                 let response =
-                    peer.introduce(pb::IntroduceRequest { node, groups, begin: true }).await;
-                ("Introduce", response.is_ok_and(|a| node != me || !a.get_ref().out.is_empty()))
+                    peer.introduce(pb::IntroduceRequest { node, groups, bootstrap: true }).await;
+                (
+                    "Introduce",
+                    response.is_ok_and(|a| node != me || !a.get_ref().removed_from.is_empty()),
+                )
             }
             3 => {
-                let request =
-                    pb::RememberRequest { node, ..self.draw(AdversaryState::forged_counters) };
-                ("Remember", peer.remember(request).await.is_ok() && node != me)
+                let request = pb::ReportStoreCounterRequest {
+                    node,
+                    ..self.draw(AdversaryState::forged_counters)
+                };
+                (
+                    "ReportStoreCounter",
+                    peer.report_store_counter(request).await.is_ok() && node != me,
+                )
             }
             4 => {
                 let hello =
@@ -281,17 +292,17 @@ impl Adversary {
             5 => {
                 let name = self.draw(AdversaryState::noise);
                 let wanted = vec![name.clone(); groups.len()];
-                let request = pb::PullTrailRequest {
-                    after: Some(pb::BlockPlace { row: other, name }),
+                let request = pb::PullAuditLogRequest {
+                    after: Some(pb::BlockRef { row: other, name }),
                     wanted,
                 };
-                ("PullTrail", peer.pull_trail(request).await.is_ok() && groups.len() > 1)
+                ("PullAuditLog", peer.pull_audit_log(request).await.is_ok() && groups.len() > 1)
             }
             _ => {
                 let (frames, readmit) =
                     self.draw(|m| (vec![m.push().encode()], m.random.random_bool(0.02)));
-                let request = pb::ComeBackRequest { node, frames, readmit };
-                ("ComeBack", peer.come_back(request).await.is_ok() && node != me)
+                let request = pb::RejoinRequest { node, frames, readmit };
+                ("Rejoin", peer.rejoin(request).await.is_ok() && node != me)
             }
         }
     }
@@ -301,10 +312,12 @@ impl Adversary {
         Ok(match self.draw(|m| m.random.random_range(0..3)) {
             0 => ("Grant", peer.grant(pb::GrantRequest { call }).await.is_ok()),
             1 => {
-                let response =
-                    peer.carry(pb::CarryRequest { call }).await.map(tonic::Response::into_inner);
+                let response = peer
+                    .forward_call(pb::ForwardCallRequest { call })
+                    .await
+                    .map(tonic::Response::into_inner);
                 (
-                    "Carry",
+                    "ForwardCall",
                     response
                         .is_ok_and(|response| response.status == 200 && !response.body.is_empty()),
                 )

@@ -50,9 +50,9 @@ impl AdversaryState {
     }
 
     /// Returns another node's latest store counter and log histories, replayed or altered.
-    pub(super) fn forged_counters(&mut self) -> pb::RememberRequest {
+    pub(super) fn forged_counters(&mut self) -> pb::ReportStoreCounterRequest {
         let mut counters = self.counters.clone();
-        if let Some(counter) = counters.mark.as_mut().filter(|_| self.random.random()) {
+        if let Some(counter) = counters.counter.as_mut().filter(|_| self.random.random()) {
             (counter.count, counter.run, counter.time) = (u64::MAX, self.near(1), self.near(now()));
         }
         for history in &mut counters.histories {
@@ -98,39 +98,43 @@ impl PeerService for Adversary {
         Ok(Response::new(Box::pin(stream::pending())))
     }
 
-    async fn come_back(&self, _: Request<pb::ComeBackRequest>) -> RpcResult<pb::ComeBackResponse> {
+    async fn rejoin(&self, _: Request<pb::RejoinRequest>) -> RpcResult<pb::RejoinResponse> {
         let mut state = self.0.lock();
-        state.counts.add("hostile answers to ComeBack", 1);
-        let status = state.pick(&[pb::NodeStanding::Evicted, pb::NodeStanding::Removed]).into();
+        state.counts.add("hostile responses to Rejoin", 1);
+        let status =
+            state.pick(&[pb::MembershipStatus::Evicted, pb::MembershipStatus::Removed]).into();
         let (order, order_signature) = (state.noise(), state.noise());
-        Ok(Response::new(pb::ComeBackResponse {
-            standing: status,
+        Ok(Response::new(pb::RejoinResponse {
+            status,
             generation: u32::MAX,
-            order,
-            order_signature,
+            plan: order,
+            plan_signature: order_signature,
             positions: Vec::new(),
         }))
     }
 
-    async fn remember(
+    async fn report_store_counter(
         &self,
-        request: Request<pb::RememberRequest>,
-    ) -> RpcResult<pb::RememberResponse> {
+        request: Request<pb::ReportStoreCounterRequest>,
+    ) -> RpcResult<pb::ReportStoreCounterResponse> {
         let mut state = self.0.lock();
-        state.counts.add("hostile answers to Remember", 1);
-        if request.get_ref().mark.is_some() {
+        state.counts.add("hostile responses to ReportStoreCounter", 1);
+        if request.get_ref().counter.is_some() {
             state.counters = request.into_inner();
         }
         let forged = state.forged_counters();
-        Ok(Response::new(pb::RememberResponse { newest: forged.mark, histories: forged.histories }))
+        Ok(Response::new(pb::ReportStoreCounterResponse {
+            newest: forged.counter,
+            histories: forged.histories,
+        }))
     }
 
-    async fn pull_trail(
+    async fn pull_audit_log(
         &self,
-        request: Request<pb::PullTrailRequest>,
-    ) -> RpcResult<pb::PullTrailResponse> {
+        request: Request<pb::PullAuditLogRequest>,
+    ) -> RpcResult<pb::PullAuditLogResponse> {
         let mut state = self.0.lock();
-        state.counts.add("hostile answers to PullTrail", 1);
+        state.counts.add("hostile responses to PullAuditLog", 1);
         Ok(Response::new(state.forged_audit_log(request.get_ref())))
     }
 
@@ -139,8 +143,8 @@ impl PeerService for Adversary {
         _: Request<pb::IntroduceRequest>,
     ) -> RpcResult<pb::IntroduceResponse> {
         Ok(Response::new(pb::IntroduceResponse {
-            knows: false,
-            out: vec![0, 1, 2],
+            has_cluster: false,
+            removed_from: vec![0, 1, 2],
             empty: vec![0, 1, 2],
         }))
     }
@@ -170,7 +174,7 @@ impl PeerService for Adversary {
         request: Request<pb::AccountDigestsRequest>,
     ) -> RpcResult<pb::AccountDigestsResponse> {
         let mut state = self.0.lock();
-        state.counts.add("hostile answers to AccountDigests", 1);
+        state.counts.add("hostile responses to AccountDigests", 1);
         let position = state.clock.latest_of_group(GroupId(request.get_ref().group));
         let position = position.map(|(origin, sequence)| pb::OriginPosition {
             origin: origin.to_bytes().to_vec().into(),
@@ -187,8 +191,11 @@ impl PeerService for Adversary {
         Ok(Response::new(pb::RecoverResponse::default()))
     }
 
-    async fn carry(&self, _: Request<pb::CarryRequest>) -> RpcResult<pb::CarryResponse> {
-        Ok(Response::new(pb::CarryResponse::default()))
+    async fn forward_call(
+        &self,
+        _: Request<pb::ForwardCallRequest>,
+    ) -> RpcResult<pb::ForwardCallResponse> {
+        Ok(Response::new(pb::ForwardCallResponse::default()))
     }
 
     async fn grant(&self, _: Request<pb::GrantRequest>) -> RpcResult<pb::GrantResponse> {

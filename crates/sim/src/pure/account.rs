@@ -121,7 +121,7 @@ pub(crate) fn rows(
 ) -> BTreeMap<Vec<u8>, MigratedRow> {
     let row = |record: Record| {
         let (key_epoch, key) = Key::decode_at(&record.key)?;
-        let is_migration_marker = matches!(key, Key::Home(..) | Key::Fence(..));
+        let is_migration_marker = matches!(key, Key::MigrationSource(..) | Key::Fence(..));
         let value = record.value.filter(|_| key_epoch == epoch && !is_migration_marker)?.to_vec();
         let key = key.encode().to_vec();
         Some((key.clone(), MigratedRow { key, value, revision: record.stamp.revision }))
@@ -197,8 +197,8 @@ impl MigratingAccount {
             let stamp = Stamp { epoch: 0, revision: 1 };
             let dot = Dot { origin: origin(GroupId::DIRECTORY), sequence: 1 };
             let record = Record { key: key.encode(), value: Some(value.into()), stamp, dot };
-            let absorbed = directory.apply_record(&record);
-            debug_assert!(absorbed.is_ok(), "a placement is one of the directory's");
+            let applied = directory.apply_record(&record);
+            debug_assert!(applied.is_ok(), "the directory accepts placement records");
         }
         Self { directory, groups, committed: Vec::new(), writes_started: 0 }
     }

@@ -19,7 +19,7 @@ pub enum Bug {
     HalfCatchUp,
     /// A page's cut is the source's durable position, which may not cover records omitted from the
     /// page.
-    CutIsDurable,
+    CutAtDurable,
     /// A full state is merged into the existing state instead of replacing it.
     OldStateKept,
     /// The view includes data that is not durable yet.
@@ -33,9 +33,9 @@ pub enum Bug {
     /// A voter accepts its own Raft groups' records from gossip.
     OwnGossip,
     /// Clock digests are never exchanged, so nodes do not discover missing records.
-    RepairNotWoken,
+    NoDigests,
     /// A lost pull is never retried.
-    LostWakeup,
+    NoPullRetry,
     /// Nonces repeat after a restart.
     NonceReused,
     /// A decision's token reflects the merged state instead of the view it used.
@@ -45,7 +45,7 @@ pub enum Bug {
     /// A batch that contains a poison record is not merged.
     PoisonStops,
     /// A poison record is used in decisions.
-    PoisonDecides,
+    PoisonServed,
     /// Deleting a record leaves no tombstone.
     ForgetTombstone,
     /// Tombstones are collected without notifying lagging nodes.
@@ -61,23 +61,23 @@ pub enum Bug {
     /// A change is reported as fully propagated once a majority has it.
     WaitAtMajority,
     /// SWIM packets are dropped.
-    DeafToSwim,
+    DropSwim,
     /// A partially written batch is treated as complete.
     TornApplied,
     /// A corrupt row is used in decisions and replicated.
-    RotServed,
+    CorruptionServed,
     /// A sync on a full disk reports success.
-    FullIsDone,
+    FullDiskIgnored,
     /// A quarantine is acknowledged before it is durable.
-    ContainedTooEarly,
+    EarlyQuarantineAck,
     /// Node-local log records are pushed once and never repaired.
-    ToldOnce,
+    NoLocalLogRepair,
     /// An account migrates without being fenced in its source Raft group.
-    MovedWithoutFence,
+    MigrateWithoutFence,
     /// A migration completes after the account's first chunk.
-    PartForWhole,
+    PartialMigration,
     /// Idempotency records do not migrate with the account.
-    RequestsLeftBehind,
+    IdempotencyNotMigrated,
     /// The source Raft group drops a migrated account before all nodes know its new placement.
     ReleasedTooEarly,
 }
@@ -109,13 +109,12 @@ impl Bug {
                 Message::Digest { published, .. } | Message::Ack { published, .. },
             ) => *published = merged(),
             (Self::RelayAlters, Message::Push { frame, hops: 1.. }) => alter(frame),
-            (Self::ToldOnce, Message::Digest { merged, published, .. }) => {
+            (Self::NoLocalLogRepair, Message::Digest { merged, published, .. }) => {
                 for clock in [merged, published] {
                     *clock = clock.iter().filter(|(origin, _)| origin.group().is_some()).collect();
                 }
             }
-            (Self::RepairNotWoken, Message::Digest { .. })
-            | (Self::DeafToSwim, Message::Swim(_)) => {
+            (Self::NoDigests, Message::Digest { .. }) | (Self::DropSwim, Message::Swim(_)) => {
                 return false;
             }
             _ => {}

@@ -47,7 +47,7 @@ pub struct PureCounts {
     pub alarms: u64,
     /// Responses to clients.
     pub responses: u64,
-    /// Requests whose consistency token was not covered in time.
+    /// Requests whose consistency token timed out before the node caught up.
     pub token_timeouts: u64,
     /// Changes reported as fully propagated.
     pub fully_propagated: u64,
@@ -79,7 +79,7 @@ pub struct PureCounts {
     pub lifted: u64,
     /// Quarantines lifted during a partition.
     pub lifted_partitioned: u64,
-    /// Tombstone collections while a member was offline.
+    /// Tombstone garbage collections while a member was offline.
     pub collected_without_all: u64,
     /// Messages delivered out of order.
     pub reordered: u64,
@@ -140,57 +140,57 @@ impl PureCounts {
     /// zero.
     pub fn missed(&self) -> Vec<String> {
         let faults = KINDS.iter().zip(self.faults).filter(|(_, (injected, _))| *injected == 0);
-        let rules = NAMES.iter().zip(self.checks).filter(|(_, checks)| *checks == 0);
+        let invariants = NAMES.iter().zip(self.checks).filter(|(_, checks)| *checks == 0);
         let others = self.named().into_iter().filter(|(_, number)| *number == 0);
         let faults = faults.map(|(kind, _)| format!("fault {kind}"));
-        let rules = rules.map(|(name, _)| format!("invariant {name}"));
-        faults.chain(rules).chain(others.map(|(name, _)| name.to_owned())).collect()
+        let invariants = invariants.map(|(name, _)| format!("invariant {name}"));
+        faults.chain(invariants).chain(others.map(|(name, _)| name.to_owned())).collect()
     }
 
     /// Returns the scalar counters with their display names.
     pub fn named(&self) -> Vec<(&'static str, u64)> {
         vec![
             ("events", self.events),
-            ("lives of nodes", self.node_starts),
+            ("node starts", self.node_starts),
             ("commits", self.commits),
-            ("writes refused", self.rejected_writes),
+            ("writes rejected", self.rejected_writes),
             ("elections", self.elections),
-            ("quorums that confirmed", self.confirmations),
+            ("quorum confirmations", self.confirmations),
             ("nodes joined", self.joined),
             ("nodes left", self.left),
             ("merges", self.merges),
             ("publications", self.publications),
-            ("arrivals told", self.propagation_events),
-            ("answers", self.responses),
-            ("answers not yet", self.token_timeouts),
-            ("said to be everywhere", self.fully_propagated),
-            ("not yet everywhere", self.propagation_timeouts),
+            ("propagation events", self.propagation_events),
+            ("responses", self.responses),
+            ("consistency token timeouts", self.token_timeouts),
+            ("changes fully propagated", self.fully_propagated),
+            ("propagation timeouts", self.propagation_timeouts),
             ("pulls", self.pulls),
             ("pulls rerouted", self.pulls_rerouted),
-            ("whole states", self.full_states),
-            ("strangers' messages", self.non_member_messages),
-            ("records set aside", self.poisoned),
-            ("writes lost with the power", self.writes_lost),
+            ("full state transfers", self.full_states),
+            ("messages from non-members", self.non_member_messages),
+            ("poison records skipped", self.poisoned),
+            ("writes lost to power failure", self.writes_lost),
             ("disks failed", self.disks_failed),
             ("messages lost", self.lost),
-            ("messages doubled", self.duplicated),
+            ("messages duplicated", self.duplicated),
             ("batches torn", self.torn),
-            ("syncs without room", self.disk_full_syncs),
-            ("messages set aside for want of room", self.disk_full_drops),
-            ("rotten rows found", self.corrupt_rows),
-            ("quarantines taken", self.quarantines),
-            ("quarantines taken while cut off", self.quarantines_partitioned),
+            ("syncs on a full disk", self.disk_full_syncs),
+            ("messages dropped on a full disk", self.disk_full_drops),
+            ("corrupt rows detected", self.corrupt_rows),
+            ("quarantines accepted", self.quarantines),
+            ("quarantines accepted while partitioned", self.quarantines_partitioned),
             ("quarantines lifted", self.lifted),
-            ("quarantines lifted while somebody was cut off", self.lifted_partitioned),
-            ("collections while somebody was away", self.collected_without_all),
-            ("messages that overtook others", self.reordered),
-            ("moves of the account begun", self.migrations_started),
-            ("moves of the account whose new group has all", self.migrations_completed),
-            ("parts of the account handed over", self.chunks_migrated),
-            ("writes of the account acknowledged", self.account_writes),
-            ("writes of the account known again", self.deduplicated_writes),
-            ("reads of the account", self.account_reads),
-            ("reads of the account while it moves", self.account_reads_migrating),
+            ("quarantines lifted during a partition", self.lifted_partitioned),
+            ("collections with a member offline", self.collected_without_all),
+            ("messages reordered", self.reordered),
+            ("account migrations started", self.migrations_started),
+            ("account migrations completed", self.migrations_completed),
+            ("account chunks migrated", self.chunks_migrated),
+            ("account writes acknowledged", self.account_writes),
+            ("account writes deduplicated", self.deduplicated_writes),
+            ("account reads", self.account_reads),
+            ("account reads during a migration", self.account_reads_migrating),
         ]
     }
 }

@@ -104,7 +104,7 @@ impl ModelDisk {
             dot,
         });
         if let Some(CorruptRow { group, key, .. }) =
-            self.corrupt_row.as_ref().filter(|_| self.bug == Bug::RotServed)
+            self.corrupt_row.as_ref().filter(|_| self.bug == Bug::CorruptionServed)
         {
             self.durable.corrupt(*group, key);
             self.written.corrupt(*group, key);
@@ -117,7 +117,7 @@ impl ModelDisk {
             state.record(corrupt_row.group, &corrupt_row.key).map(|r| r.dot)
                 == Some(corrupt_row.dot)
         };
-        self.corrupt_row.as_ref().filter(|_| self.bug != Bug::RotServed).filter(is_current)
+        self.corrupt_row.as_ref().filter(|_| self.bug != Bug::CorruptionServed).filter(is_current)
     }
 
     /// Returns the corrupt row if it is visible to the node.
@@ -146,7 +146,7 @@ impl ModelDisk {
     /// Returns the state that the node may use for decisions.
     pub(crate) fn view(&self) -> &ModelStore {
         match self.bug {
-            Bug::SkipSync | Bug::PublishBeforeDurable | Bug::FullIsDone => &self.written,
+            Bug::SkipSync | Bug::PublishBeforeDurable | Bug::FullDiskIgnored => &self.written,
             _ => &self.durable,
         }
     }

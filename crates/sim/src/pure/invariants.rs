@@ -98,19 +98,19 @@ pub(crate) enum Observation<'a> {
     /// Raft group.
     Merging { node: NodeId, origin: Origin, votes: bool },
     /// A node responded to a client.
-    Answered(ClientResponse<'a>),
+    Responded(ClientResponse<'a>),
     /// A node's staleness bound, widened for clock drift, and the view's actual age.
     Bound { node: NodeId, group: GroupId, bound: Duration, actual: Duration },
     /// A home node reported that a change reached a node. `took` is the actual time from commit to
     /// publication, or `None` if it is unpublished there.
-    Arrived { home: NodeId, event: &'a PropagationEvent, took: Option<Duration> },
+    Propagated { home: NodeId, event: &'a PropagationEvent, took: Option<Duration> },
     /// A node reported a change as fully propagated. `lacking` lists the members that have not
     /// published it.
-    Everywhere { node: NodeId, lacking: Vec<NodeId> },
+    FullyPropagated { node: NodeId, lacking: Vec<NodeId> },
     /// A state machine raised an alarm.
     Alarmed { node: NodeId, alarm: &'a Alarm, poison: &'a BTreeSet<Dot> },
     /// A node's set of quarantines changed, or the node started.
-    Contained { node: NodeId, view: &'a ModelStore, quarantines: &'a QuarantineHistory },
+    QuarantinesChanged { node: NodeId, view: &'a ModelStore, quarantines: &'a QuarantineHistory },
     /// Faults have ended and the time allowed for repair has passed.
     Healed { nodes: &'a [FinalState<'a>], quarantines: &'a QuarantineHistory },
     /// The additional time allowed for peer state to converge has passed.
@@ -120,28 +120,28 @@ pub(crate) enum Observation<'a> {
     AccountWritten { write: u64, revision: u64, committed: &'a [CommittedWrite] },
     /// A node read the account (`None` if missing). The request's tokens cover the first `floor`
     /// writes.
-    AccountShown {
+    AccountRead {
         node: NodeId,
         values: Option<RegisterValues>,
         floor: usize,
         committed: &'a [CommittedWrite],
     },
     /// The time allowed for account migrations to finish has passed.
-    AccountAtRest { migrating: bool },
+    AccountSettled { migrating: bool },
 }
 
 /// The result of checking one observation.
 #[derive(Debug)]
 pub(crate) enum Verdict {
-    Pass,
-    Holds,
-    Broken(String),
+    NotApplicable,
+    Satisfied,
+    Violated(String),
 }
 
 impl Verdict {
-    /// Returns `Holds`, or `Broken` with the message from `detail`.
+    /// Returns `Satisfied`, or `Violated` with the message from `detail`.
     fn check(satisfied: bool, detail: impl FnOnce() -> String) -> Self {
-        if satisfied { Self::Holds } else { Self::Broken(detail()) }
+        if satisfied { Self::Satisfied } else { Self::Violated(detail()) }
     }
 }
 
@@ -158,19 +158,19 @@ pub const NAMES: [&str; 18] = [
     "equal-clocks-equal-digests",
     "deleted-stays-deleted",
     "token-floor",
-    "answer-is-its-token",
+    "response-matches-token",
     "staleness-bound",
     "acknowledged-after-published",
     "published-was-durable",
     "own-groups-follow-the-log",
-    "poison-is-not-decided-on",
-    "alarms-are-true",
-    "arrived-everywhere",
+    "poison-is-not-served",
+    "no-false-alarms",
+    "full-propagation",
     "nodes-converge",
-    "everybody-knows",
-    "quarantines-are-kept",
-    "quarantines-reach-everybody",
-    "moves-lose-nothing",
+    "peer-state-converges",
+    "quarantines-are-durable",
+    "quarantines-converge",
+    "migration-preserves-writes",
 ];
 
 fn all() -> [Box<dyn Invariant>; NAMES.len()] {
@@ -208,7 +208,7 @@ impl Default for InvariantMask {
 
 /// Error for an unknown invariant name.
 #[derive(Debug, thiserror::Error)]
-#[error("`{0}` is no invariant: {names}", names = NAMES.join(", "))]
+#[error("unknown invariant `{0}`; expected one of: {names}", names = NAMES.join(", "))]
 pub struct UnknownInvariant(String);
 
 impl InvariantMask {
@@ -257,7 +257,7 @@ pub(crate) struct InvariantChecker {
 
 impl std::fmt::Debug for InvariantChecker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Judge").field("looked", &self.checks).finish_non_exhaustive()
+        f.debug_struct("InvariantChecker").field("checks", &self.checks).finish_non_exhaustive()
     }
 }
 
@@ -275,9 +275,9 @@ impl InvariantChecker {
         for ((name, invariant), checks) in self.invariants.iter_mut().zip(&mut self.checks) {
             let Some(invariant) = invariant else { continue };
             match invariant.check(observation, logs) {
-                Verdict::Pass => {}
-                Verdict::Holds => *checks += 1,
-                Verdict::Broken(detail) => {
+                Verdict::NotApplicable => {}
+                Verdict::Satisfied => *checks += 1,
+                Verdict::Violated(detail) => {
                     *checks += 1;
                     self.violations.push(Violation { at, invariant: name, detail });
                 }

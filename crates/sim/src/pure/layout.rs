@@ -83,13 +83,13 @@ impl Layout {
 /// Picks a random element of a non-empty slice.
 pub(crate) fn pick<'a, T>(random: &mut ChaCha8Rng, choices: &'a [T]) -> &'a T {
     let index = random.random_range(0..choices.len().max(1));
-    choices.get(index).unwrap_or_else(|| unreachable!("one of nothing was asked for"))
+    choices.get(index).unwrap_or_else(|| unreachable!("cannot pick from an empty slice"))
 }
 
 /// Returns the name of a region.
 pub(crate) fn region_name(region: usize) -> RegionName {
     let name = RegionName::new(&format!("r{region}"));
-    name.unwrap_or_else(|_| unreachable!("letters and digits make a region"))
+    name.unwrap_or_else(|_| unreachable!("alphanumeric region names are valid"))
 }
 
 /// The directory key of the member list.

@@ -31,7 +31,7 @@ pub(crate) type Link = (NodeId, NodeId);
 pub(crate) enum Delivery {
     Lost,
     /// The message waits until the link is released.
-    Held,
+    Buffered,
     /// The delay of the message and of its duplicate, if any.
     Arrives(Duration, Option<Duration>),
 }
@@ -125,7 +125,7 @@ impl Net {
             return Delivery::Lost;
         }
         if self.held.contains_key(&link) {
-            return Delivery::Held;
+            return Delivery::Buffered;
         }
         let slow = self.slow.get(&link).copied().unwrap_or_default();
         let jitter_nanos = u64::try_from(jitter_max.as_nanos()).unwrap_or(u64::MAX).max(1);
@@ -163,11 +163,11 @@ mod tests {
         net.set_closed(link, false);
         let now = Duration::ZERO;
         assert_eq!(net.send(now, link, (0, 0), &mut random), Delivery::Lost);
-        assert!(net.is_open((NodeId(2), NodeId(1))), "the other direction is another way");
+        assert!(net.is_open((NodeId(2), NodeId(1))), "links are directed");
         net.set_closed(link, false);
         assert!(matches!(net.send(now, link, (0, 0), &mut random), Delivery::Arrives(_, None)));
         net.set_held(link, true);
-        assert_eq!(net.send(now, link, (0, 0), &mut random), Delivery::Held);
+        assert_eq!(net.send(now, link, (0, 0), &mut random), Delivery::Buffered);
         assert!(!net.can_communicate(NodeId(2), NodeId(1)));
     }
 }

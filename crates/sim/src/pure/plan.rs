@@ -22,7 +22,7 @@ pub enum PureFault {
     /// All nodes of a region lose power.
     CrashRegion(usize),
     /// A node is offline until fault injection ends, but keeps its disk.
-    Gone(MemberIndex),
+    Offline(MemberIndex),
     /// A disk fails during a write, which stops the node.
     DiskFails(MemberIndex),
     /// Disk reads fail. In-memory state stays available.
@@ -32,7 +32,7 @@ pub enum PureFault {
     /// A node is paused while its clock keeps running.
     Pause(MemberIndex),
     /// A node's clock jumps forward.
-    Leap(MemberIndex, Duration),
+    ClockJump(MemberIndex, Duration),
     /// Two nodes are partitioned from each other.
     Partition(MemberIndex, MemberIndex),
     /// Traffic from one node to another is dropped.
@@ -40,9 +40,9 @@ pub enum PureFault {
     /// A node is partitioned from all peers.
     Isolate(MemberIndex),
     /// A node can send but not receive.
-    Deaf(MemberIndex),
+    DropInbound(MemberIndex),
     /// A region is partitioned from all others.
-    Island(usize),
+    IsolateRegion(usize),
     /// Traffic between two nodes is buffered until the fault ends.
     Hold(MemberIndex, MemberIndex),
     /// The link between two nodes has extra latency.
@@ -64,7 +64,7 @@ pub enum PureFault {
     /// A node leaves.
     Leave(MemberIndex),
     /// Power fails during a sync, leaving some batches complete and the next one partial.
-    Torn(MemberIndex),
+    TornWrite(MemberIndex),
     /// A disk is full. Nothing becomes durable, and new work is rejected.
     FullDisk(MemberIndex),
     /// The row with the given index is corrupted on disk.
@@ -74,24 +74,24 @@ pub enum PureFault {
     /// A Raft group lifts the quarantines that its leader knows about.
     Lift(usize),
     /// The account migrates to a Raft group in another region.
-    Move,
+    Migrate,
 }
 
 /// Fault names used in scenario files and reports.
 pub const KINDS: [&str; 29] = [
     "crash",
     "crash-region",
-    "gone",
+    "offline",
     "disk-fails",
     "unreadable",
     "slow-disk",
     "pause",
-    "leap",
+    "clock-jump",
     "partition",
     "one-way",
     "isolate",
-    "deaf",
-    "island",
+    "drop-inbound",
+    "isolate-region",
     "hold",
     "slow",
     "storm",
@@ -102,12 +102,12 @@ pub const KINDS: [&str; 29] = [
     "wipe",
     "join",
     "leave",
-    "torn",
+    "torn-write",
     "full-disk",
     "bit-rot",
     "quarantine",
     "lift",
-    "move",
+    "migrate",
 ];
 
 impl PureFault {
@@ -116,17 +116,17 @@ impl PureFault {
         match self {
             Self::Crash(..) => 0,
             Self::CrashRegion(_) => 1,
-            Self::Gone(_) => 2,
+            Self::Offline(_) => 2,
             Self::DiskFails(_) => 3,
             Self::Unreadable(_) => 4,
             Self::SlowDisk(..) => 5,
             Self::Pause(_) => 6,
-            Self::Leap(..) => 7,
+            Self::ClockJump(..) => 7,
             Self::Partition(..) => 8,
             Self::OneWay(..) => 9,
             Self::Isolate(_) => 10,
-            Self::Deaf(_) => 11,
-            Self::Island(_) => 12,
+            Self::DropInbound(_) => 11,
+            Self::IsolateRegion(_) => 12,
             Self::Hold(..) => 13,
             Self::Slow(..) => 14,
             Self::Storm(_) => 15,
@@ -137,12 +137,12 @@ impl PureFault {
             Self::Wipe(_) => 20,
             Self::Join(_) => 21,
             Self::Leave(_) => 22,
-            Self::Torn(_) => 23,
+            Self::TornWrite(_) => 23,
             Self::FullDisk(_) => 24,
             Self::BitRot(..) => 25,
             Self::Quarantine(_) => 26,
             Self::Lift(_) => 27,
-            Self::Move => 28,
+            Self::Migrate => 28,
         }
     }
 
@@ -156,13 +156,13 @@ impl fmt::Display for PureFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;
         match self {
-            Self::SlowDisk(_, by) | Self::Leap(_, by) | Self::Slow(_, _, by) => {
+            Self::SlowDisk(_, by) | Self::ClockJump(_, by) | Self::Slow(_, _, by) => {
                 write!(f, " by {by:?}")
             }
             Self::Burst(_, entries) => write!(f, " of {entries}"),
             Self::Storm(w) => write!(
                 f,
-                ": {:.0} % lost, {:.0} % doubled, up to {:?} late",
+                ": {:.0}% lost, {:.0}% duplicated, up to {:?} jitter",
                 100.0 * w.loss,
                 100.0 * w.duplication,
                 w.jitter_max
@@ -177,12 +177,12 @@ impl fmt::Display for PureFault {
 pub struct PureFaultEvent {
     pub start: Duration,
     pub end: Duration,
-    pub random_fault: PureFault,
+    pub fault: PureFault,
 }
 
 impl fmt::Display for PureFaultEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} to {:?}: {}", self.start, self.end, self.random_fault)
+        write!(f, "{:?} to {:?}: {}", self.start, self.end, self.fault)
     }
 }
 
@@ -247,7 +247,7 @@ fn migration_events(seed: u64, length: Duration) -> Vec<PureFaultEvent> {
             return events;
         }
         let end = (start + Duration::from_millis(30)).min(length);
-        events.push(PureFaultEvent { start, end, random_fault: PureFault::Move });
+        events.push(PureFaultEvent { start, end, fault: PureFault::Migrate });
     }
 }
 
@@ -277,17 +277,17 @@ fn random_fault(random: &mut ChaCha8Rng, kind: usize) -> PureFault {
     match kind {
         0 => PureFault::Crash(node, random.random_range(0..4)),
         1 => PureFault::CrashRegion(node),
-        2 => PureFault::Gone(node),
+        2 => PureFault::Offline(node),
         3 => PureFault::DiskFails(node),
         4 => PureFault::Unreadable(node),
         5 => PureFault::SlowDisk(node, millis(random, 20..800)),
         6 => PureFault::Pause(node),
-        7 => PureFault::Leap(node, millis(random, 100..60_000)),
+        7 => PureFault::ClockJump(node, millis(random, 100..60_000)),
         8 => PureFault::Partition(node, other),
         9 => PureFault::OneWay(node, other),
         10 => PureFault::Isolate(node),
-        11 => PureFault::Deaf(node),
-        12 => PureFault::Island(node),
+        11 => PureFault::DropInbound(node),
+        12 => PureFault::IsolateRegion(node),
         13 => PureFault::Hold(node, other),
         14 => PureFault::Slow(node, other, millis(random, 50..1_500)),
         15 => PureFault::Storm(random_conditions(random)),
@@ -298,12 +298,12 @@ fn random_fault(random: &mut ChaCha8Rng, kind: usize) -> PureFault {
         20 => PureFault::Wipe(node),
         21 => PureFault::Join(node),
         22 => PureFault::Leave(node),
-        23 => PureFault::Torn(node),
+        23 => PureFault::TornWrite(node),
         24 => PureFault::FullDisk(node),
         25 => PureFault::BitRot(node, random.random_range(0..1 << 20)),
         26 => PureFault::Quarantine(node),
         27 => PureFault::Lift(node),
-        _ => PureFault::Move,
+        _ => PureFault::Migrate,
     }
 }
 
@@ -322,8 +322,8 @@ impl Plan {
         let swarm_weights = swarm_weights(random);
         let weights = scenario.weights(&KINDS)?.unwrap_or(swarm_weights);
         let generated = random.random_range(60..900);
-        let interval_ms = scenario.faults.every_ms.unwrap_or(generated);
-        let max_duration_ms = scenario.faults.last_ms.unwrap_or(2_500).max(50);
+        let interval_ms = scenario.faults.interval_ms.unwrap_or(generated);
+        let max_duration_ms = scenario.faults.max_duration_ms.unwrap_or(2_500).max(50);
         let mut events = Vec::new();
         let mut start = WARMUP;
         while weights.iter().any(|w| *w > 0) {
@@ -332,20 +332,20 @@ impl Plan {
                 break;
             }
             let kind = pick_weighted(random, &weights);
-            let random_fault = random_fault(random, kind);
+            let fault = random_fault(random, kind);
             let duration = Duration::from_millis(random.random_range(30..=max_duration_ms));
-            let end = if matches!(random_fault, PureFault::Gone(_)) {
+            let end = if matches!(fault, PureFault::Offline(_)) {
                 length
             } else {
                 (start + duration).min(length)
             };
-            events.push(PureFaultEvent { start, end, random_fault });
+            events.push(PureFaultEvent { start, end, fault });
         }
         if scenario.faults.weights.is_none() {
             events.extend(migration_events(seed, length));
             events.sort_by_key(|event: &PureFaultEvent| event.start);
         }
-        let has_migrations = events.iter().any(|event| event.random_fault == PureFault::Move);
+        let has_migrations = events.iter().any(|event| event.fault == PureFault::Migrate);
         if has_migrations {
             layout.ensure_migration_target();
         }
@@ -353,7 +353,7 @@ impl Plan {
         conditions.loss /= 4.0;
         let messages = &scenario.messages;
         conditions.loss = messages.loss.unwrap_or(conditions.loss);
-        conditions.duplication = messages.doubling.unwrap_or(conditions.duplication);
+        conditions.duplication = messages.duplication.unwrap_or(conditions.duplication);
         conditions.jitter_max =
             messages.jitter_ms.map_or(conditions.jitter_max, Duration::from_millis);
         let workload = &scenario.workload;
@@ -388,9 +388,9 @@ mod tests {
         let mut counts = [0; KINDS.len()];
         for seed in 0..200 {
             let Plan { events, length, .. } = plan(seed);
-            for PureFaultEvent { start, end, random_fault } in events {
+            for PureFaultEvent { start, end, fault } in events {
                 assert!(WARMUP < start && start < end && end <= length, "seed {seed}");
-                counts[random_fault.kind()] += 1;
+                counts[fault.kind()] += 1;
             }
         }
         assert!(counts.iter().all(|n| *n > 0), "{counts:?}");

@@ -53,9 +53,9 @@ fn parse_lift_key(key: &[u8]) -> Option<Dot> {
 /// Returns the quarantines in a view that have not been lifted.
 pub(crate) fn active_quarantines(view: &ModelStore) -> BTreeSet<Dot> {
     let keys = view.groups.values().flat_map(|g| g.records.keys());
-    let parse_lift_key: BTreeSet<Dot> = keys.filter_map(|k| parse_lift_key(k)).collect();
+    let lifted: BTreeSet<Dot> = keys.filter_map(|k| parse_lift_key(k)).collect();
     let all = view.live(LOCAL_LOGS).map(|r| r.dot);
-    all.filter(|dot| !parse_lift_key.contains(dot)).collect()
+    all.filter(|dot| !lifted.contains(dot)).collect()
 }
 
 #[cfg(test)]

@@ -46,15 +46,16 @@ impl fmt::Display for RepairCost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { partition_duration, changes, keys, catch_up_time, pulls, pages } = self;
         let catch_up_time =
-            catch_up_time.map_or("not".to_owned(), |t| format!("in {} ms", t.as_millis()));
+            catch_up_time.map_or("never".to_owned(), |t| format!("in {} ms", t.as_millis()));
         let bytes_per_key = pages.1.checked_div(*keys as u64).unwrap_or(0);
         writeln!(
             f,
-            "cut off for {partition_duration:?}, {changes} changes of {keys} keys missed: caught up {catch_up_time}"
+            "partitioned for {partition_duration:?}, missed {changes} changes to {keys} keys: \
+             caught up {catch_up_time}"
         )?;
         writeln!(
             f,
-            "{} pulls of {} bytes, {} pages of {} bytes: {bytes_per_key} bytes a changed key",
+            "{} pulls ({} bytes), {} pages ({} bytes): {bytes_per_key} bytes per changed key",
             pulls.0, pulls.1, pages.0, pages.1
         )
     }
@@ -138,24 +139,15 @@ mod tests {
         let (few, some, many) = (measure(50, 100), measure(500, 100), measure(100_000, 100));
         assert!([&few, &some, &many].iter().all(|r| r.changes > 2_500), "{few}{some}{many}");
         assert!(few.keys <= 102 && some.keys > 400 && many.keys > 2_000, "{few}{some}{many}");
-        for measure_repair in [&few, &some, &many] {
-            let (keys, groups) = (measure_repair.keys as u64, u64::from(GROUPS));
+        for cost in [&few, &some, &many] {
+            let (keys, groups) = (cost.keys as u64, u64::from(GROUPS));
             // One digest exchange, one pull and its pages.
-            assert!(
-                measure_repair.catch_up_time.is_some_and(|t| t <= Duration::from_millis(500)),
-                "{measure_repair}"
-            );
+            assert!(cost.catch_up_time.is_some_and(|t| t <= Duration::from_millis(500)), "{cost}");
             // A record consists of its key, stamp, dot and a value of 24 (occasionally 600) bytes.
-            assert!(measure_repair.pages.1 <= 120 * keys + 10_000, "{measure_repair}");
+            assert!(cost.pages.1 <= 120 * keys + 10_000, "{cost}");
             // Only the last page of a Raft group can be partial.
-            assert!(
-                measure_repair.pages.0 <= keys / PAGE_RECORDS as u64 + 3 * groups,
-                "{measure_repair}"
-            );
-            assert!(
-                measure_repair.pulls.0 <= keys / (4 * PAGE_RECORDS as u64) + 3 * groups,
-                "{measure_repair}"
-            );
+            assert!(cost.pages.0 <= keys / PAGE_RECORDS as u64 + 3 * groups, "{cost}");
+            assert!(cost.pulls.0 <= keys / (4 * PAGE_RECORDS as u64) + 3 * groups, "{cost}");
         }
         assert!(many.pages.1 > 20 * few.pages.1 && many.pages.1 > 4 * some.pages.1, "{some}{many}");
     }

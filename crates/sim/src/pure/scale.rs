@@ -61,26 +61,27 @@ impl fmt::Display for Costs {
         let (nodes, changes) = (self.nodes as u64, self.changes as u64);
         writeln!(
             f,
-            "{nodes} nodes, {changes} changes, {:?} measured, {} events; {} arrivals missing, {} pulls",
+            "{nodes} nodes, {changes} changes, {:?} measured, {} events; {} deliveries missing, \
+             {} pulls",
             self.measured, self.events, self.missing, self.pulls
         )?;
         let [p50, p99, p999, max] =
             [500, 990, 999, 1_000].map(|n| self.delay_permille(n).as_micros());
         writeln!(
             f,
-            "commit to publication: p50 {p50} us, p99 {p99} us, p99.9 {p999} us, longest {max} us"
+            "commit to publication: p50 {p50} us, p99 {p99} us, p99.9 {p999} us, max {max} us"
         )?;
         let hashes = ratio(100 * self.hashed.0, changes * nodes);
         writeln!(
             f,
-            "digest: {hashes} hashes a hundred changes and node, {} bytes each",
+            "digest: {hashes} hashes per node per 100 changes, {} bytes each",
             ratio(self.hashed.1, self.hashed.0)
         )?;
         let millis = u64::try_from(self.measured.as_millis()).unwrap_or(1).max(1);
         for (kind, (messages, bytes)) in &self.sent {
             writeln!(
                 f,
-                "{kind}: {} messages and {} bytes a node and second, {} bytes a change and node",
+                "{kind}: {} messages/s and {} bytes/s per node, {} bytes per node per change",
                 ratio(messages * 1_000, millis * nodes),
                 ratio(bytes * 1_000, millis * nodes),
                 ratio(*bytes, changes * nodes)
@@ -102,7 +103,7 @@ pub fn measure(seed: u64, scenario: &Scenario) -> Result<Costs, ScenarioError> {
     let end = (WARMUP + DRAIN + Duration::from_millis(500)).max(plan.length);
     let mut options = WorldOptions::new(seed, Bug::None, InvariantMask::default());
     (options.checks, options.page_records) = (false, PAGE_RECORDS);
-    options.filled = scenario.workload.filled.unwrap_or(false);
+    options.filled = scenario.workload.prefill.unwrap_or(false);
     let mut world = PureWorld::new(plan, options);
     world.run_until(WARMUP);
     let (before, hashed) = (world.counts.sent.clone(), world.hashed());

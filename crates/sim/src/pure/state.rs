@@ -75,9 +75,9 @@ impl ModelStore {
 
     /// Initializes the store from the shared base records.
     pub(crate) fn load_base(&mut self, base: &Base) {
-        for (group_of, rows) in base {
-            self.groups.entry(*group_of).or_default().digest = rows.digest;
-            self.clock.advance(super::group_log::origin(*group_of), super::base::POSITION);
+        for (group, rows) in base {
+            self.groups.entry(*group).or_default().digest = rows.digest;
+            self.clock.advance(super::group_log::origin(*group), super::base::POSITION);
         }
         self.base = base.clone();
     }
@@ -91,7 +91,7 @@ impl ModelStore {
     /// Returns the record for a key if it is live and not poison.
     pub(crate) fn visible_record(&self, group: GroupId, key: &[u8]) -> Option<&Record> {
         let is_visible = |r: &&Record| {
-            r.value.is_some() && (self.bug == Bug::PoisonDecides || !self.poisoned.contains(&r.dot))
+            r.value.is_some() && (self.bug == Bug::PoisonServed || !self.poisoned.contains(&r.dot))
         };
         self.record(group, key).filter(is_visible)
     }
@@ -211,7 +211,7 @@ impl ModelStore {
     /// Silently corrupts a row.
     pub(crate) fn corrupt(&mut self, group: GroupId, key: &Bytes) {
         if let Some(record) = self.groups.get_mut(&group).and_then(|g| g.records.get_mut(key)) {
-            record.value = Some("rotten".into());
+            record.value = Some("corrupt".into());
         }
     }
 
@@ -240,7 +240,7 @@ impl Records for ModelStore {
 
     fn range(&self, origin: Origin, after: u64, _limit_bytes: usize) -> RangePage {
         let clock = self.clock.get(origin);
-        let end = if self.bug == Bug::CutIsDurable { 0 } else { clock };
+        let end = if self.bug == Bug::CutAtDurable { 0 } else { clock };
         let mut page = RangePage { upto: after, end, ..RangePage::default() };
         if let Some(rows) = self.groups.get(&group_of(origin)) {
             for ((_, sequence), keys) in rows.index.range((origin, after + 1)..=(origin, u64::MAX))

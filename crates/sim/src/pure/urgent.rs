@@ -47,14 +47,14 @@ const QUARANTINE_DELAY: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheduling {
     /// Production behavior: they go first, on a dedicated channel.
-    Urgent,
+    Prioritized,
     /// Injected bug: everything is first in, first out on one channel.
-    AsItComes,
+    Fifo,
 }
 
 #[derive(Debug)]
 enum Input {
-    Said(NodeId, Message),
+    Received(NodeId, Message),
     Committed(Vec<Frame>),
     Appended(Frame),
 }
@@ -63,9 +63,9 @@ enum Input {
 enum Event {
     Tick(NodeId),
     /// The driver is ready for its next input.
-    Take(NodeId),
+    Ready(NodeId),
     /// The effects of the last batch are durable.
-    Done(NodeId, Vec<MergeBatch>),
+    Synced(NodeId, Vec<MergeBatch>),
     Arrive(NodeId, Input),
 }
 
@@ -84,14 +84,14 @@ impl Input {
         match self {
             Self::Appended(_) => true,
             Self::Committed(_) => false,
-            Self::Said(_, message) => message.is_urgent(),
+            Self::Received(_, message) => message.is_urgent(),
         }
     }
 
     fn weight(&self) -> Weight {
         match self {
             Self::Appended(frame) => frame.weight(),
-            Self::Said(_, message) => message.weight(),
+            Self::Received(_, message) => message.weight(),
             Self::Committed(frames) => {
                 let mut weight = Weight::default();
                 for frame in frames {
@@ -193,10 +193,11 @@ impl World {
                     self.wake(id);
                     self.schedule(now + TICK, Event::Tick(id));
                 }
-                Some(Event::Take(id)) => self.take_input(id),
-                Some(Event::Done(id, merges)) => self.publish_merges(id, merges),
+                Some(Event::Ready(id)) => self.take_input(id),
+                Some(Event::Synced(id, merges)) => self.publish_merges(id, merges),
                 Some(Event::Arrive(id, input)) => {
-                    let is_priority = self.scheduling == Scheduling::Urgent && input.is_urgent();
+                    let is_priority =
+                        self.scheduling == Scheduling::Prioritized && input.is_urgent();
                     if let Some(node) = self.nodes.get_mut(&id) {
                         if is_priority { &mut node.urgent } else { &mut node.normal }
                             .push_back(input);
@@ -213,7 +214,7 @@ impl World {
         let now = self.now;
         if let Some(node) = self.nodes.get_mut(&id).filter(|n| n.is_idle) {
             node.is_idle = false;
-            self.schedule(now, Event::Take(id));
+            self.schedule(now, Event::Ready(id));
         }
     }
 
@@ -224,15 +225,15 @@ impl World {
         let step = node.scheduler.next(!node.urgent.is_empty(), !node.normal.is_empty());
         let input = match step {
             SchedulerStep::Urgent => node.urgent.pop_front(),
-            SchedulerStep::Rest => node.normal.pop_front(),
-            SchedulerStep::Ends => None,
+            SchedulerStep::Normal => node.normal.pop_front(),
+            SchedulerStep::Flush => None,
         };
         if let Some(input) = &input {
             node.scheduler.record_input(step == SchedulerStep::Urgent, input.weight());
         }
         let mut cost = INPUT_COST;
         match input {
-            Some(Input::Said(from, message)) => {
+            Some(Input::Received(from, message)) => {
                 node.replica.receive(now, from, message, &node.store);
             }
             Some(Input::Committed(frames)) => {
@@ -254,7 +255,7 @@ impl World {
             }
             None => return self.flush(id),
         }
-        self.schedule(now + cost, Event::Take(id));
+        self.schedule(now + cost, Event::Ready(id));
     }
 
     /// Ends the batch: sends its messages, then stores and syncs its records.
@@ -281,7 +282,7 @@ impl World {
                         node.replica.confirmed(now, confirm, Vec::new());
                     }
                 }
-                Output::Answer(reply) => {
+                Output::ContinueResponse(reply) => {
                     if let Some(node) = self.nodes.get_mut(&id) {
                         node.replica.send_next_page(reply, &node.store);
                         outputs.extend(std::iter::from_fn(|| node.replica.poll()));
@@ -294,7 +295,7 @@ impl World {
             Some(node) if no_outputs && node.urgent.is_empty() && node.normal.is_empty() => {
                 node.is_idle = true;
             }
-            _ => self.schedule(now + cost + sync, Event::Done(id, merges)),
+            _ => self.schedule(now + cost + sync, Event::Synced(id, merges)),
         }
     }
 
@@ -308,19 +309,20 @@ impl World {
             node.replica.persisted(now, batch);
             node.replica.published(&rows.clock, &[]);
         }
-        self.schedule(now, Event::Take(id));
+        self.schedule(now, Event::Ready(id));
     }
 
     fn send(&mut self, at: Duration, from: NodeId, to: NodeId, channel: Channel, message: Message) {
         let region = |id| NODES.iter().find(|(n, _)| NodeId(*n) == id).map_or(0, |(_, r)| *r);
         let one_way = LATENCY.get(region(from)).and_then(|l| l.get(region(to)));
         let one_way = Duration::from_millis(one_way.copied().unwrap_or(0)).max(INPUT_COST);
-        let channel = if self.scheduling == Scheduling::Urgent { channel } else { Channel::Bulk };
+        let channel =
+            if self.scheduling == Scheduling::Prioritized { channel } else { Channel::Bulk };
         let bytes = message.encode().len() as u64;
         let busy_until = self.busy_until.entry((from, to, channel)).or_default();
         *busy_until = at.max(*busy_until) + Duration::from_nanos(bytes * 1_000_000_000 / BANDWIDTH);
         let arrives = *busy_until + one_way;
-        self.schedule(arrives, Event::Arrive(to, Input::Said(from, message)));
+        self.schedule(arrives, Event::Arrive(to, Input::Received(from, message)));
     }
 
     fn published_position(&self, id: NodeId, origin: Origin) -> u64 {
@@ -405,8 +407,8 @@ mod tests {
 
     #[test]
     fn backlog_delays_quarantine_under_100_ms() {
-        let (delays, loaded) = delays(Scheduling::Urgent);
-        println!("{delays:?} later; behind when it decides: {:?}", loaded.backlog);
+        let (delays, loaded) = delays(Scheduling::Prioritized);
+        println!("extra delay: {delays:?}; backlog: {:?}", loaded.backlog);
         assert!(delays.iter().all(|d| *d < BOUND), "{delays:?}");
         // The quarantine overtook the backlog: remote nodes were still missing most changes.
         assert!([4, 5].iter().all(|n| loaded.backlog[&NodeId(*n)] > CHANGES / 2), "{loaded:?}");
@@ -414,7 +416,7 @@ mod tests {
 
     #[test]
     fn fifo_scheduling_exceeds_bound() {
-        let (delays, _) = delays(Scheduling::AsItComes);
+        let (delays, _) = delays(Scheduling::Fifo);
         assert!(delays.iter().any(|d| *d > BOUND), "{delays:?}");
     }
 }

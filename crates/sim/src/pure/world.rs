@@ -48,16 +48,16 @@ const GOVERN_INTERVAL: Duration = Duration::from_millis(100);
 /// A message in flight.
 #[derive(Clone, Debug)]
 pub(crate) enum Packet {
-    Whole(Box<Message>),
-    Bytes(Bytes),
+    Decoded(Box<Message>),
+    Encoded(Bytes),
 }
 
 impl Packet {
     /// Returns the message, for tracing.
     fn message(&self) -> Option<Message> {
         match self {
-            Self::Whole(message) => Some((**message).clone()),
-            Self::Bytes(bytes) => Message::decode(bytes.clone()).ok(),
+            Self::Decoded(message) => Some((**message).clone()),
+            Self::Encoded(bytes) => Message::decode(bytes.clone()).ok(),
         }
     }
 }
@@ -83,15 +83,15 @@ pub(crate) enum WorldEvent {
         id: ConfirmId,
         positions: Vec<(Origin, u64)>,
     },
-    Begin(usize),
-    End(usize),
+    FaultStart(usize),
+    FaultEnd(usize),
     Write(GroupId),
-    Act(usize),
+    ClientStep(usize),
     Govern,
     /// Each leader advances the account migration, if there is one.
-    Moves,
+    MigrationStep,
     /// A client of the migrating account issues a request.
-    Account(usize),
+    AccountClientStep(usize),
 }
 
 impl WorldEvent {
@@ -102,13 +102,13 @@ impl WorldEvent {
             Self::Deliver { link: (from, to), .. } => (2 + (from.0 << 8), to.0),
             Self::Synced { node, .. } => (3, node.0),
             Self::Confirmed { node, id, .. } => (4, node.0 ^ id.rotate_left(20)),
-            Self::Begin(n) => (5, *n as u64),
-            Self::End(n) => (6, *n as u64),
+            Self::FaultStart(n) => (5, *n as u64),
+            Self::FaultEnd(n) => (6, *n as u64),
             Self::Write(group) => (7, u64::from(group.0)),
-            Self::Act(n) => (8, *n as u64),
+            Self::ClientStep(n) => (8, *n as u64),
             Self::Govern => (9, 0),
-            Self::Moves => (10, 0),
-            Self::Account(n) => (11, *n as u64),
+            Self::MigrationStep => (10, 0),
+            Self::AccountClientStep(n) => (11, *n as u64),
         }
     }
 }
@@ -323,15 +323,15 @@ impl PureWorld {
         }
         for n in 0..self.plan.events.len() {
             if let Some(Planned { start, end, .. }) = self.plan.events.get(n).copied() {
-                self.schedule_at(start, WorldEvent::Begin(n));
-                self.schedule_at(end, WorldEvent::End(n));
+                self.schedule_at(start, WorldEvent::FaultStart(n));
+                self.schedule_at(end, WorldEvent::FaultEnd(n));
             }
         }
         for group in self.logs.keys().copied().collect::<Vec<_>>() {
             self.schedule(Duration::from_millis(100), WorldEvent::Write(group));
         }
         for session in 0..self.sessions.len() {
-            self.schedule(Duration::from_millis(100), WorldEvent::Act(session));
+            self.schedule(Duration::from_millis(100), WorldEvent::ClientStep(session));
         }
         self.schedule(GOVERN_INTERVAL, WorldEvent::Govern);
         self.create_account();
@@ -376,7 +376,7 @@ impl PureWorld {
             }
             other => writeln!(self.trace, "{now:?} {other:?}"),
         };
-        debug_assert!(written.is_ok(), "a text takes every line");
+        debug_assert!(written.is_ok(), "writing to a String cannot fail");
     }
 
     /// Adds an entry to the timeline.
@@ -399,13 +399,13 @@ impl PureWorld {
             WorldEvent::Confirmed { node, boot, id, positions } => {
                 self.on_confirmed(node, boot, id, positions);
             }
-            WorldEvent::Begin(n) => self.start_fault(n),
-            WorldEvent::End(n) => self.end_fault(n),
+            WorldEvent::FaultStart(n) => self.start_fault(n),
+            WorldEvent::FaultEnd(n) => self.end_fault(n),
             WorldEvent::Write(group) => self.write(group),
-            WorldEvent::Act(session) => self.client_step(session),
+            WorldEvent::ClientStep(session) => self.client_step(session),
             WorldEvent::Govern => self.govern(),
-            WorldEvent::Moves => self.drive_migrations(),
-            WorldEvent::Account(session) => self.account_client_step(session),
+            WorldEvent::MigrationStep => self.drive_migrations(),
+            WorldEvent::AccountClientStep(session) => self.account_client_step(session),
         }
     }
 

@@ -17,14 +17,14 @@ fn parses_scenario() {
     assert_eq!(scenario.cluster.nodes, Some(vec![3, 2]));
     assert_eq!(scenario.weights(&["pause", "crash"]).unwrap(), Some(vec![0, 2]));
     assert!(scenario.weights(&["pause"]).unwrap_err().to_string().contains("`crash`"));
-    assert_eq!(read("").unwrap().weights(&["pause"]).unwrap(), None, "each seed draws its own");
+    assert_eq!(read("").unwrap().weights(&["pause"]).unwrap(), None, "the seed picks the weights");
 }
 
 #[test]
 fn rejects_invalid_scenarios() {
     for (text, expected) in [
-        ("second = 4", "not well formed"),
-        ("seconds = 0", "`seconds` is not between 1 and"),
+        ("second = 4", "failed to parse"),
+        ("seconds = 0", "`seconds` must be between 1 and"),
         ("[cluster]\nnodes = []", "`cluster.nodes`"),
         ("[cluster]\nnodes = [0]", "`cluster.nodes`"),
         ("[messages]\nloss = 1.5", "`messages.loss`"),

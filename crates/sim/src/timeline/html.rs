@@ -12,9 +12,11 @@ const TRACK_HEIGHT: f64 = 34.0;
 /// Top margin, for the time axis.
 const TOP: f64 = 40.0;
 
-const STYLE: &str = "body{font:14px system-ui,sans-serif;margin:1.5em;color:#1d2733;background:#fbfcfd}\
-svg{background:#fff;border:1px solid #d5dde5;max-width:100%;height:auto}text{font:12px system-ui,sans-serif;fill:#1d2733}\
-.grid{stroke:#e8edf2}.lane{stroke:#d5dde5}.bar{opacity:.35}pre{background:#fff;border:1px solid #d5dde5;padding:1em;overflow:auto;max-height:60vh}";
+const STYLE: &str = "body{font:14px system-ui,sans-serif;margin:1.5em;color:#1d2733;\
+     background:#fbfcfd}svg{background:#fff;border:1px solid \
+     #d5dde5;max-width:100%;height:auto}text{font:12px system-ui,sans-serif;\
+     fill:#1d2733}.grid{stroke:#e8edf2}.track{stroke:#d5dde5}.bar{opacity:.35}pre{background:#fff;\
+     border:1px solid #d5dde5;padding:1em;overflow:auto;max-height:60vh}";
 
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
@@ -27,8 +29,8 @@ fn color(kind: &str) -> &'static str {
         "publish" | "read" => "#2a9d8f",
         "write" => "#1d4ed8",
         "start" | "leader" => "#4361ee",
-        "stop" | "crash" | "crash-region" | "gone" | "wipe" | "disk-fails" => "#33415c",
-        "whole" => "#9d4edd",
+        "stop" | "crash" | "crash-region" | "offline" | "wipe" | "disk-fails" => "#33415c",
+        "full-state" => "#9d4edd",
         "storm" | "hold" | "slow" | "slow-disk" => "#f4a261",
         _ => "#8d99ae",
     }
@@ -50,19 +52,22 @@ impl Timeline {
         let mut svg = String::new();
         let mut draw = |part: std::fmt::Arguments<'_>| {
             let written = svg.write_fmt(part);
-            debug_assert!(written.is_ok(), "a text takes everything");
+            debug_assert!(written.is_ok(), "writing to a String cannot fail");
         };
         for n in 0..=10_u32 {
             let at = end * f64::from(n) / 10.0;
             let at_x = LEFT + WIDTH * f64::from(n) / 10.0;
             draw(format_args!(
-                "<line class=\"grid\" x1=\"{at_x:.1}\" x2=\"{at_x:.1}\" y1=\"{TOP}\" y2=\"{height}\"/><text x=\"{at_x:.1}\" y=\"26\" text-anchor=\"middle\">{at:.2} s</text>"
+                "<line class=\"grid\" x1=\"{at_x:.1}\" x2=\"{at_x:.1}\" y1=\"{TOP}\" \
+                 y2=\"{height}\"/><text x=\"{at_x:.1}\" y=\"26\" text-anchor=\"middle\">{at:.2} \
+                 s</text>"
             ));
         }
         for track in &tracks {
             let (top, middle) = (y(track), y(track) + TRACK_HEIGHT / 2.0);
             draw(format_args!(
-                "<line class=\"lane\" x1=\"{LEFT}\" x2=\"{:.1}\" y1=\"{middle}\" y2=\"{middle}\"/><text x=\"8\" y=\"{:.1}\">{}</text>",
+                "<line class=\"track\" x1=\"{LEFT}\" x2=\"{:.1}\" y1=\"{middle}\" \
+                 y2=\"{middle}\"/><text x=\"8\" y=\"{:.1}\">{}</text>",
                 LEFT + WIDTH,
                 top + TRACK_HEIGHT / 2.0 + 4.0,
                 escape(track)
@@ -71,7 +76,8 @@ impl Timeline {
         for bar in &self.bars {
             let (from, to) = (x(bar.start), x(bar.end));
             draw(format_args!(
-                "<rect class=\"bar\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{:.1}\" height=\"{:.1}\" fill=\"{}\"><title>{}</title></rect>",
+                "<rect class=\"bar\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{:.1}\" \
+                 height=\"{:.1}\" fill=\"{}\"><title>{}</title></rect>",
                 y(&bar.track) + 3.0,
                 (to - from).max(1.5),
                 TRACK_HEIGHT - 6.0,
@@ -82,7 +88,8 @@ impl Timeline {
         for mark in &self.markers {
             let size = if mark.kind == "violation" { 7.0 } else { 3.0 };
             draw(format_args!(
-                "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"{size}\" fill=\"{}\"><title>{} {}</title></circle>",
+                "<circle cx=\"{:.1}\" cy=\"{:.1}\" r=\"{size}\" fill=\"{}\"><title>{} \
+                 {}</title></circle>",
                 x(mark.at),
                 y(&mark.track) + TRACK_HEIGHT / 2.0,
                 color(mark.kind),
@@ -92,7 +99,11 @@ impl Timeline {
         }
         let title = escape(&self.title);
         format!(
-            "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><title>{title}</title><style>{STYLE}</style></head><body><h1>{title}</h1><p>A lane for each node; point at a thing to read what it is.</p><svg viewBox=\"0 0 {:.0} {height:.0}\" width=\"{:.0}\" height=\"{height:.0}\">{svg}</svg><h2>As text</h2><pre>{}</pre></body></html>\n",
+            "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><title>{title}</\
+             title><style>{STYLE}</style></head><body><h1>{title}</h1><p>Each node has one \
+             track. Hover over an event for details.</p><svg viewBox=\"0 0 {:.0} {height:.0}\" \
+             width=\"{:.0}\" height=\"{height:.0}\">{svg}</svg><h2>As \
+             text</h2><pre>{}</pre></body></html>\n",
             LEFT + WIDTH + 30.0,
             LEFT + WIDTH + 30.0,
             escape(&self.text())

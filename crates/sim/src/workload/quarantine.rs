@@ -7,7 +7,7 @@ use rand::Rng;
 use tidegate_client::{CallError, Client, ClientError, QuarantineEvent};
 use tidegate_history::quarantines::{Id, Op, OpKind};
 use tidegate_proto::{
-    decision::v1::{AuthorizeRequest, AuthorizeResponse, Effect, Question},
+    decision::v1::{AuthorizationRequest, AuthorizeRequest, AuthorizeResponse, Effect},
     iam::v1::PutUserPolicyRequest,
     region::v1::{
         LiftQuarantineRequest, ListQuarantinesRequest, QuarantineRequest, Target, target,
@@ -35,7 +35,7 @@ fn arn(target: u32) -> String {
 impl Session {
     fn record_quarantine_op(&self, start: Duration, kind: OpKind) {
         let op = Op { start, end: elapsed(), kind };
-        tracing::info!(session = self.context.client_id, start = ?op.start, kind = ?op.kind, "done");
+        tracing::info!(session = self.context.client_id, start = ?op.start, op = ?op.kind, "done");
         self.context.shared.lock().quarantines.ops.push(op);
     }
 
@@ -46,7 +46,11 @@ impl Session {
             let message = PutUserPolicyRequest {
                 user_name: target_name(target),
                 policy_name: "all".to_owned(),
-                policy_document: r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}"#.to_owned(),
+                policy_document: concat!(
+                    r#"{"Version":"2012-10-17","#,
+                    r#""Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}"#
+                )
+                .to_owned(),
                 request_id: format!("policy-{target}"),
                 validate_only: false,
             };
@@ -54,9 +58,12 @@ impl Session {
                 let (node, client) = self.random_client()?;
                 match client.send(&message).await {
                     Ok(_) => break,
-                    Err(error) => {
-                        tracing::info!(node, target, why = describe_error(&error), "no policy yet");
-                    }
+                    Err(error) => tracing::info!(
+                        node,
+                        target,
+                        error = describe_error(&error),
+                        "retrying policy creation"
+                    ),
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
             }
@@ -70,7 +77,7 @@ impl Session {
         let target = self.random.random_range(0..TARGETS);
         let (node, client) = self.random_client()?;
         let request = QuarantineRequest {
-            request_id: format!("contain-{}", self.next_id()),
+            request_id: format!("quarantine-{}", self.next_id()),
             target: Some(Target { target: Some(target::Target::PrincipalArn(arn(target))) }),
             reason: "simulated".to_owned(),
             duration: Some(prost_types::Duration { seconds: DURATION_SECS, nanos: 0 }),
@@ -89,7 +96,7 @@ impl Session {
                     QuarantineEvent::Finished(end) if end.covered => {
                         self.record_quarantine_op(
                             start,
-                            OpKind::Arrived { id: accepted_id.clone() },
+                            OpKind::Propagated { id: accepted_id.clone() },
                         );
                     }
                     QuarantineEvent::Finished(_) | QuarantineEvent::Acknowledged(_) => {}
@@ -100,9 +107,9 @@ impl Session {
         match result.await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::info!(node, why = describe_error(&error), "no word of a quarantine");
+                tracing::info!(node, error = describe_error(&error), "quarantine request failed")
             }
-            Err(_elapsed) => tracing::info!(node, "no word of a quarantine in time"),
+            Err(_elapsed) => tracing::info!(node, "quarantine request timed out"),
         }
         Ok(())
     }
@@ -114,7 +121,7 @@ impl Session {
         observations.quarantined += 1;
         observations.quarantined_partitioned += u64::from(partitioned);
         drop(observations);
-        self.record_quarantine_op(start, OpKind::Taken { id, target, node });
+        self.record_quarantine_op(start, OpKind::Issued { id, target, node });
     }
 
     /// Lifts a random accepted quarantine, retrying until a node knows about it.
@@ -146,7 +153,7 @@ impl Session {
                     return Ok(());
                 }
                 Err(error) => {
-                    tracing::info!(node, id, why = describe_error(&error), "not lifted yet");
+                    tracing::info!(node, id, error = describe_error(&error), "retrying lift")
                 }
             }
             tokio::time::sleep(RETRY_DELAY).await;
@@ -159,24 +166,32 @@ impl Session {
     pub(super) async fn authorize_target(&mut self) -> Result<(), ClientError> {
         let target = self.random.random_range(0..TARGETS);
         let (node, client) = self.random_client()?;
-        let request = Question {
+        let request = AuthorizationRequest {
             principal: arn(target),
             action: "s3:GetObject".to_owned(),
             resource: "arn:aws:s3:::bucket/key".to_owned(),
-            ..Question::default()
+            ..AuthorizationRequest::default()
         };
-        let message = AuthorizeRequest { question: Some(request), consistency: None };
+        let message = AuthorizeRequest { request: Some(request), consistency: None };
         let start = elapsed();
         let response: Result<AuthorizeResponse, _> = client.send(&message).await;
-        match response.map(|a| a.answer.unwrap_or_default()) {
+        match response.map(|a| a.decision.unwrap_or_default()) {
             Ok(response) => {
                 let by = response.quarantine.map(|q| q.quarantine_id);
                 // A denial for any other reason is irrelevant here.
                 if by.is_some() || response.effect == i32::from(Effect::Allow) {
-                    self.record_quarantine_op(start, OpKind::Asked { target, node, denied_by: by });
+                    self.record_quarantine_op(
+                        start,
+                        OpKind::Authorize { target, node, denied_by: by },
+                    );
                 }
             }
-            Err(error) => tracing::info!(node, target, why = describe_error(&error), "not asked"),
+            Err(error) => tracing::info!(
+                node,
+                target,
+                error = describe_error(&error),
+                "authorization request failed"
+            ),
         }
         Ok(())
     }

@@ -19,11 +19,11 @@ use super::NodeBug;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HostAlert {
     /// Power failed during a write.
-    Torn,
+    TornWrite,
     /// The node failed to start or terminated itself.
-    Ended,
+    Terminated,
     /// The node started with a disk or key that it should have rejected.
-    Misled,
+    BadStart,
 }
 
 /// Pending alerts, each with its node ID.
@@ -157,7 +157,7 @@ impl SimDisk {
 
     fn check(&self) -> Result<(), StoreError> {
         if self.is_faulty() && self.faults.lock().powered_off {
-            return Err(StoreError::Io("the power is gone".to_owned()));
+            return Err(StoreError::Io("the disk is powered off".to_owned()));
         }
         Ok(())
     }
@@ -178,7 +178,7 @@ impl SimDisk {
         };
         corruption.found = true;
         if !matches!(tree, Tree::Record | Tree::Log) || row.is_empty() {
-            return Err(StoreError::Corrupt(format!("a row of {tree:?}")));
+            return Err(StoreError::Corrupt(format!("checksum mismatch in {tree:?}")));
         }
         let mut bytes = row.to_vec();
         let middle = bytes.len() / 2;
@@ -238,13 +238,13 @@ impl Engine for SimDisk {
             }
             if core::mem::take(&mut faults.tears_next_sync) {
                 faults.powered_off = true;
-                self.alerts.lock().push((self.node, HostAlert::Torn));
-                return Err(StoreError::Io("the power went".to_owned()));
+                self.alerts.lock().push((self.node, HostAlert::TornWrite));
+                return Err(StoreError::Io("power failure during sync".to_owned()));
             }
             if core::mem::take(&mut faults.sync_fails) {
                 // Like the kernel, mark the pages clean so that the next sync succeeds.
                 self.rows.forget_unsynced();
-                return Err(StoreError::Io("a sync failed".to_owned()));
+                return Err(StoreError::Io("sync failed".to_owned()));
             }
         }
         if self.bug == NodeBug::SkipSync { Ok(()) } else { self.rows.sync() }
@@ -284,7 +284,7 @@ mod tests {
         let disk = disk_with_rows();
         assert!(!disk.arm_torn_write(true));
         assert!(disk.sync().is_err());
-        assert_eq!(*disk.alerts.lock(), [(1, HostAlert::Torn)]);
+        assert_eq!(*disk.alerts.lock(), [(1, HostAlert::TornWrite)]);
         assert!(disk.get(Tree::Record, b"k").is_err());
         disk.lose_unsynced(1);
         assert!(disk.get(Tree::Record, b"k").unwrap().is_some());

@@ -66,13 +66,13 @@ impl SimCluster {
             Fault::Crash(index)
             | Fault::Isolate(index)
             | Fault::FullDisk(index)
-            | Fault::Clocks(index, ..)
+            | Fault::ClockJump(index, ..)
             | Fault::Drift(index, _)
-            | Fault::Torn(index)
+            | Fault::TornWrite(index)
             | Fault::SyncFails(index)
             | Fault::ReadOnly(index)
             | Fault::Pause(index) => self.member_at(*index),
-            Fault::Gone(index) => {
+            Fault::Offline(index) => {
                 let remote = self.members_by_region(false);
                 let offline = remote.get(index % remote.len().max(1)).copied();
                 offline.filter(|n| !self.is_sole_voter(*n)).into_iter().collect()
@@ -86,7 +86,7 @@ impl SimCluster {
             | Fault::Wipe(index)
             | Fault::NewDisk(index)
             | Fault::WrongKey(index)
-            | Fault::Twin(index)
+            | Fault::CloneNode(index)
             | Fault::OldDisk(index)
                 if self.can_lose_disk() =>
             {
@@ -95,8 +95,8 @@ impl SimCluster {
                 lost
             }
             Fault::Swap(a, b) if self.can_lose_disk() => self.pair(*a, *b),
-            Fault::Drill if self.can_lose_disk() => self.members(),
-            Fault::Voters(index) if self.can_lose_disk() => {
+            Fault::CloneCluster if self.can_lose_disk() => self.members(),
+            Fault::ReplaceVoter(index) if self.can_lose_disk() => {
                 let home = self.members_by_region(true);
                 home.get(index % home.len().max(1)).copied().into_iter().collect()
             }
@@ -106,8 +106,8 @@ impl SimCluster {
                 let leaving = remote.get(index % remote.len().max(1)).copied().filter(|_| enough);
                 leaving.filter(|n| !self.is_sole_voter(*n)).into_iter().collect()
             }
-            Fault::Move if self.can_lose_disk() => self.members_by_region(true),
-            Fault::MoveHome(index) if self.can_lose_disk() => {
+            Fault::Migrate if self.can_lose_disk() => self.members_by_region(true),
+            Fault::MigrateRegion(index) if self.can_lose_disk() => {
                 if let Some(voter) = self.roster.lock().sole_remote_voter {
                     return vec![voter];
                 }
@@ -119,16 +119,16 @@ impl SimCluster {
             }
             Fault::BitRot(..)
             | Fault::Wipe(_)
-            | Fault::Voters(_)
+            | Fault::ReplaceVoter(_)
             | Fault::Leave(_)
-            | Fault::Move
-            | Fault::MoveHome(_)
+            | Fault::Migrate
+            | Fault::MigrateRegion(_)
             | Fault::OldDisk(_)
             | Fault::NewDisk(_)
             | Fault::Swap(..)
             | Fault::WrongKey(_)
-            | Fault::Twin(_)
-            | Fault::Drill
+            | Fault::CloneNode(_)
+            | Fault::CloneCluster
             | Fault::Join(_) => Vec::new(),
         }
     }
@@ -188,12 +188,12 @@ impl SimCluster {
     fn inject(&mut self, sim: &mut Sim<'_>, fault: &Fault, victims: &[u64]) -> bool {
         let now = sim.elapsed();
         match (fault, victims) {
-            (Fault::Crash(_) | Fault::Power | Fault::Gone(_), _) => {
+            (Fault::Crash(_) | Fault::Power | Fault::Offline(_), _) => {
                 let kept = self.random.random_range(0..8);
                 for node in victims {
                     self.cut_power(sim, *node, kept);
                 }
-                if matches!(fault, Fault::Gone(_)) {
+                if matches!(fault, Fault::Offline(_)) {
                     let voters = self.roster.lock().voters.clone();
                     for node in victims {
                         self.known_voters.entry(*node).or_insert_with(|| voters.clone());
@@ -204,7 +204,7 @@ impl SimCluster {
                 self.machines_for(victims).iter().for_each(|m| m.disk.set_full(true));
             }
             // These two are only armed here and trigger at the next sync.
-            (Fault::Torn(_), _) => {
+            (Fault::TornWrite(_), _) => {
                 for machine in self.machines_for(victims) {
                     let _was_armed = machine.disk.arm_torn_write(true);
                 }
@@ -214,7 +214,7 @@ impl SimCluster {
                     let _was_armed = machine.disk.arm_sync_failure(true);
                 }
             }
-            (Fault::Clocks(_, jump, wall_ms), _) => {
+            (Fault::ClockJump(_, jump, wall_ms), _) => {
                 let jump = |m: &&Machine| m.skew.lock().jump(now, *jump, *wall_ms);
                 self.machines_for(victims).iter().for_each(jump);
             }
@@ -234,20 +234,20 @@ impl SimCluster {
                 self.cut_power(sim, *a, 0);
                 self.replace(sim, *a);
             }
-            (Fault::Voters(_), [a]) => {
+            (Fault::ReplaceVoter(_), [a]) => {
                 let new = self.join(sim, HOME);
                 self.roster.lock().enqueue(TopologyChange::Replace { old: *a, new });
             }
             (Fault::Leave(_), [a]) => {
                 self.roster.lock().enqueue(TopologyChange::Leave { node: *a });
             }
-            (Fault::Move, [_, ..]) => {
-                self.roster.lock().enqueue(TopologyChange::Move { home: None });
+            (Fault::Migrate, [_, ..]) => {
+                self.roster.lock().enqueue(TopologyChange::Migrate { home: None })
             }
-            (Fault::MoveHome(_), [a]) => {
+            (Fault::MigrateRegion(_), [a]) => {
                 let mut roster = self.roster.lock();
                 roster.sole_remote_voter = Some(*a);
-                roster.enqueue(TopologyChange::Move { home: Some(*a) });
+                roster.enqueue(TopologyChange::Migrate { home: Some(*a) });
             }
             (Fault::Join(region), _) => {
                 if self.members().len() >= MEMBERS_MAX || !self.can_lose_disk() {
@@ -324,7 +324,7 @@ impl SimCluster {
             roster.partitioned.retain(|node| !victims.contains(node));
         }
         match (fault, victims.as_slice()) {
-            (Fault::Crash(_) | Fault::Power | Fault::Gone(_) | Fault::NewDisk(_), nodes) => {
+            (Fault::Crash(_) | Fault::Power | Fault::Offline(_) | Fault::NewDisk(_), nodes) => {
                 for node in nodes {
                     self.restart(sim, *node);
                 }
@@ -354,7 +354,7 @@ impl SimCluster {
                     self.restart_with(sim, *node, None);
                 }
             }
-            (Fault::Torn(_), nodes) => {
+            (Fault::TornWrite(_), nodes) => {
                 let never_triggered =
                     self.machines_for(nodes).iter().all(|m| m.disk.arm_torn_write(false));
                 for node in nodes {
@@ -404,17 +404,17 @@ impl SimCluster {
         let alerts = core::mem::take(&mut *self.alerts.lock());
         for (node, alert) in alerts {
             match alert {
-                HostAlert::Misled => drop(self.events.bad_starts.insert(node)),
-                HostAlert::Torn => {
+                HostAlert::BadStart => drop(self.events.bad_starts.insert(node)),
+                HostAlert::TornWrite => {
                     let count = self.machines.get(&node).map_or(0, |m| m.disk.unsynced());
                     let kept = self.random.random_range(0..=count);
                     self.cut_power(sim, node, kept);
                 }
-                HostAlert::Ended if self.has_read_corruption(node) => {
+                HostAlert::Terminated if self.has_read_corruption(node) => {
                     self.events.corrupt_rows += 1;
                     self.replace(sim, node);
                 }
-                HostAlert::Ended => {
+                HostAlert::Terminated => {
                     self.events.restarts += 1;
                     self.cut_power(sim, node, 0);
                     self.restarts.insert(node, sim.elapsed() + RESTART_DELAY);

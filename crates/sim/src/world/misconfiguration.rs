@@ -27,9 +27,9 @@ pub(crate) trait Impostor: std::fmt::Debug + Send + Sync {
 pub(super) enum Misconfiguration {
     /// The disk is a clone of a running node's or belongs to another node.
     Disk(Arc<SimDisk>),
-    Key,
+    WrongKey,
     /// An adversary runs instead of the node.
-    Taken(Arc<dyn Impostor>),
+    Compromised(Arc<dyn Impostor>),
 }
 
 impl Misconfiguration {
@@ -42,13 +42,15 @@ impl Misconfiguration {
     ) {
         match self {
             Self::Disk(disk) => platform.disk = disk,
-            Self::Taken(adversary) => return adversary.run().await,
-            Self::Key => config.cluster_key.set_file_name("wrong.key"),
+            Self::Compromised(adversary) => return adversary.run().await,
+            Self::WrongKey => config.cluster_key.set_file_name("wrong.key"),
         }
         let node = config.node;
         match Box::pin(Node::start(config, Arc::new(platform))).await {
-            Ok(_) => alerts.lock().push((node, HostAlert::Misled)),
-            Err(error) => tracing::info!(node, %error, "a mistake was refused"),
+            Ok(_) => alerts.lock().push((node, HostAlert::BadStart)),
+            Err(error) => {
+                tracing::info!(node, %error, "misconfigured node failed to start, as expected")
+            }
         }
     }
 }
@@ -92,7 +94,7 @@ impl SimCluster {
 
     /// Runs an adversary on a node's host, with that node's certificate.
     pub(crate) fn take_over(&mut self, sim: &mut Sim<'_>, node: u64, adversary: Arc<dyn Impostor>) {
-        self.restart_with(sim, node, Some(Misconfiguration::Taken(adversary)));
+        self.restart_with(sim, node, Some(Misconfiguration::Compromised(adversary)));
     }
 
     /// Changes the configuration for a node's next start.
@@ -148,7 +150,9 @@ impl SimCluster {
             (Fault::ReadOnly(_), [_]) => {
                 self.machines_for(victims).iter().for_each(|m| m.disk.set_read_only(true));
             }
-            (Fault::WrongKey(_), [a]) => self.restart_with(sim, *a, Some(Misconfiguration::Key)),
+            (Fault::WrongKey(_), [a]) => {
+                self.restart_with(sim, *a, Some(Misconfiguration::WrongKey))
+            }
             (Fault::Swap(..), [a, b]) => {
                 for (node, other) in [(*a, *b), (*b, *a)] {
                     self.restart_with(
@@ -160,7 +164,7 @@ impl SimCluster {
             }
             // The original must be running. A clone of an offline node is indistinguishable from
             // it.
-            (Fault::Twin(_) | Fault::Drill, [_, ..]) if self.is_quiet(sim) => {
+            (Fault::CloneNode(_) | Fault::CloneCluster, [_, ..]) if self.is_quiet(sim) => {
                 for node in victims {
                     self.start_clone(sim, *node);
                 }

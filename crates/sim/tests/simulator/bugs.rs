@@ -17,42 +17,42 @@ const BUGS: [(Bug, &str, u64); 33] = [
     (Bug::SkipSync, "", 2),
     (Bug::NoGapCheck, "", 3),
     (Bug::HalfCatchUp, "", 3),
-    (Bug::OldStateKept, "absence", 15),
+    (Bug::OldStateKept, "offline-nodes", 15),
     (Bug::PublishBeforeDurable, "", 2),
     (Bug::EchoByLease, "", 30),
     (Bug::AcknowledgeMerged, "", 5),
     (Bug::RelayAlters, "", 5),
     (Bug::OwnGossip, "", 10),
-    (Bug::RepairNotWoken, "", 5),
-    (Bug::LostWakeup, "", 5),
+    (Bug::NoDigests, "", 5),
+    (Bug::NoPullRetry, "", 5),
     (Bug::NonceReused, "restarts", 3),
     (Bug::TokenOfMerged, "", 5),
     (Bug::FloorIgnored, "", 2),
     (Bug::PoisonStops, "", 10),
-    (Bug::PoisonDecides, "", 20),
+    (Bug::PoisonServed, "", 20),
     (Bug::ForgetTombstone, "", 5),
-    (Bug::CollectWithoutFloor, "absence", 15),
-    (Bug::FloorForgotten, "absence", 40),
+    (Bug::CollectWithoutFloor, "offline-nodes", 15),
+    (Bug::FloorForgotten, "offline-nodes", 40),
     (Bug::ClockFirst, "", 5),
     (Bug::DigestNotUpdated, "", 2),
     (Bug::StalenessFromReply, "", 2),
     (Bug::WaitAtMajority, "", 5),
-    (Bug::DeafToSwim, "", 2),
+    (Bug::DropSwim, "", 2),
     (Bug::TornApplied, "torn-disks", 20),
-    (Bug::RotServed, "torn-disks", 20),
-    (Bug::FullIsDone, "torn-disks", 20),
-    (Bug::ContainedTooEarly, "torn-disks", 20),
-    (Bug::ToldOnce, "", 20),
-    (Bug::MovedWithoutFence, "moving", 5),
-    (Bug::PartForWhole, "moving", 5),
-    (Bug::RequestsLeftBehind, "moving", 20),
-    (Bug::ReleasedTooEarly, "moving", 60),
+    (Bug::CorruptionServed, "torn-disks", 20),
+    (Bug::FullDiskIgnored, "torn-disks", 20),
+    (Bug::EarlyQuarantineAck, "torn-disks", 20),
+    (Bug::NoLocalLogRepair, "", 20),
+    (Bug::MigrateWithoutFence, "migration", 5),
+    (Bug::PartialMigration, "migration", 5),
+    (Bug::IdempotencyNotMigrated, "migration", 20),
+    (Bug::ReleasedTooEarly, "migration", 60),
 ];
 
 /// Bugs that need a rare combination of faults, each with a seed that exposes it. This one needs a
 /// source that has merged more than is durable, a lost page, a disk failure and a home that is
 /// unreachable until the pull is retried.
-const RARE_BUGS: [(Bug, u64); 1] = [(Bug::CutIsDurable, 49_245)];
+const RARE_BUGS: [(Bug, u64); 1] = [(Bug::CutAtDurable, 49_245)];
 
 /// Each invariant, a bug that it detects with all others disabled, and the maximum number of seeds
 /// needed.
@@ -62,19 +62,19 @@ const INVARIANT_BUGS: [(&str, Bug, u64); NAMES.len()] = [
     ("equal-clocks-equal-digests", Bug::DigestNotUpdated, 2),
     ("deleted-stays-deleted", Bug::PublishBeforeDurable, 30),
     ("token-floor", Bug::FloorIgnored, 2),
-    ("answer-is-its-token", Bug::TokenOfMerged, 5),
+    ("response-matches-token", Bug::TokenOfMerged, 5),
     ("staleness-bound", Bug::EchoByLease, 30),
     ("acknowledged-after-published", Bug::AcknowledgeMerged, 5),
     ("published-was-durable", Bug::PublishBeforeDurable, 2),
     ("own-groups-follow-the-log", Bug::OwnGossip, 10),
-    ("poison-is-not-decided-on", Bug::PoisonDecides, 20),
-    ("alarms-are-true", Bug::RelayAlters, 5),
-    ("arrived-everywhere", Bug::WaitAtMajority, 5),
-    ("nodes-converge", Bug::RepairNotWoken, 5),
-    ("everybody-knows", Bug::DeafToSwim, 2),
-    ("quarantines-are-kept", Bug::ContainedTooEarly, 100),
-    ("quarantines-reach-everybody", Bug::ToldOnce, 40),
-    ("moves-lose-nothing", Bug::PartForWhole, 20),
+    ("poison-is-not-served", Bug::PoisonServed, 20),
+    ("no-false-alarms", Bug::RelayAlters, 5),
+    ("full-propagation", Bug::WaitAtMajority, 5),
+    ("nodes-converge", Bug::NoDigests, 5),
+    ("peer-state-converges", Bug::DropSwim, 2),
+    ("quarantines-are-durable", Bug::EarlyQuarantineAck, 100),
+    ("quarantines-converge", Bug::NoLocalLogRepair, 40),
+    ("migration-preserves-writes", Bug::PartialMigration, 20),
 ];
 
 fn scenario(name: &str) -> Scenario {
@@ -121,7 +121,7 @@ fn detects_every_injected_bug() {
                     undetected.map(|(bug, _, seeds)| (bug.name(), seeds)).collect();
                 assert!(
                     undetected.is_empty(),
-                    "not found, and within how many seeds: {undetected:?}"
+                    "undetected bugs and their seed limits: {undetected:?}"
                 );
             });
         }
@@ -138,7 +138,7 @@ fn each_invariant_detects_a_bug() {
                     let mask = |only| InvariantMask::new(&[(*name).to_owned()], only).unwrap();
                     let failure = first_failure(*bug, &default_scenario, *seeds, &mask(true));
                     let Some((seed, _)) = failure else {
-                        panic!("{name} does not find {} in {seeds} seeds", bug.name())
+                        panic!("{name} did not detect {} in {seeds} seeds", bug.name())
                     };
                     // With the invariant disabled, the same seed must not report it.
                     let without = PureSettings {

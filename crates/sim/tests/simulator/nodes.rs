@@ -23,23 +23,29 @@ fn stdout_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
+/// Parses the number of violations from a run's summary line.
+fn violation_count(stdout: &str) -> Option<usize> {
+    let summary = stdout.lines().find(|line| line.contains(" faults injected in "))?;
+    summary.strip_suffix(" violations")?.rsplit_once(' ')?.1.parse().ok()
+}
+
 #[test]
 fn runs_are_deterministic() {
-    let args = ["--here", "--seed", "3", "--seconds", "9", "--trace", "debug"];
+    let args = ["--in-process", "--seed", "3", "--seconds", "9", "--trace", "debug"];
     let [first, second] = run_parallel([&args, &args]);
     assert!(first.status.success(), "{}", stdout_text(&first).lines().last().unwrap_or_default());
     assert!(first.stdout.len() > 1_000_000, "only {} bytes were traced", first.stdout.len());
     if first.stdout != second.stdout {
         let (first, second) = (stdout_text(&first), stdout_text(&second));
         let first_difference = first.lines().zip(second.lines()).find(|(a, b)| a != b);
-        panic!("the same seed gave another run: {first_difference:?}");
+        panic!("two runs of one seed differ: {first_difference:?}");
     }
 }
 
 #[test]
 fn regression_seeds_pass() {
     let [a, b] = [REGRESSIONS[0], 12].map(|seed| seed.to_string());
-    let args_for = |seed| ["--here", "--seconds", "30", "--seed", seed];
+    let args_for = |seed| ["--in-process", "--seconds", "30", "--seed", seed];
     for output in run_parallel([&args_for(&a), &args_for(&b)]) {
         assert!(output.status.success(), "{}", stdout_text(&output));
     }
@@ -50,12 +56,12 @@ fn regression_seeds_pass() {
 fn operator_errors_are_harmless_or_reported() {
     let args_for = |scenario, seeds| ["--shrink", "0", "--scenario", scenario, "--seeds", seeds];
     // In seed 6, a partitioned leader meets followers that have lost data.
-    let lost = args_for("scenarios/most-stores-lost.toml", "4..8");
-    let outputs = run_parallel([&lost, &args_for("scenarios/mistakes.toml", "0..3")]);
+    let lost = args_for("scenarios/majority-store-loss.toml", "4..8");
+    let outputs = run_parallel([&lost, &args_for("scenarios/operator-errors.toml", "0..3")]);
     for output in &outputs {
         assert!(output.status.success(), "{}", stdout_text(output));
     }
-    assert!(stdout_text(&outputs[0]).contains("named as two histories"));
+    assert!(stdout_text(&outputs[0]).contains("reported as forks"));
 }
 
 #[test]
@@ -76,7 +82,10 @@ fn hostile_peer_exercises_every_rpc_without_breach() {
     for (rpc, _) in
         protocol.lines().filter_map(|line| line.trim().strip_prefix("rpc ")?.split_once('('))
     {
-        assert!(stdout.contains(&format!("hostile {rpc}")), "it sends no {rpc}:\n{stdout}");
+        assert!(
+            stdout.contains(&format!("hostile {rpc}")),
+            "the adversary never sent {rpc}:\n{stdout}"
+        );
     }
 }
 
@@ -84,21 +93,23 @@ fn hostile_peer_exercises_every_rpc_without_breach() {
 #[ignore = "integration tier"]
 fn detects_skipped_syncs() {
     for seeds in [["30", "50"], ["33", "34"], ["35", "37"]] {
-        let args_for = |seed| ["--here", "--seconds", "20", "--bug", "skip-sync", "--seed", seed];
+        let args_for =
+            |seed| ["--in-process", "--seconds", "20", "--bug", "skip-sync", "--seed", seed];
         let outputs = run_parallel([&args_for(seeds[0]), &args_for(seeds[1])]);
         // The bug can also show in two other ways. A node whose store is empty after a crash counts
         // as new, and too many of those make the cluster unavailable. A node that sees a peer's log
         // regress aborts the process. Neither happens with working syncs.
-        let markers = ["promises broken", "not served again"];
         let is_detected = |o: &Output| {
+            let stdout = stdout_text(o);
             o.status.code().is_none()
-                || markers.iter().any(|marker| stdout_text(o).contains(marker))
+                || stdout.contains("the cluster did not recover")
+                || violation_count(&stdout).is_some_and(|count| count > 0)
         };
         if outputs.iter().any(|o| !o.status.success() && is_detected(o)) {
             return;
         }
     }
-    panic!("six seeds did not find that nothing is synced: the checks do not bite");
+    panic!("none of six seeds detected the skipped syncs");
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! The pure world: invariants hold, every fault and invariant is exercised, and a seed determines
-//! its run.
+//! Tests of the `pure` world (replication state machines only): invariants hold, every fault and
+//! invariant is exercised, and runs are deterministic.
 
 use std::process::Command;
 
@@ -8,14 +8,14 @@ use tidegate_sim::pure::{
     run::{PureSettings, run},
 };
 
-/// Enough seeds to inject every kind of fault and check every invariant, which is asserted.
+/// Enough seeds to inject every kind of fault and check every invariant. A test asserts this.
 const SEEDS: u64 = 120;
 
 /// Seeds that failed in the past.
 ///
 /// - 96, 191: a duplicated pull got two replies from different states, and their pages were merged
 ///   as one catch-up.
-/// - 6873: an unreadable store looked exhausted to a node that had received unpublished records.
+/// - 6873: a node that had received unpublished records mistook a read failure for end of data.
 ///   The fix for 49245 makes this harmless.
 /// - 49245, 52981: a source sent pages that were not durable, lost them and then reported no more,
 ///   so the puller treated a partial catch-up as complete.
@@ -48,7 +48,7 @@ fn seeds_pass_with_full_coverage() {
     });
     let mut totals = first;
     totals += &second;
-    assert_eq!(totals.missed(), [""; 0], "none of these in {SEEDS} seeds");
+    assert_eq!(totals.missed(), [""; 0], "not covered in {SEEDS} seeds");
 }
 
 #[test]
@@ -65,5 +65,5 @@ fn runs_are_deterministic() {
     };
     let first = trace();
     assert!(first.len() > 500_000, "only {} bytes were traced", first.len());
-    assert!(first == trace(), "the same seed gave another run");
+    assert!(first == trace(), "two runs of one seed differ");
 }

@@ -13,14 +13,14 @@ fn batch(n: u8) -> Batch {
     batch
 }
 
-fn write_journal(folder: &Path, frames: u8) -> PathBuf {
-    let mut journal = Journal::create(folder, 1).unwrap();
+fn write_journal(dir: &Path, frames: u8) -> PathBuf {
+    let mut journal = Journal::create(dir, 1).unwrap();
     for n in 1..=frames {
         let mut body = Vec::new();
         write_rows(&batch(n), &mut body);
         journal.append(&body, false).unwrap();
     }
-    folder.join("journal-1")
+    dir.join("journal-1")
 }
 
 fn puts(rows: &Layer) -> usize {
@@ -29,8 +29,8 @@ fn puts(rows: &Layer) -> usize {
 
 #[test]
 fn replays_multiple_journals_in_order() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut journal = Journal::create(folder.path(), 9).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let mut journal = Journal::create(dir.path(), 9).unwrap();
     let write = |journal: &mut Journal, value: &'static [u8]| {
         let mut batch = Batch::default();
         batch.put(Tree::Local, &b"k"[..], value);
@@ -42,44 +42,52 @@ fn replays_multiple_journals_in_order() {
     // Journal 10 must sort after journal 9.
     journal.rotate().unwrap();
     write(&mut journal, b"new");
-    let (rows, paths) = recover(folder.path()).unwrap();
+    let (rows, paths) = recover(dir.path()).unwrap();
     assert_eq!(rows.values().collect::<Vec<_>>(), [&Some(Bytes::from_static(b"new"))]);
     assert_eq!(next_number(&paths), 11);
-    remove(folder.path(), &paths).unwrap();
-    assert!(recover(folder.path()).unwrap().0.is_empty());
+    remove(dir.path(), &paths).unwrap();
+    assert!(recover(dir.path()).unwrap().0.is_empty());
 }
 
 #[test]
 fn damage_before_the_last_journal_is_an_error() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = write_journal(folder.path(), 3);
+    let dir = tempfile::tempdir().unwrap();
+    let path = write_journal(dir.path(), 3);
     let mut bytes = fs::read(&path).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&path, &bytes).unwrap();
     assert_eq!(
-        puts(&recover(folder.path()).unwrap().0),
+        puts(&recover(dir.path()).unwrap().0),
         2,
         "the last frame of the last journal may be torn"
     );
-    Journal::create(folder.path(), 2).unwrap();
-    assert!(matches!(recover(folder.path()), Err(StoreError::Corrupt(_))));
+    Journal::create(dir.path(), 2).unwrap();
+    assert!(matches!(recover(dir.path()), Err(StoreError::Corrupt(_))));
 }
 
 proptest! {
     #[test]
-    fn truncation_or_bit_flip_leaves_prefix(frames in 1..6u8, offset in 0..4_000usize, bit in 0..8u32, cut: bool) {
-        let folder = tempfile::tempdir().unwrap();
-        let path = write_journal(folder.path(), frames);
+    fn truncation_or_bit_flip_leaves_prefix(
+        frames in 1..6u8,
+        offset in 0..4_000usize,
+        bit in 0..8u32,
+        cut: bool,
+    ) {
+        let dir = tempfile::tempdir().unwrap();
+        let path = write_journal(dir.path(), frames);
         let mut bytes = fs::read(&path).unwrap();
         let offset = offset % bytes.len();
         if cut { bytes.truncate(offset) } else { bytes[offset] ^= 1 << bit }
         fs::write(&path, &bytes).unwrap();
-        let (rows, _) = recover(folder.path()).unwrap();
+        let (rows, _) = recover(dir.path()).unwrap();
         let recovered = puts(&rows);
         prop_assert!(recovered < usize::from(frames));
         for n in 1..=recovered {
             let n = u8::try_from(n).unwrap();
-            prop_assert_eq!(rows.get(&full_key(Tree::Local, &[n])), Some(&Some(vec![n; usize::from(n)].into())));
+            prop_assert_eq!(
+                rows.get(&full_key(Tree::Local, &[n])),
+                Some(&Some(vec![n; usize::from(n)].into()))
+            );
         }
     }
 }

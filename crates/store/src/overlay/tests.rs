@@ -25,7 +25,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         12 => prop::collection::vec((0..16u8, 0..3u8), 0..6).prop_map(Step::Apply),
         4 => Just(Step::Sync),
         1 => Just(Step::Restart),
-        6 => (0..17u8, 0..17u8, 0..20usize).prop_map(|(from, to, limit)| Step::Scan { from, to, limit }),
+        6 => (0..17u8, 0..17u8, 0..20usize)
+            .prop_map(|(from, to, limit)| Step::Scan { from, to, limit }),
         3 => (0..16u8).prop_map(Step::Get),
         3 => (0..5u8).prop_map(Step::Last),
     ];
@@ -61,10 +62,10 @@ proptest! {
         tree in prop::sample::select(vec![Tree::Log, Tree::Log, Tree::Local]),
         gathered_max in prop::sample::select(vec![1, 500, 1 << 20]),
     ) {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let options = SledOptions { cache_bytes: 1 << 20, ..SledOptions::default() };
         let open = || {
-            let mut sled = SledEngine::open(folder.path(), options).unwrap();
+            let mut sled = SledEngine::open(dir.path(), options).unwrap();
             sled.buffered_max = gathered_max;
             sled
         };
@@ -93,7 +94,8 @@ proptest! {
                         (Bound::Unbounded, Bound::Included(&to[..])),
                         (Bound::Included(&from[..]), Bound::Unbounded),
                     ] {
-                        let [a, b] = [&sled as &dyn Engine, &plain].map(|e| e.scan(tree, bounds.0, bounds.1, limit));
+                        let [a, b] = [&sled as &dyn Engine, &plain]
+                            .map(|e| e.scan(tree, bounds.0, bounds.1, limit));
                         prop_assert_eq!(a, b, "{:?} limit {}", bounds, limit);
                     }
                 }
@@ -112,9 +114,9 @@ proptest! {
 #[test]
 fn a_log_that_is_purged_in_time_never_reaches_sled() {
     for (reserve_bytes, in_sled, journals) in [(0, 0, 3), (u64::MAX / 2, 2, 1)] {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let options = SledOptions { reserve_bytes, ..SledOptions::default() };
-        let mut sled = SledEngine::open(folder.path(), options).unwrap();
+        let mut sled = SledEngine::open(dir.path(), options).unwrap();
         // Each batch ends a journal, and purges the entry before the last.
         sled.buffered_max = 0;
         for n in 2..9 {
@@ -122,7 +124,7 @@ fn a_log_that_is_purged_in_time_never_reaches_sled() {
             assert!(sled.flushed_rows(Tree::Log) <= in_sled);
         }
         assert_eq!([Tree::Log, Tree::Meta].map(|tree| sled.flushed_rows(tree)), [in_sled, 1]);
-        let names = std::fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().file_name());
+        let names = std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().file_name());
         assert_eq!(
             names.filter(|name| name.to_string_lossy().starts_with("journal")).count(),
             journals
@@ -133,7 +135,7 @@ fn a_log_that_is_purged_in_time_never_reaches_sled() {
         }
         assert!(sled.flushed_rows(Tree::Log) >= 3);
         drop(sled);
-        assert_eq!(SledEngine::open(folder.path(), options).unwrap().flushed_rows(Tree::Log), 5);
+        assert_eq!(SledEngine::open(dir.path(), options).unwrap().flushed_rows(Tree::Log), 5);
     }
 }
 
@@ -152,8 +154,8 @@ fn concurrently_flushed_rows_appear_once() {
 
 #[test]
 fn flushes_large_buffer_without_sync() {
-    let folder = tempfile::tempdir().unwrap();
-    let sled = SledEngine::open(folder.path(), SledOptions::default()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let sled = SledEngine::open(dir.path(), SledOptions::default()).unwrap();
     for n in 0..1_200u32 {
         let mut batch = Batch::default();
         batch.put(Tree::Log, n.to_be_bytes().to_vec(), vec![7; 40 << 10]);
@@ -169,8 +171,8 @@ fn flushes_large_buffer_without_sync() {
 #[test]
 fn readers_see_every_row_once_during_flush() {
     const ROWS: u32 = 600;
-    let folder = tempfile::tempdir().unwrap();
-    let sled = SledEngine::open(folder.path(), SledOptions::default()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let sled = SledEngine::open(dir.path(), SledOptions::default()).unwrap();
     let write = |round: u8| {
         for n in 0..ROWS {
             let mut batch = Batch::default();
@@ -216,8 +218,8 @@ fn readers_see_every_row_once_during_flush() {
 
 #[test]
 fn repeats_flush_interrupted_by_crash() {
-    let (folder, image) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let sled = SledEngine::open(folder.path(), SledOptions::default()).unwrap();
+    let (dir, image) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let sled = SledEngine::open(dir.path(), SledOptions::default()).unwrap();
     let plain = MemoryEngine::default();
     for round in 1..=2 {
         let writes: Vec<(u8, u8)> =
@@ -228,7 +230,7 @@ fn repeats_flush_interrupted_by_crash() {
         }
     }
     // Copy the files while all rows are in the journal and none are in the database.
-    for file in std::fs::read_dir(folder.path()).unwrap().map(Result::unwrap) {
+    for file in std::fs::read_dir(dir.path()).unwrap().map(Result::unwrap) {
         if file.file_type().unwrap().is_file() {
             std::fs::copy(file.path(), image.path().join(file.file_name())).unwrap();
         }

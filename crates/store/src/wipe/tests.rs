@@ -31,9 +31,9 @@ async fn wipe_on_open_keeps_votes() {
     engine.apply(&batch).unwrap();
 
     let before = open().unwrap();
-    assert_eq!(before.clock().unwrap(), clock, "nothing goes that is not condemned");
+    assert_eq!(before.clock().unwrap(), clock, "an unmarked store is not wiped");
     before.mark_for_wipe().await.unwrap();
-    assert_eq!(before.clock().unwrap(), clock, "nothing goes before it is opened again");
+    assert_eq!(before.clock().unwrap(), clock, "the wipe is deferred until the next open");
 
     let after = open().unwrap();
     let mut remaining = Vec::new();
@@ -41,8 +41,8 @@ async fn wipe_on_open_keeps_votes() {
         let rows = engine.scan(tree, Bound::Unbounded, Bound::Unbounded, usize::MAX).unwrap();
         remaining.extend(rows.into_iter().map(|(key, _)| (tree, key)));
     }
-    let (wiped, format) = (Bytes::from_static(b"anew"), Bytes::from_static(FORMAT));
-    assert_eq!(remaining, [(Tree::Meta, vote), (Tree::Store, wiped), (Tree::Store, format)]);
+    let (wiped, format) = (Bytes::from_static(b"wiped"), Bytes::from_static(FORMAT));
+    assert_eq!(remaining, [(Tree::Meta, vote), (Tree::Store, format), (Tree::Store, wiped)]);
     assert!(after.clock().unwrap().is_empty());
-    assert!(open().is_ok(), "it opens as any other");
+    assert!(open().is_ok(), "a wiped store opens normally");
 }

@@ -37,14 +37,14 @@ type GroupPositions = BTreeMap<u32, (u64, String)>;
 async fn poll_status(shared: &WorkloadState, node: &FleetNode) -> Option<GroupPositions> {
     let start = shared.recorder.now();
     let status = node.client().send(&GetReplicationStatusRequest {}).await;
-    shared.recorder.count_request("look", status.is_ok());
+    shared.recorder.count_request("status", status.is_ok());
     let groups: GroupPositions = status
         .ok()?
         .groups
         .into_iter()
         .map(|g| (g.group, (g.published, hex::encode(&g.digest))))
         .collect();
-    shared.recorder.record(0, node.number, start, EventKind::Looked { groups: groups.clone() });
+    shared.recorder.record(0, node.number, start, EventKind::Status { groups: groups.clone() });
     Some(groups)
 }
 
@@ -97,7 +97,7 @@ async fn read_all(shared: Arc<WorkloadState>, node: FleetNode) {
             let start = shared.recorder.now();
             match operations::read(&node.client(), &register, &ReadOptions::eventual()).await {
                 Ok((state, ..)) => {
-                    let kind = EventKind::Last { register: register.number, state };
+                    let kind = EventKind::FinalRead { register: register.number, state };
                     shared.recorder.record(0, node.number, start, kind);
                     break;
                 }
@@ -113,7 +113,7 @@ pub(crate) async fn read_final_state(shared: &Arc<WorkloadState>) {
     let reads = nodes.into_iter().map(|node| tokio::spawn(read_all(Arc::clone(shared), node)));
     for read in reads.collect::<Vec<_>>() {
         if let Err(error) = read.await {
-            tracing::error!(%error, "the last look was broken off");
+            tracing::error!(%error, "final read task failed");
         }
     }
 }
@@ -143,7 +143,7 @@ impl Leftovers {
         client: &Client,
         name: &str,
         message: O,
-    ) -> Option<O::Answer> {
+    ) -> Option<O::Response> {
         self.record(name, client.send(&message).await)
     }
 

@@ -112,7 +112,7 @@ impl Fleet {
     ) -> State {
         let Some(violation) = self.violation else { return state };
         let mut injection = self.injection.lock();
-        let written = matches!(state, State::Of(_));
+        let written = matches!(state, State::WrittenBy(_));
         let first = injection.first.get(&register).cloned();
         if written && first.is_none() {
             injection.first.insert(register, state.clone());
@@ -120,11 +120,12 @@ impl Fleet {
         let forged = match (violation, consistency, &state) {
             // Inject only if the tokens certainly cover the current write, so that the result is a
             // real violation.
-            (InjectedViolation::StaleRead, ReadConsistency::AtLeast(ids), State::Of(id)) => first
-                .filter(|_| {
+            (InjectedViolation::StaleRead, ReadConsistency::AtLeast(ids), State::WrittenBy(id)) => {
+                first.filter(|_| {
                     ids.iter().any(|token| token == id || *token > id + MAX_WRITES_IN_FLIGHT)
-                }),
-            (InjectedViolation::VanishingDeny, _, State::Of(id)) if denies => {
+                })
+            }
+            (InjectedViolation::VanishingDeny, _, State::WrittenBy(id)) if denies => {
                 // Hide the deny the second time that this node returns it.
                 let is_repeat = injection.denied.insert((node, register), *id) == Some(*id);
                 let before = injection.allowed.get(&(node, register)).cloned();

@@ -12,11 +12,19 @@ const WIDTH: f64 = 1_000.0;
 /// Height of one node's row in pixels.
 const ROW_HEIGHT: usize = 26;
 
-const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:72rem;margin:2rem auto;padding:0 1rem;color:#1c2733;background:#fff}\
-h1{font-size:1.5rem}h2{font-size:1.15rem;margin-top:2rem}table{border-collapse:collapse;width:100%}td,th{text-align:left;padding:.35rem .6rem;border-bottom:1px solid #dde3ea;vertical-align:top}\
-.held{color:#0b6b3a;font-weight:600}.broken{color:#b3261e;font-weight:600}.not{color:#6a7785}\
-pre{background:#f4f6f8;padding:.6rem;white-space:pre-wrap;border-left:3px solid #b3261e}svg{width:100%;height:auto}code{background:#f4f6f8;padding:0 .2rem}\
-@media(prefers-color-scheme:dark){body{background:#12181f;color:#dbe3ea}td,th{border-color:#2b3641}pre,code{background:#1b242d}.held{color:#5fd394}.broken{color:#ff8a80}svg text{fill:#dbe3ea}}";
+const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:72rem;margin:2rem \
+     auto;padding:0 1rem;color:#1c2733;background:#fff}h1{font-size:1.5rem}h2{font-size:1.15rem;\
+     margin-top:2rem}table{border-collapse:collapse;width:100%}td,th{text-align:left;\
+     padding:.35rem .6rem;border-bottom:1px solid #dde3ea;vertical-align:top}\
+     .passed{color:#0b6b3a;\
+     font-weight:600}.violated{color:#b3261e;\
+     font-weight:600}.skipped{color:#6a7785}pre{background:#f4f6f8;padding:.6rem;\
+     white-space:pre-wrap;border-left:3px solid \
+     #b3261e}svg{width:100%;height:auto}code{background:#f4f6f8;padding:0 \
+     .2rem}@media(prefers-color-scheme:dark){body{background:#12181f;color:#dbe3ea}td,\
+     th{border-color:#2b3641}pre,\
+     code{background:#1b242d}.passed{color:#5fd394}.violated{color:#ff8a80}\
+     svg text{fill:#dbe3ea}}";
 
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
@@ -24,9 +32,9 @@ fn escape(text: &str) -> String {
 
 fn css_class(verdict: Verdict) -> &'static str {
     match verdict {
-        Verdict::Held => "held",
-        Verdict::Broken => "broken",
-        Verdict::NotExercised => "not",
+        Verdict::Passed => "passed",
+        Verdict::Violated => "violated",
+        Verdict::NotExercised => "skipped",
     }
 }
 
@@ -46,7 +54,8 @@ fn timeline(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
         let y = index * ROW_HEIGHT;
         write!(
             svg,
-            "<text x=\"0\" y=\"{}\" font-size=\"12\">{}</text><rect x=\"60\" y=\"{}\" width=\"{}\" height=\"2\" fill=\"#b9c4cf\"><title>{}</title></rect>",
+            "<text x=\"0\" y=\"{}\" font-size=\"12\">{}</text><rect x=\"60\" y=\"{}\" \
+             width=\"{}\" height=\"2\" fill=\"#b9c4cf\"><title>{}</title></rect>",
             y + 17,
             escape(name),
             y + 12,
@@ -63,7 +72,8 @@ fn timeline(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
             let (from, to) = (x(outcome, fault.start), x(outcome, fault.end));
             write!(
                 svg,
-                "<rect x=\"{from:.1}\" y=\"{}\" width=\"{:.1}\" height=\"16\" fill=\"{color}\" opacity=\".75\"><title>{}</title></rect>",
+                "<rect x=\"{from:.1}\" y=\"{}\" width=\"{:.1}\" height=\"16\" fill=\"{color}\" \
+                 opacity=\".75\"><title>{}</title></rect>",
                 y + 5,
                 (to - from).max(2.0),
                 escape(&fault.description)
@@ -75,7 +85,8 @@ fn timeline(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
                 let (cx, sentence) = (x(outcome, event.end), outcome.log.describe(event));
                 write!(
                     svg,
-                    "<circle cx=\"{cx:.1}\" cy=\"{}\" r=\"4\" fill=\"#b3261e\" stroke=\"#fff\"><title>{}</title></circle>",
+                    "<circle cx=\"{cx:.1}\" cy=\"{}\" r=\"4\" fill=\"#b3261e\" \
+                     stroke=\"#fff\"><title>{}</title></circle>",
                     y + 13,
                     escape(&sentence)
                 )?;
@@ -118,22 +129,28 @@ fn guarantee_rows(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
 
 /// Renders the HTML report.
 pub(crate) fn render(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
-    let title =
-        if outcome.has_violations() { "A guarantee was broken" } else { "No guarantee was broken" };
+    let title = if outcome.has_violations() {
+        "A guarantee was violated"
+    } else {
+        "No guarantee was violated"
+    };
     let reads =
         outcome.log.events.iter().filter(|e| matches!(e.kind, EventKind::Read { .. })).count();
     let writes =
-        outcome.log.events.iter().filter(|e| matches!(e.kind, EventKind::Wrote { .. })).count();
+        outcome.log.events.iter().filter(|e| matches!(e.kind, EventKind::Write { .. })).count();
     let mut render = format!(
-        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\"><title>{title}</title><style>{STYLE}</style><h1>{title}</h1>"
+        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" \
+         content=\"width=device-width\"><title>{title}</title><style>{STYLE}</style><h1>{title}</\
+         h1>"
     );
     let converged = outcome.log.converged.map_or_else(
-        || "The nodes did not become equal in time.".to_owned(),
-        |after| format!("All nodes were equal {} ms after the last fault.", after.as_millis()),
+        || "The nodes did not converge in time.".to_owned(),
+        |after| format!("All nodes converged {} ms after the last fault.", after.as_millis()),
     );
     write!(
         render,
-        "<p>{} sessions for {} s at {} nodes: {writes} writes, {reads} reads, {} faults. {converged} Seed <code>{}</code>.</p>",
+        "<p>{} sessions for {} s on {} nodes: {writes} writes, {reads} reads, {} faults. \
+         {converged} Seed <code>{}</code>.</p>",
         outcome.clients,
         outcome.duration.as_secs(),
         outcome.nodes.len(),
@@ -142,17 +159,20 @@ pub(crate) fn render(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
     )?;
     write!(
         render,
-        "<h2>Guarantees</h2><table><tr><th>Verdict</th><th>Name</th><th>Promise</th><th>Put to the test</th></tr>{}</table>",
+        "<h2>Guarantees</h2><table><tr><th>Result</th><th>Name</th><th>Description</\
+         th><th>Checks</th></tr>{}</table>",
         guarantee_rows(outcome)?
     )?;
     write!(
         render,
-        "<h2>Nodes and faults</h2><p>Red: killed. Orange: paused. Violet: cut off. Blue: slowed. Dots: evidence of a breach.</p>{}",
+        "<h2>Nodes and faults</h2><p>Red: killed. Orange: paused. Violet: partitioned. Blue: \
+         delayed. Dots: evidence of a violation.</p>{}",
         timeline(outcome)?
     )?;
     write!(
         render,
-        "<h2>Calls</h2><table><tr><th>Call</th><th>Answered</th><th>Refused or without an answer</th></tr>"
+        "<h2>Requests</h2><table><tr><th>Request</th><th>Succeeded</th><th>Failed or timed \
+         out</th></tr>"
     )?;
     for (label, calls) in &outcome.calls {
         write!(

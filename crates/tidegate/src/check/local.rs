@@ -75,7 +75,7 @@ impl LocalCluster {
                         let log = fs::read_to_string(local.log(&endpoint.node)).unwrap_or_default();
                         let last: Vec<&str> = log.lines().rev().take(5).collect();
                         return Err(format!(
-                            "{} does not serve: {error}\n{}",
+                            "{} did not become ready: {error}\n{}",
                             endpoint.node,
                             last.join("\n")
                         )

@@ -56,8 +56,7 @@ pub(crate) struct Nemesis {
 }
 
 fn signal(pid: u32, signal: Signal) -> Result<(), BoxError> {
-    let pid =
-        i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or("no process has that number")?;
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or("invalid process ID")?;
     Ok(kill_process(pid, signal)?)
 }
 
@@ -105,7 +104,7 @@ impl Nemesis {
                     self.faults.push(Fault { start, end, kind, nodes, description });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, ?kind, "a fault could not be made");
+                    tracing::warn!(%error, ?kind, "failed to inject fault");
                     if matches!(kind, FaultKind::Partition | FaultKind::Delay) {
                         // Undo a partially applied fault, which would be missing from the report.
                         self.clear_links().await;
@@ -134,7 +133,7 @@ impl Nemesis {
             FaultKind::Kill | FaultKind::Pause => {
                 let candidates = self.killable_nodes();
                 if candidates.is_empty() {
-                    return Err("no process is known: give --pids, or --local".into());
+                    return Err("no node processes are known; pass --pids or --local".into());
                 }
                 let node = candidates
                     .get(self.random.random_range(0..candidates.len()))
@@ -166,12 +165,12 @@ impl Nemesis {
                 self.local.as_mut().map_or(Ok(()), |local| local.start(node))
             }
             // An external supervisor is expected to restart it.
-            _ => signal(self.pid(node).ok_or("the process is gone")?, Signal::KILL),
+            _ => signal(self.pid(node).ok_or("the process no longer exists")?, Signal::KILL),
         }
     }
 
     async fn pause_node(&mut self, node: u64, time: Duration) -> Result<(), BoxError> {
-        let pid = self.pid(node).ok_or("the process is gone")?;
+        let pid = self.pid(node).ok_or("the process no longer exists")?;
         signal(pid, Signal::STOP)?;
         self.sleep(time).await;
         signal(pid, Signal::CONT)
@@ -198,7 +197,7 @@ impl Nemesis {
     async fn inject_link_fault(&mut self, kind: FaultKind) -> Result<(Vec<u64>, String), BoxError> {
         let regions = self.shared.fleet.regions();
         if regions.len() < 2 {
-            return Err("one region alone has no links".into());
+            return Err("link faults require at least two regions".into());
         }
         let index = self.random.random_range(0..regions.len());
         let Some(region) = regions.get(index).cloned() else { return Err("no region".into()) };
@@ -235,8 +234,8 @@ impl Nemesis {
             .filter(|n| n.region == region)
             .map(|n| n.number)
             .collect();
-        let direction = if is_symmetric { "both ways" } else { "one way" };
-        let effect = if kind == FaultKind::Partition { "cut off" } else { "slowed" };
+        let direction = if is_symmetric { "in both directions" } else { "in one direction" };
+        let effect = if kind == FaultKind::Partition { "partitioned" } else { "delayed" };
         Ok((nodes, format!("{region} was {effect} {direction}")))
     }
 
@@ -244,7 +243,7 @@ impl Nemesis {
         for node in &self.shared.fleet.nodes {
             // A node that restarted has already lost its link faults.
             if let Err(error) = node.client().send(&ClearLinksRequest {}).await {
-                tracing::debug!(node = node.name, %error, "links were not cleared");
+                tracing::debug!(node = node.name, %error, "failed to clear links");
             }
         }
     }
@@ -256,7 +255,7 @@ impl Nemesis {
         if let Some(local) = &mut self.local
             && let Err(error) = local.start_missing()
         {
-            tracing::warn!(%error, "a node could not be started again");
+            tracing::warn!(%error, "failed to restart node");
         }
     }
 }

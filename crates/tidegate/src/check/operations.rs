@@ -5,9 +5,10 @@ use tidegate_client::{CallError, Client, Credentials, Operation};
 use tidegate_history::log::{ReadConsistency, State, WriteId};
 use tidegate_proto::{
     common::v1::{
-        AtLeastAsFresh, Consistency, ErrorReason, Evidence, ResponseMetadata, consistency::Mode,
+        AtLeastAsFresh, Consistency, ConsistencyMetadata, ErrorReason, ResponseMetadata,
+        consistency::Mode,
     },
-    decision::v1::{AuthorizeRequest, Effect, Question},
+    decision::v1::{AuthorizationRequest, AuthorizeRequest, Effect},
     iam::v1::{
         AttachUserPolicyRequest, CreateUserRequest, DeleteUserPolicyRequest, DeleteUserRequest,
         DetachUserPolicyRequest, GetUserPolicyRequest, GetUserRequest, ListAccessKeysRequest,
@@ -20,7 +21,7 @@ use tidegate_proto::{
 /// Name of the inline policy that backs a grant register.
 pub(crate) const INLINE_POLICY_NAME: &str = "state";
 /// Key of the tag that records which write created a user.
-const WRITE_ID_TAG: &str = "made-by";
+const WRITE_ID_TAG: &str = "write-id";
 
 /// The IAM state that backs a register.
 #[derive(Clone, Debug)]
@@ -28,7 +29,7 @@ pub(crate) enum RegisterKind {
     /// A user's inline policy. Its `Sid` identifies the write.
     Grant { user: String, arn: String },
     /// The existence of a user. Each user is created once and deleted at most once.
-    Person { user: String },
+    User { user: String },
     /// The attachment of a managed policy to a user.
     Attached {
         user: String,
@@ -60,11 +61,11 @@ pub(crate) struct Register {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DesiredState {
     /// An allowing grant, an existing user, an attached policy, an active key or a trusting role.
-    There,
+    Present,
     /// A grant with an explicit deny.
-    Denies,
+    Deny,
     /// Deleted, detached, inactive or not trusting.
-    Gone,
+    Absent,
 }
 
 impl Register {
@@ -72,20 +73,20 @@ impl Register {
     pub(crate) fn state(&self, desired: DesiredState, id: WriteId) -> State {
         match (&self.kind, desired) {
             (
-                RegisterKind::Grant { .. } | RegisterKind::Person { .. },
-                DesiredState::There | DesiredState::Denies,
-            ) => State::Of(id),
-            (RegisterKind::Attached { .. }, DesiredState::There | DesiredState::Denies) => {
-                State::Word("attached")
+                RegisterKind::Grant { .. } | RegisterKind::User { .. },
+                DesiredState::Present | DesiredState::Deny,
+            ) => State::WrittenBy(id),
+            (RegisterKind::Attached { .. }, DesiredState::Present | DesiredState::Deny) => {
+                State::Literal("attached")
             }
-            (RegisterKind::Key { .. }, DesiredState::There | DesiredState::Denies) => {
-                State::Word("active")
+            (RegisterKind::Key { .. }, DesiredState::Present | DesiredState::Deny) => {
+                State::Literal("active")
             }
-            (RegisterKind::Trust { .. }, DesiredState::There | DesiredState::Denies) => {
-                State::Word("trusted")
+            (RegisterKind::Trust { .. }, DesiredState::Present | DesiredState::Deny) => {
+                State::Literal("trusted")
             }
             // A missing key and an inactive key fail with the same error. The same goes for roles.
-            (_, DesiredState::Gone) => State::Absent,
+            (_, DesiredState::Absent) => State::Absent,
         }
     }
 
@@ -93,7 +94,7 @@ impl Register {
     pub(crate) fn write_label(&self) -> &'static str {
         match self.kind {
             RegisterKind::Grant { .. } => "write grant",
-            RegisterKind::Person { .. } => "write user",
+            RegisterKind::User { .. } => "write user",
             RegisterKind::Attached { .. } => "write attachment",
             RegisterKind::Key { .. } => "write key",
             RegisterKind::Trust { .. } => "write trust",
@@ -104,7 +105,7 @@ impl Register {
     pub(crate) fn read_label(&self) -> &'static str {
         match self.kind {
             RegisterKind::Grant { .. } => "read grant",
-            RegisterKind::Person { .. } => "read user",
+            RegisterKind::User { .. } => "read user",
             RegisterKind::Attached { .. } => "read attachment",
             RegisterKind::Key { .. } => "read key",
             RegisterKind::Trust { .. } => "assume role",
@@ -126,20 +127,22 @@ pub(crate) fn trust_policy(account: &str, trusted: bool) -> String {
         r#"{"Service":"ec2.amazonaws.com"}"#.to_owned()
     };
     format!(
-        r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Principal":{principal},"Action":"sts:AssumeRole"}}}}"#
+        r#"{{"Version":"2012-10-17",
+        "Statement":{{"Effect":"Allow","Principal":{principal},"Action":"sts:AssumeRole"}}}}"#
     )
 }
 
 fn grant_policy(id: WriteId, effect: &str) -> String {
     format!(
-        r#"{{"Version":"2012-10-17","Statement":{{"Sid":"W{id}","Effect":"{effect}","Action":"s3:*","Resource":"*"}}}}"#
+        r#"{{"Version":"2012-10-17",
+        "Statement":{{"Sid":"W{id}","Effect":"{effect}","Action":"s3:*","Resource":"*"}}}}"#
     )
 }
 
 async fn send_write<O: Operation>(
     client: &Client,
     request: O,
-    metadata: impl Fn(O::Answer) -> Option<ResponseMetadata>,
+    metadata: impl Fn(O::Response) -> Option<ResponseMetadata>,
 ) -> Result<ResponseMetadata, CallError> {
     Ok(metadata(client.send(&request).await?).unwrap_or_default())
 }
@@ -152,9 +155,9 @@ async fn write_grant(
 ) -> Result<ResponseMetadata, CallError> {
     let (user_name, policy_name) = (user.to_owned(), INLINE_POLICY_NAME.to_owned());
     let effect = match desired {
-        DesiredState::There => "Allow",
-        DesiredState::Denies => "Deny",
-        DesiredState::Gone => {
+        DesiredState::Present => "Allow",
+        DesiredState::Deny => "Deny",
+        DesiredState::Absent => {
             let request = DeleteUserPolicyRequest {
                 user_name,
                 policy_name,
@@ -219,12 +222,12 @@ pub(crate) async fn write(
     path: &str,
     request_id: String,
 ) -> Result<ResponseMetadata, CallError> {
-    let is_removal = desired == DesiredState::Gone;
+    let is_removal = desired == DesiredState::Absent;
     match &register.kind {
         RegisterKind::Grant { user, .. } => {
             write_grant(client, user, (id, desired), request_id).await
         }
-        RegisterKind::Person { user } => {
+        RegisterKind::User { user } => {
             write_user(client, (user, path), (id, is_removal), request_id).await
         }
         RegisterKind::Attached { user, policy } => {
@@ -253,7 +256,7 @@ pub(crate) async fn write(
 }
 
 /// The observed state, an explicit-deny flag, and the consistency metadata if the response has any.
-pub(crate) type ReadResult = (State, bool, Option<Evidence>);
+pub(crate) type ReadResult = (State, bool, Option<ConsistencyMetadata>);
 
 /// Options for one read.
 #[derive(Clone, Debug)]
@@ -321,30 +324,30 @@ async fn read_grant(
             policy_name: INLINE_POLICY_NAME.to_owned(),
             consistency: options.consistency(),
         };
-        let answer = match client.send(&request).await {
-            Ok(answer) => answer,
+        let response = match client.send(&request).await {
+            Ok(response) => response,
             Err(error) => return not_found_as_absent(error),
         };
         let document: serde_json::Value =
-            serde_json::from_str(&answer.policy_document).unwrap_or_default();
+            serde_json::from_str(&response.policy_document).unwrap_or_default();
         let text =
             |name: &str| document.pointer(&format!("/Statement/{name}")).and_then(|v| v.as_str());
         let id = text("Sid").and_then(parse_write_id);
-        let state = id.map_or(State::Word("a policy of nobody's"), State::Of);
-        return Ok((state, text("Effect") == Some("Deny"), answer.evidence));
+        let state = id.map_or(State::Literal("an unknown policy"), State::WrittenBy);
+        return Ok((state, text("Effect") == Some("Deny"), response.consistency_metadata));
     }
-    let question = Question {
+    let inner = AuthorizationRequest {
         principal: arn.to_owned(),
         action: "s3:GetObject".to_owned(),
         resource: "arn:aws:s3:::tidegate-check/key".to_owned(),
-        ..Question::default()
+        ..AuthorizationRequest::default()
     };
-    let request = AuthorizeRequest { question: Some(question), consistency: options.consistency() };
+    let request = AuthorizeRequest { request: Some(inner), consistency: options.consistency() };
     let response = client.send(&request).await?;
-    let answer = response.answer.unwrap_or_default();
-    let id = answer.statements.first().and_then(|s| parse_write_id(&s.sid));
-    let denies = answer.effect() == Effect::ExplicitDeny;
-    Ok((id.map_or(State::Absent, State::Of), denies, response.evidence))
+    let decision = response.decision.unwrap_or_default();
+    let id = decision.statements.first().and_then(|s| parse_write_id(&s.sid));
+    let denies = decision.effect() == Effect::ExplicitDeny;
+    Ok((id.map_or(State::Absent, State::WrittenBy), denies, response.consistency_metadata))
 }
 
 async fn read_key(
@@ -352,7 +355,7 @@ async fn read_key(
     (user, key): (&str, &Credentials),
     options: &ReadOptions,
 ) -> Result<ReadResult, CallError> {
-    let state = |active| if active { State::Word("active") } else { State::Absent };
+    let state = |active| if active { State::Literal("active") } else { State::Absent };
     if options.use_alternate {
         let key_client = options.client_with_tokens(client).with_credentials(key.clone());
         return match key_client.send(&GetCallerIdentityRequest {}).await {
@@ -375,7 +378,7 @@ async fn read_key(
     };
     let found = response.access_keys.iter().find(|k| k.access_key_id == key.access_key_id);
     let state = found.map_or(State::Absent, |k| state(k.status == "Active"));
-    Ok((state, false, response.evidence))
+    Ok((state, false, response.consistency_metadata))
 }
 
 /// Reads a register once.
@@ -393,7 +396,7 @@ pub(crate) async fn read(
         RegisterKind::Key { user, credentials } => {
             read_key(client, (user, credentials), options).await
         }
-        RegisterKind::Person { user } => {
+        RegisterKind::User { user } => {
             let request =
                 GetUserRequest { user_name: user.clone(), consistency: options.consistency() };
             let response = match client.send(&request).await {
@@ -402,7 +405,11 @@ pub(crate) async fn read(
             };
             let tags = response.user.unwrap_or_default().tags;
             let id = tags.iter().find(|t| t.key == WRITE_ID_TAG).and_then(|t| t.value.parse().ok());
-            Ok((id.map_or(State::Word("a user of nobody's"), State::Of), false, response.evidence))
+            Ok((
+                id.map_or(State::Literal("an unknown user"), State::WrittenBy),
+                false,
+                response.consistency_metadata,
+            ))
         }
         RegisterKind::Attached { user, policy } => {
             let request = ListAttachedUserPoliciesRequest {
@@ -416,8 +423,8 @@ pub(crate) async fn read(
                 Err(error) => return not_found_as_absent(error),
             };
             let is_attached = response.attached_policies.iter().any(|p| p.policy_arn == *policy);
-            let state = if is_attached { State::Word("attached") } else { State::Absent };
-            Ok((state, false, response.evidence))
+            let state = if is_attached { State::Literal("attached") } else { State::Absent };
+            Ok((state, false, response.consistency_metadata))
         }
         RegisterKind::Trust { arn, assumer, .. } => {
             let request = AssumeRoleRequest {
@@ -428,7 +435,9 @@ pub(crate) async fn read(
             let assumer_client =
                 options.client_with_tokens(client).with_credentials(assumer.clone());
             match assumer_client.send(&request).await {
-                Ok(response) => Ok((State::Word("trusted"), false, response.evidence)),
+                Ok(response) => {
+                    Ok((State::Literal("trusted"), false, response.consistency_metadata))
+                }
                 Err(error) if error.kind() == ErrorReason::AccessDenied => {
                     Ok((State::Absent, false, None))
                 }
@@ -444,5 +453,5 @@ pub(crate) async fn undo(
     register: &Register,
     request_id: String,
 ) -> Result<(), CallError> {
-    write(client, register, (0, DesiredState::Gone), "", request_id).await.map(drop)
+    write(client, register, (0, DesiredState::Absent), "", request_id).await.map(drop)
 }

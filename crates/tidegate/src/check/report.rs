@@ -38,8 +38,8 @@ pub(crate) struct CheckReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// Exercised and never violated.
-    Held,
-    Broken,
+    Passed,
+    Violated,
     NotExercised,
 }
 
@@ -47,8 +47,8 @@ impl Verdict {
     /// Returns the label shown in reports.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
-            Self::Held => "held",
-            Self::Broken => "broken",
+            Self::Passed => "passed",
+            Self::Violated => "violated",
             Self::NotExercised => "not exercised",
         }
     }
@@ -68,11 +68,11 @@ impl CheckReport {
     /// Returns the result for `guarantee`.
     pub(crate) fn verdict(&self, guarantee: Guarantee) -> Verdict {
         if !self.findings(guarantee).is_empty() {
-            Verdict::Broken
+            Verdict::Violated
         } else if self.exercised(guarantee) == 0 {
             Verdict::NotExercised
         } else {
-            Verdict::Held
+            Verdict::Passed
         }
     }
 
@@ -89,22 +89,24 @@ impl CheckReport {
 
     /// Renders the report as JSON.
     pub(crate) fn to_json(&self) -> Value {
-        let finding = |f: &&Finding| json!({ "sentence": f.message, "evidence": self.evidence(f) });
+        let finding = |f: &&Finding| json!({ "message": f.message, "evidence": self.evidence(f) });
         let guarantee = |g: &Guarantee| {
             let findings = self.findings(*g);
             json!({
                 "name": g.name(),
-                "promise": g.description(),
+                "description": g.description(),
                 "verdict": self.verdict(*g).as_str(),
                 "exercised": self.exercised(*g),
-                "breaches": findings.len(),
-                "findings": findings.iter().take(MAX_REPORTED_VIOLATIONS).map(finding).collect::<Vec<_>>(),
+                "violations": findings.len(),
+                "findings": findings.iter().take(MAX_REPORTED_VIOLATIONS)
+                    .map(finding)
+                    .collect::<Vec<_>>(),
             })
         };
         let fault = |f: &Fault| {
             json!({
                 "kind": format!("{:?}", f.kind).to_lowercase(),
-                "what": f.description,
+                "description": f.description,
                 "start_ms": millis(f.start),
                 "end_ms": millis(f.end),
             })
@@ -112,38 +114,40 @@ impl CheckReport {
         let calls: BTreeMap<_, _> = self
             .calls
             .iter()
-            .map(|(label, c)| (*label, json!({ "answered": c.succeeded, "refused": c.failed })))
+            .map(|(label, c)| (*label, json!({ "succeeded": c.succeeded, "failed": c.failed })))
             .collect();
         json!({
-            "held": !self.has_violations(),
+            "passed": !self.has_violations(),
             "seed": self.seed,
             "clients": self.clients,
             "duration_ms": millis(self.duration),
-            "nodes": self.nodes.iter().map(|(_, name, region)| json!({ "node": name, "region": region })).collect::<Vec<_>>(),
+            "nodes": self.nodes.iter()
+                .map(|(_, name, region)| json!({ "node": name, "region": region }))
+                .collect::<Vec<_>>(),
             "guarantees": Guarantee::ALL.iter().map(guarantee).collect::<Vec<_>>(),
             "events": self.log.events.len(),
             "calls": calls,
             "faults": self.faults.iter().map(fault).collect::<Vec<_>>(),
             "converged_ms": self.log.converged.map(millis),
-            "left_over": self.leftovers,
+            "leftovers": self.leftovers,
         })
     }
 
     /// Renders the report as text.
     pub(crate) fn to_text(&self) -> Result<String, std::fmt::Error> {
-        let mut to_text = String::new();
+        let mut out = String::new();
         for guarantee in Guarantee::ALL {
             let checks = self.exercised(guarantee);
             writeln!(
-                to_text,
-                "{:<14} {:<28} {checks:>8} times",
+                out,
+                "{:<14} {:<28} {checks:>8} checks",
                 self.verdict(guarantee).as_str(),
                 guarantee.name()
             )?;
             for finding in self.findings(guarantee).iter().take(MAX_REPORTED_VIOLATIONS) {
-                writeln!(to_text, "  {}", finding.message)?;
+                writeln!(out, "  {}", finding.message)?;
                 for line in self.evidence(finding) {
-                    writeln!(to_text, "    {line}")?;
+                    writeln!(out, "    {line}")?;
                 }
             }
         }
@@ -152,22 +156,21 @@ impl CheckReport {
         let faults = self.faults.len();
         let seconds = self.duration.as_secs();
         writeln!(
-            to_text,
-            "\n{succeeded} calls answered and {failed} refused in {seconds} s, {faults} faults, seed {}",
+            out,
+            "\n{succeeded} requests succeeded and {failed} failed in {seconds} s, {faults} \
+             faults, seed {}",
             self.seed
         )?;
         match self.log.converged {
-            Some(after) => writeln!(
-                to_text,
-                "all nodes were equal {} ms after the last fault",
-                after.as_millis()
-            )?,
-            None => writeln!(to_text, "the nodes did not become equal in time")?,
+            Some(after) => {
+                writeln!(out, "all nodes converged {} ms after the last fault", after.as_millis())?
+            }
+            None => writeln!(out, "the nodes did not converge in time")?,
         }
         for leftover in &self.leftovers {
-            writeln!(to_text, "could not be deleted: {leftover}")?;
+            writeln!(out, "failed to delete: {leftover}")?;
         }
-        Ok(to_text)
+        Ok(out)
     }
 }
 

@@ -42,9 +42,15 @@ const STALENESS_BOUND: Duration = Duration::from_secs(2);
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A managed policy that allows nothing the workload requests.
-const NOOP_POLICY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::tidegate-check-attached/*"}}"#;
+const NOOP_POLICY: &str = concat!(
+    r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:GetObject","#,
+    r#""Resource":"arn:aws:s3:::tidegate-check-attached/*"}}"#,
+);
 
-const ASSUME_ROLE_POLICY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"sts:AssumeRole","Resource":"*"}}"#;
+const ASSUME_ROLE_POLICY: &str = concat!(
+    r#"{"Version":"2012-10-17","#,
+    r#""Statement":{"Effect":"Allow","Action":"sts:AssumeRole","Resource":"*"}}"#,
+);
 
 /// State shared by all sessions.
 #[derive(Debug)]
@@ -179,7 +185,7 @@ impl Session {
                 Ok(result) => return Ok(Some(result)),
                 Err(error) if is_definitive(&error) => return Err(error),
                 Err(error) => {
-                    tracing::debug!(node = node.name, %error, "{label}: not yet");
+                    tracing::debug!(node = node.name, %error, "{label} failed, retrying");
                     if self.shared.recorder.now().saturating_sub(start) > WRITE_TIMEOUT {
                         return Ok(None);
                     }
@@ -201,9 +207,9 @@ impl Session {
             .await;
         // A definitive error means that nothing was written.
         let Ok(outcome) = result else { return false };
-        let (state, denies) = (register.state(desired, id), desired == DesiredState::Denies);
+        let (state, denies) = (register.state(desired, id), desired == DesiredState::Deny);
         let revision = outcome.as_ref().map(|m| m.revision);
-        let action = EventKind::Wrote { register: register.number, id, state, denies, revision };
+        let action = EventKind::Write { register: register.number, id, state, denies, revision };
         shared.recorder.record(self.number, 0, start, action);
         let Some(metadata) = outcome else { return false };
         self.save_token(id, metadata.token);
@@ -215,11 +221,11 @@ impl Session {
         if self.shared.fleet.should_lose_write() {
             let request_id = request_id();
             let undone = self
-                .retry("lie", async |client| {
+                .retry("inject bug", async |client| {
                     operations::undo(&client, register, request_id.clone()).await
                 })
                 .await;
-            tracing::debug!(?undone, "a write was undone in secret");
+            tracing::debug!(?undone, "reverted a write to simulate data loss");
         }
     }
 
@@ -291,7 +297,7 @@ impl Session {
                 if let Some((last_token, _)) = own_token
                     && error.kind() == ErrorReason::NotYetPropagated
                 {
-                    let action = EventKind::TokenRefused { issued_at: last_token };
+                    let action = EventKind::TokenRejected { issued_at: last_token };
                     shared.recorder.record(self.number, node.number, start, action);
                 }
                 return;
@@ -303,7 +309,7 @@ impl Session {
         let staleness =
             bound.map(|b| Duration::new(b.seconds.unsigned_abs(), b.nanos.unsigned_abs()));
         let token = evidence.map(|e| e.token).unwrap_or_default();
-        let observed = if let State::Of(id) = state { Some(id) } else { None };
+        let observed = if let State::WrittenBy(id) = state { Some(id) } else { None };
         let action = EventKind::Read {
             register: register.number,
             state,
@@ -335,7 +341,7 @@ impl Session {
         let covered = waited.is_ok_and(|end| end.covered);
         shared.recorder.count_request("wait for propagation", covered);
         if covered {
-            shared.recorder.record(self.number, node.number, start, EventKind::Arrived { id });
+            shared.recorder.record(self.number, node.number, start, EventKind::Propagated { id });
         }
     }
 
@@ -344,13 +350,13 @@ impl Session {
         let shared = Arc::clone(&self.shared);
         if self.own_users.len() > 2 || (!self.own_users.is_empty() && self.rng.random_bool(0.4)) {
             let register = self.own_users.remove(0);
-            self.write(&register, DesiredState::Gone).await;
+            self.write(&register, DesiredState::Absent).await;
             return;
         }
         let user = format!("{}-{}-{}", shared.prefix, self.number, shared.recorder.next_write_id());
-        let register = shared.add_register(format!("user {user}"), RegisterKind::Person { user });
+        let register = shared.add_register(format!("user {user}"), RegisterKind::User { user });
         shared.users.lock().push(register.clone());
-        if self.write(&register, DesiredState::There).await {
+        if self.write(&register, DesiredState::Present).await {
             self.own_users.push(register.clone());
             self.maybe_lose_write(&register).await;
         }
@@ -361,9 +367,9 @@ impl Session {
         let index = self.rng.random_range(0..common.len().max(1));
         let Some(register) = common.get(index) else { return };
         let desired = match self.rng.random_range(0..10) {
-            0..=2 if matches!(register.kind, RegisterKind::Grant { .. }) => DesiredState::Denies,
-            0..=6 => DesiredState::There,
-            _ => DesiredState::Gone,
+            0..=2 if matches!(register.kind, RegisterKind::Grant { .. }) => DesiredState::Deny,
+            0..=6 => DesiredState::Present,
+            _ => DesiredState::Absent,
         };
         self.write(register, desired).await;
     }
@@ -391,7 +397,7 @@ impl Session {
         let prefix = shared.prefix.clone();
         let identity =
             self.retry("prepare", async |c| c.send(&GetCallerIdentityRequest {}).await).await?;
-        let account = identity.ok_or("no node says who the caller is")?.account;
+        let account = identity.ok_or("GetCallerIdentity failed on every node")?.account;
         for index in 0..GRANT_COUNT {
             let user = self.create_user(format!("{prefix}-grant-{index}")).await?;
             let arn = format!("arn:aws:iam::{account}:user{}{user}", shared.path());
@@ -407,7 +413,7 @@ impl Session {
             ..CreatePolicyRequest::default()
         };
         let created = self.retry("prepare", async |c| c.send(&request).await).await?;
-        let policy = created.and_then(|m| m.policy).ok_or("no managed policy could be made")?.arn;
+        let policy = created.and_then(|m| m.policy).ok_or("failed to create a managed policy")?.arn;
         let user = self.create_user(format!("{prefix}-attached")).await?;
         let name = format!("attachment to {user}");
         let register = shared.add_register(name, RegisterKind::Attached { user, policy });
@@ -419,12 +425,16 @@ impl Session {
     async fn create_user(&mut self, user: String) -> Result<String, BoxError> {
         let register = self
             .shared
-            .add_register(format!("user {user}"), RegisterKind::Person { user: user.clone() });
-        if self.write(&register, DesiredState::There).await {
+            .add_register(format!("user {user}"), RegisterKind::User { user: user.clone() });
+        if self.write(&register, DesiredState::Present).await {
             self.shared.users.lock().push(register);
             return Ok(user);
         }
-        Err(format!("the user {user} could not be made: the caller needs the right to, and a group that serves").into())
+        Err(format!(
+            "failed to create user {user}: check the caller's permissions and that the \
+             account's Raft group is available"
+        )
+        .into())
     }
 
     async fn add_key_register(&mut self, prefix: &str) -> Result<(), BoxError> {
@@ -448,7 +458,7 @@ impl Session {
             validate_only: false,
         };
         let created = self.retry("write key", async |c| c.send(&request).await).await?;
-        let created = created.ok_or("no access key could be made")?;
+        let created = created.ok_or("failed to create an access key")?;
         let key = created.access_key.unwrap_or_default();
         let credentials = Credentials {
             access_key_id: key.access_key.unwrap_or_default().access_key_id,
@@ -471,7 +481,7 @@ impl Session {
             validate_only: false,
         };
         let put = self.retry("prepare", async |c| c.send(&request).await).await?;
-        put.ok_or("the user that takes on roles could not be given the right to")?;
+        put.ok_or("failed to grant sts:AssumeRole to the test user")?;
         Ok(credentials)
     }
 
@@ -487,7 +497,7 @@ impl Session {
             ..CreateRoleRequest::default()
         };
         let created = self.retry("write trust", async |c| c.send(&request).await).await?;
-        let created = created.ok_or("no role could be made")?;
+        let created = created.ok_or("failed to create a role")?;
         let created_role = created.role.unwrap_or_default();
         let (role, arn) = (created_role.role_name, created_role.arn);
         let register = shared.add_register(
@@ -506,9 +516,10 @@ impl Session {
         start: Duration,
         metadata: ResponseMetadata,
     ) {
-        let (state, revision) = (register.state(DesiredState::There, id), Some(metadata.revision));
+        let (state, revision) =
+            (register.state(DesiredState::Present, id), Some(metadata.revision));
         let action =
-            EventKind::Wrote { register: register.number, id, state, denies: false, revision };
+            EventKind::Write { register: register.number, id, state, denies: false, revision };
         self.shared.recorder.record(self.number, 0, start, action);
         self.save_token(id, metadata.token);
         self.shared.shared_registers.lock().push(register.clone());

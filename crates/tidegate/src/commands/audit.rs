@@ -22,7 +22,7 @@ use super::{
     quarantine::reject_unsupported_options,
 };
 
-const COLUMNS: [&str; 7] = ["time", "who", "event", "on", "from", "outcome", "id"];
+const COLUMNS: [&str; 7] = ["time", "principal", "event", "resource", "source", "outcome", "id"];
 
 /// Subcommands of `tidegate audit`.
 #[derive(Debug, Subcommand)]
@@ -35,7 +35,7 @@ pub(crate) enum AuditCommand {
         filters: EventFilters,
         /// Start time: 2d, 90min, 2026-12-18 or 2026-12-18T10:00:00Z
         ///
-        /// Defaults to the start of the indexed period.
+        /// Defaults to the oldest event in the search index.
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
         since: Option<SystemTime>,
         /// End time, in the same formats as --since
@@ -54,7 +54,7 @@ pub(crate) enum AuditCommand {
         /// Account to query (operators only)
         #[arg(long, default_value = "")]
         account: String,
-        /// Start time, for events older than the indexed period
+        /// Start time, for events that are older than the search index
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
         since: Option<SystemTime>,
     },
@@ -72,7 +72,7 @@ pub(crate) struct EventFilters {
     ///
     /// The name or ARN of a user, role or session, a source identity, or root.
     #[arg(long)]
-    who: Option<String>,
+    principal: Option<String>,
     /// Filter by operation, such as AttachUserPolicy, or Alarm for alarms
     #[arg(long)]
     event: Option<String>,
@@ -118,7 +118,7 @@ impl EventFilters {
     fn attributes(&self) -> Vec<LookupAttribute> {
         let source = self.source.map(|address| address.to_string());
         let named = [
-            ("Principal", self.who.as_deref().map(bare_name)),
+            ("Principal", self.principal.as_deref().map(bare_name)),
             ("EventName", self.event.as_deref().and_then(|name| name.rsplit(':').next())),
             ("SourceIPAddress", source.as_deref()),
             ("AccessKeyId", self.key.as_deref()),
@@ -135,42 +135,42 @@ impl EventFilters {
 }
 
 /// Parses a date, or a duration relative to now.
-fn parse_time(text_at: &str) -> Result<SystemTime, String> {
-    if let Ok(ago) = humantime::parse_duration(text_at) {
+fn parse_time(text: &str) -> Result<SystemTime, String> {
+    if let Ok(ago) = humantime::parse_duration(text) {
         return Ok(SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH).max(UNIX_EPOCH));
     }
-    let millis = tidegate_policy::parse_date(text_at)
-        .filter(|_| text_at.contains('-'))
+    let millis = tidegate_policy::parse_date(text)
+        .filter(|_| text.contains('-'))
         .and_then(|ms| u64::try_from(ms).ok());
     let millis =
-        millis.ok_or("expected a time ago, such as 2d, or a date, such as 2026-12-18T10:00:00Z")?;
+        millis.ok_or("expected a duration such as 2d, or a date such as 2026-12-18T10:00:00Z")?;
     Ok(UNIX_EPOCH + Duration::from_millis(millis))
 }
 
 /// Returns the field at `pointer`, escaped for a single terminal line.
-fn text_at(parse_record: &Value, pointer: &str) -> String {
-    match parse_record.pointer(pointer) {
+fn text_at(record: &Value, pointer: &str) -> String {
+    match record.pointer(pointer) {
         None | Some(Value::Null) => String::new(),
-        Some(Value::String(text_at)) => escape_control(text_at).replace('\n', "\\n"),
+        Some(Value::String(text)) => escape_control(text).replace('\n', "\\n"),
         Some(other) => escape_control(&other.to_string()),
     }
 }
 
-fn items_at<'v>(parse_record: &'v Value, pointer: &str) -> &'v [Value] {
-    parse_record.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+fn items_at<'v>(record: &'v Value, pointer: &str) -> &'v [Value] {
+    record.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-fn first_text(parse_record: &Value, pointers: &[&str]) -> String {
+fn first_text(record: &Value, pointers: &[&str]) -> String {
     pointers
         .iter()
-        .map(|pointer| text_at(parse_record, pointer))
-        .find(|text_at| !text_at.is_empty())
+        .map(|pointer| text_at(record, pointer))
+        .find(|text| !text.is_empty())
         .unwrap_or_default()
 }
 
-fn caller(parse_record: &Value) -> String {
+fn caller(record: &Value) -> String {
     first_text(
-        parse_record,
+        record,
         &[
             "/userIdentity/arn",
             "/userIdentity/principalId",
@@ -180,39 +180,39 @@ fn caller(parse_record: &Value) -> String {
     )
 }
 
-fn row(parse_record: &Value) -> [String; 7] {
+fn row(record: &Value) -> [String; 7] {
     let short = |arn: String| {
         arn.strip_prefix("arn:")
             .and_then(|rest| rest.splitn(5, ':').last())
             .unwrap_or(&arn)
             .to_owned()
     };
-    let resources: Vec<String> = items_at(parse_record, "/resources")
+    let resources: Vec<String> = items_at(record, "/resources")
         .iter()
         .map(|resource| short(text_at(resource, "/ARN")))
         .collect();
-    let outcome = first_text(parse_record, &["/errorCode", "/additionalEventData/rule"]);
+    let outcome = first_text(record, &["/errorCode", "/additionalEventData/rule"]);
     [
-        text_at(parse_record, "/eventTime"),
-        short(caller(parse_record)),
-        text_at(parse_record, "/eventName"),
-        resources.join(" ") + &text_at(parse_record, "/additionalEventData/message"),
-        text_at(parse_record, "/sourceIPAddress"),
+        text_at(record, "/eventTime"),
+        short(caller(record)),
+        text_at(record, "/eventName"),
+        resources.join(" ") + &text_at(record, "/additionalEventData/message"),
+        text_at(record, "/sourceIPAddress"),
         if outcome.is_empty() { "ok".to_owned() } else { outcome },
-        text_at(parse_record, "/eventID"),
+        text_at(record, "/eventID"),
     ]
 }
 
-fn describe_event(parse_record: &Value) -> Result<String, BoxError> {
-    let mut out = format!("{} by {}\n", text_at(parse_record, "/eventName"), caller(parse_record));
+fn describe_event(record: &Value) -> Result<String, BoxError> {
+    let mut out = format!("{} by {}\n", text_at(record, "/eventName"), caller(record));
     let fields = [
         ("time", "/eventTime"),
-        ("from", "/sourceIPAddress"),
+        ("source", "/sourceIPAddress"),
         ("client", "/userAgent"),
         ("key", "/userIdentity/accessKeyId"),
         ("session", "/userIdentity/sessionContext/attributes"),
         ("request", "/requestParameters"),
-        ("answer", "/responseElements"),
+        ("response", "/responseElements"),
         ("error", "/errorCode"),
         ("message", "/errorMessage"),
         ("count", "/additionalEventData/count"),
@@ -221,12 +221,12 @@ fn describe_event(parse_record: &Value) -> Result<String, BoxError> {
         ("node", "/additionalEventData/node"),
         ("token", "/additionalEventData/token"),
     ];
-    for (name, value) in fields.map(|(name, pointer)| (name, text_at(parse_record, pointer))) {
+    for (name, value) in fields.map(|(name, pointer)| (name, text_at(record, pointer))) {
         if !value.is_empty() {
             writeln!(out, "  {name:8} {value}")?;
         }
     }
-    for decision in items_at(parse_record, "/additionalEventData/decisions") {
+    for decision in items_at(record, "/additionalEventData/decisions") {
         let (effect, statements) =
             (text_at(decision, "/effect"), items_at(decision, "/statements"));
         let verdict = if effect == "Allow" { "allowed" } else { "denied" };
@@ -241,7 +241,7 @@ fn describe_event(parse_record: &Value) -> Result<String, BoxError> {
         }
         if effect == "ImplicitDeny" {
             writeln!(out, "  because no {} allows it", text_at(decision, "/policyType"))?;
-        } else if statements.is_empty() && text_at(parse_record, "/userIdentity/type") == "Root" {
+        } else if statements.is_empty() && text_at(record, "/userIdentity/type") == "Root" {
             writeln!(out, "  because the root user needs no policy")?;
         }
     }
@@ -253,22 +253,23 @@ fn warn_about_gaps(gaps: &[Gap]) {
         let since =
             since.map(|time| format!(" since {}", prost_types::Timestamp { nanos: 0, ..time }));
         eprintln!(
-            "events of {node} ({region}){} may be missing: the asked node has not heard it",
+            "events from {node} ({region}){} may be missing: the queried node has not heard from \
+             it",
             since.unwrap_or_default()
         );
     }
 }
 
 fn parse_record(event: &Event) -> Result<Value, BoxError> {
-    let parse_record = serde_json::from_str(&event.record)?;
-    if event.distrusted {
+    let record = serde_json::from_str(&event.record)?;
+    if event.node_revoked {
         eprintln!(
-            "{} may be made up: {} has signed it, which is distrusted",
-            text_at(&parse_record, "/eventID"),
+            "event {} may be forged: it was signed by revoked node {}",
+            text_at(&record, "/eventID"),
             event.node
         );
     }
-    Ok(parse_record)
+    Ok(record)
 }
 
 async fn search(
@@ -289,7 +290,7 @@ async fn search(
             return Ok(records);
         }
         if records.len() >= limit {
-            eprintln!("these are the newest {limit}: --limit shows more");
+            eprintln!("showing the newest {limit} events; use --limit to see more");
             return Ok(records);
         }
     }
@@ -301,13 +302,13 @@ async fn follow(filters: EventFilters, globals: &GlobalOptions) -> Result<(), Bo
         account_id: filters.account,
     };
     let mut stream = connect(globals).await?.follow_events(request).await?;
-    eprintln!("following the trail: Ctrl-C ends it");
+    eprintln!("following the audit log; press Ctrl-C to stop");
     while let Some(response) = stream.message().await.map_err(CallError::from_status)? {
         warn_about_gaps(&response.gaps);
-        if let Some(parse_record) = response.event.as_ref().map(parse_record).transpose()?
-            && !print_structured_item(globals.output, &parse_record)?
+        if let Some(record) = response.event.as_ref().map(parse_record).transpose()?
+            && !print_structured_item(globals.output, &record)?
         {
-            print(&(row(&parse_record).join("  ") + "\n"))?;
+            print(&(row(&record).join("  ") + "\n"))?;
         }
     }
     Ok(())
@@ -338,7 +339,7 @@ pub(crate) async fn run(
                 let mut rows = new_table(&COLUMNS);
                 rows.add_rows(records.iter().map(row));
                 print(&if records.is_empty() {
-                    "no event matches\n".to_owned()
+                    "no matching events\n".to_owned()
                 } else {
                     render_table(&rows)
                 })?;
@@ -352,11 +353,15 @@ pub(crate) async fn run(
             )
             .await?;
             if records.is_empty() {
-                return Err(format!("the asked node has no event {event_id} of this account: give the whole id; a new event takes some seconds, an old one needs --since").into());
+                return Err(format!(
+                    "event {event_id} not found in this account: use the full ID, \
+                     allow a few seconds for a new event, or pass --since for an old one"
+                )
+                .into());
             }
-            for parse_record in records {
-                if !print_structured(globals.output, &parse_record)? {
-                    print(&describe_event(&parse_record)?)?;
+            for record in records {
+                if !print_structured(globals.output, &record)? {
+                    print(&describe_event(&record)?)?;
                 }
             }
         }

@@ -40,7 +40,7 @@ pub(crate) enum BackupCommand {
     /// The cluster keeps accepting writes during the backup.
     Create {
         /// Destination directory (created if missing) or `s3://BUCKET/PREFIX`
-        #[arg(long, value_name = "PLACE")]
+        #[arg(long, value_name = "LOCATION")]
         to: StorageLocation,
         /// Keep only this many of the cluster's newest backups [default: all]
         #[arg(long, value_name = "NUMBER")]
@@ -59,8 +59,8 @@ pub(crate) enum BackupCommand {
     /// List backups, newest first
     List {
         /// Directory or `s3://BUCKET/PREFIX`
-        #[arg(value_name = "PLACE")]
-        of: StorageLocation,
+        #[arg(value_name = "LOCATION")]
+        location: StorageLocation,
     },
 }
 
@@ -78,7 +78,7 @@ pub(crate) struct RestoreArgs {
 
 fn io_error(verb: &str, path: &Path) -> impl Fn(std::io::Error) -> BoxError {
     let path = path.display().to_string();
-    move |error| format!("`{path}` can't be {verb}: {error}").into()
+    move |error| format!("failed to {verb} `{path}`: {error}").into()
 }
 
 /// Streams the requested Raft groups from one node to `out`, and returns the IDs of those it sent.
@@ -113,7 +113,7 @@ async fn fetch_all_groups(
     let backup_id = format!("{now:x}-{}", std::process::id());
     let mut remaining: BTreeSet<u32> = voters.keys().copied().collect();
     while let Some(first) = remaining.first().copied() {
-        let mut last_error = "the profile names none of its voters".to_owned();
+        let mut last_error = "none of its voters is in the profile".to_owned();
         let group_voters = || voters.get(&first).into_iter().flatten();
         // Fall back to an unconfirmed copy only if no voter can confirm that it is up to date.
         let attempts = group_voters().map(|v| (v, false)).chain(group_voters().map(|v| (v, true)));
@@ -128,13 +128,15 @@ async fn fetch_all_groups(
                 Ok(fetched) if fetched.contains(&first) => {
                     if unconfirmed {
                         eprintln!(
-                            "no quorum confirms what n{voter} has of groups {fetched:?}: what was acknowledged last, and quarantines since the quorum was lost, may be missing"
+                            "warning: no quorum confirmed n{voter}'s copy of Raft groups \
+                             {fetched:?}; the latest acknowledged writes, and quarantines since \
+                             quorum was lost, may be missing"
                         );
                     }
                     remaining.retain(|group| !fetched.contains(group));
                     break;
                 }
-                Ok(_) => last_error = format!("n{voter} does not vote in it yet"),
+                Ok(_) => last_error = format!("n{voter} is not a voter yet"),
                 Err(error) => last_error = error.to_string(),
             }
             // Discard the partial write, which would corrupt the file.
@@ -142,7 +144,7 @@ async fn fetch_all_groups(
             out.get_ref().set_len(end)?;
         }
         if remaining.contains(&first) {
-            return Err(format!("g{first} can't be backed up: {last_error}").into());
+            return Err(format!("failed to back up Raft group g{first}: {last_error}").into());
         }
     }
     // The name comes from a node and ends up in a file name, so sanitize it.
@@ -199,10 +201,10 @@ async fn create(
     let json = serde_json::json!({ "file": address, "bytes": bytes, "deleted": deleted });
     if !print_structured(globals.output, &json)? {
         print(&format!(
-            "{address}\n{bytes} bytes, sealed under the cluster key: keep that key somewhere else\n"
+            "{address}\n{bytes} bytes, encrypted with the cluster key; store that key separately\n"
         ))?;
         if deleted > 0 {
-            print(&format!("{deleted} older backups were deleted\n"))?;
+            print(&format!("deleted {deleted} older backups\n"))?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -223,13 +225,19 @@ async fn verify(file: &str, key: &Path, globals: &GlobalOptions) -> Result<ExitC
     let head = backup.header();
     let json = serde_json::json!({
         "cluster": head.cluster_name, "cluster_id": head.cluster_id, "taken": created_at(&backup),
-        "accounts": contents.accounts, "users": contents.users, "roles": contents.roles, "policies": contents.policies,
+        "accounts": contents.accounts,
+        "users": contents.users,
+        "roles": contents.roles,
+        "policies": contents.policies,
         "access_keys": contents.access_keys,
-        "groups": backup.groups().map(|(group, index)| serde_json::json!({ "group": group.0, "revision": index })).collect::<Vec<_>>(),
+        "groups": backup.groups()
+            .map(|(group, index)| serde_json::json!({ "group": group.0, "revision": index }))
+            .collect::<Vec<_>>(),
     });
     if !print_structured(globals.output, &json)? {
         print(&format!(
-            "whole: cluster {} at {}, with {} accounts, {} users, {} roles, {} policies and {} access keys\n",
+            "backup is valid: cluster {} at {}, with {} accounts, {} users, {} roles, {} \
+             policies and {} access keys\n",
             head.cluster_name,
             created_at(&backup),
             contents.accounts,
@@ -256,7 +264,7 @@ async fn list(location: &StorageLocation, globals: &GlobalOptions) -> Result<Exi
         for BackupEntry { written, name, bytes } in &found {
             rows.add_row([name.clone(), time(written), bytes.to_string()]);
         }
-        let empty_message = format!("no backup is in `{}`\n", location.address(""));
+        let empty_message = format!("no backups in `{}`\n", location.address(""));
         print(&if found.is_empty() { empty_message } else { render_table(&rows) })?;
     }
     Ok(ExitCode::SUCCESS)
@@ -270,7 +278,7 @@ pub(crate) async fn run(
     match command {
         BackupCommand::Create { to, keep } => create(&to, keep, globals).await,
         BackupCommand::Verify { file, cluster_key } => verify(&file, &cluster_key, globals).await,
-        BackupCommand::List { of: location } => list(&location, globals).await,
+        BackupCommand::List { location } => list(&location, globals).await,
     }
 }
 
@@ -282,10 +290,15 @@ pub(crate) async fn restore(
     let config: NodeConfig = super::node::load_config_file(&args.config)?;
     let source = location::open(&args.file).await?;
     let backup = backup::restore(&config, BufReader::new(source)).await?;
-    let json = serde_json::json!({ "from": backup.header().cluster_id, "taken": created_at(&backup), "data": config.data });
+    let json = serde_json::json!({
+        "from": backup.header().cluster_id,
+        "taken": created_at(&backup),
+        "data": config.data,
+    });
     if !print_structured(globals.output, &json)? {
         print(&format!(
-            "a new cluster, as `{}` was at {}. Start n{} now; the others fill themselves.\n",
+            "restored `{}` as of {} into a new cluster. Start n{} now; the other nodes will \
+             replicate from it.\n",
             backup.header().cluster_name,
             created_at(&backup),
             config.node
@@ -314,7 +327,7 @@ mod tests {
             file.set_modified(written).unwrap();
         }
         let keep = NonZeroUsize::new(2).unwrap();
-        let location = StorageLocation::Folder(dir.path().to_owned());
+        let location = StorageLocation::Directory(dir.path().to_owned());
         assert_eq!(prune(&location, "dev", keep).await.unwrap(), 1);
         let exists = |name: &&&str| dir.path().join(name).exists();
         assert_eq!(names.iter().filter(exists).count(), 4);

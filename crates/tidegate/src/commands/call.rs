@@ -10,7 +10,7 @@ use prost_reflect::{
 use tidegate_client::{Client, request_id};
 use tidegate_proto::{
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
-    propagation::v1::{Nodes, Scope, scope::Scope as Where},
+    propagation::v1::{Nodes, Scope, scope::Scope as ScopeKind},
 };
 
 use super::{
@@ -53,13 +53,17 @@ pub(crate) fn parse_consistency(text: &str) -> Result<ConsistencyArg, BoxError> 
 pub(crate) fn parse_wait_scope(text: &str) -> Result<WaitScope, BoxError> {
     let scope = match text.split_once(':') {
         None if text == "all" => return Ok(WaitScope(None)),
-        None if text == "quorum" => Where::QuorumOfEachRegion(true),
-        Some(("region", region)) => Where::Region(region.to_owned()),
+        None if text == "quorum" => ScopeKind::QuorumOfEachRegion(true),
+        Some(("region", region)) => ScopeKind::Region(region.to_owned()),
         Some(("nodes", nodes)) => {
             let number = |n: &str| {
-                n.trim_start_matches('n').parse::<u64>().map_err(|_| format!("`{n}` is no node"))
+                n.trim_start_matches('n')
+                    .parse::<u64>()
+                    .map_err(|_| format!("invalid node name `{n}`"))
             };
-            Where::Nodes(Nodes { nodes: nodes.split(',').map(number).collect::<Result<_, _>>()? })
+            ScopeKind::Nodes(Nodes {
+                nodes: nodes.split(',').map(number).collect::<Result<_, _>>()?,
+            })
         }
         _ => return Err("expected all, quorum, region:NAME or nodes:n4,n5".into()),
     };
@@ -76,21 +80,25 @@ fn read_input(path: &str) -> Result<String, BoxError> {
         std::io::stdin().read_to_string(&mut text)?;
         return Ok(text);
     }
-    fs::read_to_string(path).map_err(|e| format!("`{path}` can't be read: {e}").into())
+    fs::read_to_string(path).map_err(|e| format!("failed to read `{path}`: {e}").into())
 }
 
 fn method(verb: &Verb) -> Result<MethodDescriptor, BoxError> {
-    let (service, name) = verb.method.split_once('/').ok_or("a verb without a method")?;
+    let (service, name) = verb.method.split_once('/').ok_or("command has no RPC method")?;
     let service = output::descriptor_pool()?
         .get_service_by_name(service)
-        .ok_or("the protocol lacks a service")?;
+        .ok_or("service not found in the protobuf descriptors")?;
     let found = service.methods().find(|m| m.name() == name);
-    found.ok_or_else(|| format!("the protocol lacks {}", verb.method).into())
+    found.ok_or_else(|| {
+        format!("method {} not found in the protobuf descriptors", verb.method).into()
+    })
 }
 
 /// Parses a command-line argument as a protobuf field value.
 fn parse_value(kind: &FieldKind, name: &str, text: &str) -> Result<Value, BoxError> {
-    let invalid = |expected: &str| usage_error(format!("`{text}` is no {expected} for {name}"));
+    let invalid = |expected: &str| {
+        usage_error(format!("invalid value `{text}` for {name}: expected a {expected}"))
+    };
     Ok(match kind {
         FieldKind::String => Value::String(text.to_owned()),
         FieldKind::Uint32 => Value::U32(text.parse().map_err(|_| invalid("number"))?),
@@ -101,11 +109,11 @@ fn parse_value(kind: &FieldKind, name: &str, text: &str) -> Result<Value, BoxErr
         FieldKind::Bool => Value::Bool(text == "true"),
         FieldKind::Message(descriptor) if descriptor.full_name() == "google.protobuf.Duration" => {
             let time =
-                humantime::parse_duration(text).map_err(|_| invalid("time, such as 40ms,"))?;
+                humantime::parse_duration(text).map_err(|_| invalid("duration such as 40ms"))?;
             let bytes = wire_duration(time).encode_to_vec();
             Value::Message(DynamicMessage::decode(descriptor.clone(), bytes.as_slice())?)
         }
-        other => return Err(format!("{name} can't be given as a word: it is {other:?}").into()),
+        other => return Err(format!("{name} has unsupported type {other:?}").into()),
     })
 }
 
@@ -117,9 +125,17 @@ fn set_field(
 ) -> Result<(), BoxError> {
     if let Some((head, rest)) = path.split_once('.') {
         let inner = message.get_field_by_name_mut(head).and_then(Value::as_message_mut);
-        return set_field(inner.ok_or("the protocol lacks a field")?, rest, name, text);
+        return set_field(
+            inner.ok_or("field not found in the protobuf descriptors")?,
+            rest,
+            name,
+            text,
+        );
     }
-    let field = message.descriptor().get_field_by_name(path).ok_or("the protocol lacks a field")?;
+    let field = message
+        .descriptor()
+        .get_field_by_name(path)
+        .ok_or("field not found in the protobuf descriptors")?;
     if field.is_list() {
         let items = text.split(',').map(|item| parse_value(&field.kind(), name, item.trim()));
         message.set_field(&field, Value::List(items.collect::<Result<_, _>>()?));
@@ -133,17 +149,17 @@ fn parse_tags<'a>(
     descriptor: &MessageDescriptor,
     args: impl Iterator<Item = &'a String>,
 ) -> Result<Value, BoxError> {
-    let mut parse_tags = Vec::new();
+    let mut tags = Vec::new();
     for text in args {
-        let (key, parse_value) = text
+        let (key, value) = text
             .split_once('=')
-            .ok_or_else(|| usage_error(format!("`{text}` is no tag: expected KEY=VALUE")))?;
+            .ok_or_else(|| usage_error(format!("invalid tag `{text}`: expected KEY=VALUE")))?;
         let mut tag = DynamicMessage::new(descriptor.clone());
         tag.set_field_by_name("key", Value::String(key.to_owned()));
-        tag.set_field_by_name("value", Value::String(parse_value.to_owned()));
-        parse_tags.push(Value::Message(tag));
+        tag.set_field_by_name("value", Value::String(value.to_owned()));
+        tags.push(Value::Message(tag));
     }
-    Ok(Value::List(parse_tags))
+    Ok(Value::List(tags))
 }
 
 /// Builds the request from the command-line arguments.
@@ -156,24 +172,25 @@ fn build_request(
     let mut message = DynamicMessage::new(descriptor.clone());
     for field in verb.fields {
         match field.kind {
-            ArgKind::Flag | ArgKind::Consent => {
+            ArgKind::Flag | ArgKind::RequiredFlag => {
                 if matches.get_flag(field.name) {
                     set_field(&mut message, field.path, field.name, "true")?;
                 }
             }
             ArgKind::Tags => {
-                let tags_field =
-                    descriptor.get_field_by_name(field.path).ok_or("the protocol lacks a field")?;
+                let tags_field = descriptor
+                    .get_field_by_name(field.path)
+                    .ok_or("field not found in the protobuf descriptors")?;
                 let FieldKind::Message(tag) = tags_field.kind() else {
-                    return Err("tags are no messages".into());
+                    return Err("tags field is not a message type".into());
                 };
                 message.set_field(
                     &tags_field,
                     parse_tags(&tag, matches.get_many::<String>(field.name).into_iter().flatten())?,
                 );
             }
-            ArgKind::Local => {}
-            ArgKind::File | ArgKind::FileOption | ArgKind::SecretFile => {
+            ArgKind::LocalFile => {}
+            ArgKind::File | ArgKind::FileOption | ArgKind::OptionalFileOption => {
                 if let Some(path) = matches.get_one::<String>(field.name) {
                     set_field(&mut message, field.path, field.name, &read_input(path)?)?;
                 }
@@ -187,13 +204,15 @@ fn build_request(
     }
     let require_field = |field: &str, option: &str| match descriptor.get_field_by_name(field) {
         Some(_) => Ok(()),
-        None => Err(usage_error(format!("`{} {}` takes no {option}", verb.noun, verb.name))),
+        None => {
+            Err(usage_error(format!("`{} {}` does not support {option}", verb.noun, verb.name)))
+        }
     };
     if globals.request_id.is_some() {
         require_field("request_id", "--request-id")?;
     }
     if globals.wait.is_some() {
-        require_field("request_id", "--wait: it changes nothing")?;
+        require_field("request_id", "--wait because it is read-only")?;
     }
     if descriptor.get_field_by_name("request_id").is_some() {
         let name = globals.request_id.clone().unwrap_or_else(request_id);
@@ -212,20 +231,20 @@ fn build_request(
 }
 
 /// Returns the request's idempotency key, if it is a write.
-fn request_id_of(build_request: &DynamicMessage) -> Option<String> {
-    Some(build_request.get_field_by_name("request_id")?.as_str()?.to_owned())
+fn request_id_of(request: &DynamicMessage) -> Option<String> {
+    Some(request.get_field_by_name("request_id")?.as_str()?.to_owned())
 }
 
 /// Sends one request and decodes the response.
 async fn send(
     client: &Client,
     method: &MethodDescriptor,
-    build_request: &DynamicMessage,
+    request: &DynamicMessage,
 ) -> Result<DynamicMessage, BoxError> {
     let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-    match client.call_bytes(&path, build_request.encode_to_vec().into()).await {
+    match client.call_bytes(&path, request.encode_to_vec().into()).await {
         Ok(response) => Ok(DynamicMessage::decode(method.output(), response)?),
-        Err(source) => Err(match request_id_of(build_request) {
+        Err(source) => Err(match request_id_of(request) {
             Some(request_id) => WriteError { source, request_id }.into(),
             None => source.into(),
         }),
@@ -237,17 +256,17 @@ async fn send(
 async fn fetch_pages(
     client: &Client,
     method: &MethodDescriptor,
-    mut build_request: DynamicMessage,
+    mut request: DynamicMessage,
     list: &str,
     max_items: usize,
 ) -> Result<DynamicMessage, BoxError> {
     let mut all: Vec<Value> = Vec::new();
     loop {
         let remaining = u32::try_from(max_items.saturating_sub(all.len())).unwrap_or(u32::MAX);
-        if build_request.descriptor().get_field_by_name("page_size").is_some() {
-            build_request.set_field_by_name("page_size", Value::U32(PAGE_SIZE.min(remaining)));
+        if request.descriptor().get_field_by_name("page_size").is_some() {
+            request.set_field_by_name("page_size", Value::U32(PAGE_SIZE.min(remaining)));
         }
-        let mut response = send(client, method, &build_request).await?;
+        let mut response = send(client, method, &request).await?;
         if let Some(Value::List(items)) = response.get_field_by_name(list).as_deref() {
             all.extend(items.iter().cloned());
         }
@@ -260,7 +279,7 @@ async fn fetch_pages(
             response.set_field_by_name(list, Value::List(all));
             return Ok(response);
         }
-        build_request.set_field_by_name("page_token", Value::String(next));
+        request.set_field_by_name("page_token", Value::String(next));
     }
 }
 
@@ -283,12 +302,12 @@ pub(crate) async fn execute_with(
     modify: impl FnOnce(&mut DynamicMessage),
 ) -> Result<DynamicMessage, BoxError> {
     let method = method(verb)?;
-    let mut build_request = build_request(verb, &method.input(), matches, globals)?;
-    modify(&mut build_request);
+    let mut request = build_request(verb, &method.input(), matches, globals)?;
+    modify(&mut request);
     if verb.list.0.is_empty() {
-        send(client, &method, &build_request).await
+        send(client, &method, &request).await
     } else {
-        fetch_pages(client, &method, build_request, verb.list.0, globals.max_items).await
+        fetch_pages(client, &method, request, verb.list.0, globals.max_items).await
     }
 }
 
@@ -307,7 +326,10 @@ pub(crate) async fn run(
     globals: &GlobalOptions,
 ) -> Result<Option<String>, BoxError> {
     if globals.save_profile.is_some() && !credentials::returns_credentials(verb.method) {
-        let message = format!("`{} {}` gives no credentials to save", verb.noun, verb.name);
+        let message = format!(
+            "`{} {}` does not return credentials, so --save-profile does not apply",
+            verb.noun, verb.name
+        );
         return Err(usage_error(message));
     }
     if let Some(path) = &globals.save_profile {

@@ -17,7 +17,7 @@ use super::{
     BoxError, GlobalOptions,
     node::shutdown_signal,
     output::{print, print_structured},
-    report::{UsageError, code},
+    report::{UsageError, exit_code},
 };
 use crate::{
     check::{
@@ -69,29 +69,29 @@ pub(crate) struct CheckArgs {
     report: Option<PathBuf>,
     /// Write an HTML report to this file
     #[arg(long, value_name = "FILE")]
-    page: Option<PathBuf>,
+    html: Option<PathBuf>,
     /// Simulate a consistency bug to confirm that the checker detects it
     #[arg(long, value_enum)]
-    lie: Option<InjectedViolation>,
+    inject_bug: Option<InjectedViolation>,
 }
 
 fn parse_pid(text: &str) -> Result<(u64, u32), String> {
-    let invalid = || format!("`{text}` is no process: expected n1=4711");
-    let (node, parse_pid) = text.split_once('=').ok_or_else(invalid)?;
+    let invalid = || format!("invalid value `{text}`: expected NODE=PID, such as n1=4711");
+    let (node, pid) = text.split_once('=').ok_or_else(invalid)?;
     let node = node.trim_start_matches('n').parse().map_err(|_| invalid())?;
-    Ok((node, parse_pid.parse().map_err(|_| invalid())?))
+    Ok((node, pid.parse().map_err(|_| invalid())?))
 }
 
 /// Rejects faults that cannot be injected into this cluster.
 async fn check_nemesis(args: &CheckArgs, fleet: &Fleet) -> Result<(), BoxError> {
     let has = |kinds: &[FaultKind]| args.nemesis.iter().any(|k| kinds.contains(k));
     if has(&[FaultKind::Kill, FaultKind::Pause]) && args.local.is_none() && args.pids.is_empty() {
-        return Err(UsageError("kill and pause need --local or --pids".to_owned()).into());
+        return Err(UsageError("kill and pause require --local or --pids".to_owned()).into());
     }
     if has(&[FaultKind::Partition, FaultKind::Delay]) {
-        let node = fleet.nodes.first().ok_or("the profile names no node")?;
+        let node = fleet.nodes.first().ok_or("the profile has no endpoints")?;
         if !node.client().send(&DescribeClusterRequest {}).await?.development {
-            let message = "partition and delay need a cluster in development mode";
+            let message = "partition and delay require a cluster in development mode";
             return Err(UsageError(message.to_owned()).into());
         }
     }
@@ -104,9 +104,9 @@ async fn stop_after(shared: &WorkloadState, duration: Duration) {
         biased;
         stopped = shutdown_signal() => {
             if let Err(error) = stopped {
-                tracing::warn!(%error, "signals are not heard");
+                tracing::warn!(%error, "failed to listen for signals");
             }
-            eprintln!("stopping early; what was made is cleaned up");
+            eprintln!("stopping early and cleaning up");
         }
         () = tokio::time::sleep(duration) => {}
     }
@@ -133,7 +133,7 @@ async fn run_workload(
     let result = sessions.run_until(nemesis).await?;
     sessions.await;
     watch.await?;
-    eprintln!("the faults are over; waiting for the nodes to become equal");
+    eprintln!("faults stopped; waiting for the nodes to converge");
     convergence::wait_for_convergence(shared, *args.settle).await;
     convergence::read_final_state(shared).await;
     Ok(result)
@@ -152,13 +152,13 @@ pub(crate) async fn run(args: CheckArgs, globals: &GlobalOptions) -> Result<Exit
         Some(local) => local.profile()?,
         None => profile::read(&globals.profile)?,
     };
-    let fleet = Fleet::connect(&profile, &globals.at, args.lie).await?;
+    let fleet = Fleet::connect(&profile, &globals.at, args.inject_bug).await?;
     check_nemesis(&args, &fleet).await?;
     let seed = args.seed.unwrap_or_else(|| rand::rng().random());
     let prefix = format!("tidegate-check-{:08x}", rand::rng().random::<u32>());
     let nodes = fleet.nodes.iter().map(|n| (n.number, n.name.clone(), n.region.clone())).collect();
     let shared = Arc::new(WorkloadState::new(fleet, prefix));
-    eprintln!("checking under `{}` with seed {seed}", shared.path());
+    eprintln!("running under IAM path `{}` with seed {seed}", shared.path());
     let prepared = Session::new(0, seed, Arc::clone(&shared)).prepare().await;
     let mut faults = Vec::new();
     let mut local = local;
@@ -184,7 +184,7 @@ pub(crate) async fn run(args: CheckArgs, globals: &GlobalOptions) -> Result<Exit
         print(&outcome.to_text()?)?;
     }
     Ok(if outcome.has_violations() {
-        ExitCode::from(code::CHECK_FAILED)
+        ExitCode::from(exit_code::CHECK_FAILED)
     } else {
         ExitCode::SUCCESS
     })
@@ -193,9 +193,9 @@ pub(crate) async fn run(args: CheckArgs, globals: &GlobalOptions) -> Result<Exit
 fn write_reports(args: &CheckArgs, outcome: &CheckReport) -> Result<(), BoxError> {
     let write_file = |path: &Option<PathBuf>, text: String| match path {
         Some(path) => fs::write(path, text)
-            .map_err(|e| BoxError::from(format!("`{}` can't be written: {e}", path.display()))),
+            .map_err(|e| BoxError::from(format!("failed to write `{}`: {e}", path.display()))),
         None => Ok(()),
     };
     write_file(&args.report, serde_json::to_string_pretty(&outcome.to_json())? + "\n")?;
-    write_file(&args.page, render(outcome)?)
+    write_file(&args.html, render(outcome)?)
 }

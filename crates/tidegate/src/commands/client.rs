@@ -5,7 +5,7 @@ use std::{fmt::Write as _, process::ExitCode};
 use clap::Subcommand;
 use tidegate_client::{CallError, Client, PropagationEvent, PropagationResult};
 use tidegate_proto::{
-    decision::v1::{AuthorizeRequest, ContextEntry, Effect, ExplainRequest, Question},
+    decision::v1::{AuthorizationRequest, AuthorizeRequest, ContextEntry, Effect, ExplainRequest},
     propagation::v1::GetReplicationStatusRequest,
     sts::v1::GetCallerIdentityRequest,
 };
@@ -19,7 +19,7 @@ use super::{
         proto_to_json, to_dynamic,
     },
     quarantine,
-    report::{UsageError, code},
+    report::{UsageError, exit_code},
 };
 
 /// Top-level client commands.
@@ -112,7 +112,7 @@ pub(crate) fn format_arrival(a: &PropagationEvent) -> String {
         }
         (Some(bound), None) => format!("{node} within {}", format_duration(bound)),
         // The queried node did not observe the commit, so it has no latency measurement.
-        (None, _) => format!("{node} has it"),
+        (None, _) => format!("{node} applied"),
     }
 }
 
@@ -137,7 +137,7 @@ pub(crate) async fn run(
         (globals.save_profile.is_some(), "--save-profile"),
     ] {
         if is_set {
-            return Err(UsageError(format!("this command takes no {option}")).into());
+            return Err(UsageError(format!("this command does not support {option}")).into());
         }
     }
     let client = &super::connect(globals).await?;
@@ -181,7 +181,7 @@ async fn status(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxEr
     )? {
         return Ok(ExitCode::SUCCESS);
     }
-    let mut groups = new_table(&["group", "home", "leader", "position", "no older than"]);
+    let mut groups = new_table(&["group", "home", "leader", "position", "max staleness"]);
     for g in &response.groups {
         groups.add_row([
             format!("g{}", g.group),
@@ -202,7 +202,7 @@ async fn status(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxEr
             positions.join(" "),
         ]);
     }
-    let mut header = format!("As {} in {} sees it:", response.node, response.region);
+    let mut header = format!("As seen by {} in {}:", response.node, response.region);
     if !response.restored.is_empty() {
         header = format!("This cluster was restored {}.\n{header}", response.restored);
     }
@@ -210,11 +210,11 @@ async fn status(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxEr
     Ok(ExitCode::SUCCESS)
 }
 
-fn build_request(args: AuthorizeArgs) -> Result<Question, BoxError> {
+fn build_request(args: AuthorizeArgs) -> Result<AuthorizationRequest, BoxError> {
     let mut context: Vec<ContextEntry> = Vec::new();
     for pair in &args.context {
         let (key, value) = pair.split_once('=').ok_or_else(|| {
-            UsageError(format!("`{pair}` is no condition key: expected KEY=VALUE"))
+            UsageError(format!("invalid context entry `{pair}`: expected KEY=VALUE"))
         })?;
         match context.iter_mut().find(|e| e.key == key) {
             Some(entry) => entry.values.push(value.to_owned()),
@@ -223,7 +223,7 @@ fn build_request(args: AuthorizeArgs) -> Result<Question, BoxError> {
             }
         }
     }
-    Ok(Question {
+    Ok(AuthorizationRequest {
         principal: args.principal,
         action: args.action,
         resource: args.resource,
@@ -232,7 +232,7 @@ fn build_request(args: AuthorizeArgs) -> Result<Question, BoxError> {
 }
 
 fn decision_exit_code(allowed: bool) -> ExitCode {
-    if allowed { ExitCode::SUCCESS } else { ExitCode::from(code::DENIED) }
+    if allowed { ExitCode::SUCCESS } else { ExitCode::from(exit_code::DENIED) }
 }
 
 async fn authorize(
@@ -241,13 +241,13 @@ async fn authorize(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let message = AuthorizeRequest {
-        question: Some(build_request(args)?),
+        request: Some(build_request(args)?),
         consistency: globals.consistency.0.clone(),
     };
     let response = client.send(&message).await?;
     let (decision, metadata) = (
-        response.answer.clone().unwrap_or_default(),
-        response.evidence.clone().unwrap_or_default(),
+        response.decision.clone().unwrap_or_default(),
+        response.consistency_metadata.clone().unwrap_or_default(),
     );
     let allowed = decision.effect() == Effect::Allow;
     if print_structured(
@@ -267,7 +267,11 @@ async fn authorize(
         )?;
     }
     let age = format_proto_duration(metadata.staleness_bound.as_ref());
-    writeln!(text, "\n  {} in {}, view no older than {age}", metadata.node, metadata.region)?;
+    writeln!(
+        text,
+        "\n  evaluated by {} in {}, max staleness {age}",
+        metadata.node, metadata.region
+    )?;
     print(&text)?;
     Ok(decision_exit_code(allowed))
 }
@@ -278,7 +282,7 @@ async fn explain(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let message = ExplainRequest {
-        question: Some(build_request(args)?),
+        request: Some(build_request(args)?),
         consistency: globals.consistency.0.clone(),
     };
     let response = client.send(&message).await?;
@@ -288,7 +292,7 @@ async fn explain(
     )? {
         print(&response.text)?;
     }
-    Ok(decision_exit_code(response.answer.is_some_and(|a| a.effect() == Effect::Allow)))
+    Ok(decision_exit_code(response.decision.is_some_and(|a| a.effect() == Effect::Allow)))
 }
 
 /// Waits for a change to propagate, printing each arrival to stderr.
@@ -304,14 +308,14 @@ async fn follow_propagation(
 
 fn summarize(result: &PropagationResult) -> String {
     if result.covered {
-        format!("everywhere that was asked for: {}", result.reached.join(" "))
+        format!("propagated to: {}", result.reached.join(" "))
     } else {
-        format!("not yet at: {}", result.missing.join(" "))
+        format!("not yet propagated to: {}", result.missing.join(" "))
     }
 }
 
 fn propagation_exit_code(result: &PropagationResult) -> ExitCode {
-    if result.covered { ExitCode::SUCCESS } else { ExitCode::from(code::NOT_PROPAGATED) }
+    if result.covered { ExitCode::SUCCESS } else { ExitCode::from(exit_code::NOT_PROPAGATED) }
 }
 
 /// Implements `--wait`. Exits with 3 if the change does not propagate in time.
@@ -330,7 +334,7 @@ async fn watch(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxErr
     let mut stream = client.watch_propagation().await?;
     while let Some(event) = stream.message().await.map_err(CallError::from_status)? {
         if event.skipped > 0 {
-            eprintln!("{} arrivals were too many to show", event.skipped);
+            eprintln!("skipped {} events to keep up", event.skipped);
         }
         let json = proto_to_json("tidegate.propagation.v1.WatchPropagationResponse", &event)?;
         if !print_structured_item(format, &json)? {

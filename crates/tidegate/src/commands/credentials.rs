@@ -87,11 +87,11 @@ pub(crate) fn save(
     profile.login = None;
     if profile.secret_access_key.is_empty() {
         warn_if_secret_lost(response);
-        return Err("there is no secret to save".into());
+        return Err("the response contains no secret to save".into());
     }
     profile::write_new(path, &profile)?;
     for secret in [secret, session] {
-        redact(response, secret, &format!("in {}", path.display()));
+        redact(response, secret, &format!("saved to {}", path.display()));
     }
     Ok(())
 }
@@ -99,7 +99,7 @@ pub(crate) fn save(
 /// Fails if `path` exists. Call this before creating credentials, so that their secret is not lost.
 pub(crate) fn ensure_not_exists(path: &Path) -> Result<(), BoxError> {
     if path.exists() {
-        return Err(UsageError(format!("`{}` exists already", path.display())).into());
+        return Err(UsageError(format!("`{}` already exists", path.display())).into());
     }
     Ok(())
 }
@@ -111,7 +111,8 @@ pub(crate) fn warn_if_secret_lost(response: &DynamicMessage) {
     if get_field(response, secret).is_some_and(|s| s.is_empty()) {
         let id = get_field(response, id).unwrap_or_default();
         eprintln!(
-            "The secret of {id} was in an answer that did not arrive, and is shown once only: delete the key and make another."
+            "warning: the response with the secret of {id} was lost, and secrets are returned \
+             only once. Delete the key and create a new one."
         );
     }
 }

@@ -12,7 +12,7 @@ use tidegate_net::fault_injection::{Delay, Link};
 use tidegate_proto::{
     common::v1::Consistency,
     decision::v1::{
-        AuthorizeRequest, AuthorizeResponse, Effect, Question,
+        AuthorizationRequest, AuthorizeRequest, AuthorizeResponse, Effect,
         decision_service_client::DecisionServiceClient,
     },
     iam::v1::{
@@ -20,8 +20,8 @@ use tidegate_proto::{
         account_service_client::AccountServiceClient, iam_service_client::IamServiceClient,
     },
     propagation::v1::{
-        Arrival, WaitForPropagationRequest, propagation_service_client::PropagationServiceClient,
-        wait_for_propagation_response::Event,
+        NodeArrival, WaitForPropagationRequest,
+        propagation_service_client::PropagationServiceClient, wait_for_propagation_response::Event,
     },
 };
 
@@ -50,7 +50,7 @@ struct Demo {
     clients: Vec<(String, String, Client)>,
     user: String,
     pause: Duration,
-    measurements: Vec<(String, Arrival)>,
+    measurements: Vec<(String, NodeArrival)>,
 }
 
 fn print_line(text: &str) {
@@ -65,12 +65,12 @@ fn request_id() -> String {
 pub(crate) async fn run(args: DemoArgs) -> Result<ExitCode, BoxError> {
     let dir = tempfile::tempdir()?;
     print_line(
-        "\n1. A cluster comes up: three regions, five nodes, real gRPC and mutual TLS between them.",
+        "\n1. Starting a cluster: five nodes in three regions, connected by gRPC with mutual TLS.",
     );
     let start = Instant::now();
     let cluster =
         DevCluster::start(dir.path(), &NetworkOptions::any_port(), StorageMode::Disk).await?;
-    print_line(&format!("   It decides after {} ms.", start.elapsed().as_millis()));
+    print_line(&format!("   Ready after {} ms.", start.elapsed().as_millis()));
     for (region, nodes) in REGIONS {
         let names: Vec<String> = nodes.iter().map(|n| format!("n{n}")).collect();
         print_line(&format!("   {region:<16} {}", names.join(" ")));
@@ -82,7 +82,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<ExitCode, BoxError> {
     demo.measurements();
     demo.cluster.shutdown().await;
     print_line(
-        "\nThat is Tidegate: the same IAM, and you can see where a change is. Try `tidegate dev`, and break it yourself.\n",
+        "\nDone. Run `tidegate dev` to start your own cluster and inject faults yourself.\n",
     );
     Ok(ExitCode::SUCCESS)
 }
@@ -91,7 +91,7 @@ impl Demo {
     async fn prepare(cluster: DevCluster, pause: Duration) -> Result<Self, BoxError> {
         let profile = crate::profile::read(&cluster.layout().profile_path())?;
         let operator = crate::profile::connect(&profile, "n1").await?;
-        print_line("\n2. The operator makes an account; its root user makes the user ada.");
+        print_line("\n2. The operator creates an account, and its root user creates the user ada.");
         let message = CreateAccountRequest {
             name: "demo".to_owned(),
             email: "root@demo.example".to_owned(),
@@ -119,7 +119,7 @@ impl Demo {
             client.observe_token(&token);
             clients.push((endpoint.node.clone(), endpoint.region.clone(), client));
         }
-        let home = clients.first().map(|(_, _, c)| c.clone()).ok_or("the cluster has no node")?;
+        let home = clients.first().map(|(_, _, c)| c.clone()).ok_or("the cluster has no nodes")?;
         let message = CreateUserRequest {
             user_name: "ada".to_owned(),
             request_id: request_id(),
@@ -147,11 +147,11 @@ impl Demo {
         Ok(())
     }
 
-    fn set_link(&self, a: usize, b: usize, set_link: &Link) -> Result<(), BoxError> {
+    fn set_link(&self, a: usize, b: usize, link: &Link) -> Result<(), BoxError> {
         let name = |n: usize| REGIONS.get(n).map(|(r, _)| *r).unwrap_or_default();
         for node in self.cluster.nodes() {
-            node.links().set(name(a).parse_region()?, name(b).parse_region()?, set_link.clone())?;
-            node.links().set(name(b).parse_region()?, name(a).parse_region()?, set_link.clone())?;
+            node.links().set(name(a).parse_region()?, name(b).parse_region()?, link.clone())?;
+            node.links().set(name(b).parse_region()?, name(a).parse_region()?, link.clone())?;
         }
         Ok(())
     }
@@ -162,25 +162,26 @@ impl Demo {
         action: &str,
         consistency: Option<Consistency>,
     ) -> Result<AuthorizeResponse, tonic::Status> {
-        let authorization = Question {
+        let authorization = AuthorizationRequest {
             principal: self.user.clone(),
             action: action.to_owned(),
             resource: "arn:aws:s3:::photos/cat.jpg".to_owned(),
             context: Vec::new(),
         };
-        let message = AuthorizeRequest { question: Some(authorization), consistency };
+        let message = AuthorizeRequest { request: Some(authorization), consistency };
         let request = client.sign("/tidegate.decision.v1.DecisionService/Authorize", message)?;
         Ok(DecisionServiceClient::new(client.channel()).authorize(request).await?.into_inner())
     }
 
-    fn line(node: &str, region: &str, response: &AuthorizeResponse) -> String {
+    fn format_decision(node: &str, region: &str, response: &AuthorizeResponse) -> String {
         let effect = response
-            .answer
+            .decision
             .as_ref()
             .map_or("?", |a| if a.effect() == Effect::Allow { "ALLOW" } else { "deny " });
-        let staleness = response.evidence.as_ref().and_then(|e| e.staleness_bound.as_ref());
+        let staleness =
+            response.consistency_metadata.as_ref().and_then(|e| e.staleness_bound.as_ref());
         format!(
-            "   {node}  {region:<16} {effect}   view no older than {}",
+            "   {node}  {region:<16} {effect}   max staleness {}",
             format_proto_duration(staleness)
         )
     }
@@ -188,7 +189,7 @@ impl Demo {
     async fn print_decisions(&self, action: &str) -> Result<(), BoxError> {
         for (node, region, client) in &self.clients {
             let response = self.authorize(client, action, None).await?;
-            print_line(&Self::line(node, region, &response));
+            print_line(&Self::format_decision(node, region, &response));
         }
         Ok(())
     }
@@ -201,10 +202,10 @@ impl Demo {
             for node_entry in waiting {
                 let (node, region, client) = node_entry;
                 let response = self.authorize(client, "s3:GetObject", None).await?;
-                if response.answer.as_ref().is_some_and(|a| a.effect() == expected) {
+                if response.decision.as_ref().is_some_and(|a| a.effect() == expected) {
                     print_line(&format!(
                         "{}   {:>4} ms later",
-                        Self::line(node, region, &response),
+                        Self::format_decision(node, region, &response),
                         since.elapsed().as_millis()
                     ));
                 } else {
@@ -214,11 +215,15 @@ impl Demo {
             waiting = pending;
             tokio::time::sleep(Duration::from_millis(3)).await;
         }
-        if waiting.is_empty() { Ok(()) } else { Err("a node did not turn within 20 s".into()) }
+        if waiting.is_empty() {
+            Ok(())
+        } else {
+            Err("a node's decision did not change within 20 s".into())
+        }
     }
 
     /// Waits for a change to reach all nodes. Returns `true` if it did, along with the arrivals.
-    async fn wait(&self, token: &str) -> Result<(bool, Vec<Arrival>), BoxError> {
+    async fn wait(&self, token: &str) -> Result<(bool, Vec<NodeArrival>), BoxError> {
         let mut arrivals = Vec::new();
         let message = WaitForPropagationRequest {
             token: token.to_owned(),
@@ -244,7 +249,7 @@ impl Demo {
 
     /// Stores the arrivals that have a latency. There is none if the queried node did not observe
     /// the commit.
-    fn record_arrivals(&mut self, change: &str, arrivals: Vec<Arrival>) {
+    fn record_arrivals(&mut self, change: &str, arrivals: Vec<NodeArrival>) {
         let measured = arrivals.into_iter().filter(|a| a.upper_bound.is_some());
         self.measurements.extend(measured.map(|a| (change.to_owned(), a)));
     }
@@ -282,18 +287,21 @@ impl Demo {
     async fn grant(&mut self) -> Result<(), BoxError> {
         self.set_delays()?;
         print_line(
-            "\n3. Distances: 40, 80 and 120 ms one way between the regions. May ada read s3:GetObject?",
+            "\n3. Adding one-way delays of 40, 80 and 120 ms between regions. Is ada allowed \
+             s3:GetObject?",
         );
         // Wait for the earlier round-trip samples to age out, since estimates use recent ones.
         tokio::time::sleep(self.pause.max(Duration::from_millis(3_500))).await;
         self.print_decisions("s3:GetObject").await?;
         print_line(
-            "\n4. AmazonS3ReadOnlyAccess is attached at the home. The decision turns, region by region:",
+            "\n4. Attaching AmazonS3ReadOnlyAccess in the home region. The decision changes \
+             region by region:",
         );
         let token = self.attach().await?;
         let since = Instant::now();
         // Use a separate session so that only this client has the token and waits.
-        let last = self.clients.last().map(|(_, _, c)| c.session()).ok_or("no node")?;
+        let last =
+            self.clients.last().map(|(_, _, c)| c.session()).ok_or("the cluster has no nodes")?;
         last.observe_token(&token);
         let fresh = self.authorize_with_token(&last);
         let (flipped, fresh, waited) =
@@ -301,18 +309,19 @@ impl Demo {
         flipped?;
         let (response, elapsed) = fresh?;
         print_line(
-            "\n5. Whoever holds the change's token need not guess: a decision \"at least as fresh\" waits for it.",
+            "\n5. With the change's consistency token, an at-least-as-fresh request waits for \
+             the change:",
         );
         let node_entry =
             self.clients.last().map(|(n, r, _)| (n.clone(), r.clone())).unwrap_or_default();
         print_line(&format!(
-            "{}   it waited {} ms",
-            Self::line(&node_entry.0, &node_entry.1, &response),
+            "{}   waited {} ms",
+            Self::format_decision(&node_entry.0, &node_entry.1, &response),
             elapsed.as_millis()
         ));
         self.record_arrivals("attach", waited?.1);
         let put = self.authorize(&self.home, "s3:PutObject", None).await?;
-        print_line(&format!("   And s3:PutObject? {}", put.answer.unwrap_or_default().message));
+        print_line(&format!("   And s3:PutObject? {}", put.decision.unwrap_or_default().message));
         Ok(())
     }
 
@@ -328,7 +337,9 @@ impl Demo {
 
     async fn partition(&mut self) -> Result<(), BoxError> {
         tokio::time::sleep(self.pause).await;
-        print_line("\n6. ap-southeast-2 is cut off. The permission is taken away at the home:");
+        print_line(
+            "\n6. Partitioning ap-southeast-2, then detaching the policy in the home region:",
+        );
         let cut = Link { partitioned: true, ..Link::default() };
         self.set_link(0, 2, &cut)?;
         self.set_link(1, 2, &cut)?;
@@ -336,39 +347,40 @@ impl Demo {
         tokio::time::sleep(Duration::from_millis(700)).await;
         self.print_decisions("s3:GetObject").await?;
         print_line(
-            "   n5 still allows, and says how old its view may be. A caller that can't accept that asks for at most 500 ms:",
+            "   n5 still allows it, but reports its staleness. A caller can require at most 500 \
+             ms:",
         );
         let remote = self
             .clients
             .iter()
             .find(|(n, ..)| n == REMOTE[1])
             .map(|(_, _, c)| c.clone())
-            .ok_or("no far node")?;
+            .ok_or("remote node not found")?;
         let bounded = Consistency {
             mode: Some(tidegate_proto::common::v1::consistency::Mode::Bounded(
                 prost_types::Duration { seconds: 0, nanos: 500_000_000 },
             )),
         };
         match self.authorize(&remote, "s3:GetObject", Some(bounded)).await {
-            Ok(_) => return Err("a decision was given on a view that is too old".into()),
+            Ok(_) => return Err("a stale node served a bounded read".into()),
             Err(status) => {
                 print_line(&format!("   n5: {} - {}", reason(&status).0, status.message()));
             }
         }
-        print_line("\n7. The partition heals:");
+        print_line("\n7. Healing the partition:");
         self.set_delays()?;
         let since = Instant::now();
         let (flipped, waited) =
             tokio::join!(self.wait_for_effect(Effect::ImplicitDeny, since), self.wait(&token));
         flipped?;
-        self.record_arrivals("detach, over the partition", waited?.1);
+        self.record_arrivals("detach during partition", waited?.1);
         Ok(())
     }
 
     async fn revoke(&mut self) -> Result<(), BoxError> {
         tokio::time::sleep(self.pause).await;
         print_line(
-            "\n8. Once more: granted, waited for, revoked, and waited for until no region allows it any more.",
+            "\n8. Attaching and detaching the policy again, waiting for each change to propagate.",
         );
         let token = self.attach().await?;
         let arrivals = self.wait(&token).await?.1;
@@ -377,22 +389,23 @@ impl Demo {
         let (covered, arrivals) = self.wait(&token).await?;
         self.record_arrivals("revoke", arrivals);
         print_line(&format!(
-            "   Revoked everywhere: {covered}. The system says so, nobody had to sleep for ten seconds."
+            "   Revoked everywhere: {covered}. Confirmed by the cluster, with no need to sleep."
         ));
         self.print_decisions("s3:GetObject").await
     }
 
     fn measurements(&self) {
         print_line(
-            "\n9. What was measured, on the home's clock alone (one-way 40 ms to us-east-1, 120 ms to ap-southeast-2):",
+            "\n9. Latency on the home region's clock (one-way 40 ms to us-east-1, 120 ms to \
+             ap-southeast-2):",
         );
         let mut table = Table::new();
         table.load_style(UTF8_BORDERS_ONLY).set_header([
             "change",
             "node",
             "region",
-            "decides within",
-            "about",
+            "upper bound",
+            "estimate",
         ]);
         for (change, a) in &self.measurements {
             table.add_row([

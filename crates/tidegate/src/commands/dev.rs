@@ -75,7 +75,7 @@ pub(crate) struct DevArgs {
     #[arg(long)]
     print_ready: bool,
     #[command(subcommand)]
-    about: Option<DevCommand>,
+    command: Option<DevCommand>,
 }
 
 /// Subcommands that act on a running cluster.
@@ -95,7 +95,7 @@ enum DevCommand {
 pub(crate) async fn run(args: DevArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     // The files contain keys, so make them private to the user.
     rustix::process::umask(Mode::from_raw_mode(0o077));
-    match &args.about {
+    match &args.command {
         Some(DevCommand::Env(env_args)) => return environment::print(env_args, globals).await,
         Some(DevCommand::Reset) => return control::reset(globals).await,
         Some(DevCommand::Stop) => return control::stop(globals).await,
@@ -105,7 +105,7 @@ pub(crate) async fn run(args: DevArgs, globals: &GlobalOptions) -> Result<ExitCo
     layout.check_format()?;
     if let Some(node) = &args.add_node {
         let (number, region) =
-            node.split_once(':').ok_or("--add-node takes NUMBER:REGION, such as 6:us-east-1")?;
+            node.split_once(':').ok_or("--add-node expects NUMBER:REGION, such as 6:us-east-1")?;
         layout.add_node(number.parse()?, region)?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -113,7 +113,7 @@ pub(crate) async fn run(args: DevArgs, globals: &GlobalOptions) -> Result<ExitCo
         NetworkOptions { base_port: args.base_port, listen: args.listen, host: args.host.clone() };
     if args.write_configs_only {
         if layout.exists() {
-            return Err(format!("`{}` holds a cluster already", args.data.display()).into());
+            return Err(format!("`{}` already contains a cluster", args.data.display()).into());
         }
         layout.create(&network)?;
         return Ok(ExitCode::SUCCESS);

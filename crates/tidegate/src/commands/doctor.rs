@@ -18,7 +18,7 @@ use super::{
     BoxError, GlobalOptions,
     human::{new_table, render_table},
     output::{print, print_structured},
-    report::code,
+    report::exit_code,
 };
 use crate::profile;
 
@@ -60,7 +60,7 @@ async fn sample_node(
         offset_ms: unix_millis(node.now.as_ref()).map(|now| now - (sent_ms + half_trip_ms)),
         offset_error: round_trip / 2,
         certificate_expires_ms: unix_millis(node.certificate_expires.as_ref()),
-        ca_expires_ms: unix_millis(node.authority_expires.as_ref()),
+        ca_expires_ms: unix_millis(node.ca_expires.as_ref()),
         links: links.iter().map(|l| format!("{} to {}", l.from_region, l.to_region)).collect(),
         node,
     };
@@ -72,7 +72,11 @@ fn to_json(findings: &[Finding]) -> serde_json::Value {
     let worst = findings.iter().map(|f| f.level).max().unwrap_or(Level::Ok);
     let finding = |f: &Finding| {
         serde_json::json!({
-            "level": f.level.as_str(), "check": f.check, "about": f.subject, "means": f.message, "do": f.advice,
+            "level": f.level.as_str(),
+            "check": f.check,
+            "subject": f.subject,
+            "message": f.message,
+            "advice": f.advice,
         })
     };
     serde_json::json!({
@@ -108,7 +112,7 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
             Err(_) => {
                 unreachable.push((
                     endpoint.node.clone(),
-                    format!("no answer within {RESPONSE_TIMEOUT:?}"),
+                    format!("no response within {RESPONSE_TIMEOUT:?}"),
                 ));
             }
         }
@@ -122,20 +126,20 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
         }
     }
     let findings = diagnose(cluster.as_ref(), &samples, &later_samples, &unreachable, now_millis());
-    let failed = findings.iter().any(|f| f.level == Level::Bad);
+    let failed = findings.iter().any(|f| f.level == Level::Fail);
     if !print_structured(globals.output, &to_json(&findings))? {
-        let mut findings_table = new_table(&["", "check", "about", "what it means", "what to do"]);
+        let mut findings_table = new_table(&["", "check", "subject", "details", "suggested fix"]);
         for f in findings.iter().filter(|f| args.all || f.level != Level::Ok) {
             findings_table.add_row([f.level.as_str(), f.check, &f.subject, &f.message, f.advice]);
         }
         let count = |level| findings.iter().filter(|f| f.level == level).count();
-        let (ok, warn, failed) = (count(Level::Ok), count(Level::Warn), count(Level::Bad));
+        let (ok, warn, failed) = (count(Level::Ok), count(Level::Warn), count(Level::Fail));
         let rows = if args.all || warn + failed > 0 {
             render_table(&findings_table)
         } else {
             String::new()
         };
-        print(&format!("{rows}{ok} checks are well, {warn} deserve a look, {failed} are bad\n"))?;
+        print(&format!("{rows}{ok} passed, {warn} warnings, {failed} failed\n"))?;
     }
-    Ok(if failed { ExitCode::from(code::CHECK_FAILED) } else { ExitCode::SUCCESS })
+    Ok(if failed { ExitCode::from(exit_code::CHECK_FAILED) } else { ExitCode::SUCCESS })
 }

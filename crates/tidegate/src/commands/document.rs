@@ -67,9 +67,9 @@ mod tests {
   ]
 }"#;
         assert_eq!(lines, expected);
-        assert_eq!(pretty_print(&lines), lines, "what has lines keeps them");
+        assert_eq!(pretty_print(&lines), lines, "multi-line input is unchanged");
         let parse = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
-        assert_eq!(parse(&lines), parse(compact), "nothing but white space changes");
+        assert_eq!(parse(&lines), parse(compact), "only whitespace changes");
     }
 
     #[test]

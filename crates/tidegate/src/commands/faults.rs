@@ -46,7 +46,9 @@ async fn partition(
     let faults = FaultInjector::connect(&profile::read(&globals.profile)?).await?;
     faults.partition(region, is_partitioned).await?;
     match (region, is_partitioned) {
-        (Some(region), true) => eprintln!("{region} is cut off, until `tidegate cluster heal`"),
+        (Some(region), true) => {
+            eprintln!("{region} is partitioned; run `tidegate cluster heal` to reconnect it");
+        }
         (Some(region), false) => eprintln!("{region} is connected"),
         (None, _) => eprintln!("all regions are connected"),
     }
@@ -56,10 +58,10 @@ async fn partition(
 /// Lists delayed changes, with details of each change fetched from other nodes.
 async fn list_held_changes(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let faults = FaultInjector::connect(&profile::read(&globals.profile)?).await?;
-    let list_held_changes = faults.held_changes(&globals.at).await?;
+    let held = faults.held_changes(&globals.at).await?;
     let mut table = human::new_table(&["node", "change", "due", "held"]);
     let mut changes = Vec::new();
-    for NodeHeldChange { node, change } in list_held_changes {
+    for NodeHeldChange { node, change } in held {
         let is_held = if change.held { "yes" } else { "no" };
         let due = human::format_proto_duration(change.due.as_ref());
         table.add_row([node.clone(), describe_change(&change), due, is_held.to_owned()]);
@@ -92,7 +94,9 @@ pub(crate) async fn run(
     let target = if globals.at.is_empty() { from.map_or("", String::as_str) } else { &globals.at };
     let needs_target = ["FreezePropagation", "HoldChange"].iter().any(|m| verb.method.ends_with(m));
     if needs_target && target.is_empty() {
-        return Err(report::UsageError("say where with --at NODE or --at REGION".to_owned()).into());
+        return Err(
+            report::UsageError("select a target with --at NODE or --at REGION".to_owned()).into()
+        );
     }
     let (list, columns) = verb.list;
     let columns: Vec<&str> = ["node"].iter().chain(columns).copied().collect();
@@ -107,7 +111,7 @@ pub(crate) async fn run(
             Ok(response) => response,
             Err(error) => {
                 let (text, code) = report::describe(&*error);
-                if code == report::code::USAGE {
+                if code == report::exit_code::USAGE {
                     return Err(error);
                 }
                 eprint!("{}: {text}", endpoint.node);
@@ -134,5 +138,5 @@ pub(crate) async fn run(
     if !list.is_empty() && !print_structured(globals.output, &serde_json::json!({ list: links }))? {
         output::print(&human::render_table(&table))?;
     }
-    Ok(if all_succeeded { ExitCode::SUCCESS } else { ExitCode::from(report::code::ERROR) })
+    Ok(if all_succeeded { ExitCode::SUCCESS } else { ExitCode::from(report::exit_code::ERROR) })
 }

@@ -31,7 +31,7 @@ async fn get_readyz(address: &str) -> Result<String, BoxError> {
 /// Probes the node. Exits with 0 if it is ready.
 pub(crate) async fn run(args: HealthArgs) -> Result<ExitCode, BoxError> {
     let response = tokio::time::timeout(RESPONSE_TIMEOUT, get_readyz(&args.address)).await;
-    let response = response.map_err(|_| format!("no answer from {} in time", args.address))??;
+    let response = response.map_err(|_| format!("timed out waiting for {}", args.address))??;
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     print(&format!("{}\n", body.trim()))?;
     let ready = head.lines().next().is_some_and(|line| line.contains(" 200 "));

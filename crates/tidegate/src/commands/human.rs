@@ -3,7 +3,7 @@
 use std::{fmt::Write as _, io::IsTerminal, time::Duration};
 
 use comfy_table::{ContentArrangement, Table, presets};
-use prost_reflect::{DynamicMessage, Kind, MapKey, ReflectMessage, Value};
+use prost_reflect::{DynamicMessage, MapKey, ReflectMessage, Value};
 
 use super::{BoxError, document::pretty_print, output};
 
@@ -26,19 +26,19 @@ pub(crate) fn format_proto_duration(d: Option<&prost_types::Duration>) -> String
 
 /// Creates an empty table. Borders are drawn only on a terminal.
 pub(crate) fn new_table<S: AsRef<str>>(header: &[S]) -> Table {
-    let mut new_table = Table::new();
+    let mut table = Table::new();
     let preset =
         if std::io::stdout().is_terminal() { presets::UTF8_BORDERS_ONLY } else { presets::NOTHING };
     if std::io::stdout().is_terminal() {
-        new_table.set_content_arrangement(ContentArrangement::Dynamic);
+        table.set_content_arrangement(ContentArrangement::Dynamic);
     }
-    new_table.load_style(preset).set_header(header.iter().map(|h| h.as_ref().replace('_', " ")));
-    new_table
+    table.load_style(preset).set_header(header.iter().map(|h| h.as_ref().replace('_', " ")));
+    table
 }
 
 /// Renders a table. Trailing whitespace is trimmed if stdout is not a terminal.
-pub(crate) fn render_table(new_table: &Table) -> String {
-    let text = new_table.to_string();
+pub(crate) fn render_table(table: &Table) -> String {
+    let text = table.to_string();
     if std::io::stdout().is_terminal() {
         return text + "\n";
     }
@@ -47,8 +47,8 @@ pub(crate) fn render_table(new_table: &Table) -> String {
     })
 }
 
-fn format_map_key(format_map_key: &MapKey) -> String {
-    match format_map_key {
+fn format_map_key(key: &MapKey) -> String {
+    match key {
         MapKey::Bool(v) => v.to_string(),
         MapKey::I32(v) => v.to_string(),
         MapKey::I64(v) => v.to_string(),
@@ -130,11 +130,11 @@ pub(crate) fn table_row(item: &Value, columns: &[&str]) -> Vec<String> {
 
 /// Prints `items` as a table.
 pub(crate) fn print_list(items: &[Value], columns: &[&str]) -> Result<(), BoxError> {
-    let mut new_table = new_table(columns);
+    let mut table = new_table(columns);
     for item in items {
-        new_table.add_row(table_row(item, columns));
+        table.add_row(table_row(item, columns));
     }
-    output::print(&render_table(&new_table))
+    output::print(&render_table(&table))
 }
 
 /// Prints each non-empty field on its own line, in protobuf order. Policy documents are
@@ -166,20 +166,17 @@ fn flatten(message: &DynamicMessage, rows: &mut Rows, footer: &mut Rows) {
         }
         let value = message.get_field(&field);
         match (field.name(), value.as_ref()) {
-            ("evidence", Value::Message(consistency)) => {
+            ("consistency_metadata", Value::Message(consistency)) => {
                 let field_text = |name: &str| {
                     consistency.get_field_by_name(name).map(|v| format_cell(&v)).unwrap_or_default()
                 };
                 let has_bound = consistency.has_field_by_name("staleness_bound");
-                let age = if has_bound {
-                    field_text("staleness_bound")
-                } else {
-                    "an unknown time".to_owned()
-                };
+                let age =
+                    if has_bound { field_text("staleness_bound") } else { "unknown".to_owned() };
                 footer.push((
-                    "view".to_owned(),
+                    "served by".to_owned(),
                     format!(
-                        "{} in {}, no older than {age}",
+                        "{} in {}, max staleness {age}",
                         field_text("node"),
                         field_text("region")
                     ),
@@ -192,7 +189,8 @@ fn flatten(message: &DynamicMessage, rows: &mut Rows, footer: &mut Rows) {
             (name, Value::String(text)) if name.ends_with("document") => {
                 rows.push((name.to_owned(), pretty_print(text)));
             }
-            (_, Value::Message(inner)) if matches!(field.kind(), Kind::Message(m) if !m.full_name().starts_with("google.")) =>
+            (_, Value::Message(inner))
+                if !inner.descriptor().full_name().starts_with("google.") =>
             {
                 flatten(inner, rows, footer);
             }

@@ -21,7 +21,8 @@ fn advertised_address(
     let is_unspecified = address.parse::<SocketAddr>().is_ok_and(|a| a.ip().is_unspecified());
     if is_unspecified {
         let message = format!(
-            "others can't call {address}: set listen.advertised_{key} to what they are to dial"
+            "other nodes cannot connect to {address}: set listen.advertised_{key} to a reachable \
+             address"
         );
         return Err(message.into());
     }
@@ -37,14 +38,15 @@ pub(super) async fn join(config: &mut NodeConfig, token: &str) -> Result<(), Box
     if !config.data.join("db").exists() {
         return register(config, token).await;
     }
-    tracing::info!(data = %config.data.display(), "the node has a store: it has joined already");
+    tracing::info!(
+        data = %config.data.display(),
+        "found an existing store; node has already joined"
+    );
     if config.peers.is_empty() {
         match tokio::time::timeout(PEER_DISCOVERY_TIMEOUT, register(config, token)).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::info!(%error, "whom to call the store alone says"),
-            Err(_elapsed) => {
-                tracing::info!("nobody says in time whom to call: the store alone does");
-            }
+            Ok(Err(error)) => tracing::info!(%error, "peer discovery failed; using stored peers"),
+            Err(_elapsed) => tracing::info!("peer discovery timed out; using stored peers"),
         }
     }
     Ok(())
@@ -59,7 +61,7 @@ async fn register(config: &mut NodeConfig, token: JoinToken) -> Result<(), BoxEr
         client_address: advertised_address("grpc", listen.advertised_grpc.as_ref(), &listen.grpc)?,
     };
     let ca = fs::read_to_string(&config.tls.ca)
-        .map_err(|e| format!("`{}` can't be read: {e}", config.tls.ca.display()))?;
+        .map_err(|e| format!("failed to read `{}`: {e}", config.tls.ca.display()))?;
     let credentials = Credentials {
         access_key_id: token.access_key_id,
         secret_access_key: token.secret_access_key,
@@ -71,7 +73,7 @@ async fn register(config: &mut NodeConfig, token: JoinToken) -> Result<(), BoxEr
     let cluster = client.send(&DescribeClusterRequest {}).await.map_err(join_error)?;
     if cluster.name != config.cluster {
         let message = format!(
-            "the token is for the cluster `{}`, the settings for `{}`",
+            "the join token is for cluster `{}`, but the config is for `{}`",
             cluster.name, config.cluster
         );
         return Err(message.into());
@@ -80,7 +82,7 @@ async fn register(config: &mut NodeConfig, token: JoinToken) -> Result<(), BoxEr
         Some(existing) if *existing == this_node => {}
         Some(existing) => {
             let message = format!(
-                "n{} is a member already, in {} at {}: a new node needs a number of its own",
+                "n{} is already a member (in {} at {}): a new node needs an unused ID",
                 existing.id, existing.region, existing.peer_address
             );
             return Err(message.into());
@@ -89,7 +91,7 @@ async fn register(config: &mut NodeConfig, token: JoinToken) -> Result<(), BoxEr
             let request_id = format!("join-n{}", this_node.id);
             let request = RegisterNodeRequest { request_id, node: Some(this_node.clone()) };
             client.send(&request).await.map_err(join_error)?;
-            tracing::info!(node = this_node.id, region = this_node.region, "the node has joined");
+            tracing::info!(node = this_node.id, region = this_node.region, "joined the cluster");
         }
     }
     if config.peers.is_empty() {
@@ -113,5 +115,5 @@ async fn register(config: &mut NodeConfig, token: JoinToken) -> Result<(), BoxEr
 
 #[expect(clippy::needless_pass_by_value, reason = "used with `map_err`")]
 fn join_error(error: CallError) -> BoxError {
-    format!("the cluster does not let this node join: {error}").into()
+    format!("failed to join the cluster: {error}").into()
 }

@@ -52,14 +52,14 @@ fn resolve_console(
     globals: &GlobalOptions,
 ) -> Result<ConsoleClient, BoxError> {
     if globals.dry_run {
-        return Err(UsageError("this command has no dry run".to_owned()).into());
+        return Err(UsageError("this command does not support --dry-run".to_owned()).into());
     }
     let profile = profile::read(&globals.profile);
     let ca = profile.as_ref().ok().and_then(|profile| profile.ca.canonicalize().ok());
     let url = match explicit_url {
         Some(url) if url.scheme() != "https" && url.host_str() != Some("localhost") => {
             return Err(UsageError(
-                "--console takes an address such as https://iam.example.com".to_owned(),
+                "--console expects a URL such as https://iam.example.com".to_owned(),
             )
             .into());
         }
@@ -69,7 +69,7 @@ fn resolve_console(
             .map(|e| e.console.clone())
             .find(|url| !url.is_empty()),
     };
-    Ok(ConsoleClient { url: url.ok_or("the profile names no console: add --console URL")?, ca })
+    Ok(ConsoleClient { url: url.ok_or("the profile has no console URL: pass --console URL")?, ca })
 }
 
 /// Extracts the authorization code from the callback query. Returns an empty string if the user
@@ -80,13 +80,13 @@ fn parse_callback(query: &[u8], state: &str) -> Option<String> {
 }
 
 fn read_code_from_terminal(state: &str) -> Result<String, BoxError> {
-    eprint!("Paste the code that it shows: ");
+    eprint!("Paste the code shown in the browser: ");
     let line = io::stdin().lines().next().transpose()?.unwrap_or_default();
     Ok(STANDARD
         .decode(line.trim())
         .ok()
         .and_then(|query| parse_callback(&query, state))
-        .ok_or("that is not the code of this sign-in")?)
+        .ok_or("invalid code for this sign-in")?)
 }
 
 async fn receive_code_from_browser(
@@ -116,7 +116,7 @@ async fn receive_code_from_browser(
         .await
         .ok()
         .flatten()
-        .ok_or("nobody has signed in within ten minutes")?)
+        .ok_or("sign-in timed out after 10 minutes")?)
 }
 
 /// Returns the path for the new profile. Never overwrites a profile that contains an access key.
@@ -130,25 +130,25 @@ fn profile_destination(template: &Profile, globals: &GlobalOptions) -> Result<Pa
     };
     let path = std::path::absolute(globals.save_profile.clone().unwrap_or_else(default_path))?;
     if path.exists() && profile::read(&path)?.login.is_none() {
-        return Err(UsageError(format!("`{}` exists already", path.display())).into());
+        return Err(UsageError(format!("`{}` already exists", path.display())).into());
     }
     Ok(path)
 }
 
 pub(crate) async fn run(args: LoginArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    let (template, resolve_console) =
+    let (template, console) =
         (profile::read(&globals.profile)?, resolve_console(args.console, globals)?);
     let path = profile_destination(&template, globals)?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let (client, redirect_uri) = if args.remote {
-        ("cross-device", format!("{}/v1/sessions/confirmation", resolve_console.url))
+        ("cross-device", format!("{}/v1/sessions/confirmation", console.url))
     } else {
         ("same-device", format!("http://{}/oauth/callback", listener.local_addr()?))
     };
     let (client_id, state, verifier) =
         (format!("arn:aws:signin:::devtools/{client}"), random_hex(), random_hex());
     let url = Url::parse_with_params(
-        &format!("{}/v1/authorize", resolve_console.url),
+        &format!("{}/v1/authorize", console.url),
         [
             ("response_type", "code"),
             ("client_id", &client_id),
@@ -165,17 +165,23 @@ pub(crate) async fn run(args: LoginArgs, globals: &GlobalOptions) -> Result<Exit
         receive_code_from_browser(listener, &url, state).await?
     };
     if code.is_empty() {
-        return Err("the browser said no".into());
+        return Err("sign-in was declined in the browser".into());
     }
-    let grant = json!({ "clientId": client_id, "grantType": "authorization_code", "code": code, "codeVerifier": verifier, "redirectUri": redirect_uri });
+    let grant = json!({
+        "clientId": client_id,
+        "grantType": "authorization_code",
+        "code": code,
+        "codeVerifier": verifier,
+        "redirectUri": redirect_uri,
+    });
     let (key, tokens) =
         (hex::encode(rcgen::KeyPair::generate()?.serialize_der()), path.with_extension("tokens"));
     let endpoints = template
         .endpoints
         .into_iter()
-        .map(|e| Endpoint { console: resolve_console.url.clone(), ..e })
+        .map(|e| Endpoint { console: console.url.clone(), ..e })
         .collect();
-    LoginSession { console: resolve_console, client_id, key, tokens: Value::Null, expires: 0 }
+    LoginSession { console, client_id, key, tokens: Value::Null, expires: 0 }
         .exchange(grant, &tokens)
         .await?;
     let new_profile = Profile {
@@ -190,7 +196,7 @@ pub(crate) async fn run(args: LoginArgs, globals: &GlobalOptions) -> Result<Exit
         .send(&GetCallerIdentityRequest::default())
         .await;
     eprintln!(
-        "Signed in{}. To go on so:",
+        "Signed in{}. To use this session, run:",
         identity.map(|identity| format!(" as {}", identity.arn)).unwrap_or_default()
     );
     output::print(&format!(
@@ -204,13 +210,10 @@ pub(crate) async fn recover_root(
     args: RecoverRootArgs,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let (resolve_console, key, code) =
+    let (console, key, code) =
         (resolve_console(args.console, globals)?, read_key(&args.recovery_key)?, random_hex());
-    let (url, time, code_hash) = (
-        Url::parse(&resolve_console.url)?,
-        now().as_millis().to_string(),
-        payload_hash(code.as_bytes()),
-    );
+    let (url, time, code_hash) =
+        (Url::parse(&console.url)?, now().as_millis().to_string(), payload_hash(code.as_bytes()));
     let signed =
         [url.host_str().unwrap_or_default(), &args.account, &time, &code_hash].map(str::as_bytes);
     let signature = hex::encode(key.sign(ROOT_RECOVERY_PURPOSE, &signed));
@@ -223,16 +226,18 @@ pub(crate) async fn recover_root(
         ])
         .finish();
     let due = string_at(
-        &resolve_console.post("/v1/root-recovery", ("origin", &resolve_console.url), form).await?,
+        &console.post("/v1/root-recovery", ("origin", &console.url), form).await?,
         "/due",
     );
-    let page = format!("{}/signin/recover?account={}", resolve_console.url, args.account);
+    let page = format!("{}/signin/recover?account={}", console.url, args.account);
     if !output::print_structured(
         globals.output,
         &json!({ "due": due, "page": page, "code": code }),
     )? {
         output::print(&format!(
-            "The account is told. For a week from {due}, its owner can open\n\n  {page}\n\nand set a new password with this code. It is shown only now:\n\n  {code}\n"
+            "The account has been notified. For one week starting {due}, its owner can open\n\n  \
+             {page}\n\nand set a new password with this code, which will not be shown again:\n\
+             \n  {code}\n"
         ))?;
     }
     Ok(ExitCode::SUCCESS)

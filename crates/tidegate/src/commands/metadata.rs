@@ -43,7 +43,7 @@ impl From<String> for Redacted {
 
 impl core::fmt::Debug for Redacted {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str("Hidden")
+        f.write_str("Redacted")
     }
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct ServeArgs {
     ///
     /// Anyone who can reach the address can obtain the role's credentials.
     #[arg(long)]
-    reachable: bool,
+    allow_remote: bool,
     /// Host name to accept in addition to `localhost` (repeatable)
     #[arg(long, value_name = "NAME")]
     name: Vec<String>,
@@ -145,11 +145,11 @@ fn endpoints_and_ca(
 
 fn read_secret(args: &ServeArgs) -> Result<String, BoxError> {
     let text = match (&args.instance_secret, &args.instance_secret_file) {
-        (Some(Redacted(read_secret)), _) => read_secret.clone(),
+        (Some(Redacted(secret)), _) => secret.clone(),
         (None, Some(path)) => fs::read_to_string(path)
-            .map_err(|e| format!("`{}` can't be read: {e}", path.display()))?,
+            .map_err(|e| format!("failed to read `{}`: {e}", path.display()))?,
         (None, None) => {
-            let message = "--instance-secret-file or TIDEGATE_INSTANCE_SECRET is needed";
+            let message = "--instance-secret-file or TIDEGATE_INSTANCE_SECRET is required";
             return Err(UsageError(message.to_owned()).into());
         }
     };
@@ -160,27 +160,29 @@ fn validate(args: &ServeArgs) -> Result<(Duration, Duration), BoxError> {
     let address = args.listen.ip();
     // Routers do not forward 169.254.0.0/16.
     let is_link_local = matches!(address, IpAddr::V4(v4) if v4.is_link_local());
-    if !(address.is_loopback() || is_link_local || args.reachable) {
+    if !(address.is_loopback() || is_link_local || args.allow_remote) {
         let message = format!(
-            "other machines may reach {address}, and whoever does has the role; \
-             add --reachable if that is meant"
+            "other machines may be able to reach {address} and obtain the role's credentials; \
+             pass --allow-remote if this is intended"
         );
         return Err(UsageError(message).into());
     }
     let duration = *args.duration;
     let allowed = Duration::from_secs(900)..=Duration::from_secs(21_600);
     if !allowed.contains(&duration) {
-        return Err(UsageError("--duration is 15 minutes to 6 hours".to_owned()).into());
+        return Err(
+            UsageError("--duration must be between 15 minutes and 6 hours".to_owned()).into()
+        );
     }
     let interval = args.rotate_every.map_or(duration / 2, |interval| *interval);
     if interval < Duration::from_secs(1) || interval >= duration {
         return Err(UsageError(
-            "--rotate-every is a second or more, and less than --duration".to_owned(),
+            "--rotate-every must be at least 1 second and less than --duration".to_owned(),
         )
         .into());
     }
     if args.hop_limit == 0 {
-        return Err(UsageError("--hop-limit is at least 1".to_owned()).into());
+        return Err(UsageError("--hop-limit must be at least 1".to_owned()).into());
     }
     Ok((duration, interval))
 }
@@ -200,14 +202,14 @@ fn print_instructions(args: &ServeArgs, address: SocketAddr) {
 /// Serves until a shutdown signal arrives.
 async fn serve(args: ServeArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let (duration, interval) = validate(&args)?;
-    let read_secret = read_secret(&args)?;
+    let secret = read_secret(&args)?;
     let (addresses, ca) = endpoints_and_ca(&args, globals)?;
     let ca =
-        fs::read_to_string(&ca).map_err(|e| format!("`{}` can't be read: {e}", ca.display()))?;
-    let source = CredentialSource::new(&addresses, &ca, read_secret, duration, interval)?;
+        fs::read_to_string(&ca).map_err(|e| format!("failed to read `{}`: {e}", ca.display()))?;
+    let source = CredentialSource::new(&addresses, &ca, secret, duration, interval)?;
     let listener = TcpListener::bind(args.listen)
         .await
-        .map_err(|e| format!("`{}` can't be listened on: {e}", args.listen))?;
+        .map_err(|e| format!("failed to listen on `{}`: {e}", args.listen))?;
     let address = listener.local_addr()?;
     let container = args.container_token_file.as_ref().map(|path| (path, random_token()));
     if let Some((path, token)) = &container {
@@ -223,7 +225,7 @@ async fn serve(args: ServeArgs, globals: &GlobalOptions) -> Result<ExitCode, Box
     let endpoints =
         Arc::new(Mutex::new(MetadataHandler::new(machine, container.map(|(_, token)| token))));
     let (sender, state) =
-        watch::channel(CredentialState::Waiting("no node has answered yet".to_owned()));
+        watch::channel(CredentialState::Waiting("no node has responded yet".to_owned()));
     let mut ready = state.clone();
     let start = Instant::now();
     let handler = move |request: http::HttpRequest| {
@@ -235,7 +237,7 @@ async fn serve(args: ServeArgs, globals: &GlobalOptions) -> Result<ExitCode, Box
     print_instructions(&args, address);
     let announce = async {
         let has_credentials =
-            ready.wait_for(|state| matches!(state, CredentialState::Given(_))).await.is_ok();
+            ready.wait_for(|state| matches!(state, CredentialState::Available(_))).await.is_ok();
         if has_credentials && args.print_ready {
             output::print(&format!("ready http://{address}\n"))?;
         }

@@ -38,18 +38,18 @@ pub(crate) struct NodeArgs {
     /// discovered. A node that has already joined starts normally.
     #[arg(long, value_name = "TOKEN", env = "TIDEGATE_JOIN", hide_env_values = true)]
     join: Option<String>,
-    /// Fetch the directory again from the configured peers
+    /// Fetch the cluster metadata (the directory) again from the configured peers
     ///
-    /// Use this for one start if every directory voter that the node knew was replaced while it was
+    /// Pass this flag once if every directory voter that the node knew was replaced while it was
     /// offline.
     #[arg(long)]
-    relearn: bool,
+    resync: bool,
     /// Revoke a node at startup, without an operator's access key
     ///
-    /// Equivalent to `tidegate cluster distrust NODE`. Use this for one start of a directory
-    /// voter.
+    /// Equivalent to `tidegate cluster revoke-node NODE`. Pass this flag once, when starting a
+    /// directory voter.
     #[arg(long, value_name = "NODE")]
-    distrust: Option<u64>,
+    revoke_node: Option<u64>,
 }
 
 /// Waits for SIGINT or SIGTERM.
@@ -67,13 +67,13 @@ pub(crate) async fn shutdown_signal() -> Result<(), BoxError> {
 fn load_config(file: Option<&Path>, set: &[String]) -> Result<NodeConfig, BoxError> {
     let file = match file {
         Some(path) => std::fs::read_to_string(path)
-            .map_err(|e| format!("`{}` can't be read: {e}", path.display()))?,
+            .map_err(|e| format!("failed to read `{}`: {e}", path.display()))?,
         None => String::new(),
     };
     let settings = settings::merge(&file, std::env::vars(), set)?;
     if settings.trim().is_empty() {
         return Err(
-            UsageError("a node needs settings: name their file with --config".to_owned()).into()
+            UsageError("no configuration: pass a config file with --config".to_owned()).into()
         );
     }
     // An incompatible build's settings may be invalid too, so report its data directory first.
@@ -94,8 +94,8 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
     // The node's files contain secrets, so make them private to the user.
     rustix::process::umask(Mode::from_raw_mode(0o077));
     let mut config = load_config(args.config.as_deref(), &args.set)?;
-    config.relearn = args.relearn;
-    config.distrust = args.distrust;
+    config.resync = args.resync;
+    config.revoke_node = args.revoke_node;
     if args.print_config {
         print(&config.to_toml()?)?;
         return Ok(ExitCode::SUCCESS);
@@ -104,11 +104,14 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
     if let Some(token) = &args.join {
         join(&mut config, token).await?;
     }
-    if config.relearn && config.peers.is_empty() {
-        return Err("--relearn needs `peers` in the settings: nodes that are there now".into());
+    if config.resync && config.peers.is_empty() {
+        return Err(
+            "--resync requires `peers` in the config, listing current members of the cluster"
+                .into(),
+        );
     }
     let node = Node::start(config, Arc::new(TokioPlatform::new())).await?;
-    tracing::info!(node = %node.id(), "the node runs");
+    tracing::info!(node = %node.id(), "node started");
     let (mut failed, mut was_evicted) = (None, false);
     tokio::select! {
         biased;
@@ -127,7 +130,7 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
     match failed {
         None => Ok(ExitCode::SUCCESS),
         // The service manager restarts the node, which then reloads its durable state.
-        Some(reason @ NodeFailure::Store(_)) => Err(format!("the node ends, for {reason}").into()),
+        Some(reason @ NodeFailure::Store(_)) => Err(format!("node stopped: {reason}").into()),
         Some(NodeFailure::Task(failure)) => Err(format!("node stopped: {failure}").into()),
     }
 }

@@ -44,7 +44,7 @@ pub(crate) fn proto_to_json(name: &str, message: &impl Message) -> Result<Value,
 pub(crate) fn to_dynamic(name: &str, message: &impl Message) -> Result<DynamicMessage, BoxError> {
     let descriptor: MessageDescriptor = descriptor_pool()?
         .get_message_by_name(name)
-        .ok_or_else(|| format!("the protocol has no message {name}"))?;
+        .ok_or_else(|| format!("message {name} not found in the protobuf descriptors"))?;
     Ok(DynamicMessage::decode(descriptor, message.encode_to_vec().as_slice())?)
 }
 

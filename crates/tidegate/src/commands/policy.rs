@@ -121,7 +121,7 @@ pub(crate) fn run(matches: &ArgMatches, globals: &GlobalOptions) -> Result<ExitC
         (globals.save_profile.is_some(), "--save-profile"),
     ] {
         if is_set {
-            let message = format!("this command asks no cluster and takes no {option}");
+            let message = format!("this command runs offline and does not support {option}");
             return Err(UsageError(message).into());
         }
     }

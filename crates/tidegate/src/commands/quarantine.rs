@@ -6,7 +6,7 @@ use clap::Subcommand;
 use tidegate_client::{CallError, Client, request_id};
 use tidegate_proto::region::v1::{
     LiftQuarantineRequest, ListQuarantinesRequest, Quarantine, QuarantineRequest,
-    QuarantineResponse, Target, VoidSessionsRequest, quarantine_response::Event,
+    QuarantineResponse, RevokeSessionsBeforeRequest, Target, quarantine_response::Event,
     target::Target as Whom,
 };
 
@@ -16,7 +16,7 @@ use super::{
     client::{format_arrival, wait},
     human::{new_table, render_table},
     output::{print, print_structured, print_structured_item, proto_to_json},
-    report::{UsageError, WriteError, code},
+    report::{UsageError, WriteError, exit_code},
 };
 
 /// Subcommands of `tidegate quarantine`.
@@ -45,7 +45,7 @@ pub(crate) enum QuarantineCommand {
         account: String,
     },
     /// Revoke all existing sessions of a role
-    VoidSessions {
+    RevokeSessions {
         /// Role ARN
         role_arn: String,
     },
@@ -63,7 +63,7 @@ pub(crate) struct AddArgs {
     reason: String,
     /// Duration, from 1m to 7days
     #[arg(long = "for", default_value = "1day", value_name = "TIME")]
-    lasts: humantime::Duration,
+    duration: humantime::Duration,
 }
 
 /// Classifies a target as an ARN, an account ID or an access key ID.
@@ -90,7 +90,7 @@ pub(super) fn reject_unsupported_options(
         (globals.save_profile.is_some(), "--save-profile"),
     ] {
         if is_set {
-            return Err(UsageError(format!("this command takes no {option}")).into());
+            return Err(UsageError(format!("this command does not support {option}")).into());
         }
     }
     Ok(())
@@ -111,13 +111,13 @@ pub(crate) async fn run(
         QuarantineCommand::Add(args) => add(client, args, globals).await,
         QuarantineCommand::List { account } => list(client, account, globals).await,
         QuarantineCommand::Lift { ids, account } => lift(client, ids, account, globals).await,
-        QuarantineCommand::VoidSessions { role_arn } => {
-            let request = VoidSessionsRequest { role_arn, issued_before: None };
+        QuarantineCommand::RevokeSessions { role_arn } => {
+            let request = RevokeSessionsBeforeRequest { role_arn, issued_before: None };
             let response = client.send(&request).await?;
-            let json = proto_to_json("tidegate.region.v1.VoidSessionsResponse", &response)?;
+            let json = proto_to_json("tidegate.region.v1.RevokeSessionsBeforeResponse", &response)?;
             if !print_structured(globals.output, &json)? {
                 let before = format_time(response.issued_before.as_ref());
-                print(&format!("sessions issued before {before} are void\n"))?;
+                print(&format!("revoked sessions issued before {before}\n"))?;
             }
             Ok(ExitCode::SUCCESS)
         }
@@ -142,7 +142,7 @@ async fn add(
         request_id: request_id.clone(),
         target: Some(Target { target: Some(parse_target(&args.target)) }),
         reason: args.reason,
-        duration: Some(wire_duration(*args.lasts)),
+        duration: Some(wire_duration(*args.duration)),
         timeout: None,
     };
     let to_error = |source| WriteError { source, request_id: request_id.clone() };
@@ -156,30 +156,36 @@ async fn add(
             globals.output,
             &proto_to_json("tidegate.region.v1.QuarantineResponse", &update)?,
         )? {
-            print(&line(update))?;
+            print(&format_event(update))?;
         }
     }
-    Ok(if covered { ExitCode::SUCCESS } else { ExitCode::from(code::NOT_PROPAGATED) })
+    Ok(if covered { ExitCode::SUCCESS } else { ExitCode::from(exit_code::NOT_PROPAGATED) })
 }
 
 /// Formats one progress event of a quarantine.
-fn line(update: QuarantineResponse) -> String {
+fn format_event(update: QuarantineResponse) -> String {
     match update.event {
         Some(Event::Accepted(q)) => {
             let until = format_time(q.expire_date.as_ref());
             let Quarantine { quarantine_id, target_arn, node, remaining, .. } = q;
-            let survivors = remaining.iter().map(|r| format!("    {}: {}\n", r.what, r.command));
+            let survivors =
+                remaining.iter().map(|r| format!("    {}: {}\n", r.description, r.command));
             let survivors: String = survivors.collect();
-            let heading = if survivors.is_empty() { "" } else { "  made by it, and still good:\n" };
+            let heading = if survivors.is_empty() {
+                ""
+            } else {
+                "  created by the target and still active:\n"
+            };
             format!(
-                "quarantine {quarantine_id} of {target_arn} until {until}\n  {node} decides on it, durably\n{heading}{survivors}"
+                "quarantine {quarantine_id} of {target_arn} until {until}\n  persisted and \
+                 enforced on {node}\n{heading}{survivors}"
             )
         }
         Some(Event::Acknowledged(arrival)) => format!("  {}\n", format_arrival(&arrival.into())),
         Some(Event::Finished(end)) if end.covered => {
-            format!("everywhere: {}\n", end.reached.join(" "))
+            format!("enforced on all nodes: {}\n", end.reached.join(" "))
         }
-        Some(Event::Finished(end)) => format!("not yet at: {}\n", end.missing.join(" ")),
+        Some(Event::Finished(end)) => format!("not yet propagated to: {}\n", end.missing.join(" ")),
         None => String::new(),
     }
 }
@@ -207,14 +213,22 @@ async fn list(
     if print_structured(globals.output, &serde_json::json!({ "quarantines": items }))? {
         return Ok(ExitCode::SUCCESS);
     }
-    let mut rows = new_table(&["quarantine", "target", "until", "by", "at", "home", "reason"]);
+    let mut rows = new_table(&[
+        "quarantine",
+        "target",
+        "expires",
+        "issued by",
+        "node",
+        "home region",
+        "reason",
+    ]);
     for q in all {
         let key = if q.access_key_id.is_empty() {
             String::new()
         } else {
             format!(" ({})", q.access_key_id)
         };
-        let home = if q.imported { "refuses writes" } else { "not yet" };
+        let home = if q.imported { "writes blocked" } else { "pending" };
         rows.add_row([
             q.quarantine_id,
             format!("{}{key}", q.target_arn),
@@ -245,7 +259,7 @@ async fn lift(
         globals.output,
         &proto_to_json("tidegate.region.v1.LiftQuarantineResponse", &response)?,
     )? {
-        print("lifted; each node lets go as it hears of it\n")?;
+        print("lifted; takes effect on each node as it propagates\n")?;
     }
     match &globals.wait {
         Some(scope) => wait(client, &token, scope, globals).await,

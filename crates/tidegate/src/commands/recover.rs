@@ -15,7 +15,7 @@ use prost_reflect::{DynamicMessage, Value as Field};
 use serde_json::Value;
 use tidegate_authn::{RECOVERY_PURPOSE, RecoveryKey};
 use tidegate_proto::membership::v1::{
-    GroupRecovery, OrderedGroup, RecoverClusterResponse, RecoveryOrder,
+    GroupRecovery, PlannedGroup, RecoverClusterResponse, RecoveryPlan,
 };
 
 use super::{
@@ -52,26 +52,28 @@ fn to_text(response: &Value, has_recovery_key: bool) -> String {
     for group in list("groups") {
         groups.add_row(columns.map(|c| group.get(c).map(format_value).unwrap_or_default()));
     }
-    let done = response.get("done").and_then(Value::as_bool).unwrap_or_default();
-    let heading = if done { "These groups go on" } else { "These groups would go on" };
-    let mut text = format!("{heading} behind their base:\n{}", render_table(&groups));
+    let executed = response.get("executed").and_then(Value::as_bool).unwrap_or_default();
+    let heading =
+        if executed { "These Raft groups continue" } else { "These Raft groups would continue" };
+    let mut text = format!("{heading} from their base position:\n{}", render_table(&groups));
     let lost: Vec<String> = list("lost").iter().map(|n| format!("n{}", format_value(n))).collect();
     if !lost.is_empty() {
-        let evicted = if done { "Evicted" } else { "To be evicted" };
+        let evicted = if executed { "Evicted" } else { "To be evicted" };
         text.push_str(evicted);
         text.push_str(": ");
         text.push_str(&lost.join(" "));
         text.push('\n');
     }
-    text += if done { "What may be lost:\n" } else { "What may be lost, for good:\n" };
+    text += if executed { "Possible data loss:\n" } else { "Possible permanent data loss:\n" };
     for loss in list("losses") {
         text.push_str("- ");
         text.push_str(&format_value(&loss));
         text.push('\n');
     }
-    if !done {
-        text += "Nothing was changed. Start every node again that can be started, and only then add --yes";
-        let needs_key = response.get("needs_order").and_then(Value::as_bool).unwrap_or_default();
+    if !executed {
+        text += "Nothing was changed. First restart every node that you can, then rerun with --yes";
+        let needs_key =
+            response.get("requires_signed_plan").and_then(Value::as_bool).unwrap_or_default();
         text += if needs_key && !has_recovery_key { " and --recovery-key FILE.\n" } else { ".\n" };
     }
     text
@@ -79,8 +81,8 @@ fn to_text(response: &Value, has_recovery_key: bool) -> String {
 
 pub(super) fn read_key(path: &Path) -> Result<RecoveryKey, BoxError> {
     let name = path.display();
-    let text = fs::read_to_string(path).map_err(|e| format!("`{name}` can't be read: {e}"))?;
-    RecoveryKey::from_pem(&text).map_err(|e| format!("`{name}` can't be used: {e}").into())
+    let text = fs::read_to_string(path).map_err(|e| format!("failed to read `{name}`: {e}"))?;
+    RecoveryKey::from_pem(&text).map_err(|e| format!("invalid recovery key `{name}`: {e}").into())
 }
 
 /// Returns the voters listed in a request.
@@ -97,17 +99,17 @@ fn sign_plan(
     voters: Vec<u64>,
     now: SystemTime,
 ) -> (Bytes, Bytes) {
-    let group = |g: &GroupRecovery| OrderedGroup {
+    let group = |g: &GroupRecovery| PlannedGroup {
         group: g.group,
         generation: g.generation,
-        seeds: vec![g.seed, g.otherwise],
+        seeds: vec![g.seed, g.fallback_seed],
     };
     let until = (now + SIGNATURE_VALIDITY).duration_since(UNIX_EPOCH).unwrap_or_default();
-    let command = RecoveryOrder {
+    let command = RecoveryPlan {
         cluster_id: plan.cluster_id.clone(),
         voters,
         groups: plan.groups.iter().map(group).collect(),
-        conductor: plan.conductor,
+        coordinator: plan.coordinator,
         not_after_ms: u64::try_from(until.as_millis()).unwrap_or_default(),
     };
     let command = command.encode_to_vec();
@@ -122,7 +124,7 @@ pub(crate) async fn run(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     if globals.dry_run && matches.get_flag("yes") {
-        return Err(UsageError("--dry-run and --yes contradict each other".to_owned()).into());
+        return Err(UsageError("--dry-run cannot be used with --yes".to_owned()).into());
     }
     let profile_key = profile::read(&globals.profile)?.recovery_key;
     let explicit_key = matches.get_one::<String>("recovery-key").map(PathBuf::from);
@@ -141,8 +143,8 @@ pub(crate) async fn run(
             let executed = call::execute_with(&client, verb, matches, globals, |request| {
                 let (command, signature) =
                     sign_plan(&key, &plan, voters(request), SystemTime::now());
-                request.set_field_by_name("order", Field::Bytes(command));
-                request.set_field_by_name("order_signature", Field::Bytes(signature));
+                request.set_field_by_name("plan", Field::Bytes(command));
+                request.set_field_by_name("plan_signature", Field::Bytes(signature));
             });
             executed.await?
         }
@@ -161,18 +163,23 @@ mod tests {
     #[test]
     fn reports_possible_losses_before_and_after_recovery() {
         let mut response = serde_json::json!({
-            "groups": [{"group": 1, "generation": 0, "base": 40, "seed": 3, "source": "log", "lost_voters": [1, 2]}],
-            "lost": [1, 2], "losses": ["all hope"], "done": false,
+            "groups": [{
+                "group": 1, "generation": 0, "base": 40, "seed": 3, "source": "log",
+                "lost_voters": [1, 2],
+            }],
+            "lost": [1, 2], "losses": ["recent writes"], "executed": false,
         });
         let text = to_text(&response, false);
-        for part in ["would go on", "To be evicted: n1 n2", "- all hope", "Nothing was changed"] {
+        for part in
+            ["would continue", "To be evicted: n1 n2", "- recent writes", "Nothing was changed"]
+        {
             assert!(text.contains(part), "{part} in {text}");
         }
         assert!(!text.contains("--recovery-key"), "{text}");
-        response["needs_order"] = true.into();
+        response["requires_signed_plan"] = true.into();
         assert!(to_text(&response, false).contains("--yes and --recovery-key FILE."));
-        assert!(to_text(&response, true).contains("only then add --yes.\n"));
-        response["done"] = true.into();
+        assert!(to_text(&response, true).contains("then rerun with --yes.\n"));
+        response["executed"] = true.into();
         let text = to_text(&response, false);
         assert!(text.contains("Evicted: n1 n2") && !text.contains("Nothing was changed"), "{text}");
     }

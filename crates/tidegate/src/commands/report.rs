@@ -9,7 +9,7 @@ use tidegate_proto::common::v1::ErrorReason;
 use super::BoxError;
 
 /// Exit codes, as listed in `--help`.
-pub(crate) mod code {
+pub(crate) mod exit_code {
     /// Any error without a more specific code.
     pub(crate) const ERROR: u8 = 1;
     /// The authorization request was denied.
@@ -43,47 +43,48 @@ fn hint(reason: ErrorReason) -> Option<&'static str> {
     Some(match reason {
         ErrorReason::MissingAuthenticationToken
         | ErrorReason::IncompleteSignature
-        | ErrorReason::SignatureDoesNotMatch => {
-            "check the access key and the secret in the profile"
-        }
+        | ErrorReason::SignatureDoesNotMatch => "check the access key ID and secret in the profile",
         ErrorReason::InvalidClientTokenId => {
-            "the key is unknown or inactive at this node; a fresh key takes a moment to arrive"
+            "the key is unknown or inactive on this node; a new key takes a moment to propagate"
         }
-        ErrorReason::RequestTimeTooSkewed => "set this machine's clock",
-        ErrorReason::ExpiredToken | ErrorReason::SessionVoid => {
+        ErrorReason::RequestTimeTooSkewed => "check this machine's clock",
+        ErrorReason::ExpiredToken | ErrorReason::SessionRevoked => {
             "get a new session with `tidegate role assume`"
         }
-        ErrorReason::AccessDenied => "`tidegate explain ACTION RESOURCE` says what denies it",
+        ErrorReason::AccessDenied => "run `tidegate explain ACTION RESOURCE` to see why",
         ErrorReason::Quarantined => {
-            "`tidegate quarantine list` shows it; the account's root user or an operator lifts it"
+            "see `tidegate quarantine list`; the account's root user or an operator can lift it"
         }
         ErrorReason::NoSuchEntity => {
-            "if it was made a moment ago, ask with `--consistency strong` or with the token of the change"
+            "if it was just created, use `--consistency strong` or pass the write's consistency \
+             token"
         }
         ErrorReason::InvalidAuthenticationCode => {
-            "wait for the device's next code: each is good once, near its own time"
+            "wait for the MFA device's next code; each code is valid once and only briefly"
         }
         ErrorReason::EntityTemporarilyUnmodifiable => "try again in a moment",
-        ErrorReason::ConcurrentModification => "read it again and use its new etag",
-        ErrorReason::IdempotencyMismatch => "use another --request-id for another change",
+        ErrorReason::ConcurrentModification => "read the resource again and use its new etag",
+        ErrorReason::IdempotencyMismatch => "use a different --request-id for each change",
         ErrorReason::NotYetPropagated => {
-            "wait with `tidegate wait TOKEN`, or ask another node with --at"
+            "wait with `tidegate wait TOKEN`, or try another node with --at"
         }
-        ErrorReason::TooStale => "allow an older view, or ask another node with --at",
+        ErrorReason::TooStale => "allow more staleness, or try another node with --at",
         ErrorReason::NoQuorum => {
-            "`tidegate status` shows who leads; more than half of a group's voters must be up, or be replaced: `tidegate cluster recover`"
+            "check the leaders with `tidegate status`; a Raft group needs a majority of its \
+             voters, and `tidegate cluster recover` replaces lost ones"
         }
         ErrorReason::DiskFull => "free some space on the node's disk",
-        ErrorReason::InvalidToken => "use a token that this cluster gave",
+        ErrorReason::InvalidToken => "use a token issued by this cluster",
         ErrorReason::PositionDropped => {
-            "what the token stands for was lost in a recovery: read anew, and make the change again if it is missing"
+            "the token's write was lost in a recovery; read again, and repeat the change if it \
+             is missing"
         }
         ErrorReason::AccountFenced => {
-            "ask another node with --at; `tidegate doctor` says whether it is being mended"
+            "try another node with --at; `tidegate doctor` shows whether a repair is in progress"
         }
-        ErrorReason::TooLarge => "send less at once",
-        ErrorReason::NotReady => "the cluster has not been founded yet; try again in a moment",
-        ErrorReason::Internal => "look into the node's log",
+        ErrorReason::TooLarge => "send a smaller request",
+        ErrorReason::NotReady => "the cluster is still bootstrapping; try again in a moment",
+        ErrorReason::Internal => "check the node's log",
         ErrorReason::Unspecified
         | ErrorReason::EntityAlreadyExists
         | ErrorReason::PasswordPolicyViolation
@@ -103,24 +104,24 @@ fn hint(reason: ErrorReason) -> Option<&'static str> {
 fn call_details(error: &CallError, request_id: Option<&str>) -> String {
     let mut text = String::new();
     let mut line = |message: &str| text.extend(["  ", message, "\n"]);
-    if let CallError::Refused { attempts, .. } = error
+    if let CallError::Rpc { attempts, .. } = error
         && *attempts > 1
     {
-        line(&format!("it was tried {attempts} times"));
+        line(&format!("failed after {attempts} attempts"));
     }
     match (error.outcome_unknown(), request_id) {
         (true, Some(name)) => {
             line(&format!(
-                "it may have taken effect; again with `--request-id {name}` it is the same change"
+                "the change may have taken effect; retry safely with `--request-id {name}`"
             ));
         }
-        (_, Some(_)) if matches!(error, CallError::Refused { .. }) => line("nothing was changed"),
+        (_, Some(_)) if matches!(error, CallError::Rpc { .. }) => line("nothing was changed"),
         _ => {}
     }
     if let Some(hint) = hint(error.kind()) {
         line(hint);
     } else if error.retryable() {
-        line("trying again later may help");
+        line("try again later");
     }
     if let Some(name) = request_id {
         line(&format!("request id: {name}"));
@@ -131,12 +132,12 @@ fn call_details(error: &CallError, request_id: Option<&str>) -> String {
 /// Returns the full text and the exit code for an error.
 pub(crate) fn describe(error: &(dyn Error + Send + Sync + 'static)) -> (String, u8) {
     if error.is::<clap::Error>() {
-        return (error.to_string(), code::USAGE);
+        return (error.to_string(), exit_code::USAGE);
     }
     let mut text = format!("tidegate: {}\n", error.to_string().trim_end());
     if error.is::<UsageError>() {
-        text += "  `tidegate --help` says more\n";
-        return (text, code::USAGE);
+        text += "  see `tidegate --help`\n";
+        return (text, exit_code::USAGE);
     }
     let write = error.downcast_ref::<WriteError>();
     let call = write.map(|c| &c.source).or_else(|| error.downcast_ref::<CallError>());
@@ -146,17 +147,17 @@ pub(crate) fn describe(error: &(dyn Error + Send + Sync + 'static)) -> (String, 
             let message = inner.to_string();
             // Some errors already include their cause in their message.
             if !text.contains(message.trim()) {
-                text.extend(["  because ", &message, "\n"]);
+                text.extend(["  caused by: ", &message, "\n"]);
             }
             cause = inner.source();
         }
-        return (text, code::ERROR);
+        return (text, exit_code::ERROR);
     };
     text += &call_details(call, write.map(|c| c.request_id.as_str()));
     let exit_code = match call.kind() {
-        ErrorReason::NotYetPropagated => code::NOT_PROPAGATED,
-        ErrorReason::TooStale => code::TOO_STALE,
-        _ => code::ERROR,
+        ErrorReason::NotYetPropagated => exit_code::NOT_PROPAGATED,
+        ErrorReason::TooStale => exit_code::TOO_STALE,
+        _ => exit_code::ERROR,
     };
     (text, exit_code)
 }
@@ -180,7 +181,11 @@ mod tests {
         use tonic_types::{ErrorDetails, StatusExt};
         let metadata = [("retryable".to_owned(), retryable.to_owned())];
         let details = ErrorDetails::with_error_info(reason, "tidegate.dev", metadata);
-        CallError::from_status(tonic::Status::with_error_details(exit_code, "So it is.", details))
+        CallError::from_status(tonic::Status::with_error_details(
+            exit_code,
+            "Request failed.",
+            details,
+        ))
     }
 
     #[test]
@@ -190,16 +195,20 @@ mod tests {
         let (text, exit_code) = describe(&error);
         assert_eq!(
             text,
-            "tidegate: So it is. (CONCURRENT_MODIFICATION)\n  nothing was changed\n  read it again and use its new etag\n  request id: r1\n"
+            "tidegate: Request failed. (CONCURRENT_MODIFICATION)\n  nothing was changed\n  read \
+             the resource again and use its new etag\n  request id: r1\n"
         );
-        assert_eq!(exit_code, code::ERROR);
+        assert_eq!(exit_code, exit_code::ERROR);
     }
 
     #[test]
     fn reports_unknown_outcome() {
         let source = call_error(tonic::Code::DeadlineExceeded, "UNKNOWN_OUTCOME", "true");
         let (text, _) = describe(&WriteError { source, request_id: "r2".to_owned() });
-        assert!(text.contains("may have taken effect; again with `--request-id r2`"), "{text}");
+        assert!(
+            text.contains("may have taken effect; retry safely with `--request-id r2`"),
+            "{text}"
+        );
         assert!(!text.contains("nothing was changed"), "{text}");
     }
 
@@ -208,9 +217,9 @@ mod tests {
         let exit_code = |e: &(dyn Error + Send + Sync + 'static)| describe(e).1;
         let code_for =
             |reason| exit_code(&call_error(tonic::Code::FailedPrecondition, reason, "true"));
-        assert_eq!(code_for("NOT_YET_PROPAGATED"), code::NOT_PROPAGATED);
-        assert_eq!(code_for("TOO_STALE"), code::TOO_STALE);
-        assert_eq!(code_for("NO_SUCH_ENTITY"), code::ERROR);
-        assert_eq!(exit_code(&UsageError("what?".to_owned())), code::USAGE);
+        assert_eq!(code_for("NOT_YET_PROPAGATED"), exit_code::NOT_PROPAGATED);
+        assert_eq!(code_for("TOO_STALE"), exit_code::TOO_STALE);
+        assert_eq!(code_for("NO_SUCH_ENTITY"), exit_code::ERROR);
+        assert_eq!(exit_code(&UsageError("what?".to_owned())), exit_code::USAGE);
     }
 }

@@ -23,7 +23,11 @@ fn set(table: &mut Table, key: &str, text: &str) -> Result<(), BoxError> {
     };
     let inner = table.entry(section).or_insert_with(|| Value::Table(Table::new()));
     let inner = inner.as_table_mut();
-    set(inner.ok_or_else(|| UsageError(format!("`{section}` has no settings within")))?, rest, text)
+    set(
+        inner.ok_or_else(|| UsageError(format!("`{section}` is not a config section")))?,
+        rest,
+        text,
+    )
 }
 
 /// Returns the merged settings as TOML. Keys are validated later, when the result is parsed.
@@ -42,7 +46,7 @@ pub(crate) fn merge(
     for flag in flags {
         let (key, text) = flag
             .split_once('=')
-            .ok_or_else(|| UsageError(format!("`{flag}` is no setting: expected KEY=VALUE")))?;
+            .ok_or_else(|| UsageError(format!("invalid setting `{flag}`: expected KEY=VALUE")))?;
         overrides.push((key.to_owned(), text.to_owned()));
     }
     if overrides.is_empty() {
@@ -72,17 +76,20 @@ mod tests {
             ("TIDEGATE_NODE_REGION", "b"),
             ("TIDEGATE_AT", "n1"),
         ]);
-        let flags = ["region=c".to_owned(), "founding.voters=[1, 2]".to_owned()];
+        let flags = ["region=c".to_owned(), "bootstrap.voters=[1, 2]".to_owned()];
         let table: Table = merge(file, environment, &flags).unwrap().parse().unwrap();
-        let expected: Table = "node = 1\nregion = \"c\"\n[listen]\ngrpc = \"0.0.0.0:7\"\npeer = \"h:2\"\n[founding]\nvoters = [1, 2]\n".parse().unwrap();
+        let expected: Table = "node = 1\nregion = \"c\"\n[listen]\ngrpc = \"0.0.0.0:7\"\npeer = \
+             \"h:2\"\n[bootstrap]\nvoters = [1, 2]\n"
+            .parse()
+            .unwrap();
         assert_eq!(table, expected);
     }
 
     #[test]
     fn returns_file_verbatim_without_overrides() {
         assert_eq!(
-            merge("# a word\nnode = 1\n", variables(&[]), &[]).unwrap(),
-            "# a word\nnode = 1\n"
+            merge("# comment\nnode = 1\n", variables(&[]), &[]).unwrap(),
+            "# comment\nnode = 1\n"
         );
     }
 

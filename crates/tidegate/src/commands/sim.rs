@@ -20,7 +20,9 @@ pub(crate) struct SimArgs {
 
 /// The simulator binary is missing and cannot be built.
 #[derive(Debug, thiserror::Error)]
-#[error("there is no `{0}`, and no source tree to build it from: copy it there, too")]
+#[error(
+    "`{0}` not found and no source tree is available to build it: install it next to `tidegate`"
+)]
 struct SimulatorNotFound(String);
 
 /// Returns the path of the simulator next to the current executable.
@@ -57,10 +59,10 @@ pub(crate) async fn run(args: SimArgs) -> Result<ExitCode, BoxError> {
         let source_tree = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let missing = || SimulatorNotFound(simulator.display().to_string());
         let cargo_args = cargo_build_args(&exe, &source_tree).ok_or_else(missing)?;
-        eprintln!("Building the simulator, for its first use.");
+        eprintln!("Building the simulator (first use only).");
         let built = tokio::process::Command::new("cargo").args(cargo_args).status().await?;
         if !built.success() {
-            return Err("the simulator could not be built".into());
+            return Err("failed to build the simulator".into());
         }
     }
     let status = tokio::process::Command::new(simulator).args(args.arguments).status().await?;
@@ -79,7 +81,7 @@ mod tests {
         let exe = target.join("debug/tidegate");
         std::fs::create_dir(&target).unwrap();
         std::fs::write(source_tree.join("Cargo.toml"), "").unwrap();
-        assert_eq!(cargo_build_args(&exe, source_tree), None, "a folder that cargo does not know");
+        assert_eq!(cargo_build_args(&exe, source_tree), None, "not a Cargo target directory");
         std::fs::write(target.join("CACHEDIR.TAG"), "").unwrap();
         let cargo_args = cargo_build_args(&exe, source_tree).unwrap();
         assert!(

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use prost_reflect::Kind as FieldKind;
 
-use super::{verbs::VERBS, *};
+use super::*;
 
 #[test]
 fn clap_definition_is_valid() {
@@ -15,7 +15,7 @@ fn clap_definition_is_valid() {
 #[test]
 fn verbs_match_protobuf_descriptors() {
     let pool = output::descriptor_pool().unwrap();
-    for verb in VERBS {
+    for verb in verbs::all() {
         let (service, name) = verb.method.split_once('/').unwrap();
         let service = pool.get_service_by_name(service).unwrap();
         let method = service
@@ -28,10 +28,10 @@ fn verbs_match_protobuf_descriptors() {
             while let Some(name) = path.next() {
                 let found = message.get_field_by_name(name);
                 let found =
-                    found.unwrap_or_else(|| panic!("{} has no {}", verb.method, field.path));
+                    found.unwrap_or_else(|| panic!("{} has no field {}", verb.method, field.path));
                 if path.peek().is_some() {
                     let FieldKind::Message(inner) = found.kind() else {
-                        panic!("{} is no message", field.path)
+                        panic!("{} is not a message", field.path)
                     };
                     message = inner;
                 }
@@ -42,10 +42,13 @@ fn verbs_match_protobuf_descriptors() {
             let found = method
                 .output()
                 .get_field_by_name(list)
-                .unwrap_or_else(|| panic!("{} lists no {list}", verb.method));
+                .unwrap_or_else(|| panic!("{} has no list field {list}", verb.method));
             if let FieldKind::Message(item) = found.kind() {
                 for column in columns {
-                    assert!(item.get_field_by_name(column).is_some(), "{list} has no {column}");
+                    assert!(
+                        item.get_field_by_name(column).is_some(),
+                        "{list} has no field {column}"
+                    );
                 }
             }
         }
@@ -65,8 +68,8 @@ fn every_rpc_has_a_command() {
         for method in pool.get_service_by_name(service).unwrap().methods() {
             let name = format!("{service}/{}", method.name());
             let known =
-                handwritten.contains(&method.name()) || VERBS.iter().any(|v| v.method == name);
-            assert!(known, "nobody calls {name}");
+                handwritten.contains(&method.name()) || verbs::all().any(|v| v.method == name);
+            assert!(known, "no command calls {name}");
         }
     }
 }
@@ -82,6 +85,24 @@ fn parses_consistency_and_wait_scope() {
     assert!(call::parse_wait_scope("nodes:x").is_err());
 }
 
+/// Appends `text`, wrapped at 100 columns. The first line starts with `prefix`, and the others with
+/// `indent`.
+fn write_wrapped(page: &mut String, prefix: &str, indent: &str, text: &str) {
+    const WIDTH: usize = 100;
+    let mut words = text.split_whitespace();
+    let mut line = format!("{prefix}{}", words.next().unwrap_or_default());
+    for word in words {
+        if line.chars().count() + 1 + word.chars().count() > WIDTH {
+            writeln!(page, "{line}").unwrap();
+            indent.clone_into(&mut line);
+        } else {
+            line.push(' ');
+        }
+        line.push_str(word);
+    }
+    writeln!(page, "{line}").unwrap();
+}
+
 fn write_reference(page: &mut String, path: &str, command: &mut clap::Command) {
     let arguments: Vec<_> = command
         .get_arguments()
@@ -90,25 +111,24 @@ fn write_reference(page: &mut String, path: &str, command: &mut clap::Command) {
         .collect();
     if command.get_subcommands().next().is_none() || path == "tidegate" {
         writeln!(page, "\n## `{path}`\n").unwrap();
-        writeln!(
-            page,
-            "{}\n",
-            command
-                .get_long_about()
-                .or(command.get_about())
-                .map(ToString::to_string)
-                .unwrap_or_default()
-        )
-        .unwrap();
-        writeln!(page, "    {}", command.render_usage().to_string().trim_start_matches("Usage: "))
-            .unwrap();
+        let about = command.get_long_about().or(command.get_about());
+        for line in about.map(ToString::to_string).unwrap_or_default().lines() {
+            let text = line.trim_start();
+            let indent = line.strip_suffix(text).unwrap_or_default();
+            write_wrapped(page, indent, indent, text);
+        }
+        writeln!(page).unwrap();
+        let usage = command.render_usage().to_string();
+        for line in usage.trim_start_matches("Usage: ").lines() {
+            write_wrapped(page, "    ", "        ", line);
+        }
         if !arguments.is_empty() {
             writeln!(page).unwrap();
         }
         for a in &arguments {
             let name = a.get_long().map_or_else(|| format!("{}", a.get_id()), |l| format!("--{l}"));
             let help = argument_help(a);
-            writeln!(page, "- `{name}`: {help}").unwrap();
+            write_wrapped(page, "- ", "  ", &format!("`{name}`: {help}"));
         }
     }
     let names: Vec<String> = command
@@ -144,7 +164,8 @@ fn cli_reference_is_up_to_date() {
     let globals = <GlobalOptions as clap::Args>::augment_args(clap::Command::new("x"));
     for a in globals.get_arguments() {
         let help = argument_help(a);
-        writeln!(page, "- `--{}`: {help}", a.get_long().unwrap_or_default()).unwrap();
+        let name = a.get_long().unwrap_or_default();
+        write_wrapped(&mut page, "- ", "  ", &format!("`--{name}`: {help}"));
     }
     write_reference(&mut page, "tidegate", &mut root);
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/cli.md");

@@ -41,15 +41,15 @@ async fn reset(cluster: &Mutex<DevCluster>) -> HttpResponse {
     match cluster.reset().await {
         Ok(id) => {
             let milliseconds = start.elapsed().as_secs_f64() * 1_000.0;
-            tracing::warn!(id, milliseconds, "the development cluster begins anew");
+            tracing::warn!(id, milliseconds, "reset the development cluster");
             HttpResponse::json(200, &json!({ "cluster_id": id, "milliseconds": milliseconds }))
         }
-        Err(error @ DevError::NoReset(_)) => {
+        Err(error @ DevError::ResetUnsupported(_)) => {
             error_response(403, "DEVELOPMENT_ONLY", &error.to_string())
         }
         Err(error) => {
             let error: &dyn std::error::Error = &error;
-            tracing::error!(error, "the development cluster could not begin anew");
+            tracing::error!(error, "failed to reset the development cluster");
             error_response(500, "INTERNAL", &error.to_string())
         }
     }
@@ -59,7 +59,8 @@ async fn handle(state: Arc<AdminState>, token: Arc<str>, request: HttpRequest) -
     // Require the token even on loopback, because any web page could send a request here.
     let presented = request.header("authorization").and_then(|a| a.strip_prefix("Bearer "));
     if presented != Some(&*token) {
-        let message = "the profile's admin token is needed, as `authorization: Bearer TOKEN`";
+        let message = "missing or invalid admin token: send the profile's token as \
+             `authorization: Bearer TOKEN`";
         return error_response(401, "MISSING_AUTHENTICATION_TOKEN", message);
     }
     match (request.method.as_str(), request.path.as_str()) {
@@ -71,7 +72,7 @@ async fn handle(state: Arc<AdminState>, token: Arc<str>, request: HttpRequest) -
         (method, path) => match commands::parse(method, path, &request.body) {
             Ok(command) => match command.execute(&state).await {
                 Ok(body) => HttpResponse::json(200, &body),
-                Err(FaultError::Asked(message)) => {
+                Err(FaultError::InvalidRequest(message)) => {
                     error_response(400, "VALIDATION_ERROR", &message)
                 }
                 Err(error) => error_response(502, "INTERNAL", &error.to_string()),

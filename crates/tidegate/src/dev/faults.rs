@@ -11,7 +11,7 @@ use tidegate_client::{CallError, Client};
 use tidegate_proto::cluster::v1::{
     Clock, DescribeClusterRequest, DescribeNodeRequest, DescribeNodeResponse,
     FreezePropagationRequest, HeldChange, Link, ListHeldChangesRequest, ListHeldChangesResponse,
-    ListLinksRequest, NotedChange, SetClockRequest, SetLinkRequest, SetPropagationModelRequest,
+    ListLinksRequest, RecentChange, SetClockRequest, SetLinkRequest, SetPropagationModelRequest,
     ThawPropagationRequest,
 };
 
@@ -22,11 +22,11 @@ use crate::profile::{self, Endpoint, Profile, ProfileError};
 pub(crate) enum FaultError {
     /// The request is invalid. Nothing was changed.
     #[error("{0}")]
-    Asked(String),
+    InvalidRequest(String),
     #[error(transparent)]
     Profile(#[from] ProfileError),
     /// A node returned an error. Other nodes may have applied the fault.
-    #[error("{node} refuses: {source}")]
+    #[error("request to {node} failed: {source}")]
     Node { node: String, source: CallError },
 }
 
@@ -48,19 +48,20 @@ pub(crate) struct NodeHeldChange {
 }
 
 /// Fills in the caller of each held change, from the nodes that recorded it.
-pub(crate) fn fill_in_callers(held: &mut [NodeHeldChange], noted: &[NotedChange]) {
-    let callers: BTreeMap<_, _> = noted.iter().map(|n| ((n.group, n.revision), &n.by)).collect();
+pub(crate) fn fill_in_callers(held: &mut [NodeHeldChange], noted: &[RecentChange]) {
+    let callers: BTreeMap<_, _> =
+        noted.iter().map(|n| ((n.group, n.revision), &n.principal)).collect();
     for NodeHeldChange { change, .. } in held {
         if let Some(by) = callers.get(&(change.group, change.revision)) {
-            change.by.clone_from(by);
+            change.principal.clone_from(by);
         }
     }
 }
 
 /// Describes a held change in one line, such as `role/job created, by user/deployer`.
 pub(crate) fn describe_change(change: &HeldChange) -> String {
-    let summary = change.what.join("; ");
-    match change.by.splitn(6, ':').last().filter(|by| !by.is_empty()) {
+    let summary = change.summaries.join("; ");
+    match change.principal.splitn(6, ':').last().filter(|by| !by.is_empty()) {
         Some(by) => format!("{summary}, by {by}"),
         None => summary,
     }
@@ -116,10 +117,10 @@ impl FaultInjector {
         let regions = self.regions().into_iter().collect::<Vec<_>>().join(", ");
         let nodes: Vec<&str> = self.clients.iter().map(|m| m.endpoint.node.as_str()).collect();
         let message = format!(
-            "there is no region or node `{target}`: the regions are {regions}, the nodes {}",
+            "unknown region or node `{target}` (regions: {regions}; nodes: {})",
             nodes.join(", ")
         );
-        FaultError::Asked(message)
+        FaultError::InvalidRequest(message)
     }
 
     fn check_region(&self, region: &str) -> Result<(), FaultError> {
@@ -128,7 +129,7 @@ impl FaultInjector {
             return Ok(());
         }
         let regions = regions.into_iter().collect::<Vec<_>>().join(", ");
-        Err(FaultError::Asked(format!("there is no region `{region}`: the regions are {regions}")))
+        Err(FaultError::InvalidRequest(format!("unknown region `{region}` (regions: {regions})")))
     }
 
     /// Sends a request to each node, continuing after failures. Returns the first error.
@@ -177,11 +178,11 @@ impl FaultInjector {
         let clients = self.select(target)?;
         if let (true, Some(voter)) = (frozen, clients.iter().find(|m| self.is_home(m))) {
             let message = format!(
-                "{} is in the home region {}, where changes are made and decide at once: freeze \
+                "{} is in the home region {}, where changes take effect immediately: freeze \
                  another region",
                 voter.endpoint.node, voter.endpoint.region
             );
-            return Err(FaultError::Asked(message));
+            return Err(FaultError::InvalidRequest(message));
         }
         Self::broadcast(clients, |client| async move {
             if frozen {
@@ -255,7 +256,7 @@ impl FaultInjector {
             let is_selected = selected.contains(node.as_str());
             let result =
                 member.with_node_name(member.client.send(&ListHeldChangesRequest {}).await);
-            let ListHeldChangesResponse { changes, noted: node_noted } = match result {
+            let ListHeldChangesResponse { changes, recent: node_noted } = match result {
                 Ok(result) => result,
                 Err(error) if is_selected => return Err(error),
                 // The other nodes only supply caller names, so ignore their errors.
@@ -304,7 +305,7 @@ mod tests {
         assert_eq!(pairs(&links), [("a", "b"), ("b", "a"), ("b", "c"), ("c", "b")]);
         assert!(links.iter().all(|l| l.partitioned));
         let healed = partition_links(&links, &regions(), None, false);
-        assert_eq!(pairs(&healed), pairs(&links), "others were not cut");
+        assert_eq!(pairs(&healed), pairs(&links), "other links were never partitioned");
         assert_eq!(healed[0], slow);
         assert_eq!(partition_links(&healed, &regions(), Some("b"), false), []);
     }
@@ -314,13 +315,13 @@ mod tests {
         let change = HeldChange {
             group: 2,
             revision: 7,
-            what: vec!["role/job created".to_owned()],
+            summaries: vec!["role/job created".to_owned()],
             ..HeldChange::default()
         };
         let mut held = [NodeHeldChange { node: "n5".to_owned(), change }];
         assert_eq!(describe_change(&held[0].change), "role/job created");
         let by = "arn:aws:iam::111122223333:user/deployer".to_owned();
-        fill_in_callers(&mut held, &[NotedChange { group: 2, revision: 7, by }]);
+        fill_in_callers(&mut held, &[RecentChange { group: 2, revision: 7, principal: by }]);
         assert_eq!(describe_change(&held[0].change), "role/job created, by user/deployer");
     }
 }

@@ -38,21 +38,21 @@ pub(crate) const OPERATOR_EMAIL: &str = "operator@dev.tidegate";
 pub(crate) enum LayoutError {
     #[error(transparent)]
     Pki(#[from] PkiError),
-    #[error("`{path}` can't be used")]
+    #[error("failed to access `{path}`")]
     Io { path: String, source: io::Error },
-    #[error("a configuration can't be written")]
+    #[error("failed to serialize a config")]
     Toml(#[from] toml::ser::Error),
-    #[error("`{path}` can't be used")]
+    #[error("invalid config `{path}`")]
     Config { path: String, source: tidegate_cluster::config::ConfigError },
     /// A node's data directory has an incompatible format.
     #[error(transparent)]
     Format(#[from] tidegate_store::StoreError),
     /// The requested addresses differ from those of the existing cluster.
     #[error(
-        "`{path}` holds a cluster whose first node listens on {actual}, not on {requested}: leave the \
-         addresses out, or name another folder with --data"
+        "`{path}` contains a cluster whose first node listens on {actual}, not {requested}: omit \
+         the address options, or choose another directory with --data"
     )]
-    Elsewhere { path: String, actual: String, requested: String },
+    AddressMismatch { path: String, actual: String, requested: String },
 }
 
 /// The default first port.
@@ -215,7 +215,7 @@ impl DevLayout {
             return Ok(());
         }
         let (path, requested) = (self.dir.display().to_string(), requested.to_string());
-        Err(LayoutError::Elsewhere { path, actual, requested })
+        Err(LayoutError::AddressMismatch { path, actual, requested })
     }
 
     /// Writes the keys, certificates, configs and profile of a new cluster. The nodes of the first
@@ -380,7 +380,7 @@ fn node_config(
         sealing_key: None,
         recovery_key: Some(dir.join(RECOVERY_PUBLIC_KEY_FILE)),
         peers: peers.iter().filter(|p| p.node != this_node.node).cloned().collect(),
-        founding: bootstrap,
+        bootstrap,
         store: StoreConfig::default(),
         raft: RaftConfig::default(),
         gossip: GossipConfig::default(),
@@ -393,8 +393,8 @@ fn node_config(
             url: format!("http://localhost:{}", ports[4]),
             ..ConsoleConfig::default()
         },
-        relearn: false,
-        distrust: None,
+        resync: false,
+        revoke_node: None,
     }
 }
 

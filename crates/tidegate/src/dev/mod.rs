@@ -27,17 +27,17 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) enum DevError {
     #[error(transparent)]
     Layout(#[from] LayoutError),
-    #[error("node {node} did not start")]
+    #[error("node {node} failed to start")]
     Start { node: u64, source: StartError },
     /// A running node failed.
     #[error("node {node} failed")]
     Failed { node: u64, source: NodeFailure },
-    #[error("the cluster did not serve within {READY_TIMEOUT:?}; see the log on standard error")]
+    #[error("the cluster was not ready within {READY_TIMEOUT:?}; see the log on stderr")]
     NotReady,
-    #[error("the cluster refuses what the seed file asks for: {0}")]
+    #[error("failed to apply the seed file: {0}")]
     Seed(String),
     #[error("{0}")]
-    NoReset(&'static str),
+    ResetUnsupported(&'static str),
 }
 
 fn seed_error(e: impl core::fmt::Display) -> DevError {
@@ -121,7 +121,10 @@ impl DevCluster {
         if let Some(first) = self.nodes.first()
             && let Err(error) = first.seed_root_password(&self.layout.root_password()?).await
         {
-            tracing::warn!(%error, "the root user has no password: set one with `tidegate sign-in root-password`");
+            tracing::warn!(
+                %error,
+                "the root user has no password: set one with `tidegate sign-in root-password`"
+            );
         }
         self.seed().await?;
         let (model, seed) = self.propagation;
@@ -161,13 +164,13 @@ impl DevCluster {
     pub(crate) async fn reset(&mut self) -> Result<String, DevError> {
         if matches!(self.storage, StorageMode::Disk) {
             let message =
-                "only a cluster in memory can be reset: start it with --in-memory or --seed";
-            return Err(DevError::NoReset(message));
+                "only an in-memory cluster can be reset: start it with --in-memory or --seed";
+            return Err(DevError::ResetUnsupported(message));
         }
         let cluster = self.nodes.first().and_then(Node::cluster);
         if cluster.is_some_and(|(_, development)| !development) {
             let message = "only a cluster that was created in development mode can be reset";
-            return Err(DevError::NoReset(message));
+            return Err(DevError::ResetUnsupported(message));
         }
         self.stop().await;
         self.layout.rotate_cluster_key()?;

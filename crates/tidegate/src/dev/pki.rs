@@ -1,6 +1,10 @@
 //! A development cluster's certificate authority (CA) and node certificates.
 
-use std::{fs, io, path::Path};
+use std::{
+    fs,
+    io::{self, Write as _},
+    path::Path,
+};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -10,9 +14,9 @@ use rcgen::{
 /// Failure to create a certificate.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PkiError {
-    #[error("a certificate can't be made")]
+    #[error("failed to generate a certificate")]
     Certificate(#[from] rcgen::Error),
-    #[error("`{path}` can't be written")]
+    #[error("failed to write `{path}`")]
     Write { path: String, source: io::Error },
 }
 
@@ -25,13 +29,18 @@ pub(crate) struct DevCa {
 /// Writes a file that only its owner may read.
 pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), PkiError> {
     let write_error = |source| PkiError::Write { path: path.display().to_string(), source };
-    fs::write(path, text).map_err(write_error)?;
+    let mut options = fs::OpenOptions::new();
+    options.write(true).create(true).truncate(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut file = options.open(path).map_err(write_error)?;
+    // The mode only applies to a new file, so restrict an existing one before writing to it.
     #[cfg(unix)]
     {
         use std::os::unix::fs::PermissionsExt;
-        fs::set_permissions(path, fs::Permissions::from_mode(0o600)).map_err(write_error)?;
+        file.set_permissions(fs::Permissions::from_mode(0o600)).map_err(write_error)?;
     }
-    Ok(())
+    file.write_all(text.as_bytes()).map_err(write_error)
 }
 
 impl DevCa {
@@ -39,9 +48,7 @@ impl DevCa {
     pub(crate) fn create(dir: &Path, cluster: &str) -> Result<Self, PkiError> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
-        params
-            .distinguished_name
-            .push(DnType::CommonName, format!("Tidegate authority of {cluster}"));
+        params.distinguished_name.push(DnType::CommonName, format!("Tidegate CA for {cluster}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params.self_signed(&key)?;

@@ -25,10 +25,10 @@ const MAX_FILE_BYTES: usize = 8 << 20;
 /// An unreadable or invalid seed file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SeedError {
-    #[error("`{path}` can't be read")]
+    #[error("failed to read `{path}`")]
     Read { path: String, source: std::io::Error },
-    #[error("{file}:{line}: {message}")]
-    At { file: String, line: usize, message: String },
+    #[error("{file}:{line_number}: {message}")]
+    Invalid { file: String, line_number: usize, message: String },
 }
 
 #[derive(Clone, Deserialize)]
@@ -110,7 +110,7 @@ impl AccountSpec {
         let context = entities::AccountContext {
             account: self.id.get_ref(),
             partition: if self.partition.is_empty() { "aws" } else { &self.partition },
-            policy_steps: &self.policy,
+            policies: &self.policy,
         };
         let mut steps = Vec::new();
         self.policy.iter().for_each(|p| p.steps(next_id, &mut steps));
@@ -130,7 +130,7 @@ impl AccountSpec {
 }
 
 /// Returns the 1-based line number of a byte offset.
-fn line(text: &str, offset: usize) -> usize {
+fn line_number(text: &str, offset: usize) -> usize {
     text.bytes().take(offset).filter(|b| *b == b'\n').count() + 1
 }
 
@@ -148,13 +148,13 @@ impl Seed {
     }
 
     fn parse(file: &str, text: &str) -> Result<Self, SeedError> {
-        let invalid = |offset, message: String| SeedError::At {
+        let invalid = |offset, message: String| SeedError::Invalid {
             file: file.to_owned(),
-            line: line(text, offset),
+            line_number: line_number(text, offset),
             message,
         };
         if text.len() > MAX_FILE_BYTES {
-            return Err(invalid(0, format!("the file is longer than {MAX_FILE_BYTES} bytes")));
+            return Err(invalid(0, format!("the file is larger than {MAX_FILE_BYTES} bytes")));
         }
         let parsed: SeedFile = toml::from_str(text).map_err(|e: toml::de::Error| {
             invalid(e.span().map_or(0, |s| s.start), e.message().to_owned())
@@ -174,14 +174,17 @@ impl Seed {
         let mut seen_ids = std::collections::BTreeSet::new();
         for account in &self.0.account {
             let offset = account.id.span().start;
-            let account_id =
-                account.account_id().ok_or((offset, "an account id has 12 digits".to_owned()))?;
+            let account_id = account
+                .account_id()
+                .ok_or((offset, "an account ID must have 12 digits".to_owned()))?;
             if !seen_ids.insert(format!("account {account_id}")) {
-                return Err((offset, format!("the account {account_id} is there twice")));
+                return Err((offset, format!("duplicate account {account_id}")));
             }
             if !["", "aws", "aws-cn", "aws-us-gov"].contains(&account.partition.as_str()) {
-                let message =
-                    format!("`{}` is no partition: aws, aws-cn or aws-us-gov", account.partition);
+                let message = format!(
+                    "invalid partition `{}`: expected aws, aws-cn or aws-us-gov",
+                    account.partition
+                );
                 return Err((offset, message));
             }
             account.validate(account_id.as_u64(), &mut next_id)?;
@@ -192,14 +195,15 @@ impl Seed {
                     || !id.bytes().all(is_word_char)
                     || id.starts_with("ASIA")
                 {
-                    let message = "an access key id has 16 to 128 letters, digits and underscores, and does not begin with ASIA";
+                    let message = "an access key ID must have 16 to 128 letters, digits or \
+                         underscores, and must not start with ASIA";
                     return Err((offset, message.to_owned()));
                 }
                 if key.secret.is_empty() || key.secret.len() > 256 {
-                    return Err((offset, "a secret has 1 to 256 characters".to_owned()));
+                    return Err((offset, "a secret must have 1 to 256 characters".to_owned()));
                 }
                 if !seen_ids.insert(format!("key {id}")) {
-                    return Err((offset, format!("the access key id {id} is there twice")));
+                    return Err((offset, format!("duplicate access key ID {id}")));
                 }
             }
         }
@@ -215,7 +219,8 @@ impl Seed {
                 if encoded_account != account.account_id()
                     && encoded_account.is_some_and(|a| numbers.contains(&a))
                 {
-                    let message = format!("the id {} says another account", key.id.get_ref());
+                    let message =
+                        format!("access key ID {} encodes another account", key.id.get_ref());
                     return Err((key.id.span().start, message));
                 }
             }

@@ -159,20 +159,20 @@ impl MetadataHandler {
             .header("authorization")
             .is_some_and(|presented| constant_time_eq(presented, expected))
         {
-            return error_response(401, "Unauthorized", "the authorization token does not fit");
+            return error_response(401, "Unauthorized", "invalid authorization token");
         }
         match state {
-            CredentialState::Given(w) => HttpResponse::json(200, &container_credentials(w)),
-            CredentialState::Refused(message) => error_response(403, "AccessDenied", message),
+            CredentialState::Available(w) => HttpResponse::json(200, &container_credentials(w)),
+            CredentialState::Denied(message) => error_response(403, "AccessDenied", message),
             CredentialState::Waiting(message) => error_response(503, "ServiceUnavailable", message),
         }
     }
 
     fn get(&self, path: &str, state: &CredentialState) -> HttpResponse {
         let workload = match state {
-            CredentialState::Given(workload) => workload,
+            CredentialState::Available(workload) => workload,
             // Behave like an instance without a role.
-            CredentialState::Refused(_) => return not_found(),
+            CredentialState::Denied(_) => return not_found(),
             CredentialState::Waiting(_) => return HttpResponse::text(503, "Service Unavailable\n"),
         };
         // Accept a trailing slash on any path.

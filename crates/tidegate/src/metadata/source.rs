@@ -51,13 +51,13 @@ pub(crate) enum CredentialState {
     /// There are no valid credentials, and no node is reachable.
     Waiting(String),
     /// The cluster denied the request.
-    Refused(String),
+    Denied(String),
     /// Unexpired credentials.
-    Given(Arc<Workload>),
+    Available(Arc<Workload>),
 }
 
 enum FetchError {
-    Refused(String),
+    Denied(String),
     Unreachable(String),
 }
 
@@ -101,7 +101,7 @@ impl CredentialSource {
     /// Tries each node in turn, starting with the last one that succeeded.
     async fn fetch(&mut self) -> Result<GetRoleCredentialsResponse, FetchError> {
         let seconds = u32::try_from(self.duration.as_secs()).unwrap_or(u32::MAX);
-        let (mut denial, mut last_error) = (None, "there is no node to ask".to_owned());
+        let (mut denial, mut last_error) = (None, "no nodes are configured".to_owned());
         for n in 0..self.nodes.len() {
             let Some(channel) = self.nodes.get(n).cloned() else { break };
             let request = Request::new(GetRoleCredentialsRequest {
@@ -114,7 +114,7 @@ impl CredentialSource {
                     return Ok(response.into_inner());
                 }
                 Err(status) if is_final(&status) => {
-                    return Err(FetchError::Refused(status.message().to_owned()));
+                    return Err(FetchError::Denied(status.message().to_owned()));
                 }
                 // The instance may have propagated to another node already.
                 Err(status) if status.code() == Code::Unauthenticated => {
@@ -123,7 +123,7 @@ impl CredentialSource {
                 Err(status) => status.message().clone_into(&mut last_error),
             }
         }
-        Err(denial.map_or(FetchError::Unreachable(last_error), FetchError::Refused))
+        Err(denial.map_or(FetchError::Unreachable(last_error), FetchError::Denied))
     }
 
     /// Keeps `state` up to date forever. Credentials stay available until they expire if no node is
@@ -134,27 +134,24 @@ impl CredentialSource {
             let pause = match self.fetch().await {
                 Ok(response) => {
                     let lifetime = Duration::from_secs(response.duration_seconds.into());
-                    let to_workload = to_workload(response, lifetime);
-                    tracing::info!(
-                        key = to_workload.access_key_id,
-                        "the role's credentials are fresh"
-                    );
+                    let workload = to_workload(response, lifetime);
+                    tracing::info!(key = workload.access_key_id, "refreshed role credentials");
                     expires_at = tokio::time::Instant::now() + lifetime;
-                    state.send_replace(CredentialState::Given(Arc::new(to_workload)));
+                    state.send_replace(CredentialState::Available(Arc::new(workload)));
                     if lifetime < self.duration {
                         self.rotate_every.min(SHORT_ROTATION)
                     } else {
                         self.rotate_every
                     }
                 }
-                Err(FetchError::Refused(reason)) => {
-                    tracing::warn!(reason, "the role's credentials are refused");
-                    state.send_replace(CredentialState::Refused(reason));
+                Err(FetchError::Denied(reason)) => {
+                    tracing::warn!(reason, "role credentials were denied");
+                    state.send_replace(CredentialState::Denied(reason));
                     RETRY_DELAY
                 }
                 Err(FetchError::Unreachable(reason)) => {
-                    tracing::warn!(reason, "no node gives the role's credentials");
-                    let has_credentials = matches!(&*state.borrow(), CredentialState::Given(_));
+                    tracing::warn!(reason, "failed to fetch role credentials from any node");
+                    let has_credentials = matches!(&*state.borrow(), CredentialState::Available(_));
                     if !has_credentials || tokio::time::Instant::now() >= expires_at {
                         state.send_replace(CredentialState::Waiting(reason));
                     }

@@ -49,8 +49,8 @@ mod tests {
             tokens.issue(format!("t{n}"), 100, secs(1));
         }
         assert_eq!(tokens.0.len(), TOKENS_MAX);
-        assert!(!tokens.is_valid("a", secs(1)), "the one that ends first goes");
+        assert!(!tokens.is_valid("a", secs(1)), "the token closest to expiry is evicted");
         tokens.issue("late".into(), 1, secs(200));
-        assert_eq!(tokens.0.len(), 1, "what is over takes no place");
+        assert_eq!(tokens.0.len(), 1, "expired tokens are removed");
     }
 }

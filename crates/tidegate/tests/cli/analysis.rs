@@ -8,15 +8,24 @@ use crate::common::run;
 
 const ACCOUNT: &str = r#"{"UserDetailList": [
   {"Arn": "arn:aws:iam::123456789012:user/ada", "UserId": "AIDAADA", "GroupList": ["ops"],
-   "AttachedManagedPolicies": [{"PolicyName": "AmazonS3ReadOnlyAccess", "PolicyArn": "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"}]},
+   "AttachedManagedPolicies": [{"PolicyName": "AmazonS3ReadOnlyAccess",
+     "PolicyArn": "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"}]},
   {"Arn": "arn:aws:iam::123456789012:user/bob", "UserId": "AIDABOB"}],
- "GroupDetailList": [{"GroupName": "ops", "GroupPolicyList": [{"PolicyName": "own", "PolicyDocument": {"Version": "2012-10-17",
-   "Statement": [{"Effect": "Allow", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::photos/${aws:username}/*",
+ "GroupDetailList": [{"GroupName": "ops", "GroupPolicyList": [{"PolicyName": "own",
+   "PolicyDocument": {"Version": "2012-10-17",
+   "Statement": [{"Effect": "Allow", "Action": "s3:PutObject",
+     "Resource": "arn:aws:s3:::photos/${aws:username}/*",
      "Condition": {"Bool": {"aws:SecureTransport": "true"}}}]}}]}],
- "RoleDetailList": [{"Arn": "arn:aws:iam::123456789012:role/deploy", "RoleId": "AROADEPLOY", "AssumeRolePolicyDocument":
-   {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": {"AWS": "arn:aws:iam::210987654321:root"}, "Action": "sts:AssumeRole"}]}}]}"#;
-const BUCKET: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject",
-  "Resource": "arn:aws:s3:::photos/*", "Condition": {"StringEquals": {"aws:PrincipalOrgID": "o-own"}}}]}"#;
+ "RoleDetailList": [{"Arn": "arn:aws:iam::123456789012:role/deploy", "RoleId": "AROADEPLOY",
+   "AssumeRolePolicyDocument":
+   {"Version": "2012-10-17", "Statement": [{"Effect": "Allow",
+     "Principal": {"AWS": "arn:aws:iam::210987654321:root"}, "Action": "sts:AssumeRole"}]}}]}"#;
+const BUCKET: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow",
+  "Principal": "*",
+  "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/*",
+  "Condition": {"StringEquals": {"aws:PrincipalOrgID": "o-own"}}}]}"#;
+const ORG_CONDITION: &str = r#",
+  "Condition": {"StringEquals": {"aws:PrincipalOrgID": "o-own"}}"#;
 const READS: &str = r#"{"Version": "2012-10-17", "Statement": [
   {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/*"}]}"#;
 
@@ -30,10 +39,7 @@ fn fixture_dir() -> tempfile::TempDir {
     };
     write("account.json", ACCOUNT);
     write("bucket.json", BUCKET);
-    write(
-        "open.json",
-        &BUCKET.replace(r#", "Condition": {"StringEquals": {"aws:PrincipalOrgID": "o-own"}}"#, ""),
-    );
+    write("open.json", &BUCKET.replace(ORG_CONDITION, ""));
     write("old.json", READS);
     write("new.json", &READS.replace("photos/*", "photos/2026/*"));
     write("same.json", &READS.replace("s3:GetObject", "S3:getobject"));
@@ -46,7 +52,7 @@ fn fixture_dir() -> tempfile::TempDir {
         &BUCKET
             .replace("s3:GetObject", "sts:AssumeRole")
             .replace(r#""Principal": "*""#, r#""Principal": {"AWS": "*"}"#)
-            .replace(r#""Resource": "arn:aws:s3:::photos/*", "#, ""),
+            .replace(r#""Resource": "arn:aws:s3:::photos/*","#, ""),
     );
     dir
 }
@@ -74,14 +80,15 @@ fn who_can_lists_allowed_principals() {
     assert_eq!(json[1]["statements"][0]["policy"], "group/ops/own");
     let (code, out, _) = run(
         dir.path(),
-        "policy who-can sts:AssumeRole arn:aws:iam::123456789012:role/deploy --account account.json",
+        "policy who-can sts:AssumeRole arn:aws:iam::123456789012:role/deploy --account \
+         account.json",
     );
     assert!(
-        code == 0 && out.contains("210987654321:root") && out.contains("if its account"),
+        code == 0 && out.contains("210987654321:root") && out.contains("if its own account"),
         "{out}"
     );
     let (code, _, err) = run(dir.path(), &format!("{command} old.json"));
-    assert!(code == 1 && err.contains("the account can't be told"), "{code} {err}");
+    assert!(code == 1 && err.contains("cannot determine the account ID"), "{code} {err}");
 }
 
 #[test]
@@ -105,7 +112,7 @@ fn compare_honors_fail_on() {
     let dir = fixture_dir();
     let (code, out, err) = run(dir.path(), "policy compare old.json new.json --fail-on narrowed");
     assert_eq!(code, 1, "{err}");
-    assert!(out.starts_with("denied now: s3:GetObject\n") && out.contains("photos/x"), "{out}");
+    assert!(out.starts_with("newly denied: s3:GetObject\n") && out.contains("photos/x"), "{out}");
     let (code, _, _) = run(dir.path(), "policy compare old.json new.json --fail-on widened");
     assert_eq!(code, 0);
     let (code, _, _) = run(dir.path(), "policy compare new.json old.json --fail-on widened");
@@ -123,13 +130,14 @@ fn compare_honors_fail_on() {
     let (code, out, _) = run(dir.path(), "policy compare account.json account.json");
     assert_eq!((code, out.as_str()), (0, "equal: no request is decided differently\n"));
     let (code, _, err) = run(dir.path(), "policy compare account.json old.json");
-    assert!(code == 64 && err.contains("an account is compared with an account"), "{err}");
+    assert!(code == 64 && err.contains("cannot compare an account with a policy"), "{err}");
 }
 
 #[test]
 fn external_distinguishes_public_from_trusted() {
     let dir = fixture_dir();
-    let command = "policy external --account account.json --org o-own=o-own/r-1/ --resource-policy arn:aws:s3:::photos=";
+    let command = "policy external --account account.json --org o-own=o-own/r-1/ \
+         --resource-policy arn:aws:s3:::photos=";
     let (code, out, err) = run(dir.path(), &format!("{command}bucket.json --fail-on public"));
     assert_eq!(code, 0, "{err}");
     assert!(out.contains("role/deploy") && !out.contains("s3:::photos"), "{out}");
@@ -139,5 +147,5 @@ fn external_distinguishes_public_from_trusted() {
         run(dir.path(), &format!("{command}bucket.json --trust 210987654321 --fail-on any"));
     assert_eq!(code, 0);
     let (code, _, err) = run(dir.path(), "policy external");
-    assert!(code == 64 && err.contains("neither --account nor --resource-policy"), "{err}");
+    assert!(code == 64 && err.contains("--account or --resource-policy is required"), "{err}");
 }

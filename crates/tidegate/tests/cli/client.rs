@@ -45,12 +45,12 @@ fn start_dev(dir: &Path) -> DevProcess {
         .spawn()
         .unwrap();
     let out = child.stdout.take().unwrap();
-    let start_dev = DevProcess(child);
+    let process = DevProcess(child);
     assert!(
         BufReader::new(out).lines().any(|line| line.unwrap() == "ready"),
-        "the cluster did not come up"
+        "the cluster failed to start"
     );
-    start_dev
+    process
 }
 
 /// Runs a client command with space-separated arguments.
@@ -102,16 +102,16 @@ fn client_commands_end_to_end() {
     fails("user create ada", 1, "already exists");
     fails("user create b@d/name", 1, "nothing was changed");
     fails("user create b@d/name --request-id mine", 1, "request id: mine");
-    fails("user get nobody", 1, "NO_SUCH_ENTITY");
-    fails("user get nobody", 1, "--consistency strong");
+    fails("user get missing", 1, "NO_SUCH_ENTITY");
+    fails("user get missing", 1, "--consistency strong");
     assert!(ok("user get").contains("arn:aws:iam::000000000001:root"));
     fails("user crate", 64, "create");
     fails("user list --consistency fresh", 64, "expected eventual, strong");
-    fails("user list --wait", 64, "it changes nothing");
-    fails("status --dry-run", 64, "takes no --dry-run");
+    fails("user list --wait", 64, "it is read-only");
+    fails("status --dry-run", 64, "does not support --dry-run");
     fails("status --at n9", 1, "n5 in ap-southeast-2");
     fails("policy create bad -", 1, "Syntax errors in policy. Line 1");
-    fails("policy create bad /nowhere.json", 1, "`/nowhere.json` can't be read");
+    fails("policy create bad /nowhere.json", 1, "failed to read `/nowhere.json`");
     fails("user list --consistency at-least-as-fresh:abc", 1, "INVALID_TOKEN");
 
     ok("user create bob --dry-run");
@@ -184,11 +184,11 @@ fn check_cluster_commands(
 }
 
 fn check_link_faults(ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&str, i32, &str)) {
-    fails("cluster set-link eu-central-1 us-east-1 --delay 5", 64, "no time");
+    fails("cluster set-link eu-central-1 us-east-1 --delay 5", 64, "expected a duration");
     ok("cluster set-link eu-central-1 us-east-1 --delay 5ms");
     let links: Value = serde_json::from_str(&ok("cluster links -o json")).unwrap();
     let nodes: Vec<_> = links["links"].as_array().unwrap().iter().map(|l| &l["node"]).collect();
-    assert_eq!(nodes, ["n1", "n2", "n3"], "every node of the region that sends");
+    assert_eq!(nodes, ["n1", "n2", "n3"], "every node in the source region");
     assert!(ok("cluster links --at n1").contains("5 ms"));
     ok("cluster clear-links");
     assert!(!ok("cluster links").contains("5 ms"));
@@ -200,27 +200,30 @@ fn check_propagation_models(ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&str, i3
         response["metadata"]["token"].as_str().unwrap().to_owned()
     };
     fails("cluster set-propagation slow", 1, "worst-legal-order");
-    fails("cluster freeze", 64, "say where");
+    fails("cluster freeze", 64, "select a target");
     ok("cluster freeze --at ap-southeast-2");
     let first = token("user create frozen-1");
     let second = token("user create frozen-2");
     ok(&format!("cluster release {first} --at n5"));
     ok(&format!("wait {first} --scope nodes:n5"));
-    fails(&format!("wait {second} --scope nodes:n5 --timeout 1s"), 3, "not yet at: n5");
+    fails(&format!("wait {second} --scope nodes:n5 --timeout 1s"), 3, "not yet propagated to: n5");
     ok("user get frozen-1 --at n5");
     fails("user get frozen-2 --at n5", 1, "NO_SUCH_ENTITY");
     eventually("the change reaches n5", || ok("cluster held --at n5").contains("user/frozen-2"));
     let held: Value = serde_json::from_str(&ok("cluster held --at n5 -o json")).unwrap();
     assert_eq!(held["changes"][0]["held"], true, "{held}");
-    assert_eq!(held["changes"][0]["what"], serde_json::json!(["user/frozen-2 created"]));
+    assert_eq!(held["changes"][0]["summaries"], serde_json::json!(["user/frozen-2 created"]));
     let output = ok("cluster held --at n5");
-    assert!(output.contains("user/frozen-2 created, by root"), "other nodes know who: {output}");
+    assert!(
+        output.contains("user/frozen-2 created, by root"),
+        "the caller is fetched from other nodes: {output}"
+    );
     let health: Value = serde_json::from_str(&ok("cluster node --at n5 -o json")).unwrap();
     assert_eq!(health["propagation_frozen"], true);
     ok("cluster thaw");
     ok(&format!("wait {second}"));
-    fails(&format!("cluster hold {second} --at n5"), 1, "decides here already");
-    fails(&format!("cluster hold {second} --at n1"), 1, "hold the change at a node of another");
+    fails(&format!("cluster hold {second} --at n5"), 1, "is already visible on this node");
+    fails(&format!("cluster hold {second} --at n1"), 1, "hold the change on a node in another");
     ok("cluster set-propagation aws-like --seed 7");
     // The freeze keeps the change from taking effect before the hold is placed.
     ok("cluster freeze --at n4");
@@ -228,15 +231,15 @@ fn check_propagation_models(ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&str, i3
     ok(&format!("cluster hold {third} --at n4"));
     ok("cluster thaw");
     ok(&format!("wait {third} --scope nodes:n5"));
-    fails(&format!("wait {third} --scope nodes:n4 --timeout 3s"), 3, "not yet at: n4");
+    fails(&format!("wait {third} --scope nodes:n4 --timeout 3s"), 3, "not yet propagated to: n4");
     ok(&format!("cluster release {third} --at n4"));
     ok(&format!("wait {third}"));
     // Delay both paths, because regions relay changes to each other.
     ok("cluster set-link eu-central-1 ap-southeast-2 --delay 2s");
     ok("cluster set-link us-east-1 ap-southeast-2 --delay 2s");
     ok("cluster set-propagation none");
-    ok("user create settled");
-    ok("user get settled --at n5");
+    ok("user create visible");
+    ok("user get visible --at n5");
     ok("cluster clear-links");
     ok("cluster set-propagation instant");
     ok("cluster partition ap-southeast-2");
@@ -247,12 +250,12 @@ fn check_propagation_models(ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&str, i3
 }
 
 fn check_partition(ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&str, i32, &str)) {
-    fails("cluster partition mars", 1, "the regions are ap-southeast-2, eu-central-1, us-east-1");
+    fails("cluster partition mars", 1, "regions: ap-southeast-2, eu-central-1, us-east-1");
     ok("cluster partition us-east-1");
     let response: Value = serde_json::from_str(&ok("user create unheard -o json")).unwrap();
     let token = response["metadata"]["token"].as_str().unwrap().to_owned();
     ok(&format!("wait {token} --scope nodes:n5"));
-    fails(&format!("wait {token} --scope nodes:n4 --timeout 1s"), 3, "not yet at: n4");
+    fails(&format!("wait {token} --scope nodes:n4 --timeout 1s"), 3, "not yet propagated to: n4");
     ok("cluster heal");
     ok(&format!("wait {token}"));
 }
@@ -262,7 +265,7 @@ fn check_doctor(ok: &dyn Fn(&str) -> String) {
     let problems = |report: &Value| -> Vec<String> {
         let findings = report["findings"].as_array().unwrap().iter();
         let problems = findings.filter(|f| f["level"] != "ok");
-        problems.map(|f| format!("{} of {}", f["check"], f["about"]).replace('"', "")).collect()
+        problems.map(|f| format!("{} of {}", f["check"], f["subject"]).replace('"', "")).collect()
     };
     assert!(ok("doctor --all").contains("certificate"));
     ok("cluster set-link eu-central-1 us-east-1 --delay 1ms");
@@ -271,7 +274,7 @@ fn check_doctor(ok: &dyn Fn(&str) -> String) {
     ok("cluster clear-links");
     let report = run_doctor();
     assert!(!problems(&report).iter().any(|w| w.contains("links")), "{report}");
-    assert_ne!(report["health"], "bad");
+    assert_ne!(report["health"], "fail");
 }
 
 fn check_idempotency_and_tokens(ok: &dyn Fn(&str) -> String) {
@@ -300,12 +303,12 @@ fn check_save_profile(dir: &Path, ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&s
     let path = path.display();
     let create = format!("account create shop root@shop.example --save-profile {path}");
     let output = ok(&create);
-    assert!(output.contains(&format!("in {path}")), "{output}");
-    fails(&create, 64, "exists already");
-    fails("user list --save-profile x.toml", 64, "gives no credentials");
+    assert!(output.contains(&format!("saved to {path}")), "{output}");
+    fails(&create, 64, "already exists");
+    fails("user list --save-profile x.toml", 64, "does not return credentials");
     let written = std::fs::read_to_string(dir.join("shop.toml")).unwrap();
     let secret = written.lines().find(|l| l.starts_with("secret_access_key")).unwrap();
-    assert!(!output.contains(secret.split('"').nth(1).unwrap()), "the secret is in the file alone");
+    assert!(!output.contains(secret.split('"').nth(1).unwrap()), "the secret is not printed");
     let shop = format!("--profile {path}");
     assert!(ok(&format!("whoami {shop}")).contains(":root"));
     ok(&format!("user create sam {shop}"));
@@ -337,7 +340,7 @@ fn check_closed_pipe(dir: &Path) {
     let mut out = BufReader::new(child.stdout.take().unwrap());
     let mut first = String::new();
     out.read_line(&mut first).unwrap();
-    assert!(first.starts_with("policy name"), "a pipe gets no frames: {first}");
+    assert!(first.starts_with("policy name"), "piped output has no borders: {first}");
     drop(out);
     let result = child.wait_with_output().unwrap();
     assert_eq!((result.status.code(), text(&result.stderr).as_str()), (Some(0), ""));
@@ -395,10 +398,14 @@ fn check_token_merging(dir: &Path) {
             if two.len() > 1 {
                 break;
             }
-            assert_ne!(two, later, "the change is remembered");
+            assert_ne!(two, later, "the token advances");
             later.clone_from(&two);
         }
-        assert_eq!((two.len(), &two[..1]), (2, &later[..]), "the directory is a group of its own");
+        assert_eq!(
+            (two.len(), &two[..1]),
+            (2, &later[..]),
+            "the directory is a separate Raft group"
+        );
         client.send(&tidegate_proto::sts::v1::GetCallerIdentityRequest {}).await.unwrap();
         let joined = tokens_of(&client);
         assert_eq!(joined.len(), 1);
@@ -408,7 +415,8 @@ fn check_token_merging(dir: &Path) {
 
 fn write_trust_policy(dir: &Path) -> std::path::PathBuf {
     let path = dir.join("trust.json");
-    let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"arn:aws:iam::000000000001:root"},"Action":"sts:AssumeRole"}}"#;
+    let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
+        "Principal":{"AWS":"arn:aws:iam::000000000001:root"},"Action":"sts:AssumeRole"}}"#;
     std::fs::write(&path, trust).unwrap();
     path
 }

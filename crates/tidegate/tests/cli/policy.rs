@@ -10,13 +10,16 @@ const READS: &str = r#"{"Version": "2012-10-17", "Statement": {
   "Sid": "Reads", "Effect": "Allow", "Action": "s3:Get*", "Resource": "arn:aws:s3:::photos/*"}}
 "#;
 const BUCKET: &str = r#"{"Version": "2012-10-17", "Statement": {
-  "Sid": "NotBob", "Effect": "Deny", "Principal": {"AWS": "arn:aws:iam::111122223333:user/bob"}, "Action": "s3:*", "Resource": "*"}}
+  "Sid": "NotBob", "Effect": "Deny", "Principal": {"AWS": "arn:aws:iam::111122223333:user/bob"},
+    "Action": "s3:*", "Resource": "*"}}
 "#;
 const MALFORMED: &str =
     "{\n  \"Version\": \"2012-10-17\",\n  \"Statement\": {\"Effect\": \"allow\"}\n}\n";
-const OPEN: &str = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "iam:PassRole", "Resource": "*"}}"#;
+const OPEN: &str = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow",
+    "Action": "iam:PassRole", "Resource": "*"}}"#;
 const CASES: &str = r#"
-defaults: {principal: "arn:aws:iam::111122223333:user/ada", identity: {file: ../reads.json}, resource: "arn:aws:s3:::photos/cat.jpg"}
+defaults: {principal: "arn:aws:iam::111122223333:user/ada", identity: {file: ../reads.json},
+  resource: "arn:aws:s3:::photos/cat.jpg"}
 cases:
   - {name: reads, action: s3:GetObject, expect: allowed, sids: Reads}
   - {name: writes, action: s3:PutObject, expect: implicitDeny}
@@ -53,7 +56,8 @@ fn check_reports_error_position() {
     assert_eq!((code, err.as_str()), (1, ""));
     assert!(
         out.ends_with(
-            "wrong.json:3:27: expected `Allow` or `Deny`, found `allow`\n  |\n3 |   \"Statement\": {\"Effect\": \"allow\"}\n  |                           ^\n"
+            "wrong.json:3:27: expected `Allow` or `Deny`, found `allow`\n  |\n3 |   \
+             \"Statement\": {\"Effect\": \"allow\"}\n  |                           ^\n"
         ),
         "{out}"
     );
@@ -63,26 +67,26 @@ fn check_reports_error_position() {
     let (code, out, _) = run(dir.path(), "policy check bucket.json --kind identity");
     assert!(code == 1 && out.contains("no principal in this kind of policy"), "{out}");
     let (code, _, err) = run(dir.path(), "policy check gone.json");
-    assert!(code == 1 && err.contains("`gone.json` can't be read"), "{err}");
+    assert!(code == 1 && err.contains("failed to read `gone.json`"), "{err}");
     let (code, _, err) = run(dir.path(), "policy check reads.json --dry-run");
-    assert!(code == 64 && err.contains("takes no --dry-run"), "{err}");
+    assert!(code == 64 && err.contains("does not support --dry-run"), "{err}");
 }
 
 #[test]
 fn lint_prints_findings_and_honors_fail_on() {
     let dir = fixture_dir();
     let (code, out, _) = run(dir.path(), "policy lint open");
-    assert!(code == 0 && out.contains("open/open.json:1:"), "{code} {out}");
+    assert!(code == 0 && out.contains("open/open.json:2:"), "{code} {out}");
     assert!(out.contains("PASS_ROLE") && !out.contains("notes.json"), "{out}");
     let (code, _, _) = run(dir.path(), "policy lint open --fail-on security-warning");
     assert_eq!(code, 1);
     let (code, out, _) = run(dir.path(), "policy lint reads.json");
-    assert_eq!((code, out.as_str()), (0, "nothing to say about 1 policy\n"));
+    assert_eq!((code, out.as_str()), (0, "no findings in 1 policy\n"));
     let (code, out, _) = run(dir.path(), "policy lint wrong.json -o yaml");
     assert!(code == 1 && out.contains("line: 3") && out.contains("level: error"), "{out}");
     assert!(out.contains("code: INVALID_EFFECT"), "{out}");
     let (code, _, err) = run(dir.path(), "policy lint empty");
-    assert!(code == 1 && err.contains("there is no file of a policy in `empty`"), "{err}");
+    assert!(code == 1 && err.contains("no policy files found in `empty`"), "{err}");
 }
 
 #[test]
@@ -93,7 +97,7 @@ fn lint_continues_after_unreadable_file() {
     let json: Value = serde_json::from_str(&out).unwrap();
     let entry_for = |file: &str| {
         let found = json.as_array().unwrap().iter().find(|entry| entry["file"] == file);
-        found.unwrap_or_else(|| panic!("nothing is said of {file}: {out}"))
+        found.unwrap_or_else(|| panic!("no result for {file}: {out}"))
     };
     assert_eq!(code, 1);
     assert_eq!(entry_for("./reads.json")["findings"], serde_json::json!([]));
@@ -103,9 +107,9 @@ fn lint_continues_after_unreadable_file() {
     );
     assert_eq!(entry_for("./wrong.json")["findings"][0]["line"], 3);
     let error = entry_for("./latin.json")["error"].as_str().unwrap();
-    assert!(error.starts_with("`./latin.json` can't be read: "), "{error}");
+    assert!(error.starts_with("failed to read `./latin.json`: "), "{error}");
     let (code, out, _) = run(dir.path(), "policy lint gone.json reads.json --junit out.xml");
-    assert!(code == 1 && out.contains("`gone.json` can't be read"), "{out}");
+    assert!(code == 1 && out.contains("failed to read `gone.json`"), "{out}");
     let xml = fs::read_to_string(dir.path().join("out.xml")).unwrap();
     assert!(xml.contains(r#"<testsuites tests="2" failures="1">"#), "{xml}");
     assert!(xml.contains(r#"<testcase classname="reads.json" name="lint"/>"#), "{xml}");
@@ -120,7 +124,8 @@ fn lint_continues_after_unreadable_file() {
 #[test]
 fn lint_infers_trust_policy() {
     let dir = fixture_dir();
-    let text = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Principal": "*", "Action": "sts:AssumeRole"}}"#;
+    let text = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Principal": "*",
+        "Action": "sts:AssumeRole"}}"#;
     fs::write(dir.path().join("trust.json"), text).unwrap();
     let (code, out, _) = run(dir.path(), "policy lint trust.json");
     assert!(code == 1, "{out}");
@@ -140,22 +145,28 @@ const TYPOS: &str = r#"{
 #[test]
 fn lint_fixes_files_and_reports_changes() {
     let dir = fixture_dir();
-    let path = dir.path().join("slips.json");
+    let path = dir.path().join("typos.json");
     fs::write(&path, TYPOS).unwrap();
-    let (code, out, _) = run(dir.path(), "policy lint slips.json --fix --dry-run");
+    let (code, out, _) = run(dir.path(), "policy lint typos.json --fix --dry-run");
     assert_eq!((code, fs::read_to_string(&path).unwrap().as_str()), (1, TYPOS), "{out}");
     assert!(
         out.contains(
-            "@@ -1,7 +1,8 @@\n {\n+  \"Version\": \"2012-10-17\",\n   \"Statement\": {\n     \"Effect\": \"Allow\",\n-    \"Action\": [\"s3:GetObjct\", \"s3:List*\", \"s3:ListBucket\"],\n+    \"Action\": [\"s3:GetObject\", \"s3:List*\"],\n     \"Resource\""
+            "@@ -1,7 +1,8 @@\n {\n+  \"Version\": \"2012-10-17\",\n   \"Statement\": {\n     \
+             \"Effect\": \"Allow\",\n-    \"Action\": [\"s3:GetObjct\", \"s3:List*\", \
+             \"s3:ListBucket\"],\n+    \"Action\": [\"s3:GetObject\", \"s3:List*\"],\n     \
+             \"Resource\""
         ),
         "{out}"
     );
-    let (code, out, _) = run(dir.path(), "policy lint slips.json --fix");
+    let (code, out, _) = run(dir.path(), "policy lint typos.json --fix");
     let line = |code: &str| out.lines().find(|line| line.contains(code)).unwrap().to_owned();
-    assert!(code == 0 && out.ends_with("nothing more to say about 1 policy\n"), "{out}");
-    assert!(line("INVALID_ACTION").ends_with("otherwise"), "{out}");
-    assert!(line("REDUNDANT_ACTION").ends_with("as before"), "{out}");
-    assert!(line("MISSING_VERSION").ends_with("otherwise"), "its variables work now: {out}");
+    assert!(code == 0 && out.ends_with("no remaining findings in 1 policy\n"), "{out}");
+    assert!(line("INVALID_ACTION").ends_with(" changed"), "{out}");
+    assert!(line("REDUNDANT_ACTION").ends_with("unchanged"), "{out}");
+    assert!(
+        line("MISSING_VERSION").ends_with(" changed"),
+        "adding a version enables policy variables: {out}"
+    );
     let fixed = fs::read_to_string(&path).unwrap();
     assert_eq!(
         fixed,
@@ -164,28 +175,29 @@ fn lint_fixes_files_and_reports_changes() {
             .replace("GetObjct", "GetObject")
             .replace(", \"s3:ListBucket\"", "")
     );
-    let (_, out, _) = run(dir.path(), "policy lint slips.json --fix -o json");
+    let (_, out, _) = run(dir.path(), "policy lint typos.json --fix -o json");
     let json: Value = serde_json::from_str(&out).unwrap();
     assert_eq!(
         (&json[0]["changes"], fs::read_to_string(&path).unwrap()),
         (&serde_json::json!([]), fixed)
     );
     let (code, _, err) = run(dir.path(), "policy lint - --fix");
-    assert!(code == 64 && err.contains("standard input can't be mended"), "{err}");
-    let (code, _, err) = run(dir.path(), "policy lint slips.json --dry-run");
-    assert!(code == 64 && err.contains("takes no --dry-run"), "{err}");
+    assert!(code == 64 && err.contains("--fix cannot be used with standard input"), "{err}");
+    let (code, _, err) = run(dir.path(), "policy lint typos.json --dry-run");
+    assert!(code == 64 && err.contains("does not support --dry-run"), "{err}");
 }
 
 #[test]
 fn lint_is_clean_after_fix() {
     let dir = fixture_dir();
-    let text = r#"{"Statement": {"Effect": "Allow", "Action": ["s3:GetObject", "s3:GetObject"], "Resource": "arn:aws:s3:::photos/*"}}"#;
+    let text = r#"{"Statement": {"Effect": "Allow", "Action": ["s3:GetObject", "s3:GetObject"],
+        "Resource": "arn:aws:s3:::photos/*"}}"#;
     fs::write(dir.path().join("twice.json"), text).unwrap();
     let (code, out, _) = run(dir.path(), "policy lint twice.json --fix --fail-on suggestion");
-    assert!(code == 0 && out.ends_with("nothing more to say about 1 policy\n"), "{out}");
+    assert!(code == 0 && out.ends_with("no remaining findings in 1 policy\n"), "{out}");
     let (code, out, _) =
         run(dir.path(), "policy lint twice.json --fix --dry-run --fail-on suggestion");
-    assert_eq!((code, out.as_str()), (0, "nothing to say about 1 policy\n"));
+    assert_eq!((code, out.as_str()), (0, "no findings in 1 policy\n"));
     let (_, out, _) = run(dir.path(), "policy lint wrong.json --fix");
     assert!(out.contains("INVALID_EFFECT"), "{out}");
     assert_eq!(fs::read_to_string(dir.path().join("wrong.json")).unwrap(), MALFORMED);
@@ -194,11 +206,16 @@ fn lint_is_clean_after_fix() {
 #[test]
 fn lint_covers_all_account_policies() {
     let dir = fixture_dir();
-    let account = r#"{"UserDetailList": [{"UserName": "ada", "UserPolicyList": [
-        {"PolicyName": "open", "PolicyDocument": "%7B%22Version%22%3A%222012-10-17%22%2C%22Statement%22%3A%7B%22Effect%22%3A%22Allow%22%2C%22Action%22%3A%22iam%3APassRole%22%2C%22Resource%22%3A%22%2A%22%7D%7D"}]}],
-        "RoleDetailList": [{"RoleName": "deploy", "AssumeRolePolicyDocument": {"Version": "2012-10-17", "Statement": [
-            {"Effect": "Allow", "Principal": "*", "Action": "sts:AssumeRole"}]}}],
-        "GroupDetailList": [], "Policies": []}"#;
+    let account = concat!(
+        r#"{"UserDetailList": [{"UserName": "ada", "UserPolicyList": [{"PolicyName": "open","#,
+        r#""PolicyDocument": "%7B%22Version%22%3A%222012-10-17%22%2C%22Statement%22%3A%7B"#,
+        "%22Effect%22%3A%22Allow%22%2C%22Action%22%3A%22iam%3APassRole%22%2C",
+        r#"%22Resource%22%3A%22%2A%22%7D%7D"}]}],
+        "RoleDetailList": [{"RoleName": "deploy", "AssumeRolePolicyDocument": {
+        "Version": "2012-10-17", "Statement": [
+        {"Effect": "Allow", "Principal": "*", "Action": "sts:AssumeRole"}]}}],
+        "GroupDetailList": [], "Policies": []}"#
+    );
     fs::write(dir.path().join("account.json"), account).unwrap();
     let (code, out, _) = run(dir.path(), "policy lint account.json");
     assert!(code == 1 && out.contains("account.json user/ada/open:1:"), "{out}");
@@ -209,7 +226,10 @@ fn lint_covers_all_account_policies() {
     assert_eq!(fs::read_to_string(dir.path().join("account.json")).unwrap(), account);
     fs::write(dir.path().join("account.json"), r#"{"UserDetailList": [{}]}"#).unwrap();
     let (code, out, _) = run(dir.path(), "policy lint account.json");
-    assert!(code == 1 && out.contains("`account.json` is no account: missing field"), "{out}");
+    assert!(
+        code == 1 && out.contains("`account.json` is not a valid account export: missing field"),
+        "{out}"
+    );
 }
 
 const ADA: &str = "--principal arn:aws:iam::111122223333:user/ada --identity reads.json";
@@ -221,7 +241,7 @@ fn explain_reports_decision_and_reason() {
         run(dir.path(), &format!("policy explain s3:GetObject arn:aws:s3:::photos/cat.jpg {ADA}"));
     assert_eq!(code, 0, "{err}");
     assert!(
-        out.starts_with("allowed by `Reads` of user/ada/reads.json (line 1, column 40)"),
+        out.starts_with("Allowed by `Reads` in user/ada/reads.json (line 1, column 40)"),
         "{out}"
     );
     let (code, out, _) =
@@ -230,7 +250,8 @@ fn explain_reports_decision_and_reason() {
         code == 2 && out.contains("no identity-based policy allows the s3:PutObject action"),
         "{out}"
     );
-    let bob = "--principal arn:aws:iam::111122223333:user/bob --identity reads.json --resource-policy bucket.json -o json";
+    let bob = "--principal arn:aws:iam::111122223333:user/bob --identity reads.json \
+         --resource-policy bucket.json -o json";
     let (code, out, _) =
         run(dir.path(), &format!("policy explain s3:GetObject arn:aws:s3:::photos/cat.jpg {bob}"));
     let json: Value = serde_json::from_str(&out).unwrap();
@@ -241,10 +262,10 @@ fn explain_reports_decision_and_reason() {
     assert_eq!(checks.len(), 7);
     assert_eq!(entry_for("RESOURCE_BASED_POLICY")["outcome"], "denies");
     assert_eq!(entry_for("IDENTITY_BASED_POLICY")["parts"][0]["matched"][0]["sid"], "Reads");
-    assert_eq!(entry_for("SESSION_POLICY")["because"], "absent");
+    assert_eq!(entry_for("SESSION_POLICY")["reason"], "absent");
     // Applying the suggested policy must allow the request.
     let change = &json["suggestion"]["changes"][0];
-    fs::write(dir.path().join("then.json"), change["policy_then"].as_str().unwrap()).unwrap();
+    fs::write(dir.path().join("then.json"), change["new_policy"].as_str().unwrap()).unwrap();
     let suggested = bob.replace("bucket.json", "then.json");
     let (code, out, err) = run(
         dir.path(),
@@ -252,17 +273,17 @@ fn explain_reports_decision_and_reason() {
     );
     assert_eq!(code, 0, "{out}{err}");
     for (args, code, needle) in [
-        ("policy explain s3:GetObject --principal ada", 64, "`ada` is no principal"),
-        ("policy explain get --principal anonymous", 1, "`get` is not an action"),
+        ("policy explain s3:GetObject --principal ada", 64, "invalid principal `ada`"),
+        ("policy explain get --principal anonymous", 1, "invalid action `get`"),
         (
             "policy explain s3:Get --principal anonymous --identity gone.json",
             1,
-            "`gone.json` can't be read",
+            "failed to read `gone.json`",
         ),
         (
             "policy explain s3:Get --principal anonymous --identity wrong.json",
             1,
-            "policy `wrong.json` can't be read: The policy failed legacy parsing Line 3, column 27",
+            "invalid policy `wrong.json`: The policy failed legacy parsing Line 3, column 27",
         ),
         ("policy explain s3:Get --principal anonymous --context x", 64, "expected KEY=VALUE"),
     ] {
@@ -309,22 +330,26 @@ fn every_scenario_flag_affects_decision() {
     write(
         "tagged.json",
         r#"{"Effect": "Allow", "Action": "*", "Resource": "*", "Condition": {"StringEquals": {
-            "aws:PrincipalTag/team": "red", "aws:ResourceTag/team": "red", "aws:PrincipalOrgID": "o-a1b2c3d4e5", "s3:prefix": "a=b"},
-            "Bool": {"aws:MultiFactorAuthPresent": "true"}, "ForAllValues:StringEquals": {"aws:TagKeys": ["x", "y"]},
-            "StringLike": {"aws:userid": "AROA1:*"}, "ArnLike": {"aws:PrincipalArn": "arn:aws:iam::*:role/ci/deploy"}}}"#,
+            "aws:PrincipalTag/team": "red", "aws:ResourceTag/team": "red",
+              "aws:PrincipalOrgID": "o-a1b2c3d4e5", "s3:prefix": "a=b"},
+            "Bool": {"aws:MultiFactorAuthPresent": "true"},
+              "ForAllValues:StringEquals": {"aws:TagKeys": ["x", "y"]},
+            "StringLike": {"aws:userid": "AROA1:*"},
+              "ArnLike": {"aws:PrincipalArn": "arn:aws:iam::*:role/ci/deploy"}}}"#,
     );
     write(
         "trust.json",
         r#"{"Effect": "Allow", "Principal": {"AWS": "111122223333"}, "Action": "sts:AssumeRole"}"#,
     );
-    let all = "policy explain s3:GetObject * --principal arn:aws:sts::111122223333:assumed-role/deploy/run --identity all.json";
+    let all = "policy explain s3:GetObject * --principal \
+         arn:aws:sts::111122223333:assumed-role/deploy/run --identity all.json";
     for (args, code, needle) in [
-        (all.to_owned(), 0, "allowed by"),
+        (all.to_owned(), 0, "Allowed by"),
         (format!("{all} --boundary ec2.json"), 2, "no permissions boundary allows"),
         (format!("{all} --session-policy ec2.json"), 2, "no session policy allows"),
         (format!("{all} --scp all.json --scp ec2.json"), 2, "no service control policy allows"),
-        (format!("{all} --scp all.json --scp ec2.json,all.json"), 0, "allowed by"),
-        (format!("{all} --rcp rcp.json"), 0, "ok  resource control policy: allows"),
+        (format!("{all} --scp all.json --scp ec2.json,all.json"), 0, "Allowed by"),
+        (format!("{all} --rcp rcp.json"), 0, "PASS  resource control policy: allowed"),
         (format!("{all} --endpoint-policy bucket.json"), 2, "no VPC endpoint policy allows"),
         (format!("{all} --resource-account 444455556666"), 2, "no resource-based policy allows"),
         (format!("{all} --trust-policy trust.json"), 2, "no role trust policy allows"),
@@ -333,10 +358,12 @@ fn every_scenario_flag_affects_decision() {
         let (found, out, err) = run(dir.path(), &args);
         assert!(found == code && out.contains(needle), "{args}: {found} {out}{err}");
     }
-    let full_command = "policy explain s3:GetObject * --principal arn:aws:sts::111122223333:assumed-role/deploy/run --identity tagged.json \
-                 --principal-id AROA1 --principal-behind arn:aws:iam::111122223333:role/ci/deploy --principal-tag team=red \
-                 --principal-org o-a1b2c3d4e5=o-a1b2c3d4e5/r-ab12/ --session-key aws:MultiFactorAuthPresent=true \
-                 --resource-tag team=red --context s3:prefix=a=b --context aws:TagKeys=x --context aws:TagKeys=y";
+    let full_command = "policy explain s3:GetObject * --principal \
+         arn:aws:sts::111122223333:assumed-role/deploy/run --identity tagged.json --principal-id \
+         AROA1 --session-issuer arn:aws:iam::111122223333:role/ci/deploy --principal-tag \
+         team=red --principal-org o-a1b2c3d4e5=o-a1b2c3d4e5/r-ab12/ --session-key \
+         aws:MultiFactorAuthPresent=true --resource-tag team=red --context s3:prefix=a=b \
+         --context aws:TagKeys=x --context aws:TagKeys=y";
     let args: Vec<&str> = full_command.split_whitespace().collect();
     let (code, out, err) = run(dir.path(), &args.join(" "));
     assert_eq!(code, 0, "{out}{err}");
@@ -353,7 +380,8 @@ fn every_scenario_flag_affects_decision() {
 fn simulate_prints_table() {
     let dir = fixture_dir();
     let args = format!(
-        "policy simulate --action s3:GetObject --action s3:PutObject --resource arn:aws:s3:::photos/a --resource arn:aws:s3:::b {ADA}"
+        "policy simulate --action s3:GetObject --action s3:PutObject --resource \
+         arn:aws:s3:::photos/a --resource arn:aws:s3:::b {ADA}"
     );
     let (code, out, err) = run(dir.path(), &args);
     assert_eq!(code, 2, "{err}");
@@ -364,16 +392,16 @@ fn simulate_prints_table() {
             && lines[1].contains("user_ada_reads.json (line 1, column 41)"),
         "{out}"
     );
-    assert!(lines[4].contains("implicitDeny") && lines[4].contains("nothing allows it"), "{out}");
-    let (code, _, err) = run(dir.path(), &format!("policy simulate --action s3:GetObjct {ADA}"));
     assert!(
-        code == 2 && err.contains("lists no action `s3:GetObjct` of the service `s3`"),
-        "{err}"
+        lines[4].contains("implicitDeny") && lines[4].contains("no statement allows it"),
+        "{out}"
     );
+    let (code, _, err) = run(dir.path(), &format!("policy simulate --action s3:GetObjct {ADA}"));
+    assert!(code == 2 && err.contains("lists no action `s3:GetObjct` for `s3`"), "{err}");
     let (code, _, err) = run(dir.path(), &format!("policy simulate --action s3:* {ADA}"));
-    assert!(code == 1 && err.contains("`s3:*` is not an action"), "{err}");
+    assert!(code == 1 && err.contains("invalid action `s3:*`"), "{err}");
     let (code, _, err) = run(dir.path(), "policy simulate --action s3:Get");
-    assert!(code == 64 && err.contains("who asks?"), "{err}");
+    assert!(code == 64 && err.contains("--principal is required"), "{err}");
 }
 
 #[test]
@@ -382,14 +410,16 @@ fn simulate_json_matches_aws() {
     let (code, out, _) = run(
         dir.path(),
         &format!(
-            "policy simulate --action s3:GetObject --resource arn:aws:s3:::photos/a {ADA} --boundary bucket-only.json -o json"
+            "policy simulate --action s3:GetObject --resource arn:aws:s3:::photos/a {ADA} \
+             --boundary bucket-only.json -o json"
         ),
     );
     assert!(code == 1 && out.is_empty(), "{out}");
     let (code, out, _) = run(
         dir.path(),
         &format!(
-            "policy simulate --action s3:GetObject --resource arn:aws:s3:::photos/a {ADA} --boundary open/open.json -o json"
+            "policy simulate --action s3:GetObject --resource arn:aws:s3:::photos/a {ADA} \
+             --boundary open/open.json -o json"
         ),
     );
     let json: Value = serde_json::from_str(&out).unwrap();
@@ -399,14 +429,19 @@ fn simulate_json_matches_aws() {
     assert_eq!(result["MatchedStatements"][0]["SourcePolicyId"], "user_ada_reads.json");
     assert_eq!(json["IsTruncated"], false);
 
-    let request = r#"{"PolicyInputList": ["{\"Version\":\"2012-10-17\",\"Statement\":{\"Effect\":\"Allow\",\"Action\":\"s3:*\",\"Resource\":\"*\",\"Condition\":{\"IpAddress\":{\"aws:SourceIp\":\"10.0.0.0/8\"}}}}"],
-        "ActionNames": ["s3:GetObject", "s3:PutObject"], "MaxItems": 1}"#;
+    let request = concat!(
+        r#"{"PolicyInputList": ["{\"Version\":\"2012-10-17\",\"Statement\":{"#,
+        r#"\"Effect\":\"Allow\",\"Action\":\"s3:*\",\"Resource\":\"*\","#,
+        r#"\"Condition\":{\"IpAddress\":{\"aws:SourceIp\":\"10.0.0.0/8\"}}}}"],
+        "ActionNames": ["s3:GetObject", "s3:PutObject"], "MaxItems": 1}"#
+    );
     fs::write(dir.path().join("request.json"), request).unwrap();
     let (code, out, _) = run(dir.path(), "policy simulate --input request.json -o json");
     let json: Value = serde_json::from_str(&out).unwrap();
     assert_eq!((code, &json["IsTruncated"]), (2, &true.into()));
     assert_eq!(json["EvaluationResults"][0]["MissingContextValues"][0], "aws:SourceIp");
-    let entries = r#""ContextEntries": [{"ContextKeyName": "aws:SourceIp", "ContextKeyType": "ip", "ContextKeyValues": ["10.1.2.3"]}], "MaxItems": 2}"#;
+    let entries = r#""ContextEntries": [{"ContextKeyName": "aws:SourceIp", "ContextKeyType": "ip",
+        "ContextKeyValues": ["10.1.2.3"]}], "MaxItems": 2}"#;
     fs::write(dir.path().join("request.json"), request.replace("\"MaxItems\": 1}", entries))
         .unwrap();
     let (code, out, _) = run(dir.path(), "policy simulate --input request.json");
@@ -421,7 +456,9 @@ fn simulate_json_matches_aws() {
 #[test]
 fn context_keys_lists_keys() {
     let dir = fixture_dir();
-    let text = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "*", "Resource": "arn:aws:s3:::${aws:username}", "Condition": {"Bool": {"aws:SecureTransport": "true"}}}}"#;
+    let text = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "*",
+        "Resource": "arn:aws:s3:::${aws:username}",
+        "Condition": {"Bool": {"aws:SecureTransport": "true"}}}}"#;
     fs::write(dir.path().join("keys.json"), text).unwrap();
     let (code, out, _) = run(dir.path(), "policy context-keys reads.json keys.json bucket.json");
     assert_eq!((code, out.as_str()), (0, "aws:username\naws:SecureTransport\n"));
@@ -430,7 +467,11 @@ fn context_keys_lists_keys() {
     assert_eq!(json["ContextKeyNames"][1], "aws:SecureTransport");
     let (code, _, err) = run(dir.path(), "policy context-keys wrong.json");
     assert!(
-        code == 1 && err.contains("`wrong.json`: `PolicyInputList.1` is no policy: The policy failed legacy parsing Line 3"),
+        code == 1
+            && err.contains(
+                "`wrong.json`: `PolicyInputList.1` is not a valid policy: The policy \
+             failed legacy parsing Line 3"
+            ),
         "{err}"
     );
 }
@@ -451,9 +492,9 @@ fn test_runs_and_reports_cases() {
     fs::write(dir.path().join("cases/photos.yaml"), CASES.replace("implicitDeny", "allowed"))
         .unwrap();
     let (code, out, _) = run(dir.path(), "policy test cases");
-    assert!(code == 1 && out.contains("FAILED: writes (line 5)"), "{out}");
+    assert!(code == 1 && out.contains("FAILED: writes (line 6)"), "{out}");
     assert!(
-        out.contains("would allow") || out.contains("does not allow"),
+        out.contains("would allow") || out.contains("policy: implicit deny"),
         "the explanation: {out}"
     );
     let (code, out, _) = run(dir.path(), "policy test cases/photos.yaml -o json");
@@ -466,5 +507,5 @@ fn test_runs_and_reports_cases() {
         "{err}"
     );
     let (code, _, err) = run(dir.path(), "policy test empty");
-    assert!(code == 1 && err.contains("there is no file of cases in `empty`"), "{err}");
+    assert!(code == 1 && err.contains("no test case files found in `empty`"), "{err}");
 }

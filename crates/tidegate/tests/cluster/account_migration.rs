@@ -14,8 +14,8 @@ use tidegate_proto::{
     common::v1::{AtLeastAsFresh, Consistency, ResponseMetadata, consistency::Mode},
     decision::v1::Effect,
     membership::v1::{
-        AddGroupRequest, DescribeMembershipRequest, DescribeMembershipResponse, MoveAccountRequest,
-        MoveAccountResponse,
+        AddGroupRequest, DescribeMembershipRequest, DescribeMembershipResponse,
+        MigrateAccountRequest, MigrateAccountResponse,
     },
 };
 use tonic::Code;
@@ -26,7 +26,7 @@ use crate::harness::{
 };
 
 const MEMBERS: &str = "/tidegate.membership.v1.MembershipService/DescribeMembership";
-const MOVE_ACCOUNT: &str = "/tidegate.membership.v1.MembershipService/MoveAccount";
+const MOVE_ACCOUNT: &str = "/tidegate.membership.v1.MembershipService/MigrateAccount";
 const ACCOUNT: &str = "000000000001";
 
 /// The name, ID and response metadata of each user that one writer created, in order.
@@ -94,7 +94,8 @@ async fn toggle(profile: Profile, load: Arc<Load>) {
         turn += 1;
         let policy_effect = if turn % 2 == 0 { "Allow" } else { "Deny" };
         let document = format!(
-            r#"{{"Version":"2012-10-17","Statement":{{"Effect":"{policy_effect}","Action":"s3:*","Resource":"*"}}}}"#
+            r#"{{"Version":"2012-10-17","Statement":{{"Effect":"{policy_effect}","Action":"s3:*",
+                "Resource":"*"}}}}"#
         );
         // One of the nodes may be down.
         let mut nodes = NODES.into_iter().cycle().skip(turn % NODES.len());
@@ -106,15 +107,15 @@ async fn toggle(profile: Profile, load: Arc<Load>) {
             }
         };
         let mut request = any_authorize_request();
-        if let Some(question) = &mut request.question {
-            question.principal = format!("arn:aws:iam::{ACCOUNT}:user/toggled");
+        if let Some(inner) = &mut request.request {
+            inner.principal = format!("arn:aws:iam::{ACCOUNT}:user/toggled");
         }
         request.consistency = Some(Consistency { mode: Some(token(response.metadata)) });
         for other in [turn + 1, turn + 2, turn + 3] {
             let node = NODES[other % NODES.len()];
             let Some(client) = profile.connect(node).await else { continue };
             let Ok(response) = authorize(&client, request.clone()).await else { continue };
-            let effect = response.answer.unwrap().effect();
+            let effect = response.decision.unwrap().effect();
             let expected =
                 if policy_effect == "Allow" { Effect::Allow } else { Effect::ExplicitDeny };
             assert_eq!(effect, expected, "n{node} at the token of change {turn}");
@@ -126,13 +127,13 @@ async fn toggle(profile: Profile, load: Arc<Load>) {
 /// Starts migrating the account to `group`.
 async fn start_migration(cluster: &Cluster, group: u32, node: u64) {
     let client = cluster.client(node).await;
-    let message = MoveAccountRequest {
+    let message = MigrateAccountRequest {
         request_id: format!("{:032x}", rand::random::<u128>()),
         account_id: ACCOUNT.to_owned(),
         group,
     };
-    eventually("the move is written down", async || {
-        let result: Result<MoveAccountResponse, _> =
+    eventually("the migration is accepted", async || {
+        let result: Result<MigrateAccountResponse, _> =
             call(&client, MOVE_ACCOUNT, message.clone()).await;
         result.is_ok()
     })
@@ -141,11 +142,11 @@ async fn start_migration(cluster: &Cluster, group: u32, node: u64) {
 
 async fn wait_for_migration(cluster: &Cluster, nodes: &[u64]) {
     for node in nodes {
-        eventually("the account has moved", async || {
+        eventually("the migration has finished", async || {
             let Some(client) = cluster.profile.connect(*node).await else { return false };
             let members: Result<DescribeMembershipResponse, _> =
                 call(&client, MEMBERS, DescribeMembershipRequest {}).await;
-            members.is_ok_and(|m| m.moves.is_empty())
+            members.is_ok_and(|m| m.migrations.is_empty())
         })
         .await;
     }
@@ -193,7 +194,7 @@ async fn migration_under_load_loses_nothing() {
         let revisions: Vec<u64> = created.iter().map(|(.., m)| m.revision).collect();
         assert!(
             revisions.is_sorted_by(|a, b| a < b),
-            "a writer's changes are in its order: {revisions:?}"
+            "a writer's revisions increase: {revisions:?}"
         );
         assert!(created.len() > 10, "only {} writes", created.len());
         all.extend(created);
@@ -202,7 +203,7 @@ async fn migration_under_load_loses_nothing() {
     let checked = load.checked.load(Ordering::Relaxed);
     assert!(checked > 10, "only {checked} decisions at tokens");
     let distinct: BTreeSet<u64> = all.iter().map(|(.., m)| m.revision).collect();
-    assert_eq!(distinct.len(), all.len(), "no revision was given twice");
+    assert_eq!(distinct.len(), all.len(), "revisions are unique");
 
     // Idempotency records migrate with the account: each retry returns its original result.
     let home = cluster.client(1).await;
@@ -221,9 +222,9 @@ async fn migration_under_load_loses_nothing() {
         }
         let present = users_strong(&client).await;
         assert_eq!(present.len(), all.len() + 1, "n{node}");
-        assert!(all.iter().all(|(name, ..)| present.contains(name)), "n{node} lacks some");
+        assert!(all.iter().all(|(name, ..)| present.contains(name)), "n{node} is missing users");
         assert_eq!(cluster.metric(node, "tidegate_state_digest_mismatch_total"), 0);
         assert_eq!(cluster.metric(node, "tidegate_alarms_total"), 0);
     }
-    println!("{} users made, {checked} decisions at tokens", all.len());
+    println!("{} users created, {checked} decisions at tokens", all.len());
 }

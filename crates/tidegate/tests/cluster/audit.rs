@@ -29,7 +29,8 @@ pub(crate) struct Sessions {
 
 impl Sessions {
     pub(crate) async fn start(cluster: &Cluster, nodes: &'static [u64], role: &str) -> Self {
-        let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"sts:AssumeRole","Principal":{"Service":"ec2.amazonaws.com"}}}"#;
+        let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
+            "Action":"sts:AssumeRole","Principal":{"Service":"ec2.amazonaws.com"}}}"#;
         let client = cluster.client(nodes[0]).await.session();
         let create_role = CreateRoleRequest {
             role_name: role.into(),
@@ -37,7 +38,7 @@ impl Sessions {
             request_id: role.into(),
             ..Default::default()
         };
-        eventually("the role is made", async || client.send(&create_role).await.is_ok()).await;
+        eventually("the role is created", async || client.send(&create_role).await.is_ok()).await;
         let mut request = GetRoleCredentialsRequest::default();
         eventually("the instance has a secret", async || {
             let instance = client
@@ -219,9 +220,9 @@ mod privileged {
         let image = cluster.path().join("small.img");
         disk::make_image(&image, 64 * MIB).unwrap();
         let mounted = disk::mount(&image, &cluster.path().join("small"), "noatime").unwrap();
-        for (node, on_failure) in [(1, "refuse"), (2, "alarm")] {
+        for (node, on_failure) in [(1, "reject"), (2, "alarm")] {
             let text = format!(
-                "folder = '{}'\nreserve_bytes = {}\non_failure = '{on_failure}'",
+                "directory = '{}'\nreserve_bytes = {}\non_failure = '{on_failure}'",
                 mounted.path.display(),
                 24 * MIB
             );
@@ -232,7 +233,7 @@ mod privileged {
         cluster.start_all().await;
         let (strict, lenient) = (cluster.client(1).await, cluster.client(2).await);
         fill(&mounted.path, 16 * MIB);
-        eventually("reads lose their records", async || {
+        eventually("read events are dropped", async || {
             users(&strict, None).await.is_ok()
                 && cluster.metric(1, "tidegate_audit_dropped_total") > 0
         })
@@ -246,11 +247,12 @@ mod privileged {
                 .map(|_| created.insert(name))
                 .map_err(|status| reason(&status).0)
         };
-        eventually("the reserve takes a change", async || change(&strict).await.is_ok()).await;
+        eventually("a write succeeds using the reserve", async || change(&strict).await.is_ok())
+            .await;
 
         // The file system keeps some blocks for root.
         let mut rest = fs::File::create(mounted.path.join("rest")).unwrap();
-        eventually("n1 refuses changes, and n2 goes on", async || {
+        eventually("n1 rejects writes and n2 continues", async || {
             std::io::copy(&mut std::io::repeat(1), &mut rest).unwrap_err();
             let is_failing = cluster.metric(2, "tidegate_audit_failing") == 1;
             (change(&strict).await, change(&lenient).await)
@@ -262,7 +264,7 @@ mod privileged {
         for name in ["rest", "ballast"] {
             fs::remove_file(mounted.path.join(name)).unwrap();
         }
-        eventually("changes are taken again", async || change(&strict).await.is_ok()).await;
+        eventually("writes succeed again", async || change(&strict).await.is_ok()).await;
         wait_for_records(&cluster, 1, &created, &BTreeSet::new()).await;
         assert!(cluster.metric(2, "tidegate_audit_alarms_total{rule=\"RecordsLost\"}") > 0);
         drop(cluster);

@@ -73,22 +73,23 @@ async fn restore_has_all_users_and_does_not_affect_original() {
     };
     let restored = restore();
     assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
-    assert!(!restore().status.success(), "what is there is never overwritten");
+    assert!(!restore().status.success(), "restore never overwrites existing data");
     cluster.start(DRILL);
 
     // The original access key still works.
-    eventually("every name from before is there", async || {
+    eventually("all earlier users exist", async || {
         let Some(drill) = cluster.profile.connect_to(&address).await else { return false };
         users(&drill, None).await.is_ok_and(|present| present.is_superset(&before))
     })
     .await;
     let drill = cluster.client_at(&address).await;
-    eventually("it takes writes", async || create(&drill, "false").await.is_ok()).await;
+    eventually("the restored node accepts writes", async || create(&drill, "false").await.is_ok())
+        .await;
     // In its config, n2 and n3 are the original cluster's nodes.
     let message = ChangeVotersRequest { voters: vec![1, 2, 3], ..ChangeVotersRequest::default() };
     setup(&drill, &message).await;
     eventually("n2 rejects the restored node", async || {
-        cluster.logged(2, "a node of another cluster calls this one") > 0
+        cluster.logged(2, "rejected a node of another cluster") > 0
     })
     .await;
     store_counters::rounds(&cluster, &NODES, 3).await;

@@ -5,7 +5,7 @@ use prost::Message;
 use tidegate_client::{Client, Credentials, reason};
 use tidegate_proto::{
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
-    decision::v1::{AuthorizeRequest, Question},
+    decision::v1::{AuthorizationRequest, AuthorizeRequest},
     iam::v1::{
         AttachUserPolicyRequest, CreatePolicyRequest, CreateUserRequest, DeleteUserRequest,
         GetAccountRequest, GetUserRequest, ListPoliciesRequest, ListUsersRequest,
@@ -53,7 +53,8 @@ impl Checker {
             || !error.message().contains(needle)
         {
             self.failures.push(format!(
-                "{case}:\n  expected {code:?} {name} {is_retryable} `{needle}`\n  but got  {:?} {reason} {retryable} `{}`",
+                "{case}:\n  expected {code:?} {name} {is_retryable} `{needle}`\n  but got  {:?} \
+                 {reason} {retryable} `{}`",
                 error.code(),
                 error.message()
             ));
@@ -114,14 +115,14 @@ fn authorize_request(
     action: &str,
     mode: Option<Mode>,
 ) -> (&'static str, AuthorizeRequest) {
-    let authorization = Question {
+    let authorization = AuthorizationRequest {
         principal: principal.to_owned(),
         action: action.to_owned(),
         resource: "*".to_owned(),
-        ..Question::default()
+        ..AuthorizationRequest::default()
     };
     let consistency = mode.map(|mode| Consistency { mode: Some(mode) });
-    (AUTHORIZE, AuthorizeRequest { question: Some(authorization), consistency })
+    (AUTHORIZE, AuthorizeRequest { request: Some(authorization), consistency })
 }
 
 fn page(token: &str) -> (&'static str, ListUsersRequest) {
@@ -138,7 +139,8 @@ async fn policies(checker: &mut Checker) {
         ("no statement", r#"{"Version":"2012-10-17"}"#, "at least one statement"),
         (
             "a wrong effect",
-            r#"{"Version":"2012-10-17","Statement":{"Effect":"Maybe","Action":"*","Resource":"*"}}"#,
+            r#"{"Version":"2012-10-17","Statement":{"Effect":"Maybe","Action":"*",
+                "Resource":"*"}}"#,
             "`Allow`",
         ),
         (
@@ -152,13 +154,15 @@ async fn policies(checker: &mut Checker) {
             "column 25",
         ),
         (
-            "an operator that is none",
-            r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*","Condition":{"StringLooksLike":{"a:b":"c"}}}}"#,
+            "an unknown operator",
+            r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*",
+                "Condition":{"StringLooksLike":{"a:b":"c"}}}}"#,
             "StringLooksLike",
         ),
         (
             "a principal in an identity policy",
-            r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":"*","Action":"*","Resource":"*"}}"#,
+            r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":"*","Action":"*",
+                "Resource":"*"}}"#,
             "Principal",
         ),
     ] {
@@ -183,15 +187,15 @@ async fn names(checker: &mut Checker) {
     checker.check_signed("a wrong ARN", (ATTACH, attach("arn:aws:iam")), bad("arn:aws:iam")).await;
     let not_found = (Code::NotFound, "NO_SUCH_ENTITY", false, "NoSuchPolicy");
     let arn = "arn:aws:iam::aws:policy/NoSuchPolicy";
-    checker.check_signed("an ARN of nothing", (ATTACH, attach(arn)), not_found).await;
+    checker.check_signed("a nonexistent ARN", (ATTACH, attach(arn)), not_found).await;
     let exists = (Code::AlreadyExists, "ENTITY_ALREADY_EXISTS", false, "User with name ada");
     checker.check_signed("a name that is taken", create_user_request("ADA"), exists).await;
     let other = CreateUserRequest { user_name: "other".to_owned(), ..user("ada") };
     let mismatch = (Code::InvalidArgument, "IDEMPOTENCY_MISMATCH", false, "ada");
     checker.check_signed("a request id of another request", (CREATE_USER, other), mismatch).await;
-    let get = GetUserRequest { user_name: "nobody".to_owned(), consistency: None };
-    let not_found = (Code::NotFound, "NO_SUCH_ENTITY", false, "nobody");
-    checker.check_signed("a user who is not there", (GET_USER, get), not_found).await;
+    let get = GetUserRequest { user_name: "missing".to_owned(), consistency: None };
+    let not_found = (Code::NotFound, "NO_SUCH_ENTITY", false, "missing");
+    checker.check_signed("a nonexistent user", (GET_USER, get), not_found).await;
 }
 
 async fn conflicts(checker: &mut Checker) {
@@ -216,7 +220,8 @@ async fn conflicts(checker: &mut Checker) {
     let long = CreatePolicyRequest {
         policy_name: "long".to_owned(),
         policy_document: format!(
-            r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Action":"*","Resource":"arn:aws:s3:::{}"}}}}"#,
+            r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Action":"*",
+                "Resource":"arn:aws:s3:::{}"}}}}"#,
             "x".repeat(6_200)
         ),
         request_id: "long".to_owned(),
@@ -237,7 +242,7 @@ async fn authorization_requests(checker: &mut Checker) {
         .await;
     checker
         .check_signed(
-            "a principal that is none",
+            "an invalid principal",
             authorize_request("ada", "s3:GetObject", None),
             bad("ada"),
         )
@@ -265,18 +270,20 @@ async fn authorization_requests(checker: &mut Checker) {
         )
         .await;
     let empty = AuthorizeRequest::default();
-    checker.check_signed("no question", (AUTHORIZE, empty), bad("question")).await;
+    checker
+        .check_signed("an empty request", (AUTHORIZE, empty), bad("no authorization request"))
+        .await;
 }
 
 async fn pages(checker: &mut Checker) {
     let bad = |needle| (Code::InvalidArgument, INVALID, false, needle);
-    checker.check_signed("a page token of nobody's", page("???"), bad("Invalid Marker")).await;
+    checker.check_signed("a malformed page token", page("???"), bad("Invalid Marker")).await;
     let first = setup(
         &checker.client,
         &ListPoliciesRequest { scope: "AWS".to_owned(), page_size: 1, ..Default::default() },
     )
     .await;
-    assert!(!first.next_page_token.is_empty(), "AWS's policies are more than one");
+    assert!(!first.next_page_token.is_empty(), "there is more than one AWS managed policy");
     let others = page(&first.next_page_token);
     checker.check_signed("a page token of another list", others, bad("Invalid Marker")).await;
     let first =
@@ -379,12 +386,12 @@ async fn rejects_bad_input_without_side_effects() {
 
     assert!(
         checker.failures.is_empty(),
-        "{} rows:\n{}",
+        "{} cases failed:\n{}",
         checker.failures.len(),
         checker.failures.join("\n")
     );
     let after = (users_strong(&client).await, state(&cluster).await);
-    assert_eq!(before, after, "a refusal changed something");
+    assert_eq!(before, after, "a rejected request changed state");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -403,7 +410,7 @@ async fn rejects_writes_and_serves_reads_without_quorum() {
         assert!(is_retryable, "n{node}: {name} {}", error.message());
         assert!(["NO_QUORUM", "UNKNOWN_OUTCOME"].contains(&&*name), "n{node}: {name}");
         assert!(error.message().contains("group"), "{}", error.message());
-        assert!(users(&client, None).await.unwrap().contains("ada"), "reads go on at n{node}");
+        assert!(users(&client, None).await.unwrap().contains("ada"), "n{node} still serves reads");
         let consistency = Some(Consistency { mode: Some(Mode::Strong(true)) });
         let message = ListUsersRequest { consistency, ..ListUsersRequest::default() };
         let strong = rejection(&client, &message).await;
@@ -414,7 +421,7 @@ async fn rejects_writes_and_serves_reads_without_quorum() {
     cluster.wait_ready(2).await;
     let home = cluster.client(2).await;
     // Reuse the request ID, so there is one user whether or not the first attempt took effect.
-    eventually("the write is taken", async || create(&home, "lost").await.is_ok()).await;
+    eventually("the write succeeds", async || create(&home, "lost").await.is_ok()).await;
     cluster.start(3);
     cluster.wait_ready(3).await;
     cluster.wait_converged(&NODES).await;

@@ -229,7 +229,7 @@ async fn round(cluster: &Cluster, hole: &BlackHole, name: &str) -> Duration {
     assert_eq!(
         rejection_reason(cluster, ISOLATED_NODE, &user).await,
         "QUARANTINED",
-        "it denies there at once"
+        "the isolated node enforces it immediately"
     );
     assert_eq!(drain_receipts(&mut receipts).await.1.missing, ["n1", "n2", "n3", "n4"]);
     for node in NODES.into_iter().filter(|n| *n != ISOLATED_NODE) {

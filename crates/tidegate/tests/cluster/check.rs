@@ -18,7 +18,7 @@ fn check(args: &[&str], profile: Option<&Path>) -> (Option<i32>, Value, String) 
     if let Some(profile) = profile {
         command.arg("--profile").arg(profile);
     }
-    let output = command.arg("check").args(args).args(["-o", "json", "--page"]).arg(&page).output();
+    let output = command.arg("check").args(args).args(["-o", "json", "--html"]).arg(&page).output();
     let output = output.unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     eprintln!("{}", String::from_utf8_lossy(&output.stderr));
@@ -39,28 +39,28 @@ async fn detects_injected_bugs_and_cleans_up() {
     let before = users(&cluster.client(1).await, None).await.unwrap();
     let seed = seed_or(7).to_string();
     let run = |bug: &str, duration: &str| {
-        let bug = if bug.is_empty() { Vec::new() } else { vec!["--lie", bug] };
+        let bug = if bug.is_empty() { Vec::new() } else { vec!["--inject-bug", bug] };
         let args = ["--duration", duration, "--clients", "6", "--pause", "20ms", "--seed", &seed];
         tokio::task::block_in_place(|| check(&[&args[..], &bug].concat(), Some(&profile)))
     };
     let covered = DURATIONS.iter().any(|duration| {
         let (code, report, page) = run("", duration);
-        assert_eq!((code, verdicts(&report, "broken")), (Some(0), Vec::new()), "{report:#}");
-        assert!(page.contains("No guarantee was broken") && page.contains("deny-stays"));
+        assert_eq!((code, verdicts(&report, "violated")), (Some(0), Vec::new()), "{report:#}");
+        assert!(page.contains("No guarantee was violated") && page.contains("deny-persists"));
         verdicts(&report, "not exercised").is_empty()
     });
     assert!(covered, "some guarantee was never exercised");
     for (bug, found) in [
         ("stale-read", &["token-floor", "read-your-writes"][..]),
         ("lost-write", &["acknowledged-writes-survive"]),
-        ("vanishing-deny", &["deny-stays"]),
+        ("vanishing-deny", &["deny-persists"]),
     ] {
         let mut runs = DURATIONS.iter().map(|duration| run(bug, duration));
         let (code, report, page) = runs
-            .find(|(_, report, _)| verdicts(report, "broken").iter().any(|b| found.contains(b)))
+            .find(|(_, report, _)| verdicts(report, "violated").iter().any(|b| found.contains(b)))
             .expect(bug);
         assert_eq!(code, Some(5), "{bug}");
-        assert!(page.contains("A guarantee was broken"));
+        assert!(page.contains("A guarantee was violated"));
         let guarantees = report["guarantees"].as_array().unwrap();
         let evidence = guarantees
             .iter()
@@ -68,7 +68,7 @@ async fn detects_injected_bugs_and_cleans_up() {
             .flat_map(|g| g["findings"].as_array().unwrap())
             .map(|f| f["evidence"].as_array().unwrap().len());
         assert!(evidence.clone().all(|n| (2..=4).contains(&n)), "{bug}: {report:#}");
-        assert_eq!(report["left_over"], serde_json::json!([]), "{bug}");
+        assert_eq!(report["leftovers"], serde_json::json!([]), "{bug}");
     }
     assert_eq!(users_strong(&cluster.client(1).await).await, before);
 }
@@ -78,7 +78,7 @@ fn check_under_faults(nodes: &str, duration: &str) {
     let (faults, seed) = ("kill,pause,partition,delay", seed_or(rand::random()).to_string());
     let args = ["--local", nodes, "--duration", duration, "--nemesis", faults, "--pause", "60ms"];
     let (code, report, _) = check(&[&args[..], &["--seed", &seed]].concat(), None);
-    assert_eq!((code, verdicts(&report, "broken")), (Some(0), Vec::new()), "{report:#}");
+    assert_eq!((code, verdicts(&report, "violated")), (Some(0), Vec::new()), "{report:#}");
     assert!(!report["faults"].as_array().unwrap().is_empty(), "{report:#}");
     println!("{report:#}");
 }

@@ -47,7 +47,7 @@ async fn sessions_follow_cluster_clock_but_signatures_do_not() {
     let as_ada = root.with_credentials(ada.clone());
     let session = assume(&as_ada, "worker").await.unwrap();
     for node in NODES {
-        eventually("the session is good", async || {
+        eventually("the session is valid", async || {
             rejection_reason(&cluster, node, &session).await.is_empty()
         })
         .await;
@@ -58,26 +58,26 @@ async fn sessions_follow_cluster_clock_but_signatures_do_not() {
     assert_eq!(reason(&set(&root, both).await.unwrap_err()).0, "VALIDATION_ERROR");
     let too_far = set(&root, advance(20 * 365 * 86_400)).await.unwrap_err();
     assert_eq!(reason(&too_far).0, "VALIDATION_ERROR");
-    assert_eq!(clock(&root).await, None, "what is refused changes nothing");
+    assert_eq!(clock(&root).await, None, "rejected requests change nothing");
 
     // After two hours, the one-hour session has expired on every node, but access keys still work.
     let later = setup(&root, &advance(7_200)).await.clock.unwrap();
-    assert_eq!((later.ahead.unwrap().seconds, later.frozen), (7_200, false));
+    assert_eq!((later.offset.unwrap().seconds, later.frozen), (7_200, false));
     for node in NODES {
-        eventually("the session has ended", async || {
+        eventually("the session has expired", async || {
             rejection_reason(&cluster, node, &session).await == "EXPIRED_TOKEN"
         })
         .await;
         let client = cluster.client(node).await.with_credentials(ada.clone());
         let identity: Result<GetCallerIdentityResponse, _> =
             call(&client, GET_CALLER_IDENTITY, GetCallerIdentityRequest {}).await;
-        assert!(identity.is_ok(), "signatures go by real clocks");
+        assert!(identity.is_ok(), "signatures use the system clock");
     }
     let fresh = assume(&as_ada, "again").await.unwrap();
     assert_eq!(
         rejection_reason(&cluster, 1, &fresh).await,
         "",
-        "a new one begins by the new clock"
+        "a new session uses the adjusted clock"
     );
 
     // The clock stays frozen across a restart, and resumes from the same time.
@@ -89,7 +89,7 @@ async fn sessions_follow_cluster_clock_but_signatures_do_not() {
     cluster.wait_ready(5).await;
 
     let other = cluster.client(5).await;
-    eventually("the clock is known elsewhere", async || {
+    eventually("the frozen clock reaches n5", async || {
         clock(&other).await.is_some_and(|c| c.frozen)
     })
     .await;
@@ -102,6 +102,9 @@ async fn sessions_follow_cluster_clock_but_signatures_do_not() {
         !resumed.frozen && millis(&resumed) <= millis(&frozen) + ran,
         "{resumed:?}, {frozen:?}"
     );
-    eventually("it runs", async || millis(&clock(&root).await.unwrap()) > millis(&resumed)).await;
+    eventually("the clock advances", async || {
+        millis(&clock(&root).await.unwrap()) > millis(&resumed)
+    })
+    .await;
     cluster.wait_converged(&NODES).await;
 }

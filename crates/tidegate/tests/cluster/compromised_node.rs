@@ -14,7 +14,7 @@ use tidegate_model::{
     record::User,
 };
 use tidegate_net::platform::{Platform as _, TokioPlatform};
-use tidegate_proto::peer::v1::{GossipRequest, Hello, Lane, gossip_request::Frame as Sent};
+use tidegate_proto::peer::v1::{Channel, GossipRequest, Hello, gossip_request::Frame as Sent};
 use tidegate_replica::{Dot, Frame, GroupId, Message, NodeId, Origin, Record, Stamp};
 use tonic::Code;
 
@@ -83,12 +83,12 @@ fn forged_empty_range(incarnation: u32) -> Message {
 }
 
 /// Sends gossip to a node as the compromised node.
-async fn send_gossip(cluster: &Cluster, to: u64, channel: Lane, messages: &[Message]) {
+async fn send_gossip(cluster: &Cluster, to: u64, channel: Channel, messages: &[Message]) {
     let mut peer = as_node(cluster, COMPROMISED, to).await;
     let mut name = String::new();
     cluster.configure(to, |s| s["cluster"].as_str().unwrap().clone_into(&mut name));
     let hello =
-        |node| Hello { cluster: name.clone(), node, lane: channel.into(), ..Hello::default() };
+        |node| Hello { cluster: name.clone(), node, channel: channel.into(), ..Hello::default() };
     // The certificate prevents it from claiming another node's ID.
     let other = GossipRequest { frame: Some(Sent::Hello(hello(2))) };
     let error = peer.gossip(tokio_stream::iter([other])).await.unwrap_err();
@@ -97,7 +97,7 @@ async fn send_gossip(cluster: &Cluster, to: u64, channel: Lane, messages: &[Mess
     let message = |m: &Message| GossipRequest { frame: Some(Sent::Message(m.encode())) };
     frames.extend(messages.iter().map(message));
     let mut responses = peer.gossip(tokio_stream::iter(frames)).await.unwrap().into_inner();
-    assert!(responses.message().await.unwrap().is_none(), "it heard all of it");
+    assert!(responses.message().await.unwrap().is_none(), "the node consumed the whole stream");
 }
 
 /// Forges a root user session sealed with the cluster key. `signer` is a node ID and a key seed.
@@ -135,7 +135,7 @@ fn forged_session(cluster: &Cluster, account: u64, signer: Option<(u64, &[u8])>)
 async fn operator_position(cluster: &Cluster) -> (u64, u32, u64) {
     let mut account = String::new();
     cluster.configure(1, |s| {
-        s["founding"]["operator_account"].as_str().unwrap().clone_into(&mut account);
+        s["bootstrap"]["operator_account"].as_str().unwrap().clone_into(&mut account);
     });
     let status = status(&cluster.profile, 4).await.unwrap();
     let group = status.groups.iter().find(|g| g.group == 1).unwrap();
@@ -154,9 +154,9 @@ async fn compromised_replica_cannot_forge_data() {
     cluster.start_all().await;
     let home = cluster.client(1).await;
     create_user(&home, "ada").await;
-    eventually("every node has named its key", async || {
+    eventually("every node has published its signing key", async || {
         let logs = [1, 2, 3, 4, 5].map(|n| fs::read_to_string(cluster.log(n)).unwrap_or_default());
-        logs.iter().all(|log| log.contains("the signing key of this node is known"))
+        logs.iter().all(|log| log.contains("signing key is registered"))
     })
     .await;
     cluster.wait_converged(&[1, 2, 3, 4, 5]).await;
@@ -166,16 +166,18 @@ async fn compromised_replica_cannot_forge_data() {
     for node in OTHERS {
         let alarms = cluster.metric(node, ALARMS);
         let bulk = [forged_user(account, group, published), forged_user(account, group, 0)];
-        send_gossip(&cluster, node, Lane::Bulk, &bulk).await;
+        send_gossip(&cluster, node, Channel::Bulk, &bulk).await;
         let urgent = [forged_quarantine(account), forged_empty_range(1), forged_empty_range(2)];
-        send_gossip(&cluster, node, Lane::Urgent, &urgent).await;
-        eventually("each forgery is told", async || cluster.metric(node, ALARMS) >= alarms + 5)
-            .await;
+        send_gossip(&cluster, node, Channel::Urgent, &urgent).await;
+        eventually("each forgery raises an alarm", async || {
+            cluster.metric(node, ALARMS) >= alarms + 5
+        })
+        .await;
         let log = fs::read_to_string(cluster.log(node)).unwrap();
-        assert!(log.contains("n5 sent a forgery in the name of n2.77:1"), "who sent it is named");
+        assert!(log.contains("n5 sent a forgery of n2.77:1"), "the log names the sender");
         let client = cluster.client(node).await;
         assert!(!users(&client, None).await.unwrap().contains("eve"));
-        authorize(&client, any_authorize_request()).await.expect("the operator is not contained");
+        authorize(&client, any_authorize_request()).await.expect("the operator is not quarantined");
         let session =
             connect(&cluster, node, forged_session(&cluster, account, Some((1, &[7; 32])))).await;
         let error = authorize(&session, any_authorize_request()).await.unwrap_err();

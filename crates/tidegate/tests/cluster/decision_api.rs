@@ -12,9 +12,9 @@ use tidegate_proto::{
     FILE_DESCRIPTORS,
     cluster::v1::{FreezePropagationRequest, ThawPropagationRequest},
     common::v1::{AtLeastAsFresh, Consistency, ErrorReason, consistency::Mode},
-    decision::v1::{AuthorizeStreamRequest, Effect, Question},
+    decision::v1::{AuthorizationRequest, AuthorizeStreamRequest, Effect},
     iam::v1::{CreateUserRequest, CreateUserResponse},
-    peer::v1::{CarriedCall, CarryRequest, Door, Header},
+    peer::v1::{Endpoint, ForwardCallRequest, ForwardedCall, Header},
 };
 use tonic::{Code, Request};
 
@@ -33,9 +33,9 @@ const UNSIGNED: [&str; 4] = ["Authorize", "BatchAuthorize", "AuthorizeStream", "
 /// This service's requests include their own credentials and are not signed.
 const UNAUTHENTICATED_SERVICE: &str = "/tidegate.workload.v1.WorkloadService/";
 
-fn request_for(principal: &str, action: &str) -> Question {
+fn request_for(principal: &str, action: &str) -> AuthorizationRequest {
     let resource = "arn:aws:s3:::photos/cat.jpg".to_owned();
-    Question {
+    AuthorizationRequest {
         principal: principal.to_owned(),
         action: action.to_owned(),
         resource,
@@ -50,9 +50,12 @@ fn user_arn(user: &str) -> String {
 async fn check_batches(client: &Client) {
     let requests = vec![
         request_for("", "s3:GetObject"),
-        request_for(&user_arn("nobody"), "s3:GetObject"),
+        request_for(&user_arn("missing"), "s3:GetObject"),
         request_for("", "GetObject"),
-        Question { resource: "order/17".to_owned(), ..request_for("", "shop:GetOrder") },
+        AuthorizationRequest {
+            resource: "order/17".to_owned(),
+            ..request_for("", "shop:GetOrder")
+        },
         request_for("", "s3:PutObject"),
     ];
     let (responses, metadata) = client.authorize_all(requests.clone(), None).await.unwrap();
@@ -78,7 +81,10 @@ async fn check_batches(client: &Client) {
     assert!(hint.message.contains("arn:aws:shop::000000000001:order/17"), "{hint}");
     let strong = Some(Consistency { mode: Some(Mode::Strong(true)) });
     let (responses, _) = client.authorize_all(requests, strong).await.unwrap();
-    assert!(!responses[1].as_ref().unwrap_err().retryable, "the home knows nobody of that name");
+    assert!(
+        !responses[1].as_ref().unwrap_err().retryable,
+        "the home region knows that the user does not exist"
+    );
 }
 
 /// While one request waits for a change on a frozen node, other requests are still served.
@@ -87,11 +93,12 @@ async fn check_streams(home: &Client, remote: &Client) {
     let token = create_user(home, "late").await.metadata.unwrap().token;
     let fresh = Mode::AtLeastAsFresh(AtLeastAsFresh { tokens: vec![token] });
     let late = request_for(&user_arn("late"), "s3:GetObject");
-    let stream_request = |correlation_id, stream_request: &Question| AuthorizeStreamRequest {
-        correlation_id,
-        question: Some(stream_request.clone()),
-        ..AuthorizeStreamRequest::default()
-    };
+    let stream_request =
+        |correlation_id, stream_request: &AuthorizationRequest| AuthorizeStreamRequest {
+            correlation_id,
+            request: Some(stream_request.clone()),
+            ..AuthorizeStreamRequest::default()
+        };
     let waiting = AuthorizeStreamRequest {
         consistency: Some(Consistency { mode: Some(fresh) }),
         ..stream_request(1, &late)
@@ -116,16 +123,20 @@ async fn check_streams(home: &Client, remote: &Client) {
         let response = tokio::time::timeout(TIMEOUT, responses.message());
         let response = response.await.unwrap().unwrap()?;
         let outcome =
-            into_result(response.answer.unwrap()).map(|a| a.effect()).map_err(|e| e.reason);
+            into_result(response.decision.unwrap()).map(|a| a.effect()).map_err(|e| e.reason);
         Some((response.correlation_id, outcome))
     };
     assert_eq!(next().await, Some((3, Err(ErrorReason::NoSuchEntity))));
     assert_eq!(next().await, Some((4, Ok(Effect::Allow))));
     setup(remote, &ThawPropagationRequest {}).await;
     assert_eq!(next().await, Some((1, Ok(Effect::ImplicitDeny))));
-    assert_eq!(next().await, Some((2, Ok(Effect::Allow))), "its place is behind the first");
+    assert_eq!(
+        next().await,
+        Some((2, Ok(Effect::Allow))),
+        "an in-order request waits for the first"
+    );
     drop(sender);
-    assert_eq!(next().await, None, "the stream ends with its questions");
+    assert_eq!(next().await, None, "the response stream ends with the request stream");
 }
 
 /// Returns the paths of all public RPCs.
@@ -144,7 +155,11 @@ fn methods() -> Vec<&'static str> {
 }
 
 /// Wraps a request as a read replica would forward it.
-fn forward_request(address: &str, path: &str, request: &Request<Question>) -> CarryRequest {
+fn forward_request(
+    address: &str,
+    path: &str,
+    request: &Request<AuthorizationRequest>,
+) -> ForwardCallRequest {
     let headers = request.metadata().clone().into_headers();
     let header = |(name, value): (&http::HeaderName, &http::HeaderValue)| Header {
         name: name.as_str().to_owned(),
@@ -152,16 +167,16 @@ fn forward_request(address: &str, path: &str, request: &Request<Question>) -> Ca
     };
     let message = request.get_ref().encode_to_vec();
     let length = u32::try_from(message.len()).unwrap().to_be_bytes();
-    let call = CarriedCall {
-        arrival: None,
-        door: Door::Grpc.into(),
+    let call = ForwardedCall {
+        ingress: None,
+        endpoint: Endpoint::Grpc.into(),
         method: "POST".to_owned(),
         uri: format!("{address}{path}"),
         headers: headers.iter().map(header).collect(),
         body: [&[0], &length[..], &message].concat().into(),
         source: String::new(),
     };
-    CarryRequest { call: Some(call) }
+    ForwardCallRequest { call: Some(call) }
 }
 
 /// Replays a captured header with a different payload against every RPC.
@@ -178,20 +193,23 @@ async fn check_captured_headers(cluster: &Cluster, client: &Client) {
         let mut swapped = client.sign(path, request_for("", "s3:GetObject")).unwrap();
         other.clone_into(swapped.get_mut());
         let unsigned = client.sign_stream(path, other.clone()).unwrap();
-        let resend = |from: &Request<Question>| {
+        let resend = |from: &Request<AuthorizationRequest>| {
             Request::from_parts(from.metadata().clone(), tonic::Extensions::new(), other.clone())
         };
         for (case, request) in
             [("a swapped payload", resend(&swapped)), ("no signed payload", resend(&unsigned))]
         {
-            let mut response =
-                voter.carry(forward_request(address, path, &request)).await.unwrap().into_inner();
+            let mut response = voter
+                .forward_call(forward_request(address, path, &request))
+                .await
+                .unwrap()
+                .into_inner();
             let mut outcome =
                 std::mem::take(&mut response.headers).into_iter().chain(response.trailers);
             let status = outcome.find(|h| h.name == "grpc-status").unwrap().value;
-            assert_ne!(status, "0", "a voter answered {path} with {case}");
+            assert_ne!(status, "0", "a voter served {path} with {case}");
             if !path.starts_with(UNAUTHENTICATED_SERVICE) {
-                assert_eq!(status, "16", "a voter took {path} with {case}");
+                assert_eq!(status, "16", "a voter authenticated {path} with {case}");
             }
             let response = send::<_, ()>(client, path, request).await;
             let error = response.as_ref().err().map(|status| (status.code(), reason(status).0));
@@ -240,7 +258,7 @@ async fn write_interrupted_by_partition_applies_once() {
     let (home, remote) = (&clients[&1], &clients[&5]);
     let without_request_id =
         |name: &str| CreateUserRequest { request_id: String::new(), ..user(name) };
-    eventually("the replica takes writes", async || create(remote, "first").await.is_ok()).await;
+    eventually("the replica accepts writes", async || create(remote, "first").await.is_ok()).await;
 
     set_partitioned(&clients, true).await;
     let in_flight = tokio::spawn({
@@ -251,7 +269,7 @@ async fn write_interrupted_by_partition_applies_once() {
     rejection(remote, &user("impatient")).await;
     assert!(!in_flight.is_finished());
     set_partitioned(&clients, false).await;
-    in_flight.await.unwrap().expect("the write goes on when the link is back");
+    in_flight.await.unwrap().expect("the write completes once the link heals");
 
     // A byte-identical request takes effect once, however often it is forwarded.
     let request = remote.sign(CREATE_USER, without_request_id("once")).unwrap();

@@ -10,7 +10,7 @@ use std::{
 /// Runs a program and returns its stdout.
 fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program).args(arguments).output();
-    let output = output.map_err(|e| format!("{program} can't be run: {e}"))?;
+    let output = output.map_err(|e| format!("failed to run {program}: {e}"))?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     } else {

@@ -18,7 +18,7 @@ const DESCRIBE_NODE: &str = "/tidegate.cluster.v1.ClusterService/DescribeNode";
 /// Number of users created in each phase.
 const USERS: usize = 10;
 /// Logged by a node with a new store once it has been trying to rejoin for a while.
-const NOT_VOTING: &str = "this node does not vote yet";
+const NOT_VOTING: &str = "this node cannot vote yet";
 
 /// Deletes a node's data directory.
 pub(crate) fn replace_disk(cluster: &Cluster, node: u64) {
@@ -32,7 +32,7 @@ pub(crate) async fn create_users(cluster: &Cluster, node: u64, prefix: &str) -> 
     let mut created = BTreeSet::new();
     for n in 0..USERS {
         let name = format!("{prefix}{n}");
-        eventually("a user is made", async || {
+        eventually("a user is created", async || {
             let Some(client) = cluster.profile.connect(node).await else { return false };
             create(&client, &name).await.is_ok()
         })
@@ -93,7 +93,7 @@ pub(crate) async fn assert_nothing_lost(cluster: &mut Cluster, acknowledged: &BT
     // Without n2, a quorum requires n3.
     cluster.kill_nine(2);
     let later = create_users(cluster, 1, "later").await;
-    eventually("n3 has it all", async || has_users(cluster, 3, &later).await).await;
+    eventually("n3 has all writes", async || has_users(cluster, 3, &later).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -136,8 +136,8 @@ pub(crate) fn failed_checks(cluster: &Cluster) -> String {
     let report: serde_json::Value =
         serde_json::from_slice(&doctor.output().unwrap().stdout).unwrap_or_default();
     let findings = report["findings"].as_array().cloned().unwrap_or_default();
-    let failed = findings.iter().filter(|f| f["level"] == "bad");
-    let line = |f: &serde_json::Value| format!("{} {}: {}", f["check"], f["about"], f["means"]);
+    let failed = findings.iter().filter(|f| f["level"] == "fail");
+    let line = |f: &serde_json::Value| format!("{} {}: {}", f["check"], f["subject"], f["message"]);
     failed.map(line).collect::<Vec<_>>().join("\n")
 }
 
@@ -158,8 +158,8 @@ async fn lose_most_stores() -> Duration {
     let start = Instant::now();
     cluster.start(1);
     let reports_loss = |found: &str| {
-        found.contains("2 of its 3 voters have lost their stores (n2, n3)")
-            && found.contains("kept its own: n1")
+        found.contains("2 of 3 voters have lost their stores (n2, n3)")
+            && found.contains("reachable and intact: n1")
     };
     eventually("the doctor reports the loss", async || reports_loss(&failed_checks(&cluster)))
         .await;

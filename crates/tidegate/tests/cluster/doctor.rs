@@ -75,11 +75,12 @@ fn account_findings(cluster: &Cluster) -> Vec<(String, String, String)> {
     let findings = report["findings"].as_array().unwrap();
     let matching = findings.iter().filter(|f| f["check"] == "account");
     let string = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
-    matching.map(|f| (string(&f["level"]), string(&f["about"]), string(&f["means"]))).collect()
+    matching.map(|f| (string(&f["level"]), string(&f["subject"]), string(&f["message"]))).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
+#[expect(clippy::too_many_lines, reason = "one test scenario")]
 async fn corrupt_account_is_fenced_locally_and_repaired() {
     let mut cluster = Cluster::running().await;
     let (account, profile) = create_member_account(&cluster).await;
@@ -99,18 +100,23 @@ async fn corrupt_account_is_fenced_locally_and_repaired() {
     cluster.wait_ready(4).await;
     let member_client = profile.connect(4).await.unwrap();
     // The fence lasts under a second, so check the log.
-    eventually("it decides nothing about the account", async || {
+    eventually("the account is fenced", async || {
         let log = std::fs::read_to_string(cluster.log(4)).unwrap();
-        log.contains("it decides nothing about the account")
+        log.contains("not serving decisions for this account")
     })
     .await;
-    assert_eq!(error_reason(&cluster.client(4).await).await, "", "about others it does");
-    assert_eq!(error_reason(&profile.connect(5).await.unwrap()).await, "", "and other nodes do");
-    eventually("it is mended", async || error_reason(&member_client).await.is_empty()).await;
+    assert_eq!(error_reason(&cluster.client(4).await).await, "", "other accounts are still served");
+    assert_eq!(
+        error_reason(&profile.connect(5).await.unwrap()).await,
+        "",
+        "other nodes still serve the account"
+    );
+    eventually("the account is repaired", async || error_reason(&member_client).await.is_empty())
+        .await;
     assert!(users(&member_client, None).await.unwrap().contains("ada"));
     cluster.wait_converged(&[1, 2, 3, 4, 5]).await;
     assert!(cluster.metric(4, "tidegate_alarms_total") > 0);
-    eventually("the doctor tells of it", async || {
+    eventually("the doctor reports it", async || {
         let found = account_findings(&cluster);
         found.len() == 1 && found[0].0 == "warn" && found[0].1 == "n4"
     })
@@ -118,7 +124,7 @@ async fn corrupt_account_is_fenced_locally_and_repaired() {
 
     // A follower stays fenced but keeps voting.
     let transfer = TransferLeaderRequest { id: 1, groups: Vec::new() };
-    eventually("another leads", async || {
+    eventually("n1 is the leader", async || {
         let result: Result<TransferLeaderResponse, _> =
             call(&home, TRANSFER, transfer.clone()).await;
         result.is_ok()
@@ -129,25 +135,33 @@ async fn corrupt_account_is_fenced_locally_and_repaired() {
     cluster.start(3);
     cluster.wait_ready(3).await;
     let member_client = profile.connect(3).await.unwrap();
-    eventually("it decides nothing about the account", async || {
+    eventually("the account is fenced", async || {
         error_reason(&member_client).await == "ACCOUNT_FENCED"
     })
     .await;
     let (level, subject, message) = until("the doctor reports it", async || {
-        account_findings(&cluster).into_iter().find(|f| f.0 == "bad")
+        account_findings(&cluster).into_iter().find(|f| f.0 == "fail")
     })
     .await;
     assert_eq!(
         (level.as_str(), subject.as_str()),
-        ("bad", format!("{account:012} at n3").as_str())
+        ("fail", format!("{account:012} at n3").as_str())
     );
-    assert!(message.contains("this node votes there"), "{message}");
+    assert!(message.contains("it cannot resync because it is a voter"), "{message}");
     cluster.kill_nine(3);
     cluster.start(3);
     cluster.wait_ready(3).await;
     let member_client = profile.connect(3).await.unwrap();
-    assert_eq!(error_reason(&member_client).await, "ACCOUNT_FENCED", "a restart opens nothing");
-    assert_eq!(error_reason(&profile.connect(4).await.unwrap()).await, "", "others go on");
+    assert_eq!(
+        error_reason(&member_client).await,
+        "ACCOUNT_FENCED",
+        "the fence survives a restart"
+    );
+    assert_eq!(
+        error_reason(&profile.connect(4).await.unwrap()).await,
+        "",
+        "other nodes still serve the account"
+    );
 }
 
 /// Returns `true` if a node lists `ada` with the original path, which `corrupt` changes.
@@ -192,10 +206,12 @@ async fn corrupt_replica_is_repaired_when_lagging_or_under_load() {
     cluster.start(4);
     let log = cluster.log(4);
     let has_logged = |text: &str| std::fs::read_to_string(&log).unwrap().contains(text);
-    eventually("it finds the account", async || has_logged("it decides nothing about the account"))
-        .await;
-    eventually("it opens the account", async || has_logged("are as the voters have them")).await;
-    eventually("it is mended", async || has_intact_user(&profile, 4).await).await;
+    eventually("the account is fenced", async || {
+        has_logged("not serving decisions for this account")
+    })
+    .await;
+    eventually("the account is unfenced", async || has_logged("repaired diverged accounts")).await;
+    eventually("the account is repaired", async || has_intact_user(&profile, 4).await).await;
     cluster.wait_converged(&[1, 2, 3, 4, 5]).await;
 
     cluster.kill_nine(4);
@@ -211,13 +227,14 @@ async fn corrupt_replica_is_repaired_when_lagging_or_under_load() {
         });
     }
     cluster.start(4);
-    eventually("it is mended under load", async || has_intact_user(&profile, 4).await).await;
-    eventually("the doctor tells of it", async || {
+    eventually("the account is repaired under load", async || has_intact_user(&profile, 4).await)
+        .await;
+    eventually("the doctor reports it", async || {
         account_findings(&cluster).iter().any(|found| found.0 == "warn" && found.1 == "n4")
     })
     .await;
     writers.shutdown().await;
     cluster.wait_converged(&[1, 2, 3, 4, 5]).await;
     assert!(!has_logged("forgery"), "it blames no peer for its own damage");
-    assert!(!std::fs::read_to_string(cluster.log(5)).unwrap().contains("a voter has signed"));
+    assert!(!std::fs::read_to_string(cluster.log(5)).unwrap().contains("hash signed by a voter"));
 }

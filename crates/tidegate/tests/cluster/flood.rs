@@ -44,7 +44,9 @@ impl Flood {
             tasks.spawn(async move {
                 for n in 0u64.. {
                     let document = format!(
-                        r#"{{"Version":"2012-10-17","Statement":{{"Sid":"{name}w{writer}n{n}","Effect":"Deny","Action":"s3:*","Resource":"*"}}}}"#
+                        "{{\"Version\":\"2012-10-17\",\
+                         \"Statement\":{{\"Sid\":\"{name}w{writer}n{n}\",\"Effect\":\"Deny\",\
+                         \"Action\":\"s3:*\",\"Resource\":\"*\"}}}}"
                     );
                     if put_policy(&client, &name, &document).await.is_ok() {
                         acknowledged.lock().unwrap().insert(document);
@@ -55,7 +57,7 @@ impl Flood {
             });
         }
         let count = || acknowledged.lock().unwrap().len();
-        eventually("an epoch has ended", async || count() >= WRITES_MIN).await;
+        eventually("a segment has closed", async || count() >= WRITES_MIN).await;
         Self { acknowledged, _tasks: tasks }
     }
 

@@ -60,7 +60,7 @@ async fn fork_and_recover() -> Duration {
     let returned = Instant::now();
     cluster.start(4);
     eventually("the doctor reports the fork", async || {
-        failed_checks(&cluster).contains("two histories")
+        failed_checks(&cluster).contains("the log forked")
     })
     .await;
     let reported = returned.elapsed();

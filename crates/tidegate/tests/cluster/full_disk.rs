@@ -48,10 +48,10 @@ async fn fill_the_only_voters_disk() {
     for node in NODES {
         cluster.configure(node, |settings| {
             if node > 1 {
-                settings.remove("founding");
+                settings.remove("bootstrap");
                 return;
             }
-            let bootstrap = settings["founding"].as_table_mut().unwrap();
+            let bootstrap = settings["bootstrap"].as_table_mut().unwrap();
             bootstrap.insert("voters".to_owned(), Value::Array(vec![Value::Integer(1)]));
             bootstrap.insert("groups".to_owned(), Value::Integer(1));
             settings.insert("data".to_owned(), Value::String(data.clone()));
@@ -71,7 +71,7 @@ async fn fill_the_only_voters_disk() {
     // Writes that were logged just before the disk filled may take effect once space is freed.
     let mut uncertain = BTreeSet::new();
     let mut n = 0;
-    eventually("a write is refused", async || {
+    eventually("a write is rejected", async || {
         let name = format!("full{n}");
         n += 1;
         match create(&client, &name).await {
@@ -98,7 +98,7 @@ async fn fill_the_only_voters_disk() {
     assert!(status(&cluster.profile, 1).await.is_some(), "the node serves");
 
     fs::remove_file(mounted.path.join("ballast")).unwrap();
-    eventually("writes are taken again", async || create(&client, "late").await.is_ok()).await;
+    eventually("writes succeed again", async || create(&client, "late").await.is_ok()).await;
     acknowledged.insert("late".to_owned());
     cluster.wait_converged(&NODES).await;
     let present = users_strong(&client).await;
@@ -142,7 +142,7 @@ async fn fill_the_leaders_disk() -> Duration {
     let full = Instant::now();
     for n in 0..10 {
         let name = format!("after{n}");
-        eventually("a write is taken", async || create(&client, &name).await.is_ok()).await;
+        eventually("a write succeeds", async || create(&client, &name).await.is_ok()).await;
     }
     let elapsed = full.elapsed();
     // The queried node may apply the last write after the client receives its acknowledgment.

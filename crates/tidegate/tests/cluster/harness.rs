@@ -19,7 +19,7 @@ use tidegate_client::{Client, Credentials, Operation, Retries, reason};
 use tidegate_proto::{
     cluster::v1::{Node, RegisterNodeRequest},
     common::v1::{Consistency, consistency::Mode},
-    decision::v1::{AuthorizeRequest, AuthorizeResponse, Question},
+    decision::v1::{AuthorizationRequest, AuthorizeRequest, AuthorizeResponse},
     iam::v1::{
         CreateUserRequest, CreateUserResponse, ListUsersRequest, ListUsersResponse,
         PutUserPolicyRequest, PutUserPolicyResponse,
@@ -239,7 +239,7 @@ impl Cluster {
     pub(crate) async fn stop(&mut self, node: u64) {
         kill_process(Pid::from_child(&self.processes[&node]), Signal::TERM).unwrap();
         let mut exit_status = None;
-        eventually("a node ends", async || {
+        eventually("a node exits", async || {
             exit_status = self.processes.get_mut(&node).unwrap().try_wait().unwrap();
             exit_status.is_some()
         })
@@ -295,7 +295,7 @@ impl Cluster {
         setup(&home, &RegisterNodeRequest { node: Some(registered), ..Default::default() }).await;
         self.start(node);
         let address = format!("https://{}", address_of("grpc"));
-        eventually("the new node has what the others have", async || {
+        eventually("the new node has caught up", async || {
             let Some(joined) = self.profile.connect_to(&address).await else { return false };
             let mut states = Vec::new();
             for client in [&joined, &home] {
@@ -364,7 +364,7 @@ pub(crate) async fn until<T>(description: &str, mut probe: impl AsyncFnMut() -> 
 /// Sends a request that must succeed, retrying retryable errors under one request ID.
 ///
 /// Returns once the receiving node has applied the change, even if it is not the leader.
-pub(crate) async fn setup<O: Operation>(client: &Client, request: &O) -> O::Answer {
+pub(crate) async fn setup<O: Operation>(client: &Client, request: &O) -> O::Response {
     let retries = Retries {
         max_attempts: u32::MAX,
         max_backoff: POLL_INTERVAL,
@@ -397,12 +397,12 @@ pub(crate) async fn retry<T>(
 /// Returns the error with which a node rejects a request that it cannot serve by a short deadline.
 pub(crate) async fn rejection<O>(client: &Client, message: &O) -> Status
 where
-    O: Operation<Answer: 'static> + 'static,
+    O: Operation<Response: 'static> + 'static,
 {
     until("the node rejects the request", async || {
         let mut request = client.sign(O::PATH, message.clone()).unwrap();
         request.set_timeout(REJECTION_DEADLINE);
-        let status = send::<_, O::Answer>(client, O::PATH, request).await.err();
+        let status = send::<_, O::Response>(client, O::PATH, request).await.err();
         let status = status.expect("the request should have been rejected");
         // On a slow machine the deadline can expire before the node's response arrives.
         status.get_details_error_info().is_some().then_some(status)
@@ -492,12 +492,12 @@ pub(crate) async fn put_policy(
 
 /// Returns an arbitrary valid authorization request.
 pub(crate) fn any_authorize_request() -> AuthorizeRequest {
-    let authorization = Question {
+    let authorization = AuthorizationRequest {
         action: "s3:ListAllMyBuckets".to_owned(),
         resource: "*".to_owned(),
-        ..Question::default()
+        ..AuthorizationRequest::default()
     };
-    AuthorizeRequest { question: Some(authorization), consistency: None }
+    AuthorizeRequest { request: Some(authorization), consistency: None }
 }
 
 /// Sends an authorization request.

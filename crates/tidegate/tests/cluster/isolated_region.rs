@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tidegate_client::{Client, Credentials, reason};
 use tidegate_proto::{
-    common::v1::Evidence,
+    common::v1::ConsistencyMetadata,
     iam::v1::{
         CreateAccessKeyRequest, CreateRoleRequest, ListUsersRequest, ListUsersResponse,
         PutRolePolicyRequest,
@@ -25,14 +25,17 @@ use crate::{
 
 const ASSUME_ROLE: &str = "/tidegate.sts.v1.StsService/AssumeRole";
 
-const TRUST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"arn:aws:iam::000000000001:root"},"Action":"sts:AssumeRole"}}"#;
-const ALLOW_ASSUME: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"sts:AssumeRole","Resource":"*"}}"#;
-const ALLOW_LIST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"iam:ListUsers","Resource":"*"}}"#;
+const TRUST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
+    "Principal":{"AWS":"arn:aws:iam::000000000001:root"},"Action":"sts:AssumeRole"}}"#;
+const ALLOW_ASSUME: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
+    "Action":"sts:AssumeRole","Resource":"*"}}"#;
+const ALLOW_LIST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
+    "Action":"iam:ListUsers","Resource":"*"}}"#;
 
 /// Allowance for clock drift between the test and a node, and for in-flight probes.
 const SLACK: Duration = Duration::from_secs(1);
 
-fn staleness_bound(metadata: Option<Evidence>) -> Duration {
+fn staleness_bound(metadata: Option<ConsistencyMetadata>) -> Duration {
     let Some(staleness_bound) = metadata.unwrap().staleness_bound else { return Duration::MAX };
     Duration::new(staleness_bound.seconds.unsigned_abs(), staleness_bound.nanos.unsigned_abs())
 }
@@ -57,9 +60,9 @@ async fn assume_and_read(ada: &Client) -> Result<[Duration; 2], Status> {
     });
     let read: ListUsersResponse = call(&session, LIST_USERS, ListUsersRequest::default()).await?;
     assert!(read.users.iter().any(|u| u.user_name == "ada"), "{read:?}");
-    let metadata = read.evidence.as_ref().unwrap();
+    let metadata = read.consistency_metadata.as_ref().unwrap();
     assert_eq!((metadata.region.as_str(), metadata.node.as_str()), (REMOTE, "n5"));
-    Ok([staleness_bound(assumed.evidence), staleness_bound(read.evidence)])
+    Ok([staleness_bound(assumed.consistency_metadata), staleness_bound(read.consistency_metadata)])
 }
 
 /// Creates a user that can assume the role `reader`, and returns its client for the remote node.
@@ -123,7 +126,7 @@ async fn serves_while_partitioned(duration: Duration) {
     let mut rounds = 0;
     loop {
         let before = partitioned_at.elapsed();
-        let bounds = assume_and_read(&ada).await.expect("a region that is alone goes on");
+        let bounds = assume_and_read(&ada).await.expect("an isolated region keeps serving");
         for staleness_bound in bounds {
             // The bound covers the partition, and grows no faster than time. Load breaks neither.
             assert!(staleness_bound + SLACK >= before, "{staleness_bound:?} after {before:?}");
@@ -139,14 +142,14 @@ async fn serves_while_partitioned(duration: Duration) {
         // Paces the load.
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
-    let metadata = assume(&ada).await.unwrap().evidence.unwrap();
+    let metadata = assume(&ada).await.unwrap().consistency_metadata.unwrap();
     assert_eq!((metadata.region.as_str(), metadata.node.as_str()), (REMOTE, "n5"));
     // Requests that need the home region fail with a specific reason.
     let error = rejection(&clients[&5], &user("never")).await;
     assert!(["NO_QUORUM", "UNKNOWN_OUTCOME"].contains(&reason(&error).0.as_str()), "{error:?}");
     let last = assume_and_read(&ada).await.unwrap()[1];
     println!(
-        "{rounds} rounds in {:?} alone; the last read's bound: {last:?}",
+        "{rounds} rounds in {:?} of isolation; the last read's bound: {last:?}",
         partitioned_at.elapsed()
     );
 

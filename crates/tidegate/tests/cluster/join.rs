@@ -16,9 +16,9 @@ fn create_token(cluster: &Cluster, node: &str, extra_args: &[&str]) -> Output {
 }
 
 /// Starts a node that must fail to join, and returns its stderr.
-fn failed_join_stderr(cluster: &Cluster, node: u64, create_token: &str) -> String {
+fn failed_join_stderr(cluster: &Cluster, node: u64, token: &str) -> String {
     let mut command = tidegate();
-    command.args(["node", "--config"]).arg(cluster.config(node)).args(["--join", create_token]);
+    command.args(["node", "--config"]).arg(cluster.config(node)).args(["--join", token]);
     let output = command.output().unwrap();
     assert!(!output.status.success());
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -47,7 +47,7 @@ async fn node_joins_with_single_use_token() {
     assert!(output.contains("create-join-token"), "{output}");
     let output = failed_join_stderr(&cluster, 7, secret);
     assert!(
-        output.contains("does not let this node join") && output.contains("ACCESS_DENIED"),
+        output.contains("failed to join the cluster") && output.contains("ACCESS_DENIED"),
         "{output}"
     );
 
@@ -58,7 +58,7 @@ async fn node_joins_with_single_use_token() {
         settings["listen"]["grpc"].as_str().unwrap().clone_into(&mut address);
     });
     let address = format!("https://{address}");
-    eventually("it has what the others have", async || {
+    eventually("the node has caught up", async || {
         let Some(joined) = cluster.profile.connect_to(&address).await else { return false };
         crate::harness::users(&joined, None).await.is_ok_and(|present| present.contains("ada"))
     })
@@ -70,9 +70,9 @@ async fn node_joins_with_single_use_token() {
     eventually("it serves again", async || cluster.profile.connect_to(&address).await.is_some())
         .await;
     let mut command = tidegate();
-    command.args(["node", "--relearn", "--config"]).arg(cluster.config(7));
+    command.args(["node", "--resync", "--config"]).arg(cluster.config(7));
     let output = command.output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stderr).contains("needs `peers`"), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("requires `peers`"), "{output:?}");
 
     // The token cannot be reused to replace the node that joined.
     let data = cluster.path().join("elsewhere");
@@ -82,6 +82,6 @@ async fn node_joins_with_single_use_token() {
         listen.insert("peer".to_owned(), toml::Value::String("127.0.0.1:1".to_owned()));
     });
     let output = failed_join_stderr(&cluster, 6, secret);
-    assert!(output.contains("n6 is a member already"), "{output}");
+    assert!(output.contains("n6 is already a member"), "{output}");
     cluster.wait_converged(&NODES).await;
 }

@@ -81,9 +81,11 @@ async fn transfers_leadership_and_avoids_drained_nodes() {
     let cluster = Cluster::running().await;
     let client = cluster.client(4).await;
     let message = |id, groups: &[u32]| TransferLeaderRequest { id, groups: groups.to_vec() };
-    for (id, groups, needle) in
-        [(5, &[][..], "no group"), (4, &[0], "does not vote"), (1, &[77], "g77")]
-    {
+    for (id, groups, needle) in [
+        (5, &[][..], "not a voter of any Raft group"),
+        (4, &[0], "is not a voter of g0"),
+        (1, &[77], "g77"),
+    ] {
         let error: Result<TransferLeaderResponse, _> =
             call(&client, TRANSFER, message(id, groups)).await;
         let error = error.unwrap_err();
@@ -107,13 +109,14 @@ async fn transfers_leadership_and_avoids_drained_nodes() {
     .await;
     let third = cluster.client(3).await;
     assert!(members(&third).await.contains(&(3, "DRAINING".to_owned())));
-    eventually("it goes on serving who comes", async || create(&third, "late").await.is_ok()).await;
-    eventually("the others are drained but for one", async || {
-        drain(&client, 2, false).await.is_ok()
+    eventually("the drained node still serves requests", async || {
+        create(&third, "late").await.is_ok()
     })
     .await;
+    eventually("all voters but one are drained", async || drain(&client, 2, false).await.is_ok())
+        .await;
     let error = drain(&client, 1, false).await.unwrap_err();
-    assert!(error.message().contains("would be left"), "{}", error.message());
+    assert!(error.message().contains("no active voter left"), "{}", error.message());
     drain(&client, 3, true).await.unwrap();
     let result = async || {
         let message = message(3, &[0]);
@@ -132,7 +135,7 @@ async fn decommissioned_voter_is_replaced() {
     let retire =
         |id, replacement| RetireNodeRequest { id, replacement, ..RetireNodeRequest::default() };
     for (id, replacement, needle) in
-        [(3, 0, "in its place"), (3, 4, "home region"), (5, 6, "nobody")]
+        [(3, 0, "Specify a replacement"), (3, 4, "home region"), (5, 6, "needs no replacement")]
     {
         let error: Result<RetireNodeResponse, _> =
             call(&home, RETIRE, retire(id, replacement)).await;
@@ -142,19 +145,20 @@ async fn decommissioned_voter_is_replaced() {
     let third = cluster.client(3).await;
     create_user(&third, "before").await;
     setup(&home, &retire(3, 6)).await;
-    eventually("it is out", async || !has_member(&home, 3).await).await;
+    eventually("n3 is removed", async || !has_member(&home, 3).await).await;
     let described = setup(&home, &DescribeClusterRequest {}).await;
     for group in described.groups {
         assert_eq!((group.voters, group.leaving.len()), (vec![1, 2, 6], 0));
     }
-    eventually("it refuses whoever asks", async || {
-        users(&third, None).await.is_err_and(|e| e.message().contains("leaves the cluster"))
+    eventually("n3 rejects requests", async || {
+        users(&third, None).await.is_err_and(|e| e.message().contains("is leaving the cluster"))
     })
     .await;
     cluster.kill_nine(3);
-    eventually("the others write", async || create(&home, "after").await.is_ok()).await;
+    eventually("the remaining nodes accept writes", async || create(&home, "after").await.is_ok())
+        .await;
     let sixth = cluster.client_at(&joined).await;
-    eventually("the new voter has all", async || {
+    eventually("the new voter has all users", async || {
         let present = users(&sixth, None).await.unwrap_or_default();
         present.contains("after") && present.contains("before")
     })
@@ -172,7 +176,7 @@ async fn evicted_node_hands_off_local_records_and_resyncs() {
     }
     cluster.wait_converged(&NODES).await;
     let error = evict(&home, 2).await.unwrap_err();
-    assert!(error.message().contains("out of its groups"), "{}", error.message());
+    assert!(error.message().contains("from its Raft groups first"), "{}", error.message());
 
     // While partitioned, n5 accepts a quarantine that no other node has, and misses a deletion.
     partition(&cluster).await;
@@ -193,12 +197,12 @@ async fn evicted_node_hands_off_local_records_and_resyncs() {
     let delete = DeleteUserRequest { user_name: "bob".to_owned(), ..DeleteUserRequest::default() };
     setup(&home, &delete).await;
     evict(&home, ISOLATED_NODE).await.unwrap();
-    eventually("nobody knows it", async || !has_member(&home, ISOLATED_NODE).await).await;
-    assert!(users(&isolated, None).await.unwrap().contains("bob"), "it knows of nothing");
+    eventually("n5 is removed", async || !has_member(&home, ISOLATED_NODE).await).await;
+    assert!(users(&isolated, None).await.unwrap().contains("bob"), "n5 has not seen the deletion");
 
     heal(&cluster).await;
-    eventually("it is back", async || has_member(&home, ISOLATED_NODE).await).await;
-    eventually("what it alone had is everywhere", async || {
+    eventually("n5 has rejoined", async || has_member(&home, ISOLATED_NODE).await).await;
+    eventually("n5's quarantine is on every node", async || {
         for node in NODES {
             let Some(client) = cluster.profile.connect(node).await else { return false };
             let listed: Result<ListQuarantinesResponse, _> =
@@ -213,14 +217,14 @@ async fn evicted_node_hands_off_local_records_and_resyncs() {
     })
     .await;
     let log = std::fs::read_to_string(cluster.log(ISOLATED_NODE)).unwrap();
-    for needle in ["was evicted while it was away", "begins anew"] {
-        assert!(log.contains(needle), "its log does not say `{needle}`");
+    for needle in ["was evicted while offline", "wiping this node's store to resync"] {
+        assert!(log.contains(needle), "the log does not contain `{needle}`");
     }
     cluster.wait_converged(&NODES).await;
     let present = users(&cluster.client(ISOLATED_NODE).await, None).await.unwrap();
     assert!(
         present.contains("ada") && !present.contains("bob"),
-        "what was deleted is back: {present:?}"
+        "a deleted user reappeared: {present:?}"
     );
 
     // A node that is evicted while down finds out at startup.
@@ -228,7 +232,7 @@ async fn evicted_node_hands_off_local_records_and_resyncs() {
     evict(&home, ISOLATED_NODE).await.unwrap();
     create_user(&home, "cleo").await;
     cluster.start(ISOLATED_NODE);
-    eventually("it is back", async || has_member(&home, ISOLATED_NODE).await).await;
+    eventually("n5 has rejoined", async || has_member(&home, ISOLATED_NODE).await).await;
     cluster.wait_converged(&NODES).await;
     assert!(users(&cluster.client(ISOLATED_NODE).await, None).await.unwrap().contains("cleo"));
     for node in NODES {

@@ -29,8 +29,8 @@ const COPY_OFFSET: u64 = 10;
 
 #[derive(Clone, Copy, Debug)]
 enum Mistake {
-    Replaced,
-    Old,
+    DiskReplaced,
+    RolledBack,
     Swapped,
     WrongKey,
     Full,
@@ -38,8 +38,13 @@ enum Mistake {
     Drill,
 }
 
-const OPERATOR_MISTAKES: [Mistake; 5] =
-    [Mistake::Replaced, Mistake::Old, Mistake::Swapped, Mistake::WrongKey, Mistake::Drill];
+const OPERATOR_MISTAKES: [Mistake; 5] = [
+    Mistake::DiskReplaced,
+    Mistake::RolledBack,
+    Mistake::Swapped,
+    Mistake::WrongKey,
+    Mistake::Drill,
+];
 /// These need a loop device.
 const DISK_FAULTS: [Mistake; 2] = [Mistake::Full, Mistake::ReadOnly];
 
@@ -89,8 +94,12 @@ async fn drill(cluster: &mut Cluster) {
         cluster.start(COPY_OFFSET + node);
     }
     for node in NODES {
-        assert_exits_with(cluster, COPY_OFFSET + node, &format!("another node runs as n{node}"))
-            .await;
+        assert_exits_with(
+            cluster,
+            COPY_OFFSET + node,
+            &format!("another node is already running as n{node}"),
+        )
+        .await;
     }
 }
 
@@ -132,24 +141,30 @@ async fn apply_mistake(cluster: &mut Cluster, mistake: Mistake, node: u64) {
     let old = |node| cluster.path().join(format!("old{node}"));
     let (own, other) = (old(node), old(node % 3 + 1));
     match mistake {
-        Mistake::Replaced => replace_disk(cluster, node),
-        Mistake::Old => copy_dir(&own, &data_dir(cluster, node)),
+        Mistake::DiskReplaced => replace_disk(cluster, node),
+        Mistake::RolledBack => copy_dir(&own, &data_dir(cluster, node)),
         Mistake::Swapped => {
-            assert_start_fails(cluster, node, "data", &other, &format!("and this node is n{node}"))
+            assert_start_fails(cluster, node, "data", &other, &format!("but this node is n{node}"))
                 .await;
         }
         Mistake::WrongKey => {
             let key = cluster.path().join("other.key");
             fs::write(&key, "5a".repeat(32)).unwrap();
-            assert_start_fails(cluster, node, "cluster_key", &key, "was written with another one")
-                .await;
+            assert_start_fails(
+                cluster,
+                node,
+                "cluster_key",
+                &key,
+                "was written with a different key",
+            )
+            .await;
             replace_disk(cluster, node);
             assert_start_fails(
                 cluster,
                 node,
                 "cluster_key",
                 &key,
-                "the other nodes have another one",
+                "the other nodes use a different cluster key",
             )
             .await;
         }
@@ -188,8 +203,10 @@ async fn apply_all(mut mistakes: Vec<Mistake>, default_seed: u64) {
     let acknowledged = load.await.unwrap();
     assert!(acknowledged.len() > mistakes.len(), "there was no load");
     for node in NODES {
-        eventually("every write is there", async || has_users(&cluster, node, &acknowledged).await)
-            .await;
+        eventually("the node has every write", async || {
+            has_users(&cluster, node, &acknowledged).await
+        })
+        .await;
     }
     cluster.wait_converged(&NODES).await;
 }

@@ -24,7 +24,8 @@ use crate::harness::{
     setup,
 };
 
-const ALLOW: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":["s3:*","tidegate:*"],"Resource":"*"}}"#;
+const ALLOW: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":["s3:*",
+    "tidegate:*"],"Resource":"*"}}"#;
 const DENY: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Action":"s3:*","Resource":"*"}}"#;
 const STREAM: &str = "/tidegate.decision.v1.DecisionService/AuthorizeStream";
@@ -33,18 +34,18 @@ pub(crate) const REMOTE: &str = "ap-southeast-2";
 
 fn request_for_user(user: &str, mode: Option<Mode>) -> AuthorizeRequest {
     let mut message = any_authorize_request();
-    if let Some(question) = &mut message.question {
-        question.principal = format!("arn:aws:iam::000000000001:user/{user}");
+    if let Some(inner) = &mut message.request {
+        inner.principal = format!("arn:aws:iam::000000000001:user/{user}");
     }
     AuthorizeRequest { consistency: mode.map(|mode| Consistency { mode: Some(mode) }), ..message }
 }
 
 fn effect(response: &AuthorizeResponse) -> Effect {
-    response.answer.as_ref().unwrap().effect()
+    response.decision.as_ref().unwrap().effect()
 }
 
 fn staleness(response: &AuthorizeResponse) -> Duration {
-    let bound = response.evidence.as_ref().unwrap().staleness_bound.unwrap();
+    let bound = response.consistency_metadata.as_ref().unwrap().staleness_bound.unwrap();
     Duration::new(bound.seconds.unsigned_abs(), bound.nanos.unsigned_abs())
 }
 
@@ -84,15 +85,12 @@ async fn partitioned_replica_reports_staleness_and_catches_up() {
     let (home, replica) = (&clients[&1], &clients[&5]);
     create_user(home, "ada").await;
     set_policy(home, "ada", ALLOW).await;
-    eventually(
-        "the grant has arrived, and the replica knows how old its view may be",
-        async || {
-            authorize(replica, request_for_user("ada", None)).await.is_ok_and(|a| {
-                let bound = a.evidence.as_ref().and_then(|e| e.staleness_bound);
-                effect(&a) == Effect::Allow && bound.is_some()
-            })
-        },
-    )
+    eventually("the grant has arrived and the replica has a staleness bound", async || {
+        authorize(replica, request_for_user("ada", None)).await.is_ok_and(|a| {
+            let bound = a.consistency_metadata.as_ref().and_then(|e| e.staleness_bound);
+            effect(&a) == Effect::Allow && bound.is_some()
+        })
+    })
     .await;
     set_partitioned(&clients, true).await;
     let revoked = set_policy(home, "ada", DENY).await.metadata.unwrap().token;
@@ -122,7 +120,7 @@ async fn partitioned_replica_reports_staleness_and_catches_up() {
     let error =
         authorize(replica, request_for_user("ada", Some(fresh(&revoked)))).await.unwrap_err();
     assert_eq!(reason(&error), ("NOT_YET_PROPAGATED".to_owned(), true));
-    assert!(error.message().contains(" of "), "how far it is: {}", error.message());
+    assert!(error.message().contains(" of "), "the message reports progress: {}", error.message());
     eventually("only the replica lacks the revocation", async || {
         let end =
             home.wait_for_propagation(&revoked, None, Duration::from_secs(1), drop).await.unwrap();
@@ -153,7 +151,7 @@ async fn joined_node_replicates_and_counts_for_propagation() {
     let joined = cluster.client_at(&address).await;
     let response = authorize(&joined, request_for_user("after", None)).await.unwrap();
     assert_eq!(effect(&response), Effect::ImplicitDeny);
-    assert_eq!(response.evidence.unwrap().node, "n6");
+    assert_eq!(response.consistency_metadata.unwrap().node, "n6");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -179,7 +177,7 @@ async fn streams_end_when_key_or_permission_is_revoked() {
     let (sender, receiver) = tokio::sync::mpsc::channel(1);
     let stream_request = |id| AuthorizeStreamRequest {
         correlation_id: id,
-        question: any_authorize_request().question,
+        request: any_authorize_request().request,
         ..AuthorizeStreamRequest::default()
     };
     let request =
@@ -191,7 +189,7 @@ async fn streams_end_when_key_or_permission_is_revoked() {
         .unwrap()
         .into_inner();
     let first = responses.message().await.unwrap().unwrap();
-    assert_eq!((first.correlation_id, first.answer.unwrap().effect()), (1, Effect::Allow));
+    assert_eq!((first.correlation_id, first.decision.unwrap().effect()), (1, Effect::Allow));
     let request = ada.sign(WATCH, WatchPropagationRequest {}).unwrap();
     let mut watch = PropagationServiceClient::new(ada.channel())
         .watch_propagation(request)
@@ -209,7 +207,7 @@ async fn streams_end_when_key_or_permission_is_revoked() {
     assert!(home.wait_for_propagation(&token, None, TIMEOUT, drop).await.unwrap().covered);
     // A caller without permissions can still check its own access, but gets no details.
     sender.send(stream_request(2)).await.unwrap();
-    let second = responses.message().await.unwrap().unwrap().answer.unwrap();
+    let second = responses.message().await.unwrap().unwrap().decision.unwrap();
     assert_eq!((second.effect(), second.policy_type.as_str()), (Effect::ImplicitDeny, ""));
     // An idle watch ends too.
     let ended = loop {

@@ -16,7 +16,7 @@ use tidegate_proto::{
     cluster::v1::{Node, RegisterNodeRequest, RemoveNodeRequest},
     peer::v1::{
         ForwardRequest, RaftRequest, ReadIndexRequest, peer_service_client::PeerServiceClient,
-        raft_response::Result as Answer,
+        raft_response::Result as RaftResult,
     },
 };
 use tokio_rustls::{
@@ -83,7 +83,7 @@ fn forged() -> ForwardRequest {
     let caller = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
     let command = Command::ActivateAccount(ActivateAccount { account: 1 });
     let envelope = Envelope { caller: Some(caller), command: Some(command), ..Envelope::default() };
-    ForwardRequest { group: 0, envelope: envelope.encode_to_vec().into(), patience_ms: 5_000 }
+    ForwardRequest { group: 0, envelope: envelope.encode_to_vec().into(), timeout_ms: 5_000 }
 }
 
 /// Builds an evicted node's request to be readmitted.
@@ -91,7 +91,7 @@ fn readmission() -> ForwardRequest {
     let caller = CallerRef { kind: caller_kind::NODE, ..CallerRef::default() };
     let command = MembershipChange::Readmit(ReadmitNode { node: 99 }).into();
     let envelope = Envelope { caller: Some(caller), command: Some(command), ..Envelope::default() };
-    ForwardRequest { group: 0, envelope: envelope.encode_to_vec().into(), patience_ms: 5_000 }
+    ForwardRequest { group: 0, envelope: envelope.encode_to_vec().into(), timeout_ms: 5_000 }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -109,7 +109,10 @@ async fn a_certificate_alone_is_not_enough() {
     let vote = RaftRequest { number: 1, group: 1, ..RaftRequest::default() };
     let mut responses = replica.raft(tokio_stream::iter([vote])).await.unwrap().into_inner();
     let response = responses.message().await.unwrap().unwrap().result.unwrap();
-    assert_eq!(response, Answer::Refusal("only voters of a group speak in it".to_owned()));
+    assert_eq!(
+        response,
+        RaftResult::Rejection("only a Raft group's voters may send it Raft messages".to_owned())
+    );
     // n2 is a directory voter, so it may send system commands, which are then validated.
     as_node(&cluster, 2, 1).await.forward(forged()).await.unwrap();
 
@@ -128,13 +131,13 @@ async fn a_certificate_alone_is_not_enough() {
     );
     let message = RegisterNodeRequest { request_id: "join".to_owned(), node: Some(node) };
     setup(&home, &message).await;
-    eventually("who is registered is a peer", async || {
+    eventually("a registered node is accepted as a peer", async || {
         outsider.clone().read_index(request.clone()).await.is_ok()
     })
     .await;
     let message = RemoveNodeRequest { request_id: "leave".to_owned(), id: 6 };
     setup(&home, &message).await;
-    eventually("who was removed is none any more", async || {
+    eventually("a removed node is rejected", async || {
         outsider
             .clone()
             .read_index(request.clone())
@@ -227,7 +230,7 @@ mod release {
             let started = Instant::now();
             cluster.wait_ready(2).await;
             let client = cluster.client(2).await;
-            eventually("it writes", async || create(&client, name).await.is_ok()).await;
+            eventually("a write succeeds", async || create(&client, name).await.is_ok()).await;
             started.elapsed()
         };
         // A node whose peers remember a recent run waits 1.5 s to see if that run continues. Both
@@ -241,10 +244,10 @@ mod release {
         let _idle: Vec<_> = ports.iter().map(|port| flood(port, 3 * MAX_CONNECTIONS)).collect();
         tokio::time::sleep(Duration::from_millis(100)).await;
         let flooded = time_restart("bob").await;
-        println!("it writes again after {flooded:.2?}, and after {baseline:.2?} in peace");
+        println!("writes resume after {flooded:.2?} under the flood and {baseline:.2?} without it");
         assert!(
             flooded < baseline + Duration::from_secs(2),
-            "{flooded:?}, and {baseline:?} in peace"
+            "{flooded:?} under the flood, {baseline:?} without it"
         );
     }
 }

@@ -38,9 +38,9 @@ struct Machine {
 /// The state of the store after a power cut.
 #[derive(Debug, PartialEq)]
 enum CutOutcome {
-    Whole,
+    Intact,
     Missing(usize),
-    DoesNotOpen,
+    FailsToOpen,
 }
 
 impl Machine {
@@ -51,7 +51,7 @@ impl Machine {
         disk::make_image(&outer_fs.path.join("disk.img"), 384 * MIB).unwrap();
         cluster.configure(1, |settings| {
             settings.remove("peers");
-            let bootstrap = settings["founding"].as_table_mut().unwrap();
+            let bootstrap = settings["bootstrap"].as_table_mut().unwrap();
             bootstrap.insert("voters".to_owned(), Value::Array(vec![Value::Integer(1)]));
             bootstrap.insert("groups".to_owned(), Value::Integer(1));
             let store = settings["store"].as_table_mut().unwrap();
@@ -64,7 +64,8 @@ impl Machine {
     fn start(&mut self, mount_point: &Path) {
         let data = mount_point.join("store").to_str().unwrap().to_owned();
         // Keep the audit log on another disk, so that its fsyncs do not flush the store.
-        let audit_config = format!("folder = '{}'", self.cluster.path().join("trail").display());
+        let audit_config =
+            format!("directory = '{}'", self.cluster.path().join("audit-log").display());
         self.cluster.configure(1, |settings| {
             if !self.fsync {
                 settings.insert("audit".to_owned(), Value::Table(audit_config.parse().unwrap()));
@@ -101,11 +102,11 @@ impl Machine {
         let crash_image = self.cluster.path().join("elsewhere.img");
         let mounted =
             disk::mount(&crash_image, &self.cluster.path().join("elsewhere"), MOUNT_OPTIONS);
-        let Ok(mounted) = mounted else { return CutOutcome::DoesNotOpen };
+        let Ok(mounted) = mounted else { return CutOutcome::FailsToOpen };
         let _old = fs::remove_file(self.cluster.log(1));
         self.start(&mounted.path);
         if !self.cluster.wait_ready_or_exit(1).await {
-            return CutOutcome::DoesNotOpen;
+            return CutOutcome::FailsToOpen;
         }
         // A strong read waits until the voter has become leader and replayed its log.
         let present = users_strong(&self.cluster.client(1).await).await;
@@ -115,16 +116,17 @@ impl Machine {
         }
         self.cluster.kill_nine(1);
         let log = fs::read_to_string(self.cluster.log(1)).unwrap();
-        assert!(!log.contains("\"level\":\"ERROR\""), "the store did not open clean: {log}");
+        assert!(!log.contains("\"level\":\"ERROR\""), "the store did not open cleanly: {log}");
         drop(mounted);
         let missing = acknowledged.difference(&present).count();
         println!(
-            "round {round}: {} acknowledged before the copy, {later} of this round when it ended, {} there, {missing} missing",
+            "round {round}: {} acknowledged before the copy, {later} of this round when it \
+             ended, {} there, {missing} missing",
             acknowledged.len(),
             present.len()
         );
         disk::copy(&crash_image, &image);
-        if missing == 0 { CutOutcome::Whole } else { CutOutcome::Missing(missing) }
+        if missing == 0 { CutOutcome::Intact } else { CutOutcome::Missing(missing) }
     }
 }
 
@@ -135,7 +137,7 @@ async fn survives_power_cuts(rounds: usize, flood_writers: usize) {
     for round in 0..rounds {
         assert_eq!(
             machine.cut_power(round, &mut acknowledged).await,
-            CutOutcome::Whole,
+            CutOutcome::Intact,
             "round {round}"
         );
     }
@@ -163,7 +165,7 @@ mod privileged {
         for round in 0..ROUNDS {
             let outcome = machine.cut_power(round, &mut acknowledged).await;
             println!("round {round} without fsync: {outcome:?}");
-            if outcome != CutOutcome::Whole {
+            if outcome != CutOutcome::Intact {
                 return;
             }
         }

@@ -13,7 +13,7 @@ use tidegate_proto::{
     iam::v1::{CreateAccessKeyRequest, CreateRoleRequest, ListAccessKeysRequest},
     region::v1::{
         LiftQuarantineRequest, LiftQuarantineResponse, ListQuarantinesRequest, Quarantine,
-        QuarantineRequest, Target, VoidSessionsRequest, target::Target as Whom,
+        QuarantineRequest, RevokeSessionsBeforeRequest, Target, target::Target as Whom,
     },
     sts::v1::{
         AssumeRoleRequest, AssumeRoleResponse, GetCallerIdentityRequest, GetCallerIdentityResponse,
@@ -110,7 +110,7 @@ pub(crate) async fn drain_receipts(
             QuarantineEvent::Finished(end) => return (acknowledged, end),
         }
     }
-    unreachable!("a receipt ends with a word")
+    unreachable!("receipts end with a final result")
 }
 
 async fn quarantines(client: &Client) -> Vec<Quarantine> {
@@ -133,7 +133,7 @@ async fn lift(client: &Client, ids: &[&str]) -> Result<LiftQuarantineResponse, S
 async fn wait_for_reason(cluster: &Cluster, callers: &[&Credentials], expected_reason: &str) {
     for node in NODES {
         for credentials in callers {
-            eventually("it is so everywhere", async || {
+            eventually("every node returns the expected reason", async || {
                 rejection_reason(cluster, node, credentials).await == expected_reason
             })
             .await;
@@ -186,8 +186,8 @@ async fn quarantine_applies_on_partitioned_node_and_spreads_after_heal() {
     assert_eq!(rejection_reason(&cluster, ISOLATED_NODE, &bob).await, "");
     assert_eq!(rejection_reason(&cluster, 1, &ada).await, "");
     let mut authorization = any_authorize_request();
-    authorization.question.as_mut().unwrap().principal = ADA.to_owned();
-    let response = authorize(&isolated, authorization.clone()).await.unwrap().answer.unwrap();
+    authorization.request.as_mut().unwrap().principal = ADA.to_owned();
+    let response = authorize(&isolated, authorization.clone()).await.unwrap().decision.unwrap();
     assert_eq!(response.effect(), Effect::ExplicitDeny);
     assert_eq!(response.quarantine.unwrap().quarantine_id, issued.quarantine_id);
     assert!(response.message.contains(&issued.quarantine_id), "{}", response.message);
@@ -213,7 +213,7 @@ async fn quarantine_applies_on_partitioned_node_and_spreads_after_heal() {
     println!("everywhere {:?} after healing, all calls included", healed.elapsed());
 
     // The home region has committed it through Raft, and the target cannot lift it.
-    eventually("its home has imported both", async || {
+    eventually("the home region has imported both", async || {
         let all = quarantines(&root).await;
         all.len() == 2 && all.iter().all(|q| q.imported)
     })
@@ -234,7 +234,8 @@ async fn quarantine_applies_on_partitioned_node_and_spreads_after_heal() {
 pub(crate) async fn with_role(cluster: &Cluster, root: &Client) -> Credentials {
     let ada = user_with_key(root, "ada").await;
     let trust = format!(
-        r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Principal":{{"AWS":"{ADA}"}},"Action":"sts:AssumeRole"}}}}"#
+        r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Principal":{{"AWS":"{ADA}"}},
+            "Action":"sts:AssumeRole"}}}}"#
     );
     let message = CreateRoleRequest {
         role_name: "worker".to_owned(),
@@ -291,9 +292,9 @@ async fn receipt_lists_all_nodes_and_quarantine_covers_sessions() {
     }
 
     // Revoking sessions invalidates the second one, but not sessions issued afterward.
-    let message = VoidSessionsRequest { role_arn: ROLE.to_owned(), issued_before: None };
+    let message = RevokeSessionsBeforeRequest { role_arn: ROLE.to_owned(), issued_before: None };
     setup(&root, &message).await;
-    wait_for_reason(&cluster, &[&second], "SESSION_VOID").await;
+    wait_for_reason(&cluster, &[&second], "SESSION_REVOKED").await;
     let third = assume(&as_ada, "third").await.unwrap();
     wait_until_accepted(&cluster, &third).await;
 
@@ -346,7 +347,7 @@ async fn rejects_invalid_quarantines_and_deduplicates_retries() {
     let endless = QuarantineRequest { duration: None, ..quarantine_request(user_target("bob")) };
     assert!(error(&root, endless).await.contains("VALIDATION_ERROR"));
     assert!(
-        error(&root, quarantine_request(user_target("nobody"))).await.contains("NO_SUCH_ENTITY")
+        error(&root, quarantine_request(user_target("missing"))).await.contains("NO_SUCH_ENTITY")
     );
 
     // Repeating a request yields the same quarantine, even on another node.
@@ -393,20 +394,20 @@ async fn rolled_back_node_uses_new_incarnation() {
     copy_dir(&old, &data);
     cluster.start(ISOLATED_NODE);
     cluster.wait_ready(ISOLATED_NODE).await;
-    eventually("what it forgot comes back from its peers", async || {
+    eventually("peers restore the lost quarantine", async || {
         rejection_reason(&cluster, ISOLATED_NODE, &ada).await == "QUARANTINED"
     })
     .await;
-    eventually("it says so", async || {
+    eventually("the node logs the new incarnation", async || {
         let log = std::fs::read_to_string(cluster.log(ISOLATED_NODE)).unwrap();
-        log.contains("goes on under a fresh incarnation")
+        log.contains("continuing under a new incarnation")
     })
     .await;
     // New records use the new incarnation, so they reach every node.
     let isolated = cluster.client(ISOLATED_NODE).await;
     let _issued = add_quarantine(&isolated, Whom::AccessKeyId(bob.access_key_id.clone())).await;
     for node in NODES {
-        eventually("it decides everywhere", async || {
+        eventually("every node enforces it", async || {
             rejection_reason(&cluster, node, &bob).await == "QUARANTINED"
         })
         .await;

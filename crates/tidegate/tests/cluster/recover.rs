@@ -140,7 +140,7 @@ async fn recover_from_one_voter() -> usize {
     };
     let request = QuarantineRequest {
         target: Some(target),
-        reason: "in need".to_owned(),
+        reason: "incident response".to_owned(),
         duration: Some(prost_types::Duration { seconds: 3_600, nanos: 0 }),
         ..QuarantineRequest::default()
     };
@@ -154,11 +154,11 @@ async fn recover_from_one_voter() -> usize {
     // Without `--yes`, the command only prints the plan.
     let (succeeded, plan, stderr) = recover(&cluster, 4, "3", &[]);
     assert!(succeeded, "{stderr}");
-    assert_eq!(plan["done"], false);
+    assert_eq!(plan["executed"], false);
     assert_eq!(plan["lost"], serde_json::json!([1, 2]));
     assert_eq!(plan["groups"].as_array().unwrap().len(), 5);
     let (done, _, stderr) = recover(&cluster, 4, "4,5", &["--yes"]);
-    assert!(!done && stderr.contains("three, five or seven"), "{stderr}");
+    assert!(!done && stderr.contains("1, 3, 5 or 7"), "{stderr}");
     rejection(&client, &user("still-in-vain")).await;
     let mut surviving = BTreeSet::new();
     for node in [3, 4, 5] {
@@ -166,9 +166,10 @@ async fn recover_from_one_voter() -> usize {
     }
 
     let response = recover_until_done(&cluster, 4, "3").await;
-    assert_eq!(response["done"], true);
-    eventually("the survivor votes alone", async || has_voters(&cluster, 4, &[3]).await).await;
-    eventually("writes go on", async || create(&client, "after").await.is_ok()).await;
+    assert_eq!(response["executed"], true);
+    eventually("the survivor is the only voter", async || has_voters(&cluster, 4, &[3]).await)
+        .await;
+    eventually("writes succeed", async || create(&client, "after").await.is_ok()).await;
     cluster.wait_converged(&[3, 4, 5]).await;
     let present = users(&client, None).await.unwrap();
     let mut lost = 0;
@@ -177,9 +178,10 @@ async fn recover_from_one_voter() -> usize {
         let mut request = any_authorize_request();
         request.consistency = Some(Consistency { mode: Some(mode) });
         match authorize(&client, request).await {
-            Ok(_) => {
-                assert!(present.contains(name), "{name} was acknowledged and held, and is gone");
-            }
+            Ok(_) => assert!(
+                present.contains(name),
+                "{name}'s token is accepted, but the user is missing"
+            ),
             Err(status) => {
                 assert_eq!(reason(&status), "POSITION_DROPPED", "{status:?}");
                 lost += 1;
@@ -194,7 +196,7 @@ async fn recover_from_one_voter() -> usize {
         cluster.start(node);
         cluster.wait_ready(node).await;
     }
-    eventually("writes go on", async || {
+    eventually("writes succeed", async || {
         create(&cluster.client(4).await, "after-a-restart").await.is_ok()
     })
     .await;
@@ -239,9 +241,9 @@ async fn recovers_in_other_region_and_rejects_dropped_tokens() {
     assert!(succeeded && plan["lost"] == serde_json::json!([1, 2, 3]), "{plan} {stderr}");
     assert!(plan["groups"][0]["source"] == "gossip", "{plan}");
     let response = recover_until_done(&cluster, 4, "4,6,7").await;
-    assert_eq!(response["done"], true);
+    assert_eq!(response["executed"], true);
     eventually("the others vote", async || has_voters(&cluster, 4, &[4, 6, 7]).await).await;
-    eventually("writes go on", async || create(&client, "after").await.is_ok()).await;
+    eventually("writes succeed", async || create(&client, "after").await.is_ok()).await;
 
     let mode = Mode::AtLeastAsFresh(AtLeastAsFresh { tokens: vec![token] });
     let mut request = any_authorize_request();
@@ -260,7 +262,7 @@ async fn recovers_in_other_region_and_rejects_dropped_tokens() {
     // So does a returning former voter. It resyncs, even if it is stopped midway.
     for _ in 0..2 {
         cluster.start(1);
-        eventually("it is back", async || {
+        eventually("n1 has rejoined", async || {
             let Some(rejoined) = cluster.profile.connect(1).await else { return false };
             let present = users(&rejoined, None).await.unwrap_or_default();
             present.contains("after") && !present.contains("dropped")
@@ -270,8 +272,8 @@ async fn recovers_in_other_region_and_rejects_dropped_tokens() {
         cluster.kill_nine(1);
     }
     let log = std::fs::read_to_string(cluster.log(1)).unwrap();
-    assert!(log.contains("was evicted while it was away"), "it was told: {log}");
-    assert!(has_voters(&cluster, 4, &[4, 6, 7]).await, "it votes in nothing");
+    assert!(log.contains("was evicted while offline"), "n1 was notified of its eviction: {log}");
+    assert!(has_voters(&cluster, 4, &[4, 6, 7]).await, "n1 is not a voter");
 }
 
 /// Such a voter has dropped its gossiped copy of the directory, including the current generation.
@@ -290,7 +292,7 @@ async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrive
     cluster.environment.push(("TIDEGATE_LOG".to_owned(), filter.to_owned()));
     cluster.start(1);
     let sixth = cluster.join_via(3, 6, "eu-central-1").await;
-    eventually("it is back", async || {
+    eventually("n1 has rejoined", async || {
         has_voters_at(&cluster, cluster.profile.address(1), &[3]).await
     })
     .await;
@@ -309,7 +311,7 @@ async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrive
     let drops = |cluster: &Cluster, node| {
         let log = std::fs::read_to_string(cluster.log(node)).unwrap();
         log.lines()
-            .filter(|l| l.contains("made anew from its log") && l.contains(r#""g0""#))
+            .filter(|l| l.contains("rebuilding gossiped Raft group") && l.contains(r#""g0""#))
             .count()
     };
     for node in [1, 6] {
@@ -323,16 +325,27 @@ async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrive
         eventually("all three vote", async || has_voters_at(&cluster, address, &[1, 3, 6]).await)
             .await;
     }
-    assert!(drops(&cluster, 1) > 1 && drops(&cluster, 6) > 1, "gossip brought it again");
+    assert!(
+        drops(&cluster, 1) > 1 && drops(&cluster, 6) > 1,
+        "gossip delivered the directory again"
+    );
     cluster.kill_nine(3);
     let client = cluster.client(1).await;
-    eventually("the two write", async || create(&client, "after").await.is_ok()).await;
+    eventually("the remaining two voters accept writes", async || {
+        create(&client, "after").await.is_ok()
+    })
+    .await;
 }
 
 /// The key pair from RFC 8410, sections 10.1 and 10.3, and an unrelated private key.
-const PUBLIC: &str = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----\n";
-const PRIVATE: &str = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\n-----END PRIVATE KEY-----\n";
-const OTHER: &str = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB\n-----END PRIVATE KEY-----\n";
+const PUBLIC: &str = "-----BEGIN PUBLIC KEY-----\n\
+     MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----\n";
+const PRIVATE: &str = "-----BEGIN PRIVATE KEY-----\n\
+     MC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\n-----END PRIVATE \
+     KEY-----\n";
+const OTHER: &str = "-----BEGIN PRIVATE KEY-----\n\
+     MC4CAQAwBQYDK2VwBCIEIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB\n-----END PRIVATE \
+     KEY-----\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
@@ -368,17 +381,25 @@ async fn recovery_requires_valid_signature() {
 
     // The compromised node also reports that no signature is needed.
     let (succeeded, plan, stderr) = recover(&cluster, 4, "3", &[]);
-    assert!(succeeded && plan["needs_order"] == false, "{plan} {stderr}");
+    assert!(succeeded && plan["requires_signed_plan"] == false, "{plan} {stderr}");
     let (succeeded, plan, stderr) = recover(&cluster, 5, "3", &[]);
-    assert!(succeeded && plan["needs_order"] == true, "{plan} {stderr}");
+    assert!(succeeded && plan["requires_signed_plan"] == true, "{plan} {stderr}");
     let key = |path: &'static str| cluster.path().join(path).display().to_string();
     let [private, other, public] = [key("private.pem"), key("other.pem"), key("public.pem")];
     let rejected: [(u64, &[&str], &str); 5] = [
-        (4, &["--yes"], "n3 refuses: it takes the steps of a recovery only with an order"),
-        (5, &["--yes"], "n5 refuses: it takes the steps of a recovery only with an order"),
-        (4, &["--yes", "--recovery-key", &other], "n3 refuses: the order is not signed by"),
-        (5, &["--yes", "--recovery-key", &other], "n5 refuses: the order is not signed by"),
-        (5, &["--yes", "--recovery-key", &public], "no private Ed25519 key"),
+        (4, &["--yes"], "n3 rejected the recovery step: recovery requires a plan signed"),
+        (5, &["--yes"], "n5 rejected the recovery: recovery requires a plan signed"),
+        (
+            4,
+            &["--yes", "--recovery-key", &other],
+            "n3 rejected the recovery step: the recovery plan is not signed by",
+        ),
+        (
+            5,
+            &["--yes", "--recovery-key", &other],
+            "n5 rejected the recovery: the recovery plan is not signed by",
+        ),
+        (5, &["--yes", "--recovery-key", &public], "not an Ed25519 private key"),
     ];
     for (node, extra_args, needle) in rejected {
         let (done, _, stderr) = recover(&cluster, node, "3", extra_args);
@@ -396,11 +417,12 @@ async fn recovery_requires_valid_signature() {
         if !done {
             eprintln!("not yet: {stderr}");
         }
-        done && response["done"] == true
+        done && response["executed"] == true
     })
     .await;
-    eventually("the survivor votes alone", async || has_voters(&cluster, 4, &[3]).await).await;
-    eventually("writes go on", async || create(&client, "after").await.is_ok()).await;
+    eventually("the survivor is the only voter", async || has_voters(&cluster, 4, &[3]).await)
+        .await;
+    eventually("writes succeed", async || create(&client, "after").await.is_ok()).await;
     let present = users(&cluster.client(3).await, None).await.unwrap();
     assert!(["before", "back", "after"].iter().all(|name| present.contains(*name)), "{present:?}");
 }
@@ -412,15 +434,15 @@ async fn production_cluster_requires_recovery_key() {
     for node in NODES {
         cluster.configure(node, |settings| {
             settings.remove("recovery_key");
-            if let Some(bootstrap) = settings.get_mut("founding") {
+            if let Some(bootstrap) = settings.get_mut("bootstrap") {
                 bootstrap["development"] = false.into();
             }
         });
         cluster.start(node);
     }
-    eventually("the first voter says what is missing", async || {
+    eventually("the first voter reports the missing key", async || {
         let log = std::fs::read_to_string(cluster.log(1)).unwrap();
-        log.contains("a new cluster needs a `recovery_key`")
+        log.contains("a new cluster requires `recovery_key`")
     })
     .await;
 }
@@ -443,7 +465,7 @@ async fn recovers_revoked_voters_group_with_lagging_node() {
         status.groups.iter().any(|group| group.group == 5 && group.published > 0)
     })
     .await;
-    run_cli(&["cluster", "distrust", "4", "--yes"]);
+    run_cli(&["cluster", "revoke-node", "4", "--yes"]);
     cluster.kill_nine(4);
     cluster.start(2);
     cluster.wait_ready(2).await;

@@ -1,5 +1,5 @@
 //! A node that was offline while all the directory voters that it knew were replaced rejoins only
-//! when started with `--relearn`.
+//! when started with `--resync`.
 
 use tidegate_proto::{
     cluster::v1::{
@@ -73,8 +73,8 @@ async fn resync_flag_recovers_node_that_knows_no_voter() {
     let mode = Some(Mode::AtLeastAsFresh(AtLeastAsFresh { tokens: vec![token] }));
     let read = ListUsersRequest { consistency: Some(Consistency { mode }), ..Default::default() };
     rejection(&cluster.client(OFFLINE_NODE).await, &read).await;
-    assert!(!has_new_user(&cluster).await, "it believes nobody whom it does not know");
+    assert!(!has_new_user(&cluster).await, "the node does not trust unknown voters");
     cluster.kill_nine(OFFLINE_NODE);
-    cluster.start_with(OFFLINE_NODE, &["--relearn"]);
-    eventually("it has what was written meanwhile", async || has_new_user(&cluster).await).await;
+    cluster.start_with(OFFLINE_NODE, &["--resync"]);
+    eventually("the node has caught up", async || has_new_user(&cluster).await).await;
 }

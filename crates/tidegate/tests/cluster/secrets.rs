@@ -29,7 +29,8 @@ use crate::{
 /// Hex bytes that are repeated to form the keys.
 const OLD: &str = "5e";
 const NEW: &str = "e5";
-const ALLOW_LIST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"iam:ListUsers","Resource":"*"}}"#;
+const ALLOW_LIST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
+    "Action":"iam:ListUsers","Resource":"*"}}"#;
 const VOTERS: [u64; 3] = [1, 2, 3];
 const REPLICA: u64 = 5;
 
@@ -53,7 +54,7 @@ async fn create_access_key(client: &Client, user: &str) -> Credentials {
 fn forged_request(cluster: &Cluster) -> ForwardRequest {
     let mut account = String::new();
     cluster.configure(1, |s| {
-        s["founding"]["operator_account"].as_str().unwrap().clone_into(&mut account);
+        s["bootstrap"]["operator_account"].as_str().unwrap().clone_into(&mut account);
     });
     let account = account.parse().unwrap();
     let caller = CallerRef {
@@ -70,7 +71,7 @@ fn forged_request(cluster: &Cluster) -> ForwardRequest {
         command: Some(Command::CreateUser(user)),
         ..Envelope::default()
     };
-    ForwardRequest { group: 1, envelope: envelope.encode_to_vec().into(), patience_ms: 5_000 }
+    ForwardRequest { group: 1, envelope: envelope.encode_to_vec().into(), timeout_ms: 5_000 }
 }
 
 /// Starts five nodes whose voters have a sealing key. Also returns the key file.
@@ -135,8 +136,10 @@ async fn rotates_sealing_key_without_downtime() {
         uses.len() == 1 && uses[0].0 == key && uses[0].1 >= 2
     };
     // The first secret was sealed at bootstrap, before any node had announced its keys.
-    eventually("all is under the first key, by its name", async || is_sealed_under(&old, 1).await)
-        .await;
+    eventually("all secrets are sealed under the first key", async || {
+        is_sealed_under(&old, 1).await
+    })
+    .await;
 
     // The new key is listed first, but is not used until every voter has it.
     let next = cluster.path().join("next.key");
@@ -169,7 +172,7 @@ async fn rotates_sealing_key_without_downtime() {
     cluster.start(3);
     cluster.wait_ready(3).await;
     for voter in VOTERS {
-        eventually("all is under the new key", async || {
+        eventually("all secrets are sealed under the new key", async || {
             let uses = sealing_status(&cluster, voter).await.1;
             uses.len() == 1 && uses[0].0 == new
         })
@@ -182,8 +185,7 @@ async fn rotates_sealing_key_without_downtime() {
     let replica = cluster.client(REPLICA).await;
     for endpoint in [&home, &replica] {
         let as_ada = endpoint.with_credentials(ada.clone());
-        eventually("ada's key is as good as before", async || users(&as_ada, None).await.is_ok())
-            .await;
+        eventually("ada's key still works", async || users(&as_ada, None).await.is_ok()).await;
     }
 
     // The old key can now be removed.
@@ -194,7 +196,7 @@ async fn rotates_sealing_key_without_downtime() {
     assert_eq!(sealing_status(&cluster, 2).await.0, core::slice::from_ref(&new));
     let home = cluster.client(1).await;
     let as_ada = home.with_credentials(ada);
-    eventually("ada's key goes on", async || users(&as_ada, None).await.is_ok()).await;
+    eventually("ada's key still works", async || users(&as_ada, None).await.is_ok()).await;
     create_user(&home, "cyd").await;
     cluster.wait_converged(&[1, 2, 3, 4, 5]).await;
 }
@@ -208,7 +210,7 @@ async fn read_replica_has_no_secrets_and_cannot_impersonate() {
     let replica = cluster.client(REPLICA).await;
     create_user(&replica, "ada").await;
     create_user(&replica, "bob").await;
-    eventually("what was carried has arrived", async || {
+    eventually("the forwarded writes have arrived", async || {
         users(&replica, None)
             .await
             .is_ok_and(|present| present.contains("ada") && present.contains("bob"))
@@ -220,7 +222,7 @@ async fn read_replica_has_no_secrets_and_cannot_impersonate() {
     })
     .await
     .unwrap_err();
-    assert_eq!(error.code(), Code::AlreadyExists, "a voter's refusal comes back: {error}");
+    assert_eq!(error.code(), Code::AlreadyExists, "a voter's error is passed through: {error}");
     for name in ["ada", "bob"] {
         set_policy(&replica, name, ALLOW_LIST).await;
     }
@@ -250,14 +252,14 @@ async fn read_replica_has_no_secrets_and_cannot_impersonate() {
     users(&ada, None).await.unwrap();
     authorize(&replica, any_authorize_request()).await.unwrap();
     let error = rejection(&bob, &ListUsersRequest::default()).await;
-    assert!(error.message().contains("holds no secrets"), "{error}");
+    assert!(error.message().contains("stores no secrets"), "{error}");
     let error = rejection(&replica, &user("cyd")).await;
     assert_eq!(error.code(), Code::Unavailable, "{error}");
 
     for voter in VOTERS {
         cluster.start(voter);
     }
-    eventually("a voter vouches for bob", async || can_list(&bob).await).await;
+    eventually("a voter attests bob's key", async || can_list(&bob).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -51,7 +51,7 @@ async fn rolled_back_voter_does_not_vote_until_caught_up() {
     assert_nothing_lost(&mut cluster, &acknowledged).await;
     assert!(has_users(&cluster, 3, &acknowledged).await);
     let log = fs::read_to_string(cluster.log(3)).unwrap();
-    assert!(log.contains("put back from an older copy"), "{log}");
+    assert!(log.contains("restored from an old copy"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,8 +79,8 @@ async fn clone_of_running_node_does_not_start() {
     cluster.start(5);
     assert!(!cluster.wait_ready_or_exit(5).await);
     let log = fs::read_to_string(cluster.log(5)).unwrap();
-    assert!(log.contains("another node runs as n2"), "{log}");
+    assert!(log.contains("another node is already running as n2"), "{log}");
     let created = create_users(&cluster, 1, "after").await;
-    eventually("n2 goes on", async || has_users(&cluster, 2, &created).await).await;
+    eventually("n2 keeps replicating", async || has_users(&cluster, 2, &created).await).await;
     assert!(status(&cluster.profile, 2).await.is_some());
 }

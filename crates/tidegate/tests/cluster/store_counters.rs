@@ -7,7 +7,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use tidegate_proto::peer::v1::RememberRequest;
+use tidegate_proto::peer::v1::ReportStoreCounterRequest;
 
 use crate::{
     harness::{Cluster, eventually},
@@ -26,10 +26,16 @@ pub(crate) async fn rounds(cluster: &Cluster, nodes: &[u64], count: usize) {
     for _ in 0..count {
         let start = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
         for (node, peer, client) in &mut links {
-            eventually(&format!("n{peer} has a new mark of n{node}"), async || {
-                let request = RememberRequest { node: *node, ..RememberRequest::default() };
-                let counter =
-                    client.remember(request).await.ok().and_then(|r| r.into_inner().newest);
+            eventually(&format!("n{peer} has a new store counter from n{node}"), async || {
+                let request = ReportStoreCounterRequest {
+                    node: *node,
+                    ..ReportStoreCounterRequest::default()
+                };
+                let counter = client
+                    .report_store_counter(request)
+                    .await
+                    .ok()
+                    .and_then(|r| r.into_inner().newest);
                 counter.is_some_and(|counter| u128::from(counter.time) > start)
             })
             .await;

@@ -27,7 +27,7 @@ async fn create_and_delete_users(home: &Client, prefix: &str) {
 /// Waits until no node has tombstones. Voters collect them on the next write.
 async fn wait_for_collection(cluster: &Cluster, home: &Client, prefix: &str) {
     let mut n = 0;
-    eventually("no node remembers a deletion", async || {
+    eventually("all tombstones are collected", async || {
         n += 1;
         create_user(home, &format!("{prefix}{n}")).await;
         NODES.iter().all(|node| cluster.metric(*node, TOMBSTONES) == 0)
@@ -60,7 +60,7 @@ async fn collects_tombstones_after_all_nodes_have_them() {
     store_counters::rounds(&cluster, &live, 3).await;
     create_user(&home, "meanwhile").await;
     store_counters::rounds(&cluster, &live, 2).await;
-    assert!(are_retained().await, "n5 has not heard of them");
+    assert!(are_retained().await, "n5 has not received the deletions");
     cluster.start(5);
     cluster.wait_converged(&NODES).await;
     wait_for_collection(&cluster, &home, "back").await;

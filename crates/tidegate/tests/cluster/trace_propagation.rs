@@ -95,7 +95,7 @@ async fn one_trace_follows_a_change_across_nodes() {
 
     let span = |name: &str, node: &str| (name.to_owned(), node.to_owned());
     let mut attempt = 0;
-    eventually("the spans are at the collector", async || {
+    eventually("the collector has the spans", async || {
         // An untraced catch-up may overtake the push, so keep writing until a push wins.
         attempt += 1;
         let request = traced(&home, CREATE_USER, write_trace, user(&format!("user{attempt}")));

@@ -48,7 +48,7 @@ async fn a_version_is_raised_only_once_every_voter_supports_it() {
         cluster.start(node);
         cluster.wait_ready(node).await;
         let name = format!("mixed{n}");
-        eventually("writes go on", async || {
+        eventually("writes succeed", async || {
             create(&cluster.client(NODES[n]).await, &name).await.is_ok()
         })
         .await;
@@ -59,7 +59,7 @@ async fn a_version_is_raised_only_once_every_voter_supports_it() {
     assert_eq!(
         versions(&home).await,
         BTreeSet::from([APPLY_VERSION]),
-        "one voter is of the older build"
+        "one voter still runs the older build"
     );
     assert_eq!(author(&home, "mixed2").await, OPERATOR, "the old rules still apply");
 
@@ -67,7 +67,7 @@ async fn a_version_is_raised_only_once_every_voter_supports_it() {
     cluster.kill_nine(3);
     cluster.start(3);
     cluster.wait_ready(3).await;
-    eventually("every group is applied by the later version", async || {
+    eventually("every Raft group uses the newer version", async || {
         versions(&home).await == BTreeSet::from([TEST_VERSION])
     })
     .await;
@@ -92,7 +92,7 @@ async fn a_version_is_raised_only_once_every_voter_supports_it() {
     set_version(&cluster, 3, APPLY_VERSION);
     cluster.kill_nine(3);
     cluster.start(3);
-    assert!(!cluster.wait_ready_or_exit(3).await, "it would apply what it does not know");
+    assert!(!cluster.wait_ready_or_exit(3).await, "a voter must not apply an unsupported version");
     let log = std::fs::read_to_string(cluster.log(3)).unwrap();
     assert!(log.contains("start a newer build"), "{log}");
     create(&home, "without-it").await.unwrap();

@@ -47,11 +47,11 @@ async fn write(profile: Profile, stop: Arc<AtomicBool>) -> Vec<String> {
     let mut created = Vec::new();
     while !stop.load(Ordering::Relaxed) {
         let name = format!("written{}", created.len());
-        'tries: loop {
+        'retry: loop {
             for node in NODES {
                 let Some(client) = profile.connect(node).await else { continue };
                 match create(&client, &name).await {
-                    Ok(_) => break 'tries,
+                    Ok(_) => break 'retry,
                     Err(error) => assert_ne!(error.code(), Code::AlreadyExists, "{name}: {error}"),
                 }
             }
@@ -69,7 +69,7 @@ async fn voters_change_under_load_and_lose_nothing() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
     let rejected: Result<ChangeVotersResponse, _> = call(&home, CHANGE, change(&[1, 2, 4])).await;
-    assert!(rejected.unwrap_err().message().contains("home region"));
+    assert!(rejected.unwrap_err().message().contains("in the same region"));
     let rejected: Result<ChangeVotersResponse, _> = call(&home, CHANGE, change(&[1, 2])).await;
     assert!(rejected.unwrap_err().message().contains("three"));
 
@@ -82,7 +82,7 @@ async fn voters_change_under_load_and_lose_nothing() {
     // Two of three voters form a quorum, and the new voter counts toward it.
     cluster.kill_nine(2);
     let third = cluster.client(3).await;
-    eventually("a leader is found", async || create(&third, "without-n2").await.is_ok()).await;
+    eventually("a leader is elected", async || create(&third, "without-n2").await.is_ok()).await;
     setup(&third, &change(&[1, 3, 6])).await;
     wait_for_voters(&cluster, 4, &[1, 3, 6]).await;
     let so_far = users_strong(&third).await.len();
@@ -104,7 +104,7 @@ async fn voters_change_under_load_and_lose_nothing() {
     for node in NODES {
         let present = users(&cluster.client(node).await, None).await.unwrap();
         assert_eq!(present, on_the_new_voter);
-        assert!(created.iter().all(|name| present.contains(name)), "n{node} lacks some");
+        assert!(created.iter().all(|name| present.contains(name)), "n{node} is missing users");
         assert!(status(&cluster.profile, node).await.is_some());
         assert_eq!(cluster.metric(node, "tidegate_state_digest_mismatch_total"), 0);
     }

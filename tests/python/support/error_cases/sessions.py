@@ -92,7 +92,7 @@ def set_up_web_identity(account: Account):
         now = int(time.time())
         account.tokens = types.SimpleNamespace(
             valid=issuer.token(),
-            wrong_audience=issuer.token(aud="somebody"),
+            wrong_audience=issuer.token(aud="other"),
             unknown_issuer=issuer.token(iss="https://none.example.com"),
             expired=issuer.token(iat=now - 9000, exp=now - 3600),
             unreachable_issuer=issuer.token(iss=UNREACHABLE_ISSUER),
@@ -142,7 +142,7 @@ def set_up_saml(account: Account):
     responses = {
         "valid": response,
         "tampered": response.replace(b">ada<", b">eve<"),
-        "wrong_audience": provider.response(attributes, audience="urn:somebody"),
+        "wrong_audience": provider.response(attributes, audience="urn:other"),
         "expired": provider.response(attributes, age=3600),
         "failure": response.replace(b"status:Success", b"status:Responder"),
     }

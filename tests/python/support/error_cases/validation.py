@@ -381,11 +381,11 @@ def invalid_input():
     yield (
         "SimulateCustomPolicy",
         "PolicyEvaluation",
-        "can't be evaluated",
+        "cannot evaluate",
         {"PolicyInputList": ["{"], "ActionNames": ["s3:GetObject"]},
     )
     broken = {"PolicySourceArn": ROLE, "PolicyInputList": ["{"], "ActionNames": ["s3:GetObject"]}
-    yield "SimulatePrincipalPolicy", "PolicyEvaluation", "can't be evaluated", broken
+    yield "SimulatePrincipalPolicy", "PolicyEvaluation", "cannot evaluate", broken
     yield (
         "SimulatePrincipalPolicy",
         "InvalidInput",
@@ -401,7 +401,7 @@ def invalid_input():
         yield (
             operation,
             "InvalidInput",
-            "Expired can't be set",
+            "Invalid status Expired",
             {"UserName": "u", "Status": "Expired", **parameters},
         )
     for operation, parameters in {

@@ -58,7 +58,7 @@ def golden_rows() -> dict[str, str]:
 
 
 def is_read(operation: str) -> bool:
-    """Whether an operation changes nothing, judged by its name."""
+    """Whether an operation is read-only, based on its name."""
     return bool(READ.match(re.split("[ /]", operation)[1]))
 
 
@@ -85,7 +85,7 @@ class Matrix:
         return user
 
     def grant(self, user, *statements: dict, root: Caller | None = None) -> None:
-        """Gives a user exactly these statements. Without any, it is left with no policy."""
+        """Replaces the user's policy with these statements, or deletes it if there are none."""
         root, policy = root or self.operator, {"UserName": user.name, "PolicyName": "Own"}
         if statements:
             root.call_ok("iam PutUserPolicy", **policy, PolicyDocument=policy_document(*statements))
@@ -109,7 +109,9 @@ class Matrix:
             self.grant(user, *({"Action": a, "Resource": r} for a, r in required))
             response = user.call(operation, parameters)
         permissions = ", ".join(f"{a} {self.normalize(r)}" for a, r in required) or "nothing"
-        return f"{permissions} -> {'not served' if response.code in UNSUPPORTED else response.code}"
+        return (
+            f"{permissions} -> {'unsupported' if response.code in UNSUPPORTED else response.code}"
+        )
 
     def check_explicit_deny(
         self, operation: str, parameters: dict, user, action: str, resource: str

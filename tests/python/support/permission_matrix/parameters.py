@@ -390,8 +390,8 @@ def sts(e: Entities, unprivileged: Caller) -> dict:
 
 def only_grpc(e: Entities) -> dict:
     """Operations that AWS does not have."""
-    question = {
-        "question": {
+    authz = {
+        "request": {
             "principal": e.arn("user/staff/Boss"),
             "action": "s3:GetObject",
             "resource": "arn:aws:s3:::a/b",
@@ -423,10 +423,10 @@ def only_grpc(e: Entities) -> dict:
             "base32_seed": "A" * 32,
         },
         "IamService/DeleteHardwareToken": lambda: e.hardware_token("Gaht00000002"),
-        "DecisionService/Authorize": lambda: question,
-        "DecisionService/BatchAuthorize": lambda: {"questions": [question["question"]]},
-        "DecisionService/AuthorizeStream": lambda: question,
-        "DecisionService/Explain": lambda: question,
+        "DecisionService/Authorize": lambda: authz,
+        "DecisionService/BatchAuthorize": lambda: {"requests": [authz["request"]]},
+        "DecisionService/AuthorizeStream": lambda: authz,
+        "DecisionService/Explain": lambda: authz,
         "PropagationService/WaitForPropagation": lambda: {"token": e.change()},
         "PropagationService/WatchPropagation": dict,
         "PropagationService/GetReplicationStatus": dict,
@@ -435,7 +435,9 @@ def only_grpc(e: Entities) -> dict:
         ),
         "QuarantineService/ListQuarantines": dict,
         "QuarantineService/LiftQuarantine": lambda: {"quarantine_ids": [e.quarantine()]},
-        "QuarantineService/VoidSessions": lambda: {"role_arn": e.arn(f"role/ops/{e.role()}")},
+        "QuarantineService/RevokeSessionsBefore": lambda: {
+            "role_arn": e.arn(f"role/ops/{e.role()}")
+        },
         "MembershipService/DescribeMembership": dict,
         "MembershipService/CreateJoinToken": lambda: {
             **new_node,
@@ -447,7 +449,7 @@ def only_grpc(e: Entities) -> dict:
         "MembershipService/EvictNode": lambda: new_node,
         "MembershipService/TransferLeader": lambda: no_node,
         "MembershipService/AddGroup": lambda: {"voters": [NO_NODE]},
-        "MembershipService/MoveAccount": lambda: {"account_id": "999999999999", "group": 1},
+        "MembershipService/MigrateAccount": lambda: {"account_id": "999999999999", "group": 1},
         "MembershipService/RecoverCluster": lambda: {"voters": [NO_NODE]},
         "ClusterService/DescribeCluster": dict,
         "ClusterService/DescribeNode": dict,
@@ -495,7 +497,7 @@ def only_grpc(e: Entities) -> dict:
         "AuditService/DeleteSink": lambda: {"sink_name": "hook"},
         "InstanceService/RegisterInstance": lambda: {"role_name": "Admin"},
         "InstanceService/ListInstances": dict,
-        "InstanceService/EndInstance": lambda: {
+        "InstanceService/DeregisterInstance": lambda: {
             "instance_id": e.instance()["instance"]["instance_id"]
         },
         "WorkloadService/GetRoleCredentials": lambda: {

@@ -56,12 +56,12 @@ pub(crate) async fn create(
     };
     let caller = cx.confirm(action, "*").await?;
     if request.validate_only {
-        return Err(ApiError::invalid("accounts can't be validated only"));
+        return Err(ApiError::invalid("CreateAccount does not support validate_only"));
     }
     let reserve = Command::ReserveAccount(ReserveAccount { placement: Some(placement) });
     let result = cx.commit_to_directory(&caller, reserve).await?;
     let Some(Reply::AccountPlacement(reserved)) = &result.reply.reply else {
-        let message = "the directory gave another answer than an account";
+        let message = "unexpected response from the directory: expected an account";
         return Err(ServiceError::new(Reason::Internal, message).into());
     };
     wait_until_created(cx, reserved).await?;
@@ -89,7 +89,7 @@ pub(crate) async fn get(
         view.directory.account(id).ok_or_else(|| wire::no_such("account", &request.account_id))?;
     Ok(pb::GetAccountResponse {
         account: Some(to_account(placement)),
-        evidence: wire::read_metadata(cx)?,
+        consistency_metadata: wire::read_metadata(cx)?,
     })
 }
 
@@ -101,7 +101,11 @@ pub(crate) async fn list(
     let view = cx.view_of(&[GroupId::DIRECTORY]).await?;
     let items = view.directory.accounts().map(to_account).map(|item| (item.id.clone(), item));
     let (accounts, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
-    Ok(pb::ListAccountsResponse { accounts, next_page_token, evidence: wire::read_metadata(cx)? })
+    Ok(pb::ListAccountsResponse {
+        accounts,
+        next_page_token,
+        consistency_metadata: wire::read_metadata(cx)?,
+    })
 }
 
 pub(crate) async fn delete(
@@ -117,8 +121,7 @@ pub(crate) async fn delete(
     let is_erased = |view: &View| {
         view.positions.get(directory) >= closed_at && view.directory.account(id).is_none()
     };
-    let timeout_message =
-        format!("the account {id} is closed and will be erased; ask for it later");
+    let timeout_message = format!("account {id} is closed and is being deleted; check again later");
     wait_for_controller(cx, is_erased, &[GroupId::DIRECTORY], timeout_message).await?;
     Ok(pb::DeleteAccountResponse { metadata: wire::write_metadata(cx, &result)? })
 }
@@ -142,7 +145,7 @@ async fn wait_until_created(cx: &Context, reserved: &AccountPlacement) -> Result
         .map_err(|error| ApiError::invalid(error.to_string()))?;
     let is_active = |view: &View| view.directory.account(id).is_some_and(|entry| entry.active);
     let timeout_message =
-        format!("the account {id} is reserved and will be made; ask for it later");
+        format!("account {id} is reserved and is being created; check again later");
     let groups = [GroupId::DIRECTORY, GroupId(reserved.group)];
     Ok(wait_for_controller(cx, is_active, &groups, timeout_message).await?)
 }

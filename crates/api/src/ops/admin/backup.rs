@@ -34,13 +34,16 @@ pub(crate) async fn create(
     let groups: Vec<Group> = cluster.groups.read().values().filter(is_included).cloned().collect();
     let not_ready = |message: String| ApiError::from(ServiceError::new(Reason::NotReady, message));
     if groups.is_empty() {
-        return Err(not_ready(format!("{} votes in none of these groups: ask a voter", cx.node())));
+        return Err(not_ready(format!(
+            "{} is not a voter of any of these Raft groups: send the request to a voter",
+            cx.node()
+        )));
     }
     let permit = cx.limits().backups.acquire(cx.caller()?.account.as_u64()).await;
     if catch_up(&cluster, &groups).await.is_none() && !request.unconfirmed {
         let node = cx.node();
         return Err(not_ready(format!(
-            "no quorum confirms that {node} has all that was acknowledged"
+            "no quorum could confirm that {node} has all acknowledged writes"
         )));
     }
     let (sender, receiver) = mpsc::channel(BUFFERED_CHUNKS_MAX);
@@ -60,7 +63,7 @@ pub(crate) async fn create(
             }
         }
         if is_complete && let Err(error) = backup::record_completion(&cluster).await {
-            tracing::warn!(%error, "the time of a backup can't be written down");
+            tracing::warn!(%error, "failed to persist the backup time");
         }
     });
     Ok(ReceiverStream::new(receiver).boxed())

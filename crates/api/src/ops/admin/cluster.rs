@@ -44,7 +44,7 @@ pub(crate) async fn describe(
         development: settings.development,
         nodes: view.directory.nodes().map(node).collect(),
         groups: view.directory.placements().map(group).collect(),
-        evidence: wire::read_metadata_for(cx, &view, &[GroupId::DIRECTORY])?,
+        consistency_metadata: wire::read_metadata_for(cx, &view, &[GroupId::DIRECTORY])?,
         clock: development::clock(cluster),
     })
 }
@@ -54,10 +54,10 @@ pub(crate) async fn register_node(
     request: pb::RegisterNodeRequest,
 ) -> Result<pb::RegisterNodeResponse, ApiError> {
     let action = "tidegate:RegisterNode";
-    let node = request.node.ok_or_else(|| ApiError::invalid("the request describes no node"))?;
+    let node = request.node.ok_or_else(|| ApiError::invalid("the request must specify a node"))?;
     let texts = [&node.region, &node.peer_address, &node.client_address];
     if texts.into_iter().any(|text| text.contains(char::is_control)) {
-        return Err(ApiError::invalid("regions and addresses have no control characters"));
+        return Err(ApiError::invalid("regions and addresses must not contain control characters"));
     }
     let caller =
         confirm_operator(cx, action, &join_token::new_node_arn(node.id, &node.region)).await?;
@@ -101,7 +101,7 @@ pub(crate) async fn set_issuing(
 ) -> Result<pb::SetIssuingResponse, ApiError> {
     let action = "tidegate:SetIssuing";
     cx.authorize_operator(action, "*")?;
-    let pb::SetIssuingRequest { id, allowed, everywhere, distrust: revoke, .. } = request;
+    let pb::SetIssuingRequest { id, allowed, everywhere, revoke, .. } = request;
     if revoke {
         cx.authorize("tidegate:RemoveNode", "*")?;
         disconnects(cx, id);

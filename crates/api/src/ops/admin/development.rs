@@ -26,8 +26,8 @@ fn check_development_mode(cluster: &Cluster) -> Result<(), ServiceError> {
     if Cluster::is_development(&cluster.views.load()) {
         return Ok(());
     }
-    let message = "links, propagation and the clock can be changed only on a cluster that was \
-                   created in development mode";
+    let message = "links, propagation and the clock can only be changed in a cluster created in \
+         development mode";
     Err(ServiceError::new(Reason::DevelopmentOnly, message))
 }
 
@@ -49,7 +49,7 @@ pub(crate) async fn set_clock(
     let cluster = cx.cluster()?;
     check_development_mode(cluster)?;
     let command = Command::SetClock(clock_command(cluster, &request)?);
-    tracing::warn!(?request, "the clock of this development cluster is set");
+    tracing::warn!(?request, "setting the development cluster's clock");
     let caller = cx.confirm(action, "*").await?;
     let result = cx.commit_to_directory(&caller, command).await?;
     // The response reports the new time even if a propagation model kept the commit from waiting.
@@ -65,14 +65,14 @@ pub(crate) async fn set_clock(
 
 fn clock_command(cluster: &Cluster, request: &pb::SetClockRequest) -> Result<SetClock, ApiError> {
     let run = match (request.freeze, request.thaw) {
-        (true, true) => return Err(ApiError::invalid("a clock can't stand still and run on")),
+        (true, true) => return Err(ApiError::invalid("freeze and thaw are mutually exclusive")),
         (true, false) => clock_run::FROZEN,
         (false, true) => clock_run::RUNNING,
         (false, false) => clock_run::UNCHANGED,
     };
     let advance = request.advance.as_ref().map(wire::parse_duration).transpose()?;
     let advance = u64::try_from(advance.unwrap_or_default().as_millis())
-        .map_err(|_| ApiError::invalid("the clock can't go so far"))?;
+        .map_err(|_| ApiError::invalid("the clock advance is too large"))?;
     Ok(SetClock { advance, run, wall_time: cluster.platform.real_wall().0 })
 }
 
@@ -88,7 +88,7 @@ pub(super) fn clock(cluster: &Cluster) -> Option<pb::Clock> {
     Some(pb::Clock {
         now: Some(wire::timestamp(now)),
         frozen: setting.frozen > 0,
-        ahead: Some(ahead),
+        offset: Some(ahead),
     })
 }
 
@@ -97,9 +97,9 @@ pub(crate) async fn set_link(
     request: pb::SetLinkRequest,
 ) -> Result<pb::SetLinkResponse, ApiError> {
     let cluster = begin_change(cx)?;
-    let link = request.link.ok_or_else(|| ApiError::invalid("the request describes no link"))?;
+    let link = request.link.ok_or_else(|| ApiError::invalid("the request must specify a link"))?;
     let (from, to, link) = parse_link(&link)?;
-    tracing::warn!(%from, %to, ?link, "a link of this development cluster was changed");
+    tracing::warn!(%from, %to, ?link, "changing a link of the development cluster");
     cluster.link.set(from, to, link).map_err(|error| ApiError::invalid(error.to_string()))?;
     Ok(pb::SetLinkResponse {})
 }
@@ -170,7 +170,7 @@ pub(crate) async fn set_propagation_model(
     let model = model
         .parse()
         .map_err(|error: UnknownPropagationModel| ApiError::invalid(error.to_string()))?;
-    tracing::warn!(%model, seed, "the propagation of this development cluster was changed");
+    tracing::warn!(%model, seed, "changing the development cluster's propagation model");
     cluster.propagation_delay.set(model, seed);
     Ok(pb::SetPropagationModelResponse {})
 }
@@ -201,7 +201,8 @@ pub(crate) async fn hold_change(
     let mut groups = positions.iter().filter_map(|(origin, _)| origin.group());
     if let Some(group) = groups.find(|group| cluster.group(*group).is_some()) {
         return Err(too_late(format!(
-            "{} votes in {group} and decides at once: hold the change at a node of another region",
+            "{} is a voter of {group} and applies changes immediately: hold the change on a node \
+             in another region",
             cluster.me
         )));
     }
@@ -242,23 +243,27 @@ pub(crate) async fn list_held_changes(
             exists.insert(record.key, record.value.is_some());
             match changes.last_mut() {
                 Some(last) if (last.group, last.revision) == (group, revision) => {
-                    last.what.push(summary);
+                    last.summaries.push(summary);
                 }
                 _ => changes.push(pb::HeldChange {
                     group,
                     revision,
                     due: Some(due),
                     held: step.is_held,
-                    what: vec![summary],
-                    by: authors.get(&(group, revision)).copied().unwrap_or_default().to_owned(),
+                    summaries: vec![summary],
+                    principal: authors
+                        .get(&(group, revision))
+                        .copied()
+                        .unwrap_or_default()
+                        .to_owned(),
                 }),
             }
         }
     }
-    let recorded = recorded.into_iter().map(|note| pb::NotedChange {
+    let recorded = recorded.into_iter().map(|note| pb::RecentChange {
         group: note.group.0,
         revision: note.sequence,
-        by: note.principal,
+        principal: note.principal,
     });
-    Ok(pb::ListHeldChangesResponse { changes, noted: recorded.collect() })
+    Ok(pb::ListHeldChangesResponse { changes, recent: recorded.collect() })
 }

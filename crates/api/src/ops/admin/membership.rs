@@ -12,7 +12,7 @@ use tidegate_controllers::{
 };
 use tidegate_model::{
     Reply,
-    membership::{AddGroup, DrainNode, EvictNode, MembershipChange, MoveAccount, RetireNode},
+    membership::{AddGroup, DrainNode, EvictNode, MembershipChange, MigrateAccount, RetireNode},
     record::{self, node_state},
 };
 use tidegate_policy::{AccountId, UnixMillis};
@@ -44,14 +44,14 @@ pub(crate) async fn describe(
     let migrations = view.directory.migrating().filter(is_visible);
     Ok(pb::DescribeMembershipResponse {
         nodes: view.directory.nodes().map(|node| to_member(&view, node)).collect(),
-        moves: migrations.map(|placement| to_migration(&view, placement)).collect(),
-        evidence: wire::read_metadata_for(cx, &view, &[GroupId::DIRECTORY])?,
+        migrations: migrations.map(|placement| to_migration(&view, placement)).collect(),
+        consistency_metadata: wire::read_metadata_for(cx, &view, &[GroupId::DIRECTORY])?,
     })
 }
 
 fn to_member(view: &View, node: &record::Node) -> pb::Member {
     let state = match node.state {
-        _ if view.directory.is_revoked(node.id) => "DISTRUSTED",
+        _ if view.directory.is_revoked(node.id) => "REVOKED",
         node_state::DRAINING => "DRAINING",
         node_state::LEAVING => "LEAVING",
         _ => "ACTIVE",
@@ -65,10 +65,10 @@ fn to_member(view: &View, node: &record::Node) -> pb::Member {
     }
 }
 
-fn to_migration(view: &View, placement: &record::AccountPlacement) -> pb::AccountMove {
+fn to_migration(view: &View, placement: &record::AccountPlacement) -> pb::AccountMigration {
     let account = AccountId::from_u64(placement.account).ok();
     let group = account.and_then(|account| view.group_of(account).ok());
-    pb::AccountMove {
+    pb::AccountMigration {
         account_id: format!("{:012}", placement.account),
         from: placement.previous,
         to: placement.group,
@@ -88,7 +88,8 @@ pub(crate) async fn create_join_token(
     let cluster = cx.cluster()?;
     let view = cluster.views.load();
     if id == 0 || view.directory.node(id).is_some() || view.directory.departed(id).is_some() {
-        let message = format!("n{id} can't join: a number that no node has or had is needed");
+        let message =
+            format!("n{id} cannot join: choose a nonzero node ID that has never been used");
         return Err(ApiError::invalid(message));
     }
     let lifetime = lifetime.as_ref().map(wire::parse_duration).transpose()?;
@@ -179,10 +180,10 @@ pub(crate) async fn transfer_leader(
         groups = view.directory.placements().map(|p| p.group).filter(|g| is_voter(*g)).collect();
     }
     if groups.is_empty() {
-        return Err(ApiError::invalid(format!("n{id} votes in no group")));
+        return Err(ApiError::invalid(format!("n{id} is not a voter of any Raft group")));
     }
     if let Some(group) = groups.iter().find(|group| !is_voter(**group)) {
-        return Err(ApiError::invalid(format!("n{id} does not vote in g{group}")));
+        return Err(ApiError::invalid(format!("n{id} is not a voter of g{group}")));
     }
     cx.run_to_completion();
     for group in &groups {
@@ -206,21 +207,23 @@ pub(crate) async fn add_group(
     Ok(pb::AddGroupResponse { group: placement.group, region: placement.region, metadata })
 }
 
-pub(crate) async fn move_account(
+pub(crate) async fn migrate_account(
     cx: &Context,
-    request: pb::MoveAccountRequest,
-) -> Result<pb::MoveAccountResponse, ApiError> {
-    let account: AccountId =
-        request.account_id.parse().map_err(|_| ApiError::invalid("an account has 12 digits"))?;
-    let caller = confirm_operator(cx, "tidegate:MoveAccount", &cx.account_arn(account)).await?;
+    request: pb::MigrateAccountRequest,
+) -> Result<pb::MigrateAccountResponse, ApiError> {
+    let account: AccountId = request
+        .account_id
+        .parse()
+        .map_err(|_| ApiError::invalid("an account ID must have 12 digits"))?;
+    let caller = confirm_operator(cx, "tidegate:MigrateAccount", &cx.account_arn(account)).await?;
     let change =
-        MembershipChange::Move(MoveAccount { account: account.as_u64(), group: request.group });
+        MembershipChange::Move(MigrateAccount { account: account.as_u64(), group: request.group });
     let result = cx.commit_to_directory(&caller, change.into()).await?;
     let from = match &result.reply.reply {
         Some(Reply::AccountPlacement(placement)) => placement.previous,
         _ => 0,
     };
-    Ok(pb::MoveAccountResponse { from, metadata: wire::write_metadata(cx, &result)? })
+    Ok(pb::MigrateAccountResponse { from, metadata: wire::write_metadata(cx, &result)? })
 }
 
 /// Plans or executes a recovery. Its steps have their own timeouts, not the request's deadline.
@@ -235,7 +238,7 @@ pub(crate) async fn recover_cluster(
         voters: request.voters,
         caller: cx.caller()?.reference.clone(),
         request_id: cx.next_idempotency_key()?,
-        signed: SignedPlan { plan: request.order, signature: request.order_signature },
+        signed: SignedPlan { plan: request.plan, signature: request.plan_signature },
     };
     if request.execute {
         cx.run_to_completion();

@@ -39,7 +39,7 @@ pub(crate) async fn describe(
         roles_trusting_names: roles_trusting_names(cluster),
         forks: forks::describe(cluster),
         fenced: fenced.iter().map(to_fenced_account).collect(),
-        mended: repaired,
+        repaired,
         ..public_health(cluster)
     })
 }
@@ -58,7 +58,7 @@ fn public_health(cluster: &Cluster) -> pb::DescribeNodeResponse {
         uptime: Some(wire::duration(uptime)),
         now: Some(wire::timestamp(cluster.platform.real_wall())),
         certificate_expires: certificate.map(wire::timestamp),
-        authority_expires: ca.map(wire::timestamp),
+        ca_expires: ca.map(wire::timestamp),
         disk_available: cluster.health.engine.available_bytes(),
         disk_reserve: cluster.config.store.reserve_bytes,
         alarms: cluster.metrics.alarms.get(),

@@ -25,8 +25,8 @@ pub(crate) async fn list(
         default_value: saturated(quota.default),
         max_value: saturated(quota.max),
     });
-    let evidence = wire::read_metadata_for(cx, &view, &view.groups_of(id))?;
-    Ok(pb::ListQuotasResponse { quotas: quotas.into(), evidence })
+    let metadata = wire::read_metadata_for(cx, &view, &view.groups_of(id))?;
+    Ok(pb::ListQuotasResponse { quotas: quotas.into(), consistency_metadata: metadata })
 }
 
 pub(crate) async fn set(

@@ -1,10 +1,10 @@
-//! Holds back the responses of a stream that must be sent in the order of their requests.
+//! Buffers a stream's responses so that they can be sent in request order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The requests whose responses have not been sent, by sequence number.
 ///
-/// Invariant: the response to the first of them is not held back.
+/// Invariant: the response to the oldest pending request is never in `held_back`.
 #[derive(Debug)]
 pub(super) struct ResponseOrder<T> {
     next: u64,
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn only_an_ordered_response_waits_for_earlier_ones() {
         let mut order = ResponseOrder::default();
-        assert_eq!(order.complete_now("free", true), Some("free"), "nothing is before it");
+        assert_eq!(order.complete_now("free", true), Some("free"), "no earlier request is pending");
         let [slow, slower] = [order.begin(), order.begin()];
         assert_eq!(order.complete_now("passes", false), Some("passes"));
         assert_eq!(order.complete_now("third", true), None);

@@ -37,7 +37,7 @@ struct ReadyMessage {
 }
 
 enum Event {
-    Waited(ReadyMessage),
+    ViewReady(ReadyMessage),
     Received(AuthorizeStreamRequest),
     InputEnded,
     Idle,
@@ -92,7 +92,7 @@ impl StreamState {
             tokio::task::coop::consume_budget().await;
             match self.next_event().await? {
                 Event::Received(received) => self.receive(received).await?,
-                Event::Waited(ReadyMessage { sequence, bytes, message, view }) => {
+                Event::ViewReady(ReadyMessage { sequence, bytes, message, view }) => {
                     self.waiting_bytes -= bytes;
                     let in_order = message.in_order;
                     let response = self.respond(message, view).await?;
@@ -109,7 +109,7 @@ impl StreamState {
             && self.waiting_bytes < self.api.cluster.config.limits.message_bytes_max;
         tokio::select! {
             biased;
-            Some(ready) = self.waiting.next() => Ok(Event::Waited(ready)),
+            Some(ready) = self.waiting.next() => Ok(Event::ViewReady(ready)),
             received = self.input.next(), if has_capacity && !self.has_input_ended => {
                 Ok(received.transpose()?.map_or(Event::InputEnded, Event::Received))
             }
@@ -120,8 +120,7 @@ impl StreamState {
     /// Responds immediately, unless the consistency option may require waiting.
     async fn receive(&mut self, received: AuthorizeStreamRequest) -> Result<(), ServiceError> {
         let bytes = received.encoded_len();
-        let AuthorizeStreamRequest { correlation_id, question: request, consistency, in_order } =
-            received;
+        let AuthorizeStreamRequest { correlation_id, request, consistency, in_order } = received;
         let message = StreamMessage { correlation_id, in_order, requests: to_requests(request) };
         let timeout = self.api.cluster.wait_max();
         let view = match wire::consistency(&self.api.cluster, consistency.as_ref()) {
@@ -171,8 +170,8 @@ impl StreamState {
         let decision = Some(to_wire_decision_or_error(result));
         Ok(AuthorizeStreamResponse {
             correlation_id: message.correlation_id,
-            answer: decision,
-            evidence: consistency_metadata,
+            decision,
+            consistency_metadata,
         })
     }
 }

@@ -105,7 +105,8 @@ fn expiry(cx: &Context, input: &Fields, now: u64) -> Result<u64, ApiError> {
     match requested {
         Some(seconds) if now + seconds > session_end => Err(ApiError::new(
             Code::SessionDurationEscalation,
-            "The requested token duration would extend the session beyond its original expiration time.",
+            "The requested token duration would extend the session beyond its original \
+             expiration time.",
         )),
         Some(seconds) => Ok(now + seconds),
         None => Ok((now + DURATION_SECONDS_DEFAULT).min(session_end)),
@@ -172,7 +173,8 @@ pub(crate) async fn get_token(cx: &Context, input: &Fields) -> Result<Fields, Ap
     let name = input.text_or_empty("SigningAlgorithm");
     let algorithm = SIGNING_ALGORITHMS.into_iter().find(|a| a.name() == name).ok_or_else(|| {
         let message = format!(
-            "1 validation error detected: Value '{name}' at 'signingAlgorithm' failed to satisfy constraint: Member must satisfy enum value set: [ES384, RS256]"
+            "1 validation error detected: Value '{name}' at 'signingAlgorithm' failed to satisfy \
+             constraint: Member must satisfy enum value set: [ES384, RS256]"
         );
         ApiError::new(Code::ValidationError, message)
     })?;
@@ -196,14 +198,15 @@ pub(crate) async fn get_token(cx: &Context, input: &Fields) -> Result<Fields, Ap
     let mut claims = claims(cx, input, outbound, now, expires)?;
     if claims.to_string().len() > CLAIMS_BYTES_MAX {
         let message = format!(
-            "The requested token payload size exceeds the maximum of {CLAIMS_BYTES_MAX} bytes. Reduce the number of request tags or audiences."
+            "The requested token payload size exceeds the maximum of {CLAIMS_BYTES_MAX} bytes. \
+             Reduce the number of request tags or audiences."
         );
         return Err(ApiError::new(Code::JwtPayloadSizeExceeded, message));
     }
     // A quarantine of the caller must also cover sessions that this cluster issues for the token. A
     // token without the caller would bypass it.
     let Some(caller_token_text) = sts::caller_token(cx)? else {
-        let message = "The policies and tags of the session are too long to stand in a token.";
+        let message = "The session's policies and tags are too large to fit in a token.";
         return Err(ApiError::new(Code::JwtPayloadSizeExceeded, message));
     };
     if let Some(sts_claim) = claims.get_mut(STS_CLAIM).and_then(Value::as_object_mut) {

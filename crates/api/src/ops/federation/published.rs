@@ -34,7 +34,9 @@ fn discovery(outbound: &Outbound) -> Value {
         "response_types_supported": ["id_token"],
         "subject_types_supported": ["public"],
         "id_token_signing_alg_values_supported": SIGNING_ALGORITHMS.map(JwsAlgorithm::name),
-        "claims_supported": ["iss", "sub", "aud", "iat", "exp", "jti", "https://sts.amazonaws.com/"],
+        "claims_supported": [
+            "iss", "sub", "aud", "iat", "exp", "jti", "https://sts.amazonaws.com/",
+        ],
     })
 }
 

@@ -32,7 +32,7 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
     };
     let now = cx.now();
     if now.0 >= provider.valid_until {
-        let message = "The metadata of the provider has expired";
+        let message = "The provider's metadata has expired";
         return Err(ApiError::new(Code::ExpiredTokenException, message));
     }
     let (assertion, account_id) = (input.text_or_empty("SAMLAssertion"), account.to_string());

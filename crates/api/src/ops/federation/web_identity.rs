@@ -20,16 +20,18 @@ use crate::{context::Context, error::ApiError};
 const OIDC: ResourceKind = ResourceKind::OidcProvider;
 
 /// AWS's message for an unreachable provider.
-const PROVIDER_UNREACHABLE: &str = "The request could not be fulfilled because the identity provider (IDP) that was asked to verify the incoming identity token could not be reached.";
+const PROVIDER_UNREACHABLE: &str = "The request could not be fulfilled because the identity \
+     provider (IDP) that was asked to verify the incoming identity token could not be reached.";
 /// AWS's message for a response without keys.
-const NO_KEYS: &str = "Couldn't retrieve verification key from your identity provider, please reference AssumeRoleWithWebIdentity documentation for requirements";
+const NO_KEYS: &str = "Couldn't retrieve verification key from your identity provider, please \
+     reference AssumeRoleWithWebIdentity documentation for requirements";
 /// AWS's message for an untrusted certificate.
 const THUMBPRINT_MISMATCH: &str =
     "OpenIDConnect provider's HTTPS certificate doesn't match configured thumbprint";
 
 fn fetch_error(error: FetchError) -> ApiError {
     match error {
-        FetchError::Unreachable | FetchError::Address | FetchError::Soon => {
+        FetchError::Unreachable | FetchError::Address | FetchError::Throttled => {
             ApiError::new(Code::IdpCommunicationError, PROVIDER_UNREACHABLE)
         }
         FetchError::Certificate => invalid_token(THUMBPRINT_MISMATCH),
@@ -50,7 +52,7 @@ pub fn provider_name(issuer: &str, development: bool) -> Option<&str> {
 pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     if let Some(id) = input.text("ProviderId") {
         // OAuth 2.0 access tokens are not signed, so only their issuer can verify them.
-        let message = format!("The provider {id} of OAuth 2.0 access tokens is not served here.");
+        let message = format!("OAuth 2.0 access tokens from provider {id} are not supported.");
         return Err(ApiError::new(Code::ValidationError, message));
     }
     let account = account_of(&input.text_or_empty("RoleArn"))?;

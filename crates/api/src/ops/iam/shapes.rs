@@ -57,8 +57,8 @@ fn base_user(account: &AccountState, u: &record::User) -> Fields {
 pub(crate) fn last_sign_in(account: &AccountState, user: &str) -> Option<UnixMillis> {
     account
         .sign_in_state(user)
-        .filter(|person| person.signed_in > 0)
-        .map(|person| UnixMillis(person.signed_in))
+        .filter(|state| state.signed_in > 0)
+        .map(|state| UnixMillis(state.signed_in))
 }
 
 /// Returns a `User` with its boundary and tags.

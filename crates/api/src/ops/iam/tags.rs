@@ -56,7 +56,7 @@ async fn change(cx: &Context, input: &Fields, target: Tagged) -> Result<Fields, 
     let name = target.name(cx, input)?;
     let (put, remove) = (shapes::read_tags(input), input.texts("TagKeys"));
     if put.is_empty() && remove.is_empty() {
-        let message = "At least one tag or tag key is needed.";
+        let message = "At least one tag or tag key is required.";
         return Err(ApiError::new(Code::InvalidInput, message));
     }
     commit(cx, Command::ChangeTags(ChangeTags::new(target.kind(), name, put, remove))).await

@@ -89,7 +89,7 @@ fn try_next(
 fn response(
     group: GroupId,
     revision: u64,
-    arrival: pb::Arrival,
+    arrival: pb::NodeArrival,
     skipped: &mut u64,
 ) -> pb::WatchPropagationResponse {
     let skipped = core::mem::take(skipped);
@@ -105,7 +105,7 @@ pub(super) fn arrivals(
     async_stream::try_stream! {
         let mut skipped = 0;
         let mut reported = Reported::default();
-        let initial = query_gossip(&cluster, GOSSIP_TIMEOUT, GossipInput::Status).await?;
+        let initial = query_gossip(&cluster, GOSSIP_TIMEOUT, GossipInput::GossipStatus).await?;
         reported.advance_all(cluster.me, &initial);
         let mut next_poll = cluster.platform.monotonic() + POLL_INTERVAL;
         loop {
@@ -123,7 +123,7 @@ pub(super) fn arrivals(
             let is_visible = |group: GroupId| only_group.is_none_or(|only| only == group);
             let status = if cluster.platform.monotonic() >= next_poll {
                 next_poll = cluster.platform.monotonic() + POLL_INTERVAL;
-                Some(query_gossip(&cluster, GOSSIP_TIMEOUT, GossipInput::Status).await?)
+                Some(query_gossip(&cluster, GOSSIP_TIMEOUT, GossipInput::GossipStatus).await?)
             } else {
                 None
             };

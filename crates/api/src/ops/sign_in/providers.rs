@@ -52,7 +52,9 @@ pub(super) async fn resolve_endpoints(
             let discovery = discover(cx, &resource.name, oidc, is_development).await?;
             let endpoints = discovery.authorization_endpoint.zip(discovery.token_endpoint);
             (provider.sign_in_url, provider.token_url) = endpoints.ok_or_else(|| {
-                ApiError::invalid("The provider names no endpoints for the code flow.")
+                ApiError::invalid(
+                    "The provider does not publish endpoints for the authorization code flow.",
+                )
             })?;
             provider.issuer = discovery.issuer;
         }
@@ -62,8 +64,8 @@ pub(super) async fn resolve_endpoints(
         }
         _ => {
             return Err(ApiError::invalid(
-                "An OIDC provider needs one of its client ids. A SAML provider has none, and only \
-                 it can send unsolicited responses.",
+                "An OIDC provider requires one of its registered client IDs. A SAML provider \
+                 takes no client ID, and only SAML providers can send unsolicited responses.",
             ));
         }
     }
@@ -71,7 +73,7 @@ pub(super) async fn resolve_endpoints(
     if is_secure || provider.sign_in_url.is_empty() && provider.allows_unsolicited {
         return Ok(());
     }
-    Err(ApiError::invalid("The provider names no https page that a browser can be redirected to."))
+    Err(ApiError::invalid("The provider does not publish an https sign-in URL."))
 }
 
 /// Fetches a provider's OIDC discovery document.
@@ -91,7 +93,7 @@ async fn discover(
             failure = match fetched.map(|document| Discovery::parse(&document, &issuer)) {
                 Ok(Some(discovery)) => return Ok(discovery),
                 Ok(None) => format!("{url} does not describe this issuer"),
-                Err(error) => format!("{url} can't be read: {error}"),
+                Err(error) => format!("failed to fetch {url}: {error}"),
             };
         }
     }

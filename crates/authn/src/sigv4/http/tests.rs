@@ -130,11 +130,13 @@ fn rejects_past_and_future_times() {
     }
     assert_eq!(
         check_at(&header, 901).unwrap_err().to_string(),
-        "Signature expired: 20150830T123600Z is now earlier than 20150830T123601Z (20150830T125101Z - 15 min.)"
+        "Signature expired: 20150830T123600Z is now earlier than 20150830T123601Z \
+         (20150830T125101Z - 15 min.)"
     );
     assert_eq!(
         check_at(&header, -901).unwrap_err().to_string(),
-        "Signature not yet current: 20150830T123600Z is still later than 20150830T123559Z (20150830T122059Z + 15 min.)"
+        "Signature not yet current: 20150830T123600Z is still later than 20150830T123559Z \
+         (20150830T122059Z + 15 min.)"
     );
     // The request's `X-Amz-Expires` of one hour is ignored.
     assert_eq!(check_at(&query, 900), Ok(()));

@@ -32,7 +32,7 @@ fn signed_state(driver: &GossipDriver, records: &[Record], position: u64) -> Byt
         digests.current([GROUP]).into_iter().map(|(_, digest)| (position, digest)),
     );
     let source = AttestedStore { store: &driver.store, attestation: &voter };
-    let Proof::There(proof) = source.proof(ORIGIN, position) else { panic!("not signed") };
+    let Proof::Present(proof) = source.proof(ORIGIN, position) else { panic!("not signed") };
     proof
 }
 
@@ -90,14 +90,14 @@ fn send_catch_up(
             pulls = Some((n, after));
         }
     }
-    let ((nonce, after), next) = (pulls.expect("a question"), Continuation::Done);
+    let ((nonce, after), next) = (pulls.expect("a pull request"), Continuation::Done);
     let (trace, proof) = (None, Some(proof.clone()));
     let frame = Frame { origin: ORIGIN, after, upto, records, trace, proof };
     let mut page =
         Message::PullReply { nonce, response_id: 1, frame, cut: upto, next, replaces: false };
     match driver.attestation.check(from, &mut page) {
         Ok(()) => driver.handle_message(now, from, page),
-        Err(rejection) => driver.handle_input(GossipInput::Refused { from, rejection }),
+        Err(rejection) => driver.handle_input(GossipInput::Rejected { from, rejection }),
     }
 }
 
@@ -119,17 +119,21 @@ async fn accepts_only_the_signed_state() {
     let proof = signed_state(&driver, &[ada.clone(), bob.clone()], 2);
     let admin = user(2, "bob", "AIDA9");
     let forgeries = [
-        ("something is missing", vec![ada.clone()]),
-        ("something is altered", vec![ada.clone(), admin]),
-        ("something is added", vec![ada.clone(), bob.clone(), user(2, "eve", "AIDA3")]),
-        ("all of it is buried", vec![Record { value: None, ..ada.clone() }, bob.clone()]),
+        ("missing record", vec![ada.clone()]),
+        ("altered record", vec![ada.clone(), admin]),
+        ("added record", vec![ada.clone(), bob.clone(), user(2, "eve", "AIDA3")]),
+        ("deleted record", vec![Record { value: None, ..ada.clone() }, bob.clone()]),
     ];
     let alarms = driver.metrics.alarms.get();
     for (n, (case, records)) in (1..).zip(forgeries) {
         assert!(!accepts_from_compromised(&mut driver, records.clone(), 2, &proof).await, "{case}");
         assert_eq!(driver.replica.counters().forged, n, "{case}");
         for record in records {
-            assert_eq!(driver.store.record(&record.key).unwrap(), None, "{case}: nothing stands");
+            assert_eq!(
+                driver.store.record(&record.key).unwrap(),
+                None,
+                "{case}: nothing is stored"
+            );
         }
     }
     assert_eq!(driver.metrics.alarms.get() - alarms, 4);
@@ -140,7 +144,7 @@ async fn accepts_only_the_signed_state() {
     // The genuine state is accepted even from the compromised node, and can be relayed.
     assert!(accepts_from_compromised(&mut driver, vec![ada, bob], 2, &proof).await);
     let source = AttestedStore { store: &driver.store, attestation: &driver.attestation };
-    assert_eq!(source.proof(ORIGIN, 2), Proof::There(proof.clone()));
+    assert_eq!(source.proof(ORIGIN, 2), Proof::Present(proof.clone()));
     assert_eq!(source.proof(ORIGIN, 1), Proof::Missing);
     // Records that do not produce the signed state are rejected.
     let old = signed_state(&driver, &[user(1, "ada", "AIDA1")], 4);
@@ -179,15 +183,15 @@ async fn relayed_records_merge_without_advancing_clock() {
             pulls.push(nonce);
         }
     }
-    let [nonce] = pulls[..] else { panic!("not asked once") };
+    let [nonce] = pulls[..] else { panic!("expected exactly one pull") };
     let frame = Frame { after: 0, upto: 1_000, ..frame };
     let next = Continuation::Done;
     let page =
         Message::PullReply { nonce, response_id: 1, frame, cut: 1_000, next, replaces: false };
     driver.handle_message(now, COMPROMISED, page);
     driver.process_outputs().await.unwrap();
-    assert_eq!(driver.views.load().region.quarantines().count(), 1, "it denies");
-    assert_eq!(driver.replica.merged_clock().get(writer), 0, "and is not all that there is");
+    assert_eq!(driver.views.load().region.quarantines().count(), 1, "the quarantine applies");
+    assert_eq!(driver.replica.merged_clock().get(writer), 0, "the clock does not advance");
     driver.handle_message(now, COMPROMISED, ahead);
     while let Some(output) = driver.replica.poll() {
         assert!(!matches!(output, Output::Send { message: Message::Pull { .. }, .. }), "once");
@@ -238,12 +242,12 @@ async fn corrupt_replica_accepts_only_voters() {
     let alarms = driver.metrics.alarms.get();
     assert!(
         !accepts_from_compromised(&mut driver, forged, 2, &second).await,
-        "damage opens no door"
+        "corruption does not let forgeries in"
     );
     assert!(!accepts_from_compromised(&mut driver, vec![bob.clone()], 2, &second).await);
     assert_eq!(driver.replica.counters().unverified, 2);
     assert!(accepts_from(&mut driver, HOME, vec![bob], 2, &second).await);
-    assert!(driver.self_check(GROUP), "and it knows that it is still damaged");
+    assert!(driver.self_check(GROUP), "the corruption is still detected");
     assert_eq!((driver.replica.counters().forged, driver.metrics.alarms.get() - alarms), (1, 1));
 }
 
@@ -286,11 +290,11 @@ async fn push_during_resync_is_not_treated_as_full_state() {
     send_push(&mut driver, ada.clone());
     driver.process_outputs().await.unwrap();
     send_push(&mut driver, bob.clone());
-    driver.handle_input(GossipInput::FetchAnew(GROUP));
+    driver.handle_input(GossipInput::Resync(GROUP));
     let mut ticks = tokio::time::interval(Duration::from_secs(60));
     assert!(driver.step(&mut queues, &mut ticks).await);
-    assert_eq!(driver.store.position(ORIGIN).unwrap(), 0, "the store claims nothing");
-    assert!(driver.pending.incomplete.contains(&GROUP), "and the view keeps what it has");
+    assert_eq!(driver.store.position(ORIGIN).unwrap(), 0, "the stored position is reset");
+    assert!(driver.pending.incomplete.contains(&GROUP), "the view keeps the old state");
     let proof = signed_state(&driver, &[ada.clone(), bob.clone()], 2);
     assert!(accepts_from_compromised(&mut driver, vec![ada, bob], 2, &proof).await);
     assert!(driver.pending.incomplete.is_empty());
@@ -300,7 +304,7 @@ async fn push_during_resync_is_not_treated_as_full_state() {
 #[tokio::test]
 async fn only_mismatch_at_startup_counts_as_corruption() {
     for (at_start, verdict) in
-        [(true, SelfCheckVerdict::Damaged), (false, SelfCheckVerdict::Differs)]
+        [(true, SelfCheckVerdict::Corrupt), (false, SelfCheckVerdict::Differs)]
     {
         let mut driver = driver_with_keys().await;
         let ada = user(1, "ada", "AIDA1");

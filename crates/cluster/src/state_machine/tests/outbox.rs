@@ -20,7 +20,7 @@ impl Transport for NoPeers {
         _: RaftMessage,
         _: Duration,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send>> {
-        Box::pin(async { Err(TransportError::Deadline) })
+        Box::pin(async { Err(TransportError::Timeout) })
     }
 }
 

@@ -13,7 +13,7 @@ use tidegate_policy_analysis::reachability::{
     CompareScope, Comparison, Difference, SearchLimit, Unknowns, compare_while,
 };
 
-use crate::{node::ConsoleError, visit::PageContext};
+use crate::{context::PageContext, node::ConsoleError};
 
 /// A comparison returns its partial results after this long.
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(10);

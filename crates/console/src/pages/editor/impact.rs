@@ -14,9 +14,9 @@ use tidegate_policy_analysis::reachability::{
 
 use super::{comparison, target::Target, usage::Usage};
 use crate::{
+    context::PageContext,
+    humanize::{count, join_names, short_name},
     node::ConsoleError,
-    visit::PageContext,
-    words::{count, several, short},
 };
 
 /// No new comparison starts after this many milliseconds.
@@ -38,7 +38,7 @@ pub(super) struct Impact {
 }
 
 pub(super) struct ImpactRow {
-    pub(super) sentence: String,
+    pub(super) summary: String,
     pub(super) example: String,
     /// For a loss, a summary of recent use from the audit log.
     pub(super) usage: String,
@@ -66,7 +66,7 @@ impl Impact {
         draft: &str,
     ) -> Result<Self, ConsoleError> {
         let Some(source) = &target.source else {
-            return Ok(Self::none("A new policy counts once it is attached."));
+            return Ok(Self::none("A new policy has no effect until it is attached."));
         };
         let draft = compile(source, draft, target.kind())?;
         let mut impact = Self { is_complete: true, ..Self::default() };
@@ -78,7 +78,7 @@ impl Impact {
         impact.losses.sort_by_key(|change| core::cmp::Reverse(change.uses));
         for (lines, name) in [(&mut impact.gains, "gains"), (&mut impact.losses, "losses")] {
             if lines.len() > EFFECTS_MAX {
-                impact.notes.insert(format!("{EFFECTS_MAX} of {} {name} are shown.", lines.len()));
+                impact.notes.insert(format!("Showing {EFFECTS_MAX} of {} {name}.", lines.len()));
                 lines.truncate(EFFECTS_MAX);
             }
         }
@@ -91,7 +91,9 @@ impl Impact {
         target: &Target,
         draft: &Arc<CompiledPolicy>,
     ) -> Result<(), ConsoleError> {
-        self.notes.insert("This assumes that each caller’s own policies allow it.".to_owned());
+        self.notes.insert(
+            "This assumes that each caller’s identity policies allow assuming the role.".to_owned(),
+        );
         let after = isolate_policy(draft, PolicyKind::Trust);
         let before = match target.arn {
             Some(_) => isolate_policy(
@@ -116,7 +118,7 @@ impl Impact {
                 .iter()
                 .map(|caller| describe_caller(caller, account.as_str()))
                 .collect();
-            let change = line(&several(&callers), &difference);
+            let change = access_change(&join_names(&callers), &difference);
             match difference.change {
                 AccessChange::Widened => self.gains.push(change),
                 AccessChange::Narrowed if target.arn.is_some() => self.losses.push(change),
@@ -144,17 +146,17 @@ impl Impact {
                 comparison::compare_for_principal(&principal, policies, should_continue)
             })
             .await?;
-            let names = several(&arns.iter().map(|arn| short(arn)).collect::<Vec<_>>());
+            let names = join_names(&arns.iter().map(|arn| short_name(arn)).collect::<Vec<_>>());
             for mut difference in self.differences(comparison) {
                 comparison::shorten_example(&mut difference, [&sample.policies, &after]);
-                let mut change = line(&names, &difference);
+                let mut change = access_change(&names, &difference);
                 if difference.change == AccessChange::Widened {
                     self.gains.push(change);
                 } else {
                     (change.uses, change.usage) = if self.losses.len() < COUNTED_LOSSES_MAX {
                         usage.summarize(ctx, &arns, &difference, [&sample.policies, &after]).await
                     } else {
-                        (0, "The trail was not read for this.".to_owned())
+                        (0, "Recent use was not checked.".to_owned())
                     };
                     self.losses.push(change);
                 }
@@ -166,15 +168,12 @@ impl Impact {
         }
         self.is_complete &= compared == total;
         self.notes.insert(match total {
-            0 => "No user or role has this policy.".to_owned(),
+            0 => "This policy does not apply to any user or role.".to_owned(),
             _ if compared == total => {
-                format!(
-                    "Compared for {}, with all their other policies.",
-                    count(total, "principal")
-                )
+                format!("Analyzed {}, including their other policies.", count(total, "principal"))
             }
             _ => format!(
-                "Compared for only {compared} of {}: the rest would take too long.",
+                "Analyzed only {compared} of {} within the time limit.",
                 count(total, "principal")
             ),
         });
@@ -188,7 +187,7 @@ impl Impact {
             comparison
                 .limits
                 .iter()
-                .map(|limit| format!("There may be more: {}.", limit.description())),
+                .map(|limit| format!("Results may be incomplete: {}.", limit.description())),
         );
         comparison.differences
     }
@@ -200,7 +199,7 @@ fn compile(
     kind: PolicyKind,
 ) -> Result<Arc<CompiledPolicy>, ConsoleError> {
     let document = PolicyDocument::parse(text, kind)
-        .map_err(|error| ConsoleError::invalid(format!("The text is no policy yet: {error}")))?;
+        .map_err(|error| ConsoleError::invalid(format!("The policy is not valid: {error}")))?;
     Ok(Arc::new(CompiledPolicy::compile(source.clone(), &document)))
 }
 
@@ -208,35 +207,35 @@ fn compile(
 /// represent all principals that no policy names.
 fn describe_caller<'a>(caller: &'a str, account: &str) -> &'a str {
     match caller.split_once(&format!("::{account}:")).map_or(caller, |(_, name)| name) {
-        "user/somebody" => "any other user",
+        "user/some-user" => "any other user",
         "assumed-role/some-role/*" => "any other role",
-        "*" => "anybody of any account",
+        "*" => "any principal in any account",
         name => name,
     }
 }
 
-fn line(names: &str, difference: &Difference) -> ImpactRow {
+fn access_change(names: &str, difference: &Difference) -> ImpactRow {
     let witness = &difference.witness;
     // For a wildcard, the comparison lists only the actions that match its example.
     let actions = match difference.actions.split_at_checked(3) {
         Some((first, rest @ [_, ..])) => {
             format!("{} and at least {}", first.join(", "), count(rest.len(), "more action"))
         }
-        _ => several(&difference.actions),
+        _ => join_names(&difference.actions),
     };
     let sentence = match (difference.change, &difference.after) {
         (AccessChange::Widened, when @ Verdict::When(_)) => {
-            format!("{names} may do {actions} {when}")
+            format!("{names} can perform {actions} {when}")
         }
-        (AccessChange::Widened, _) => format!("{names} may do {actions}"),
+        (AccessChange::Widened, _) => format!("{names} can perform {actions}"),
         (AccessChange::Narrowed, when @ Verdict::When(_)) => {
-            format!("{names} may do {actions} only {when}")
+            format!("{names} can perform {actions} only {when}")
         }
-        (AccessChange::Narrowed, _) => format!("{names} can no longer do {actions}"),
+        (AccessChange::Narrowed, _) => format!("{names} can no longer perform {actions}"),
     };
     ImpactRow {
-        sentence: sentence.replace('`', ""),
-        example: format!("For example {} on {}.", witness.action, witness.resource),
+        summary: sentence.replace('`', ""),
+        example: format!("Example: {} on {}.", witness.action, witness.resource),
         usage: String::new(),
         uses: 0,
     }

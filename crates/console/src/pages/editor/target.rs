@@ -4,19 +4,22 @@ use tidegate_policy::{Arn, PolicyKind, PolicySource};
 
 use crate::{
     command::{Command, option},
+    context::PageContext,
     kind::Kind,
     node::ConsoleError,
     pages::{entity::Entity, policy},
-    visit::PageContext,
 };
 
 /// The initial text of a new policy.
-const EXAMPLE: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::example-bucket/*"}]}"#;
+const EXAMPLE: &str = concat!(
+    r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"s3:GetObject","#,
+    r#""Resource":"arn:aws:s3:::example-bucket/*"}]}"#,
+);
 
 pub(super) struct Target {
     pub(super) heading: String,
     /// URL of the page that the editor was opened from.
-    pub(super) back: String,
+    pub(super) back_url: String,
     /// The saved text, or the example for a new policy.
     pub(super) text: String,
     /// `None` for a new managed policy, which is not attached to anything.
@@ -24,7 +27,7 @@ pub(super) struct Target {
     pub(super) operation: String,
     /// The operation's resource, if it already exists.
     pub(super) arn: Option<String>,
-    pub(super) fixed: Vec<(&'static str, String)>,
+    pub(super) hidden_fields: Vec<(&'static str, String)>,
     pub(super) text_field: &'static str,
     /// The request parameter for the name, when creating a policy or role.
     pub(super) name_field: Option<&'static str>,
@@ -41,7 +44,7 @@ impl Target {
             ("trust", _) => Ok(Self::trust(&Entity::get(ctx, Kind::Role).await?)),
             (kind_name, _) => {
                 let kind = Kind::parse(kind_name)
-                    .ok_or_else(|| ConsoleError::invalid("The address names no policy."))?;
+                    .ok_or_else(|| ConsoleError::invalid("The URL does not specify a policy."))?;
                 Self::inline(&Entity::get(ctx, kind).await?).await
             }
         }
@@ -49,13 +52,13 @@ impl Target {
 
     fn new_policy() -> Self {
         Self {
-            heading: "A new policy".to_owned(),
-            back: Kind::Policy.list_path().to_owned(),
+            heading: "Create policy".to_owned(),
+            back_url: Kind::Policy.list_path().to_owned(),
             text: EXAMPLE.to_owned(),
             source: None,
             operation: "CreatePolicy".to_owned(),
             arn: None,
-            fixed: Vec::new(),
+            hidden_fields: Vec::new(),
             text_field: "PolicyDocument",
             name_field: Some("PolicyName"),
             existing_name: None,
@@ -64,12 +67,13 @@ impl Target {
 
     fn new_role(ctx: &PageContext<'_>) -> Self {
         let root = ctx.arn("root");
+        let statement = format!(
+            r#"{{"Effect":"Allow","Principal":{{"AWS":"{root}"}},"Action":"sts:AssumeRole"}}"#
+        );
         Self {
-            heading: "A new role, and who may use it".to_owned(),
-            back: Kind::Role.list_path().to_owned(),
-            text: format!(
-                r#"{{"Version":"2012-10-17","Statement":[{{"Effect":"Allow","Principal":{{"AWS":"{root}"}},"Action":"sts:AssumeRole"}}]}}"#
-            ),
+            heading: "Create role".to_owned(),
+            back_url: Kind::Role.list_path().to_owned(),
+            text: format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#),
             source: Some(PolicySource::Trust("new".into())),
             operation: "CreateRole".to_owned(),
             text_field: "AssumeRolePolicyDocument",
@@ -83,10 +87,10 @@ impl Target {
         let (kind, reference) = (entity.kind, entity.identifier());
         Self {
             heading: entity.name().to_owned(),
-            back: kind.page(reference),
+            back_url: kind.page_url(reference),
             operation: operation.to_owned(),
             arn: Some(entity.arn().to_owned()),
-            fixed: vec![(kind.parameter(), reference.to_owned())],
+            hidden_fields: vec![(kind.parameter(), reference.to_owned())],
             name_field: None,
             ..Self::new_policy()
         }
@@ -95,16 +99,16 @@ impl Target {
     async fn managed(entity: &Entity<'_>) -> Result<Self, ConsoleError> {
         let mut target = Self::for_entity(entity, "CreatePolicyVersion");
         target.text =
-            policy::document(entity.visit, entity.arn(), entity.details().get("DefaultVersionId"))
+            policy::document(entity.ctx, entity.arn(), entity.details().get("DefaultVersionId"))
                 .await?;
         target.source = Arn::parse(entity.arn()).ok().map(PolicySource::Managed);
-        target.fixed.push(("SetAsDefault", "true".to_owned()));
+        target.hidden_fields.push(("SetAsDefault", "true".to_owned()));
         Ok(target)
     }
 
     fn trust(role: &Entity<'_>) -> Self {
         Self {
-            heading: format!("Who may use {}", role.name()),
+            heading: format!("Trust policy for {}", role.name()),
             text: role.details().document("AssumeRolePolicyDocument"),
             source: Some(PolicySource::Trust(role.name().into())),
             ..Self::for_entity(role, "UpdateAssumeRolePolicy")
@@ -112,13 +116,13 @@ impl Target {
     }
 
     async fn inline(entity: &Entity<'_>) -> Result<Self, ConsoleError> {
-        let (ctx, kind, owner) = (entity.visit, entity.kind, entity.name());
+        let (ctx, kind, owner) = (entity.ctx, entity.kind, entity.name());
         let mut target = Self::for_entity(entity, &format!("Put{}Policy", kind.title()));
         let mut name = ctx.query("inline");
         if name.is_empty() {
             // Reusing a name replaces that policy, and the comparison must reflect this.
             name = ctx.posted("PolicyName");
-            target.heading = format!("A new policy of {owner}");
+            target.heading = format!("Create inline policy for {owner}");
             target.name_field = Some("PolicyName");
             if ctx.request.form.has("Action") {
                 let listed = entity.list("List*Policies").await.unwrap_or_default();
@@ -132,9 +136,9 @@ impl Target {
                     &[(kind.parameter(), owner), ("PolicyName", name)],
                 )
                 .await?;
-            target.heading = format!("{name}, a policy of {owner}");
+            target.heading = format!("Inline policy {name} of {owner}");
             target.text = response.document("PolicyDocument");
-            target.fixed.push(("PolicyName", name.to_owned()));
+            target.hidden_fields.push(("PolicyName", name.to_owned()));
         }
         let (owner, name) = (owner.into(), name.into());
         target.source = Some(match kind {
@@ -155,9 +159,9 @@ impl Target {
 
     pub(super) fn command(&self) -> Command {
         let mut command = Command::iam(&self.operation);
-        for (name, value) in &self.fixed {
+        for (name, value) in &self.hidden_fields {
             command = if *name == "SetAsDefault" {
-                command.words("--set-as-default")
+                command.literal("--set-as-default")
             } else {
                 command.value(&option(name), value)
             };
@@ -165,6 +169,6 @@ impl Target {
         if let Some(name) = self.name_field {
             command = command.field(&option(name), name, "");
         }
-        command.words(&format!("{}file://policy.json", option(self.text_field)))
+        command.literal(&format!("{}file://policy.json", option(self.text_field)))
     }
 }

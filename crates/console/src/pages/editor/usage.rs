@@ -12,9 +12,9 @@ use tidegate_proto::audit::v1::LookupEventsRequest;
 use super::comparison::service;
 use crate::{
     audit_log::{self, text},
+    context::PageContext,
+    humanize::{self, DAY_MILLIS, join_names, short_name},
     node::ConsoleError,
-    visit::PageContext,
-    words::{self, DAY_MILLIS, several, short},
 };
 
 /// Maximum number of principals whose audit events are read for one draft.
@@ -53,7 +53,9 @@ async fn load_activity(ctx: &PageContext<'_>, arn: &str) -> Result<Activity, Con
             found.events.into_iter().map(|event| (event.get("/eventID").to_owned(), event)),
         );
     }
-    for event in events.values().filter(|event| event.subject() == arn && !event.is_distrusted) {
+    for event in
+        events.values().filter(|event| event.subject() == arn && !event.is_from_revoked_node)
+    {
         for decision in event
             .list("/additionalEventData/decisions")
             .iter()
@@ -102,7 +104,7 @@ impl Usage {
                 match load_activity(ctx, arn).await {
                     Ok(activity) => self.0.insert(Arc::clone(arn), Arc::new(activity)),
                     Err(error) => {
-                        return (0, format!("The trail was not read. {}", error.message));
+                        return (0, format!("Could not read the audit log. {}", error.message));
                     }
                 };
             }
@@ -119,36 +121,38 @@ impl Usage {
             let Ok(lost) = ctx.compute(find).await else { break };
             let lost_times: Vec<UnixMillis> = lost.values().flatten().copied().collect();
             actions.extend(lost.into_keys().map(|(action, _)| action));
-            searched.push(short(arn));
-            users.extend((!lost_times.is_empty()).then(|| short(arn)));
+            searched.push(short_name(arn));
+            users.extend((!lost_times.is_empty()).then(|| short_name(arn)));
             times.extend(lost_times);
             is_partial |= activity.is_partial;
         }
         // Audit records omit most of the request context.
         let caveat = if matches!(loss.after, Verdict::When(_)) {
-            " These calls may have met the draft’s condition: the trail can’t tell."
+            " The audit log does not show whether these requests meet the draft’s condition."
         } else {
             ""
         };
         let sentence = match times.iter().max() {
             Some(last) => format!(
-                "{} did so {}{} in {LOOKBACK_DAYS} days, most recently {}: {}.{caveat}",
-                several(&users),
+                "{} used this {}{} in the last {LOOKBACK_DAYS} days, most recently {}: {}.{caveat}",
+                join_names(&users),
                 if is_partial { "at least " } else { "" },
-                words::count(times.len(), "time"),
-                words::ago(*last, ctx.node.system_time()),
-                several(&Vec::from_iter(actions))
+                humanize::count(times.len(), "time"),
+                humanize::ago(*last, ctx.node.system_time()),
+                join_names(&Vec::from_iter(actions))
             ),
-            None if searched.is_empty() => "The trail was not read for them.".to_owned(),
+            None if searched.is_empty() => {
+                "Recent use was not checked for these principals.".to_owned()
+            }
             None if is_partial => {
                 format!(
-                    "Only a part of the trail of {} was read. It shows no such call.",
-                    several(&searched)
+                    "No use by {} was found, but only part of the audit log was searched.",
+                    join_names(&searched)
                 )
             }
             None => format!(
-                "No such call of {} is recorded in {LOOKBACK_DAYS} days.",
-                several(&searched)
+                "No use by {} was recorded in the last {LOOKBACK_DAYS} days.",
+                join_names(&searched)
             ),
         };
         (times.len(), sentence)

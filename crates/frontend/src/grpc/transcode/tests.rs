@@ -47,8 +47,8 @@ fn find_unmapped(
     unmapped: &mut BTreeSet<String>,
 ) {
     for field in message.fields() {
-        let is_special =
-            OPTIONS.contains(&field.name()) || matches!(field.name(), "metadata" | "evidence");
+        let is_special = OPTIONS.contains(&field.name())
+            || matches!(field.name(), "metadata" | "consistency_metadata");
         if parent.is_empty() && is_special {
             continue;
         }

@@ -166,7 +166,7 @@ fn only_root_manages_root_credentials() {
 #[test]
 fn limits_users_per_device_and_devices_per_user() {
     let mut world = world();
-    assert_eq!(kind(world.root(enable("nobody", STEP))), RejectionKind::NoSuchEntity);
+    assert_eq!(kind(world.root(enable("unknown", STEP))), RejectionKind::NoSuchEntity);
     assert_eq!(kind(world.root(enable("ada", STEP - 2))), RejectionKind::InvalidAuthenticationCode);
     world.root(enable("ada", STEP)).unwrap();
     assert_eq!(kind(world.root(enable("bob", STEP + 1))), RejectionKind::EntityAlreadyExists);

@@ -48,7 +48,7 @@ impl TestGroup {
         let before = self.state.clone();
         let applied = self.state.apply(self.index, 5, &envelope);
         if matches!(applied.outcome.result, Some(OutcomeResult::Rejection(_))) {
-            assert_eq!(self.state, before, "a refusal changes nothing");
+            assert_eq!(self.state, before, "a rejected command must not change the state");
         }
         self.written.extend(applied.records);
         let mut folded = GroupState::new(self.state.group);
@@ -56,7 +56,7 @@ impl TestGroup {
             folded.apply_record(record).unwrap();
         }
         folded.requests = self.state.requests.clone();
-        assert_eq!(folded, self.state, "the state is the fold of its records");
+        assert_eq!(folded, self.state, "replaying the records must reproduce the state");
         applied.outcome.into_result()
     }
 
@@ -87,7 +87,7 @@ impl TestGroup {
         let mut rows = std::collections::BTreeMap::new();
         for record in &self.written {
             let (row_epoch, key) = Key::decode_at(&record.key).unwrap();
-            if row_epoch != epoch || matches!(key, Key::Home(..) | Key::Fence(..)) {
+            if row_epoch != epoch || matches!(key, Key::MigrationSource(..) | Key::Fence(..)) {
                 continue;
             }
             let value = record.value.as_ref().map(|v| v.to_vec());
@@ -152,38 +152,35 @@ fn chunks(old: &TestGroup, epoch: u64, chunk_size: usize) -> Vec<AdoptAccount> {
 fn migrates_account_atomically_with_idempotency_records() {
     let (mut old, mut new) = (source_group(), TestGroup::new(2, 0));
     assert!(old.step(fence(1, 2)).unwrap());
-    assert!(!old.step(fence(1, 2)).unwrap(), "the fence, come again, changes nothing");
+    assert!(!old.step(fence(1, 2)).unwrap(), "a repeated fence has no effect");
     let rejection = old.root("dora", create_user("dora")).unwrap_err();
-    assert_eq!(rejection.kind(), RejectionKind::AccountElsewhere);
+    assert_eq!(rejection.kind(), RejectionKind::AccountMigrated);
     let rejection = old.root("ada", create_user("ada")).unwrap_err();
-    assert_eq!(rejection.kind(), RejectionKind::AccountElsewhere, "also what it remembers");
+    assert_eq!(rejection.kind(), RejectionKind::AccountMigrated, "retries are rejected too");
 
     let before = old.users();
     for chunk in chunks(&old, 1, 2) {
-        assert_eq!(new.users(), [], "nothing is shown of a part");
+        assert_eq!(new.users(), [], "a partial migration is not visible");
         let rejection = new.root("dora", create_user("dora")).unwrap_err();
         assert!(matches!(
             rejection.kind(),
-            RejectionKind::AccountElsewhere | RejectionKind::AccountNotFound
+            RejectionKind::AccountMigrated | RejectionKind::AccountNotFound
         ));
         let ahead = AdoptAccount { after: vec![9], up_to: vec![10], ..chunk.clone() };
         assert!(
             !new.step(MigrationStep::Adopt(ahead)).unwrap(),
-            "a part with a gap before it waits"
+            "an out-of-order chunk is ignored"
         );
         assert!(new.step(MigrationStep::Adopt(chunk.clone())).unwrap());
-        assert!(
-            !new.step(MigrationStep::Adopt(chunk)).unwrap(),
-            "a part that comes again changes nothing"
-        );
+        assert!(!new.step(MigrationStep::Adopt(chunk)).unwrap(), "a duplicate chunk has no effect");
     }
-    assert_eq!(new.users(), before, "with the revisions that they had");
+    assert_eq!(new.users(), before, "revisions are preserved");
 
     let retry = new.root("ada", create_user("ada")).unwrap();
-    assert_eq!(retry.revision, before[0].1, "what was done there is not done again here");
+    assert_eq!(retry.revision, before[0].1, "a retry is not executed again after the migration");
     let dora = new.root("dora", create_user("dora")).unwrap();
     let fence = old.state.placement(id()).unwrap().fence.clone().unwrap();
-    assert!(dora.revision > fence.base, "revisions grow from group to group");
+    assert!(dora.revision > fence.base, "revisions keep increasing across Raft groups");
     let etag = before[1].1.to_string();
     let rename = |etag: &str| {
         let new_name = "bert".into();
@@ -201,12 +198,15 @@ fn migrates_account_atomically_with_idempotency_records() {
 
     let keys: Vec<_> = old.rows(0).into_iter().map(|row| row.key).collect();
     let current_epoch = ReleaseAccount { epoch: 1, keys: keys.clone() };
-    assert!(new.step(MigrationStep::Release(current_epoch)).is_err(), "it lives there");
+    assert!(
+        new.step(MigrationStep::Release(current_epoch)).is_err(),
+        "an active account cannot be released"
+    );
     let release = ReleaseAccount { epoch: 0, keys };
     assert!(old.step(MigrationStep::Release(release)).unwrap());
     assert_eq!((old.users(), old.rows(0)), (Vec::new(), Vec::new()));
     let rejection = old.root("late", create_user("late")).unwrap_err();
-    assert_eq!(rejection.kind(), RejectionKind::AccountElsewhere, "it knows where it went");
+    assert_eq!(rejection.kind(), RejectionKind::AccountMigrated, "the source keeps the fence");
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn migrates_account_back_to_source() {
         new.step(MigrationStep::Adopt(chunk)).unwrap();
     }
     new.root("dora", create_user("dora")).unwrap();
-    assert!(new.step(fence(1, 1)).is_err(), "that epoch has begun here");
+    assert!(new.step(fence(1, 1)).is_err(), "that epoch has already started");
     new.step(fence(2, 1)).unwrap();
     let late = chunks(&old, 1, 100);
     for chunk in chunks(&new, 2, 3) {
@@ -225,7 +225,10 @@ fn migrates_account_back_to_source() {
     }
     let users: Vec<String> = old.users().into_iter().map(|(name, _)| name).collect();
     assert_eq!(users, ["ada", "bob", "cleo", "dora"]);
-    assert!(old.step(MigrationStep::Adopt(late[0].clone())).is_err(), "an earlier move is over");
+    assert!(
+        old.step(MigrationStep::Adopt(late[0].clone())).is_err(),
+        "the earlier migration is superseded"
+    );
     // Releasing epoch 0 must not affect the rows of epoch 2.
     let keys = old.rows(0).into_iter().map(|row| row.key).collect();
     assert!(old.step(MigrationStep::Release(ReleaseAccount { epoch: 0, keys })).unwrap());
@@ -239,23 +242,26 @@ fn rejects_unauthorized_and_invalid_steps() {
     let root = CallerRef { kind: caller_kind::ROOT, account: ACCOUNT, ..CallerRef::default() };
     let rejection = old.apply(root, "", fence(1, 2)).unwrap_err();
     assert_eq!(rejection.kind(), RejectionKind::AccessDenied);
-    assert!(old.step(fence(2, 2)).is_err(), "another epoch");
+    assert!(old.step(fence(2, 2)).is_err(), "wrong epoch");
     old.step(fence(1, 2)).unwrap();
-    assert!(old.step(fence(1, 3)).is_err(), "another group");
+    assert!(old.step(fence(1, 3)).is_err(), "different destination");
     let chunk = chunks(&old, 1, 100).remove(0);
     let mut new = TestGroup::new(2, 0);
-    for key in
-        [Key::User(7, "ada".into()), Key::Node(7), Key::Fence(ACCOUNT, 0), Key::Home(ACCOUNT, 1)]
-    {
+    for key in [
+        Key::User(7, "ada".into()),
+        Key::Node(7),
+        Key::Fence(ACCOUNT, 0),
+        Key::MigrationSource(ACCOUNT, 1),
+    ] {
         let mut bad = chunk.clone();
         bad.rows[0].key = key.encode().to_vec();
         assert!(new.step(MigrationStep::Adopt(bad)).is_err(), "{key:?}");
     }
     let mut bad = chunk.clone();
     bad.rows[0].revision = bad.base + 1;
-    assert!(new.step(MigrationStep::Adopt(bad)).is_err(), "a row behind the fence");
+    assert!(new.step(MigrationStep::Adopt(bad)).is_err(), "row newer than the fence");
     let mut bad = chunk.clone();
     bad.requests = vec![vec![0xff; 9]];
-    assert!(new.step(MigrationStep::Adopt(bad)).is_err(), "a request that can't be read");
+    assert!(new.step(MigrationStep::Adopt(bad)).is_err(), "undecodable idempotency record");
     assert!(new.step(MigrationStep::Adopt(chunk)).unwrap());
 }

@@ -56,7 +56,7 @@ fn instance_profile_has_one_role_and_blocks_deletion() {
     world.root(create("Web", ResourceBody::InstanceProfile(InstanceProfile::default()))).unwrap();
     world.root(role("server")).unwrap();
     let add = |name: &str| change("web", kind, ResourceChange::Add(name.to_owned()));
-    assert_eq!(rejection_for(&mut world, add("nobody")).0, RejectionKind::NoSuchEntity);
+    assert_eq!(rejection_for(&mut world, add("unknown")).0, RejectionKind::NoSuchEntity);
     world.root(add("Server")).unwrap();
     assert_eq!(rejection_for(&mut world, add("server")).0, RejectionKind::LimitExceeded);
     let deletion = change("web", kind, ResourceChange::Delete(true));
@@ -122,7 +122,7 @@ fn last_reserved_alias_wins() {
         assert_eq!(names, ["second"], "{order:?}");
         assert_eq!(current.account().unwrap().aliases_up_to, 11);
         let deletion = world.root(change("second", kind, ResourceChange::Delete(true))).unwrap();
-        let Some(Reply::Resource(deletion)) = deletion.reply else { panic!("no alias") };
+        let Some(Reply::Resource(deletion)) = deletion.reply else { panic!("expected an alias") };
         assert_eq!(deletion.body, Some(ResourceBody::AccountAlias(AccountAlias { reserved: 11 })));
         // A delayed command with an older reservation.
         world.root(alias("late", 9)).unwrap();
@@ -190,13 +190,17 @@ fn login_profile_follows_user_rename() {
     let update = resource("grace", login("", Some(false)));
     world.root(change("grace", kind, ResourceChange::Update(update))).unwrap();
     let stored = account(&world).resource(kind, "grace").unwrap().value.clone();
-    let Some(ResourceBody::LoginProfile(profile)) = stored.body else { panic!("no password") };
+    let Some(ResourceBody::LoginProfile(profile)) = stored.body else {
+        panic!("expected a login profile")
+    };
     assert_eq!((&*profile.hash, profile.reset_required), ("h", Some(false)));
-    assert_eq!(profile.changed, stored.created, "the password itself is as it was");
+    assert_eq!(profile.changed, stored.created, "the password is unchanged");
     let update = resource("grace", login("other", None));
     world.root(change("grace", kind, ResourceChange::Update(update))).unwrap();
     let stored = account(&world).resource(kind, "grace").unwrap().value.clone();
-    let Some(ResourceBody::LoginProfile(profile)) = stored.body else { panic!("no password") };
+    let Some(ResourceBody::LoginProfile(profile)) = stored.body else {
+        panic!("expected a login profile")
+    };
     assert!(profile.changed > stored.created && profile.reset_required == Some(false));
     world.assert_replay_matches();
 }
@@ -257,7 +261,10 @@ fn renamed_group_keeps_members_and_policies() {
 
 #[test]
 fn instance_role_must_trust_ec2() {
-    const SERVICE: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"Service":"ec2.amazonaws.com"},"Action":"sts:AssumeRole"}}"#;
+    const SERVICE: &str = concat!(
+        r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","#,
+        r#""Principal":{"Service":"ec2.amazonaws.com"},"Action":"sts:AssumeRole"}}"#,
+    );
     let mut world = World::new();
     world.root(role("people")).unwrap();
     let trusting = CreateRole {
@@ -287,11 +294,11 @@ fn instance_role_must_trust_ec2() {
         ("profile", "web", "either an instance profile or a role"),
         ("none", "", "Instance Profile none cannot be found."),
         ("profile", "", "has no role"),
-        ("", "nobody", "role with name nobody"),
-        ("", "people", "does not let ec2.amazonaws.com"),
+        ("", "unknown", "role with name unknown"),
+        ("", "people", "does not allow ec2.amazonaws.com"),
     ] {
         let message = world.root(instance(profile, role)).unwrap_err().message;
-        assert!(message.contains(expected), "{message} is not {expected}");
+        assert!(message.contains(expected), "expected `{message}` to contain `{expected}`");
     }
     for (name, region) in [("i-0", "eu-central-1"), (id, "no region"), (id, "")] {
         let body = Instance { role: "web".into(), secret_hash: vec![7; 32], ..Instance::default() };
@@ -318,7 +325,7 @@ fn instance_role_must_trust_ec2() {
     assert!(rejection_for(&mut world, instance("", "web")).1.contains("already exists"));
     let deregister = || change(id, ResourceKind::Instance, ResourceChange::Delete(true));
     let required = crate::permissions::required_permissions(&deregister(), &account(&world));
-    assert_eq!(required[0].action(), "tidegate:EndInstance");
+    assert_eq!(required[0].action(), "tidegate:DeregisterInstance");
     assert!(required[0].resource().contains(":eu-central-1:"), "{required:?}");
     world.root(deregister()).unwrap();
     assert_eq!(rejection_for(&mut world, deregister()).0, RejectionKind::NoSuchEntity);

@@ -1,4 +1,4 @@
-//! Tests that imports and lifts take effect at their own log index.
+//! Tests that importing node-local records and lifting quarantines take effect in Raft log order.
 
 use super::*;
 use crate::{
@@ -25,7 +25,7 @@ fn quarantine(id: &str, kind: u32, target: &str) -> Quarantine {
 }
 
 fn import(quarantines: &[Quarantine]) -> Command {
-    Command::ImportRegion(ImportLocalRecords {
+    Command::ImportLocalRecords(ImportLocalRecords {
         withdrawn: Vec::new(),
         quarantines: quarantines.to_vec(),
         revocations: Vec::new(),
@@ -112,9 +112,13 @@ fn lifting_requires_higher_authority_than_target() {
     assert_eq!(
         kind(world.root(lift(core::slice::from_ref(&account), false))),
         denied,
-        "it is the target itself"
+        "the caller is the target"
     );
-    assert_eq!(kind(world.root(lift(&[q.clone(), account.clone()], false))), denied, "all or none");
+    assert_eq!(
+        kind(world.root(lift(&[q.clone(), account.clone()], false))),
+        denied,
+        "a lift is atomic"
+    );
     let operator = CallerRef { account: 7, ..root() };
     assert_eq!(
         kind(world.apply_as(operator.clone(), "", lift(core::slice::from_ref(&q), false))),
@@ -123,7 +127,11 @@ fn lifting_requires_higher_authority_than_target() {
     assert_eq!(kind(world.apply_as(operator.clone(), "", create_user("x"))), denied);
     world.apply_as(operator, "", lift(&[q, account], true)).unwrap();
     let invalid = RejectionKind::ValidationError;
-    assert_eq!(kind(world.root(lift(&[], false))), denied, "nothing to be permitted");
+    assert_eq!(
+        kind(world.root(lift(&[], false))),
+        denied,
+        "an empty lift has nothing to authorize"
+    );
     let other = Quarantine { account: 8, ..quarantine("q", target_kind::PRINCIPAL, "AIDAb") };
     let by_operator = CallerRef { account: 7, ..root() };
     assert_eq!(kind(world.apply_as(by_operator.clone(), "", lift(&[other], true))), invalid);
@@ -179,9 +187,9 @@ fn imported_revocation_rejects_sessions() {
         quarantines: Vec::new(),
         revocations: vec![revocation],
     };
-    world.apply_as(system(), "", Command::ImportRegion(import)).unwrap();
+    world.apply_as(system(), "", Command::ImportLocalRecords(import)).unwrap();
     let rejected = world.apply_as(session(created), "", create_user("b"));
-    assert_eq!(kind(rejected), RejectionKind::SessionVoid);
+    assert_eq!(kind(rejected), RejectionKind::SessionRevoked);
     world.apply_as(session(before + CLOCK_SKEW_MAX_MILLIS), "", create_user("b")).unwrap();
     world.assert_replay_matches();
 }

@@ -274,11 +274,14 @@ fn golden_table_of_required_permissions_is_current() {
 
 /// Documented keys that commands do not provide, each with the reason.
 const EXEMPT_KEYS: [(&str, &str); 5] = [
-    ("iam:ServiceSpecificCredentialAgeDays", "the serving node knows the age, the command the end"),
-    ("iam:RegisterSecurityKey", "only virtual MFA devices are served"),
-    ("iam:FIDO-FIPS-140-2-certification", "only virtual MFA devices are served"),
-    ("iam:FIDO-FIPS-140-3-certification", "only virtual MFA devices are served"),
-    ("iam:FIDO-certification", "only virtual MFA devices are served"),
+    (
+        "iam:ServiceSpecificCredentialAgeDays",
+        "added by the serving node; the command only has the expiry",
+    ),
+    ("iam:RegisterSecurityKey", "only virtual MFA devices are supported"),
+    ("iam:FIDO-FIPS-140-2-certification", "only virtual MFA devices are supported"),
+    ("iam:FIDO-FIPS-140-3-certification", "only virtual MFA devices are supported"),
+    ("iam:FIDO-certification", "only virtual MFA devices are supported"),
 ];
 
 /// Replaces the tag name in a condition key with `${TagKey}`, as in the AWS reference.
@@ -317,7 +320,7 @@ fn provides_every_documented_condition_key() {
     let covered: BTreeSet<String> = all.iter().map(|n| n.action().to_owned()).collect();
     let missing: Vec<String> =
         writes.map(ToString::to_string).filter(|action| !covered.contains(action)).collect();
-    assert_eq!(missing, [""; 0], "no command of the list above needs these");
+    assert_eq!(missing, [""; 0], "actions not covered by `commands()`");
 }
 
 /// Creates a user with one inline policy and an access key, and returns it as a caller.
@@ -345,8 +348,10 @@ fn a_deny_cannot_be_bypassed_by_changing_the_case_of_a_name() {
 }
 
 const DELEGATED: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
-    "Action":["iam:CreateUser","iam:TagUser","iam:AttachUserPolicy","iam:PutUserPolicy"],"Resource":"*",
-    "Condition":{"StringEquals":{"iam:PermissionsBoundary":"arn:aws:iam::123456789012:policy/rules/Guard"}}}}"#;
+    "Action":["iam:CreateUser","iam:TagUser","iam:AttachUserPolicy","iam:PutUserPolicy"],
+    "Resource":"*",
+    "Condition":{"StringEquals":{
+        "iam:PermissionsBoundary":"arn:aws:iam::123456789012:policy/rules/Guard"}}}}"#;
 
 /// AWS's documented delegation pattern: a user can create and grant policies to other users only
 /// within a permissions boundary.

@@ -92,7 +92,7 @@ fn reseals_only_unchanged_secrets() {
         resealed(outbound, "k3", b"old3", b"new3"),
         resealed(outbound, "k4", b"old4", b"new4"),
     ];
-    assert!(world.root(reseal(&all)).is_err(), "the cluster alone");
+    assert!(world.root(reseal(&all)).is_err(), "only the cluster can reseal");
     assert!(
         world.apply_as(system(), "", reseal(&[resealed(9, "AKIA1", b"old1", b"new1")])).is_err()
     );

@@ -73,8 +73,8 @@ fn rejects_unknown_principals() {
     world.user("ada", "AIDAFIRST");
     let other_case = "arn:aws:iam::123456789012:user/ADA";
     let other_path = "arn:aws:iam::123456789012:user/team/ada";
-    let session = "arn:aws:sts::123456789012:assumed-role/nobody/s1";
-    for bad in [other_case, other_path, session, FOREIGN, "AIDA1234567890NOBODY"] {
+    let session = "arn:aws:sts::123456789012:assumed-role/unknown/s1";
+    for bad in [other_case, other_path, session, FOREIGN, "AIDA1234567890ABSENT"] {
         // IDs supplied by the serving node are ignored for principals in this account.
         let rejection = world.root(create_role(bad, &[(ADA, "AIDAX")])).unwrap_err();
         assert_eq!(rejection.kind(), RejectionKind::MalformedPolicyDocument);

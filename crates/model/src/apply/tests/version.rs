@@ -6,7 +6,11 @@ use crate::version::{APPLY_VERSION, RaiseVersion};
 #[test]
 fn raising_version_affects_only_later_entries() {
     let mut world = World::new();
-    assert_eq!(world.state.version(), APPLY_VERSION, "a new group needs no raise");
+    assert_eq!(
+        world.state.version(),
+        APPLY_VERSION,
+        "a new Raft group starts at the current version"
+    );
     world.root(create_user("before")).unwrap();
 
     let raise = || Command::RaiseVersion(RaiseVersion { version: TEST_VERSION });

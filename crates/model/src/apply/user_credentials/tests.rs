@@ -175,9 +175,10 @@ fn updates_server_certificate_name_and_path() {
         (certificate.value.name.as_str(), certificate.value.path.as_str()),
         ("Place", "/web/")
     );
-    assert!(
-        matches!(&certificate.value.body, Some(ResourceBody::ServerCertificate(c)) if c.expires == 9)
-    );
+    assert!(matches!(
+        &certificate.value.body,
+        Some(ResourceBody::ServerCertificate(c)) if c.expires == 9
+    ));
     world.assert_replay_matches();
 }
 
@@ -305,7 +306,7 @@ fn request_context_includes_resource_tags() {
     let found = account(&world);
     let delete = change("site", kind, ResourceChange::Delete(true));
     let [permission] = &crate::permissions::required_permissions(&delete, &found)[..] else {
-        panic!("one permission")
+        panic!("expected exactly one required permission")
     };
     let context = permission.context(&Context::default().with("aws:SourceIp", "10.0.0.1"));
     assert_eq!(context.get("aws:ResourceTag/team").map(Value::as_slice).unwrap(), ["red"]);

@@ -41,9 +41,11 @@ fn revocation_is_permanent_and_preserves_quorum() {
     };
     run(&mut directory, set_issuing(3, true)).unwrap();
     assert!(!directory.issues_everywhere(3, AccountId::from_u64(7).unwrap()));
-    assert!(run(&mut directory, set_issuing(3, false)).unwrap_err().contains("for good"));
     assert!(
-        run(&mut directory, set_issuing(2, true)).unwrap_err().contains("no quorum without n2")
+        run(&mut directory, set_issuing(3, false)).unwrap_err().contains("permanently revoked")
+    );
+    assert!(
+        run(&mut directory, set_issuing(2, true)).unwrap_err().contains("lose quorum without n2")
     );
 }
 

@@ -10,14 +10,17 @@ fn check(text: &str, expected: &str, changed: &[(LintCode, bool)]) {
     let found: Vec<_> =
         fixed.applied.iter().map(|a| (a.finding.code, a.preserves_meaning)).collect();
     assert_eq!(found, changed);
-    assert_eq!(apply_fixes(&fixed.text, PolicyKind::Identity).applied, [], "again");
+    assert_eq!(apply_fixes(&fixed.text, PolicyKind::Identity).applied, [], "fixing is idempotent");
 }
 
 #[test]
 fn preserves_formatting() {
     check(
-        "{\n\t\"Statement\" : {\n\t\t\"Action\":[ \"s3:Get*\" ,\n\t\t\t\"s3:GetObject\",\"s3:GetObjectAcl\" ],\n\t\t\"Effect\":\"Allow\", \"Resource\":\"*\"\n\t}\n}\n",
-        "{\n\t\"Version\": \"2012-10-17\",\n\t\"Statement\" : {\n\t\t\"Action\":[ \"s3:Get*\" ],\n\t\t\"Effect\":\"Allow\", \"Resource\":\"*\"\n\t}\n}\n",
+        "{\n\t\"Statement\" : {\n\t\t\"Action\":[ \"s3:Get*\" ,\n\
+         \t\t\t\"s3:GetObject\",\"s3:GetObjectAcl\" ],\n\t\t\"Effect\":\"Allow\", \
+         \"Resource\":\"*\"\n\t}\n}\n",
+        "{\n\t\"Version\": \"2012-10-17\",\n\t\"Statement\" : {\n\t\t\"Action\":[ \"s3:Get*\" \
+         ],\n\t\t\"Effect\":\"Allow\", \"Resource\":\"*\"\n\t}\n}\n",
         &[
             (LintCode::MissingVersion, true),
             (LintCode::RedundantAction, true),
@@ -29,8 +32,14 @@ fn preserves_formatting() {
 #[test]
 fn reports_fixes_that_change_meaning() {
     check(
-        r#"{"Statement":{"Effect":"Allow","Action":"s3:GetObjct","Resource":"arn:aws:s3:::${aws:username}/*"}}"#,
-        r#"{"Version": "2012-10-17", "Statement":{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::${aws:username}/*"}}"#,
+        concat!(
+            r#"{"Statement":{"Effect":"Allow","Action":"s3:GetObjct","#,
+            r#""Resource":"arn:aws:s3:::${aws:username}/*"}}"#,
+        ),
+        concat!(
+            r#"{"Version": "2012-10-17", "Statement":{"Effect":"Allow","Action":"s3:GetObject","#,
+            r#""Resource":"arn:aws:s3:::${aws:username}/*"}}"#,
+        ),
         &[(LintCode::MissingVersion, false), (LintCode::InvalidAction, false)],
     );
 }
@@ -38,8 +47,15 @@ fn reports_fixes_that_change_meaning() {
 #[test]
 fn applies_overlapping_fixes_in_rounds() {
     check(
-        r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:ListBucket","Resource":"*","Condition":{"ForAnyValue:StringEquals":{"s3:prefix":["a*","a*"]}}}}"#,
-        r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:ListBucket","Resource":"*","Condition":{"StringLike":{"s3:prefix":["a*"]}}}}"#,
+        concat!(
+            r#"{"Version":"2012-10-17","#,
+            r#""Statement":{"Effect":"Allow","Action":"s3:ListBucket","Resource":"*","#,
+            r#""Condition":{"ForAnyValue:StringEquals":{"s3:prefix":["a*","a*"]}}}}"#,
+        ),
+        concat!(
+            r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:ListBucket","#,
+            r#""Resource":"*","Condition":{"StringLike":{"s3:prefix":["a*"]}}}}"#,
+        ),
         &[
             (LintCode::ForAnyValueWithSingleValuedKey, false),
             (LintCode::RedundantConditionValue, true),

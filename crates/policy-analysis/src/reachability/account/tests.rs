@@ -2,26 +2,40 @@
 
 use super::*;
 
-const DUMP: &str = r#"{
-  "UserDetailList": [{"Path": "/team/", "UserName": "ada", "UserId": "AIDAADA", "Arn": "arn:aws:iam::123456789012:user/team/ada",
+const DUMP: &str = concat!(
+    r#"{
+  "UserDetailList": [{"Path": "/team/", "UserName": "ada", "UserId": "AIDAADA",
+    "Arn": "arn:aws:iam::123456789012:user/team/ada",
     "CreateDate": "2026-01-01T00:00:00+00:00", "GroupList": ["Ops"],
     "UserPolicyList": [{"PolicyName": "photos", "PolicyDocument":
-      {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::photos/*"}]}}],
-    "AttachedManagedPolicies": [{"PolicyName": "ReadOnlyAccess", "PolicyArn": "arn:aws:iam::aws:policy/ReadOnlyAccess"}],
-    "PermissionsBoundary": {"PermissionsBoundaryType": "Policy", "PermissionsBoundaryArn": "arn:aws:iam::123456789012:policy/own"},
+      {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:*",
+        "Resource": "arn:aws:s3:::photos/*"}]}}],
+    "AttachedManagedPolicies": [{"PolicyName": "ReadOnlyAccess",
+      "PolicyArn": "arn:aws:iam::aws:policy/ReadOnlyAccess"}],
+    "PermissionsBoundary": {"PermissionsBoundaryType": "Policy",
+      "PermissionsBoundaryArn": "arn:aws:iam::123456789012:policy/own"},
     "Tags": [{"Key": "team", "Value": "red"}]}],
-  "GroupDetailList": [{"Path": "/", "GroupName": "ops", "GroupId": "AGPAOPS", "Arn": "arn:aws:iam::123456789012:group/ops",
+  "GroupDetailList": [{"Path": "/", "GroupName": "ops", "GroupId": "AGPAOPS",
+    "Arn": "arn:aws:iam::123456789012:group/ops",
     "GroupPolicyList": [{"PolicyName": "logs", "PolicyDocument":
-      "%7B%22Statement%22%3A%7B%22Effect%22%3A%22Allow%22%2C%22Action%22%3A%22logs%3A%2A%22%2C%22Resource%22%3A%22%2A%22%7D%7D"}],
+      "%7B%22Statement%22%3A%7B%22Effect%22%3A%22Allow%22%2C%22Action%22%3A"#,
+    r#"%22logs%3A%2A%22%2C%22Resource%22%3A%22%2A%22%7D%7D"}],
     "AttachedManagedPolicies": []}],
-  "RoleDetailList": [{"Path": "/ops/", "RoleName": "deploy", "RoleId": "AROADEPLOY", "Arn": "arn:aws:iam::123456789012:role/ops/deploy",
-    "AssumeRolePolicyDocument": {"Statement": [{"Effect": "Allow", "Principal": {"Service": "ec2.amazonaws.com"}, "Action": "sts:AssumeRole"}]},
+  "RoleDetailList": [{"Path": "/ops/", "RoleName": "deploy", "RoleId": "AROADEPLOY",
+    "Arn": "arn:aws:iam::123456789012:role/ops/deploy",
+    "AssumeRolePolicyDocument": {"Statement": [{"Effect": "Allow",
+      "Principal": {"Service": "ec2.amazonaws.com"}, "Action": "sts:AssumeRole"}]},
     "InstanceProfileList": [], "RolePolicyList": [],
-    "AttachedManagedPolicies": [{"PolicyName": "own", "PolicyArn": "arn:aws:iam::123456789012:policy/own"}]}],
-  "Policies": [{"PolicyName": "own", "Arn": "arn:aws:iam::123456789012:policy/own", "DefaultVersionId": "v2", "PolicyVersionList": [
-    {"VersionId": "v1", "IsDefaultVersion": false, "Document": {"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}},
-    {"VersionId": "v2", "IsDefaultVersion": true, "Document": {"Statement": {"Effect": "Allow", "Action": "s3:Get*", "Resource": "*"}}}]}]
-}"#;
+    "AttachedManagedPolicies": [{"PolicyName": "own",
+      "PolicyArn": "arn:aws:iam::123456789012:policy/own"}]}],
+  "Policies": [{"PolicyName": "own", "Arn": "arn:aws:iam::123456789012:policy/own",
+    "DefaultVersionId": "v2", "PolicyVersionList": [
+    {"VersionId": "v1", "IsDefaultVersion": false,
+      "Document": {"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}},
+    {"VersionId": "v2", "IsDefaultVersion": true,
+      "Document": {"Statement": {"Effect": "Allow", "Action": "s3:Get*", "Resource": "*"}}}]}]
+}"#
+);
 
 fn read(text: &str) -> Result<Account, AccountError> {
     Account::new(&serde_json::from_str(text).unwrap(), None)
@@ -87,12 +101,12 @@ fn errors_name_the_missing_entity() {
         (
             "123456789012:role/ops",
             "210987654321:role/ops",
-            "`arn:aws:iam::210987654321:role/ops/deploy` is no user or role",
+            "`arn:aws:iam::210987654321:role/ops/deploy` is not a user or role",
         ),
-        (r#""Action": "s3:*""#, r#""Action": 1"#, "policy `user/ada/photos` can't be read"),
+        (r#""Action": "s3:*""#, r#""Action": 1"#, "invalid policy `user/ada/photos`"),
     ] {
         let error = read(&DUMP.replace(from, to)).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
-    assert!(matches!(read("{}"), Err(AccountError::NoAccount)));
+    assert!(matches!(read("{}"), Err(AccountError::UnknownAccount)));
 }

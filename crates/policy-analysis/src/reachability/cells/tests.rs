@@ -77,14 +77,18 @@ proptest! {
         patterns.push(Matcher::any_arn(false));
         let found = cells(&patterns, [], NO_FILTER);
         prop_assert!(found.complete);
-        let signatures: BTreeSet<_> = found.texts.iter().map(|text| signature(&patterns, text)).collect();
+        let signatures: BTreeSet<_> =
+            found.texts.iter().map(|text| signature(&patterns, text)).collect();
         prop_assert_eq!(signatures.len(), found.texts.len());
         for text in all_short_strings() {
             prop_assert!(signatures.contains(&signature(&patterns, &text)), "{}", text);
         }
         for (text, pattern) in globs.iter().zip(&patterns) {
             for other in all_short_strings() {
-                prop_assert_eq!(pattern.matches(&other), tidegate_policy::wildcard_matches(text, &other));
+                prop_assert_eq!(
+                    pattern.matches(&other),
+                    tidegate_policy::wildcard_matches(text, &other)
+                );
             }
         }
     }

@@ -77,7 +77,7 @@ impl CompareScope {
         let home = if has_resource_policy { owner.unwrap_or(unmentioned) } else { unmentioned };
         let mut callers = vec![
             representative(
-                Principal::user(home, "/", "somebody", "AIDASOMEBODY"),
+                Principal::user(home, "/", "some-user", "AIDASOMEUSER"),
                 CallerKind::User,
             ),
             representative(
@@ -111,7 +111,7 @@ impl CompareScope {
         });
         for caller in &mut callers {
             // A representative's ARN is known, but its tags and organization are not.
-            caller.open = Unknowns::Facts;
+            caller.open = Unknowns::Attributes;
         }
         let owner = owner.or(has_resource_policy.then_some(home));
         Self::new(callers, owner)
@@ -119,7 +119,7 @@ impl CompareScope {
 }
 
 fn representative(principal: Principal, kind: CallerKind) -> Caller {
-    Caller { kind, name: Arc::clone(&principal.arn), principal, open: Unknowns::Facts }
+    Caller { kind, name: Arc::clone(&principal.arn), principal, open: Unknowns::Attributes }
 }
 
 /// Returns callers that match a condition on a principal key.
@@ -130,7 +130,7 @@ pub(crate) fn callers_in_condition(entry: &ConditionEntry, home: AccountId) -> V
         "aws:principalarn" => caller_from_arn_pattern(&value, home),
         "aws:principalaccount" => Caller::from_arn(&value),
         "aws:username" => {
-            let user = Principal::user(home, "/", &value, "AIDASOMEBODY");
+            let user = Principal::user(home, "/", &value, "AIDASOMEUSER");
             (!value.is_empty()).then(|| representative(user, CallerKind::User))
         }
         "aws:userid" => caller_from_user_id(&value, home),
@@ -174,7 +174,7 @@ fn caller_from_user_id(id: &str, home: AccountId) -> Option<Caller> {
             Some(representative(principal, CallerKind::RoleSession))
         }
         None if id.starts_with("AIDA") => {
-            Some(representative(Principal::user(home, "/", "somebody", id), CallerKind::User))
+            Some(representative(Principal::user(home, "/", "some-user", id), CallerKind::User))
         }
         _ => None,
     }

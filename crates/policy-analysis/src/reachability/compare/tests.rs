@@ -39,7 +39,8 @@ fn equivalent_policies_have_no_differences() {
     let other =
         r#"{"Effect": "Allow", "Resource": ["arn:aws:s3:::photos/*"], "Action": ["S3:getobject"]}"#;
     assert!(differences(READS, other).is_empty());
-    let split = r#"{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/a*"},
+    let split = r#"{"Effect": "Allow", "Action": "s3:GetObject",
+        "Resource": "arn:aws:s3:::photos/a*"},
         {"Effect": "Allow", "Action": "s3:GetObject", "NotResource": "arn:aws:s3:::photos/a*"},
         {"Effect": "Deny", "Action": "*", "NotResource": "arn:aws:s3:::photos/*"}"#;
     assert!(differences(READS, split).is_empty());
@@ -73,7 +74,7 @@ fn handles_not_action_and_not_resource() {
     assert_eq!(
         differences(&all, &allow(r#""NotAction": "sts:Assume*", "Resource": "*""#)).len(),
         1,
-        "an action"
+        "one action differs"
     );
     let found = differences(
         &allow(r#""NotAction": "s3:*", "Resource": "*""#),
@@ -150,7 +151,8 @@ fn distinguishes_principals() {
     let bucket = |principal: &str| {
         set(
             &statement(&format!(
-                r#"{{"Effect": "Allow", "Principal": {principal}, "Action": "s3:GetObject", "Resource": "arn:aws:s3:::b/*"}}"#
+                r#"{{"Effect": "Allow", "Principal": {principal}, "Action": "s3:GetObject",
+                    "Resource": "arn:aws:s3:::b/*"}}"#
             )),
             PolicyKind::Resource,
         )

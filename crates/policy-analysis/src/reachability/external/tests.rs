@@ -39,7 +39,8 @@ fn summarize(resource: &str, statement: &str) -> Vec<String> {
 
 fn allow_get_object(principal: &str, condition: &str) -> String {
     format!(
-        r#"{{"Effect": "Allow", "Principal": {principal}, "Action": "s3:GetObject", "Resource": "arn:aws:s3:::b/*", "Condition": {{{condition}}}}}"#
+        r#"{{"Effect": "Allow", "Principal": {principal}, "Action": "s3:GetObject",
+            "Resource": "arn:aws:s3:::b/*", "Condition": {{{condition}}}}}"#
     )
 }
 
@@ -126,7 +127,8 @@ fn handles_denies_and_trust_policies() {
     let role = "arn:aws:iam::123456789012:role/r";
     let trust = |principal: &str, condition: &str| {
         format!(
-            r#"{{"Effect": "Allow", "Principal": {principal}, "Action": "sts:AssumeRole", "Condition": {{{condition}}}}}"#
+            r#"{{"Effect": "Allow", "Principal": {principal}, "Action": "sts:AssumeRole",
+                "Condition": {{{condition}}}}}"#
         )
     };
     let partner = r#"{"AWS": "210987654321"}"#;
@@ -137,7 +139,8 @@ fn handles_denies_and_trust_policies() {
     assert_eq!(
         access.witness.to_string(),
         format!(
-            "sts:AssumeRole on {role} by arn:aws:iam::210987654321:user/somebody with sts:ExternalId = `s3cret`"
+            "sts:AssumeRole on {role} by arn:aws:iam::210987654321:user/some-user with \
+             sts:ExternalId = `s3cret`"
         )
     );
     assert_eq!(summarize(role, &trust(r#"{"AWS": "123456789013"}"#, "")), [""; 0]);

@@ -45,7 +45,9 @@ proptest! {
     fn agrees_with_brute_force(first in "[ab*?]{0,4}", second in "[ab*?]{0,4}") {
         let (a, b) = (Glob::new(&first), Glob::new(&second));
         let texts = all_short_strings();
-        let matches = |pattern: &str| -> Vec<bool> { texts.iter().map(|t| wildcard_matches(pattern, t)).collect() };
+        let matches = |pattern: &str| -> Vec<bool> {
+            texts.iter().map(|t| wildcard_matches(pattern, t)).collect()
+        };
         let (first_matches, second_matches) = (matches(&first), matches(&second));
         let nested = first_matches.iter().zip(&second_matches).all(|(a, b)| *a || !b);
         let overlap = first_matches.iter().zip(&second_matches).any(|(a, b)| *a && *b);

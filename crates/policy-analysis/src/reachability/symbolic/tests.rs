@@ -46,7 +46,8 @@ fn formats_verdicts() {
             Some(READ_ONLY),
             "s3:*",
             "arn:aws:s3:::b/k",
-            "when action `s3:Get*` and (not action `s3:Delete*` or not BoolIfExists aws:MultiFactorAuthPresent `false`)",
+            "when action `s3:Get*` and (not action `s3:Delete*` or not BoolIfExists \
+             aws:MultiFactorAuthPresent `false`)",
         ),
         (Some(READ_ONLY), "s3:Put*", "arn:aws:s3:::b/k", "never"),
     ] {

@@ -5,9 +5,12 @@ use crate::reachability::AccountDetails;
 
 fn account(policy: &str, boundary: &str) -> Account {
     let text = format!(
-        r#"{{"UserDetailList": [{{"Arn": "arn:aws:iam::123456789012:user/ada", "UserId": "AIDAADA", "UserPolicyList":
-            [{{"PolicyName": "p", "PolicyDocument": {{"Version": "2012-10-17", "Statement": [{policy}]}}}}],
-            "PermissionsBoundary": {{"PermissionsBoundaryArn": "arn:aws:iam::123456789012:policy/b"}}}}],
+        r#"{{"UserDetailList": [{{"Arn": "arn:aws:iam::123456789012:user/ada", "UserId": "AIDAADA",
+            "UserPolicyList":
+            [{{"PolicyName": "p", "PolicyDocument": {{"Version": "2012-10-17",
+              "Statement": [{policy}]}}}}],
+            "PermissionsBoundary":
+              {{"PermissionsBoundaryArn": "arn:aws:iam::123456789012:policy/b"}}}}],
           "Policies": [{{"Arn": "arn:aws:iam::123456789012:policy/b", "PolicyVersionList":
             [{{"IsDefaultVersion": true, "Document": {{"Statement": [{boundary}]}}}}]}}]}}"#
     );
@@ -25,17 +28,18 @@ fn describe_grants(policy: &str, boundary: &str) -> Vec<String> {
 
 #[test]
 fn grants_reflect_denies_and_boundary() {
-    let home = r#"{"Effect": "Allow", "Action": ["s3:Get*", "s3:GetObject"], "Resource": "arn:aws:s3:::home/${aws:username}/*"}"#;
+    let home = r#"{"Effect": "Allow", "Action": ["s3:Get*", "s3:GetObject"],
+        "Resource": "arn:aws:s3:::home/${aws:username}/*"}"#;
     assert_eq!(describe_grants(home, ALL), ["s3:Get* on arn:aws:s3:::home/ada/*: always"]);
     let not = r#"{"Effect": "Allow", "NotAction": "iam:*", "Resource": "*"},
         {"Effect": "Deny", "Action": "s3:*", "Resource": "arn:aws:s3:::secret/*"}"#;
     assert_eq!(
         describe_grants(not, ALL),
-        [
-            "* on *: not action `iam:*` and (not action `s3:*` or not resource `arn:aws:s3:::secret/*`)"
-        ]
+        ["* on *: not action `iam:*` and (not action `s3:*` or not resource \
+             `arn:aws:s3:::secret/*`)"]
     );
-    let only = r#"{"Effect": "Allow", "Action": "s3:Get*", "Resource": "*", "Condition": {"Bool": {"aws:SecureTransport": "true"}}}"#;
+    let only = r#"{"Effect": "Allow", "Action": "s3:Get*", "Resource": "*",
+        "Condition": {"Bool": {"aws:SecureTransport": "true"}}}"#;
     assert_eq!(
         describe_grants(home, only),
         ["s3:Get* on arn:aws:s3:::home/ada/*: Bool aws:SecureTransport `true`"]
@@ -48,8 +52,10 @@ fn grants_reflect_denies_and_boundary() {
 
 #[test]
 fn summarizes_services() {
-    let policy = r#"{"Effect": "Allow", "Action": "sts:*", "Resource": "*"}, {"Effect": "Deny", "Action": "sts:Assume*", "Resource": "*"},
-        {"Effect": "Allow", "Action": "sqs:SendMessage", "Resource": "arn:aws:sqs:eu-west-1:123456789012:q"}"#;
+    let policy = r#"{"Effect": "Allow", "Action": "sts:*", "Resource": "*"},
+        {"Effect": "Deny", "Action": "sts:Assume*", "Resource": "*"},
+        {"Effect": "Allow", "Action": "sqs:SendMessage",
+          "Resource": "arn:aws:sqs:eu-west-1:123456789012:q"}"#;
     let account = account(policy, ALL);
     let member = account.member("arn:aws:iam::123456789012:user/ada").unwrap();
     let found = what_can(&account, &member);

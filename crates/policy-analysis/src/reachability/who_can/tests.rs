@@ -10,18 +10,22 @@ fn policy(text: &str, kind: PolicyKind, source: PolicySource) -> Arc<CompiledPol
 fn account() -> Account {
     let user = |name: &str, policy: &str| {
         format!(
-            r#"{{"Arn": "arn:aws:iam::123456789012:user/{name}", "UserId": "AIDA{name}", "UserPolicyList": [{{"PolicyName": "p", "PolicyDocument": {policy}}}]}}"#
+            r#"{{"Arn": "arn:aws:iam::123456789012:user/{name}", "UserId": "AIDA{name}",
+                "UserPolicyList": [{{"PolicyName": "p", "PolicyDocument": {policy}}}]}}"#
         )
     };
     let role = |name: &str, policy: &str| {
         format!(
             r#"{{"Arn": "arn:aws:iam::123456789012:role/{name}", "RoleId": "AROA{name}",
-            "AssumeRolePolicyDocument": {{"Statement": {{"Effect": "Allow", "Principal": {{"AWS": "arn:aws:iam::210987654321:root", "Service": "ec2.amazonaws.com"}}, "Action": "sts:AssumeRole"}}}},
+            "AssumeRolePolicyDocument": {{"Statement": {{"Effect": "Allow", "Principal":
+              {{"AWS": "arn:aws:iam::210987654321:root", "Service": "ec2.amazonaws.com"}},
+              "Action": "sts:AssumeRole"}}}},
             "RolePolicyList": [{{"PolicyName": "p", "PolicyDocument": {policy}}}]}}"#
         )
     };
     let reads = r#"{"Statement": {"Effect": "Allow", "Action": "s3:Get*", "Resource": "*"}}"#;
-    let mfa = r#"{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*", "Condition": {"Bool": {"aws:MultiFactorAuthPresent": "true"}}}}"#;
+    let mfa = r#"{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*",
+        "Condition": {"Bool": {"aws:MultiFactorAuthPresent": "true"}}}}"#;
     let none = r#"{"Statement": {"Effect": "Allow", "Action": "ec2:*", "Resource": "*"}}"#;
     let text = format!(
         r#"{{"UserDetailList": [{}, {}, {}], "RoleDetailList": [{}]}}"#,
@@ -36,8 +40,7 @@ fn account() -> Account {
 
 fn describe_access(account: &Account, target: &Target<'_>) -> Vec<String> {
     let describe = |access: &PrincipalAccess| {
-        let own =
-            if access.requires_caller_account_allow { ", if its account lets it" } else { "" };
+        let own = if access.requires_caller_account_allow { ", if its account allows" } else { "" };
         format!("{} {}: {}{own}", access.caller.kind.name(), access.caller.name, access.verdict)
     };
     who_can(account, target).iter().map(describe).collect()
@@ -60,10 +63,14 @@ fn lists_all_account_principals() {
 #[test]
 fn includes_principals_from_resource_policy() {
     let text = r#"{"Statement": [
-        {"Effect": "Allow", "Principal": {"AWS": ["arn:aws:iam::123456789012:user/cy", "arn:aws:sts::123456789012:assumed-role/deploy/s1",
-            "210987654321", "arn:aws:iam::210987654321:role/x/theirs"], "Service": "logs.amazonaws.com"}, "Action": "s3:PutObject", "Resource": "*"},
-        {"Effect": "Allow", "Principal": "*", "Action": "s3:PutObject", "Resource": "*", "Condition": {"StringEquals": {"aws:PrincipalOrgID": "o-1"}}},
-        {"Effect": "Deny", "Principal": {"AWS": "arn:aws:iam::123456789012:root"}, "Action": "*", "Resource": "*", "Condition": {"Bool": {"aws:SecureTransport": "false"}}}]}"#;
+        {"Effect": "Allow", "Principal": {"AWS": ["arn:aws:iam::123456789012:user/cy",
+          "arn:aws:sts::123456789012:assumed-role/deploy/s1",
+            "210987654321", "arn:aws:iam::210987654321:role/x/theirs"],
+              "Service": "logs.amazonaws.com"}, "Action": "s3:PutObject", "Resource": "*"},
+        {"Effect": "Allow", "Principal": "*", "Action": "s3:PutObject", "Resource": "*",
+          "Condition": {"StringEquals": {"aws:PrincipalOrgID": "o-1"}}},
+        {"Effect": "Deny", "Principal": {"AWS": "arn:aws:iam::123456789012:root"}, "Action": "*",
+          "Resource": "*", "Condition": {"Bool": {"aws:SecureTransport": "false"}}}]}"#;
     let bucket = policy(text, PolicyKind::Resource, PolicySource::Resource("b".into()));
     let target =
         Target { policy: Some(&bucket), ..Target::new("s3:PutObject", "arn:aws:s3:::b/k") };
@@ -75,15 +82,16 @@ fn includes_principals_from_resource_policy() {
             format!("root arn:aws:iam::123456789012:root: when {https}"),
             "user arn:aws:iam::123456789012:user/ada: never".to_owned(),
             format!(
-                "user arn:aws:iam::123456789012:user/bob: when Bool aws:MultiFactorAuthPresent `true` and {https}"
+                "user arn:aws:iam::123456789012:user/bob: when Bool aws:MultiFactorAuthPresent \
+                 `true` and {https}"
             ),
             format!("user arn:aws:iam::123456789012:user/cy: when {https}"),
             "role arn:aws:iam::123456789012:role/deploy: never".to_owned(),
             format!("role-session arn:aws:sts::123456789012:assumed-role/deploy/s1: when {https}"),
-            format!("any-account *: when {org}, if its account lets it"),
+            format!("any-account *: when {org}, if its account allows"),
             "anonymous anonymous: never".to_owned(),
-            "account 210987654321: always, if its account lets it".to_owned(),
-            "role arn:aws:iam::210987654321:role/x/theirs: always, if its account lets it"
+            "account 210987654321: always, if its account allows".to_owned(),
+            "role arn:aws:iam::210987654321:role/x/theirs: always, if its account allows"
                 .to_owned(),
             "service logs.amazonaws.com: always".to_owned(),
         ]
@@ -100,7 +108,7 @@ fn only_trusted_principals_can_assume_role() {
     assert_eq!(
         allowed,
         [
-            "account arn:aws:iam::210987654321:root: always, if its account lets it",
+            "account arn:aws:iam::210987654321:root: always, if its account allows",
             "service ec2.amazonaws.com: always",
         ]
     );

@@ -52,7 +52,7 @@ fn reference_evaluator_agrees_on_supported_cases() {
     }
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
     let percent = skipped.len() * 100 / cases;
-    assert!(percent <= MAX_SKIPPED_PERCENT, "{percent} % of {cases} cases left out: {skipped:#?}");
+    assert!(percent <= MAX_SKIPPED_PERCENT, "skipped {percent}% of {cases} cases: {skipped:#?}");
 }
 
 #[test]

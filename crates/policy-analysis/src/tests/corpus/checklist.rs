@@ -61,6 +61,6 @@ fn each_pitfall_has_near_miss() {
             Some(trap) => trap.to_owned(),
             None => format!("{slug}/near"),
         };
-        assert!(checklist.contains_key(&other), "{slug} has no other side");
+        assert!(checklist.contains_key(&other), "{slug} has no counterpart");
     }
 }

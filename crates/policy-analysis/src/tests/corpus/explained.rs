@@ -18,13 +18,13 @@ fn explanations_match_golden_files() {
     let file = file();
     let report = file.run(&load);
     assert!(report.passed(), "{:?}", report.failed().collect::<Vec<_>>());
-    let folder = testdata().join("explain");
+    let dir = testdata().join("explain");
     let mut names = BTreeSet::new();
     for (name, situation) in file.resolved_cases(&load) {
         let situation = situation.unwrap();
         let request = situation.requests().next().unwrap();
         let actual = explain(&situation.policies, &request).to_string();
-        let path = folder.join(format!("{name}.txt"));
+        let path = dir.join(format!("{name}.txt"));
         if std::env::var_os("TIDEGATE_UPDATE").is_some() {
             fs::write(&path, &actual).unwrap();
         }
@@ -32,9 +32,9 @@ fn explanations_match_golden_files() {
         assert_eq!(actual, expected, "{name}.txt is stale: run this test with TIDEGATE_UPDATE=1");
         names.insert(format!("{name}.txt"));
     }
-    let found = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
+    let found = fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path());
     let found = found.filter(|path| path.extension().is_some_and(|extension| extension == "txt"));
     let name = |path: std::path::PathBuf| path.file_name().unwrap().to_str().unwrap().to_owned();
     let found: BTreeSet<String> = found.map(name).collect();
-    assert_eq!(found, names, "a text without its case");
+    assert_eq!(found, names, "golden file without a matching case");
 }

@@ -43,7 +43,7 @@ fn guide_documents_every_field() {
         for field in fields {
             assert!(
                 guide.contains(&format!("`{field}`")),
-                "docs/guides/policy-tests.md has no `{field}`"
+                "docs/guides/policy-tests.md does not mention `{field}`"
             );
         }
     }

@@ -44,7 +44,7 @@ pub(crate) fn verdict(decision: &Decision) -> Verdict {
         decision.policy_type.map(|policy_type| leak(&policy_type.to_string())).unwrap_or_default();
     match decision.effect {
         Effect::Allow => Verdict::Allow,
-        Effect::ImplicitDeny => Verdict::Silence(policy_type),
+        Effect::ImplicitDeny => Verdict::ImplicitDeny(policy_type),
         Effect::ExplicitDeny => Verdict::Deny(policy_type),
     }
 }
@@ -133,7 +133,7 @@ fn caller_identity(principal: &Principal) -> CallerIdentity {
         PrincipalKind::Root => CallerIdentity::Root,
         PrincipalKind::User => CallerIdentity::User { path, name, id },
         PrincipalKind::AssumedRole => CallerIdentity::Role { path, name, id, session },
-        PrincipalKind::FederatedUser => CallerIdentity::Guest { path, name, id, session },
+        PrincipalKind::FederatedUser => CallerIdentity::FederatedUser { path, name, id, session },
         PrincipalKind::Service => CallerIdentity::Service(leak(&principal.arn)),
         PrincipalKind::Federated => {
             CallerIdentity::Provider(leak(&normalize_account(&principal.arn, principal)))
@@ -194,8 +194,7 @@ fn is_supported(statement: &Json) -> bool {
         let base = operator.rsplit(':').next().unwrap_or_default().trim_end_matches("IfExists");
         let known = OPERATORS.contains(&&*base.replace("Not", ""));
         let values = keys.as_object().into_iter().flat_map(|keys| keys.values()).flat_map(list);
-        let mut convert_policies =
-            values.map(|value| value.as_str().unwrap_or_default().to_owned());
-        known && (!base.starts_with("Date") || convert_policies.all(|text| is_plain_date(&text)))
+        let mut operands = values.map(|value| value.as_str().unwrap_or_default().to_owned());
+        known && (!base.starts_with("Date") || operands.all(|text| is_plain_date(&text)))
     })
 }

@@ -89,7 +89,7 @@ fn excludes_by_type_arn_and_name() {
     check(&by_arn(AWS), &[0]);
     check(&by_arn(OWN), &[1, 4]);
     check(&by_arn("p-some"), &[6]);
-    check(&by_arn("p-nobody"), &[]);
+    check(&by_arn("p-unknown"), &[]);
     check(&by_inline_name("user", "ada", "p"), &[2]);
     check(&by_inline_name("group", "ada", "p"), &[3]);
     check(&by_inline_name("role", "ada", "p"), &[]);

@@ -11,10 +11,15 @@ fn keys(policies: &[&str]) -> Vec<String> {
 #[test]
 fn each_key_comes_once_as_it_is_spelled_first() {
     let first = r#"{"Version":"2012-10-17","Statement":[
-        {"Effect":"Allow","Action":"s3:*","Condition":{"StringLike":{"s3:Prefix":["${aws:username, 'all'}/${*}","${AWS:PrincipalTag/Team}/*"]},
-            "Bool":{"aws:SecureTransport":"true"}},"Resource":["arn:aws:s3:::${aws:userid}/*","arn:aws:s3:::${$}"]},
-        {"Effect":"Deny","NotAction":"s3:*","NotResource":"arn:aws:s3:::${aws:USERID}/${aws:SourceIp","Condition":{"Null":{"aws:TokenIssueTime":"true"}}}]}"#;
-    let second = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*","Condition":{
+        {"Effect":"Allow","Action":"s3:*","Condition":
+          {"StringLike":{"s3:Prefix":["${aws:username, 'all'}/${*}","${AWS:PrincipalTag/Team}/*"]},
+            "Bool":{"aws:SecureTransport":"true"}},"Resource":["arn:aws:s3:::${aws:userid}/*",
+              "arn:aws:s3:::${$}"]},
+        {"Effect":"Deny",
+          "NotAction":"s3:*","NotResource":"arn:aws:s3:::${aws:USERID}/${aws:SourceIp",
+          "Condition":{"Null":{"aws:TokenIssueTime":"true"}}}]}"#;
+    let second = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*",
+        "Resource":"*","Condition":{
         "NumericLessThan":{"S3:PREFIX":"${aws:no-variable}","aws:MultiFactorAuthAge":"60"}}}}"#;
     assert_eq!(
         keys(&[first, second]),
@@ -32,14 +37,18 @@ fn each_key_comes_once_as_it_is_spelled_first() {
 
 #[test]
 fn old_version_has_no_variables() {
-    let policy = r#"{"Statement":{"Effect":"Allow","Action":"*","Resource":"arn:aws:s3:::${aws:username}","Condition":{"StringEquals":{"aws:SourceVpc":"${aws:userid}"}}}}"#;
+    let policy = r#"{"Statement":{"Effect":"Allow",
+        "Action":"*","Resource":"arn:aws:s3:::${aws:username}",
+        "Condition":{"StringEquals":{"aws:SourceVpc":"${aws:userid}"}}}}"#;
     assert_eq!(keys(&[policy]), ["aws:SourceVpc"]);
 }
 
 #[test]
 fn accepts_every_policy_kind() {
-    let bucket = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":"*","Action":"s3:*","Resource":"*","Condition":{"StringEquals":{"aws:PrincipalOrgID":"o-a"}}}}"#;
-    let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":"*","Action":"sts:AssumeRole","Condition":{"StringEquals":{"sts:ExternalId":"1"}}}}"#;
+    let bucket = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":"*","Action":
+        "s3:*","Resource":"*","Condition":{"StringEquals":{"aws:PrincipalOrgID":"o-a"}}}}"#;
+    let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":"*",
+        "Action":"sts:AssumeRole","Condition":{"StringEquals":{"sts:ExternalId":"1"}}}}"#;
     assert_eq!(keys(&[bucket, trust]), ["aws:PrincipalOrgID", "sts:ExternalId"]);
 }
 
@@ -53,7 +62,7 @@ fn error_names_invalid_parameter() {
     assert_eq!(error.code(), "InvalidInput");
     assert!(
         error.to_string().starts_with(
-            "`PolicyInputList.2` is no policy: Syntax errors in policy. Line 1, column 15"
+            "`PolicyInputList.2` is not a valid policy: Syntax errors in policy. Line 1, column 15"
         ),
         "{error}"
     );
@@ -63,7 +72,8 @@ fn error_names_invalid_parameter() {
 fn a_principals_own_keys_come_first() {
     let policy = |key: &str| {
         format!(
-            r#"{{"Statement":{{"Effect":"Allow","Action":"*","Resource":"*","Condition":{{"Bool":{{"{key}":"true"}}}}}}}}"#
+            r#"{{"Statement":{{"Effect":"Allow","Action":"*","Resource":"*",
+                "Condition":{{"Bool":{{"{key}":"true"}}}}}}}}"#
         )
     };
     let document = PolicyDocument::parse(&policy("a:Own"), PolicyKind::Identity).unwrap();

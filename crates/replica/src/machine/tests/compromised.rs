@@ -48,7 +48,8 @@ fn voter_takes_over_stalled_pull() {
         assert_eq!(sent(&fixture.receive(HOME, ahead(FOREIGN))), []);
         fixture.tick(Duration::from_millis(500));
         pull_nonce = nonce(
-            &fixture.receive(NEIGHBOR, page(pull_nonce, frame(FOREIGN, 0, 0), Continuation::Ask)),
+            &fixture
+                .receive(NEIGHBOR, page(pull_nonce, frame(FOREIGN, 0, 0), Continuation::OnRequest)),
         );
     }
     assert!(matches!(
@@ -82,5 +83,5 @@ fn lost_write_claim_requires_proof() {
     assert!(alarms(&claimed).is_empty());
     let proven =
         fixture.receive(NEIGHBOR, page(nonce(&claimed), frame(own, 0, 1), Continuation::Done));
-    assert!(matches!(alarms(&proven)[..], [Alarm::Forgotten { .. }]));
+    assert!(matches!(alarms(&proven)[..], [Alarm::LostWrite { .. }]));
 }

@@ -46,7 +46,11 @@ fn frame() -> impl Strategy<Value = Frame> {
 }
 
 fn continuation() -> impl Strategy<Value = Continuation> {
-    prop_oneof![Just(Continuation::Done), Just(Continuation::Follows), Just(Continuation::Ask)]
+    prop_oneof![
+        Just(Continuation::Done),
+        Just(Continuation::Follows),
+        Just(Continuation::OnRequest)
+    ]
 }
 
 fn digests() -> impl Strategy<Value = Vec<(GroupId, [u8; 32])>> {
@@ -107,7 +111,9 @@ fn with_matching_nonce(nonces: &BTreeMap<Origin, u64>, mut message: Message) -> 
 
 proptest! {
     #[test]
-    fn arbitrary_messages_preserve_invariants(messages in prop::collection::vec((2..5u64, message(), 0..700u64), 1..60)) {
+    fn arbitrary_messages_preserve_invariants(
+        messages in prop::collection::vec((2..5u64, message(), 0..700u64), 1..60),
+    ) {
         let (mut replica, mut store, mut now) = (machine(), MemoryStore::default(), Duration::ZERO);
         let mut nonces = BTreeMap::new();
         for (from, message, pause) in messages {

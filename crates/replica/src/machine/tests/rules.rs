@@ -1,5 +1,7 @@
 //! Unit tests of the state machine's rules.
 
+mod local_log;
+
 use core::time::Duration;
 
 use super::memory::MemoryStore;
@@ -53,7 +55,9 @@ pub(super) fn nonce(outputs: &[Output]) -> u64 {
         Message::Pull { nonce, .. } => Some(*nonce),
         _ => None,
     });
-    let [nonce] = pulls.collect::<Vec<_>>()[..] else { panic!("not one pull: {outputs:?}") };
+    let [nonce] = pulls.collect::<Vec<_>>()[..] else {
+        panic!("expected exactly one pull: {outputs:?}")
+    };
     nonce
 }
 
@@ -95,7 +99,9 @@ impl Fixture {
         let mut outputs = Vec::new();
         while let Some(output) = self.replica.poll() {
             match output {
-                Output::Answer(response) => self.replica.send_next_page(response, &self.store),
+                Output::ContinueResponse(response) => {
+                    self.replica.send_next_page(response, &self.store);
+                }
                 output => outputs.push(output),
             }
         }
@@ -136,7 +142,7 @@ fn ignores_gossip_for_own_group() {
     assert_eq!(fixture.receive(HOME, push(OWN, 0, 1)), []);
     let ahead = Clock::from_iter([(OWN, 9)]);
     let digest = Message::Digest { merged: ahead.clone(), published: ahead, digests: vec![] };
-    assert_eq!(fixture.receive(HOME, digest), [], "not even asked for");
+    assert_eq!(fixture.receive(HOME, digest), [], "no pull is started");
     assert_eq!(fixture.replica.merged_clock().get(OWN), 0);
 }
 
@@ -150,7 +156,7 @@ fn drops_messages_from_non_members() {
     assert_eq!(
         merges(&fixture.receive(NON_MEMBER, push(FOREIGN, 0, 1))).len(),
         1,
-        "a new node must learn"
+        "a new node accepts any sender"
     );
 }
 
@@ -161,7 +167,7 @@ fn gap_triggers_pull_and_buffers_later_frames() {
     let nonce = nonce(&outputs);
     let pull = Message::Pull { origin: FOREIGN, after: 0, base: 0, nonce };
     assert_eq!(outputs, [Output::Send { to: HOME, channel: Channel::Urgent, message: pull }]);
-    assert_eq!(fixture.receive(NEIGHBOR, push(FOREIGN, 3, 4)), [], "one pull an origin");
+    assert_eq!(fixture.receive(NEIGHBOR, push(FOREIGN, 3, 4)), [], "one pull per origin");
     let outputs = fixture.receive(HOME, reply(nonce, 0, 2));
     let clocks: Vec<u64> = merges(&outputs).iter().map(|m| m.clock.get(FOREIGN)).collect();
     assert_eq!(clocks, [2, 3, 4]);
@@ -173,7 +179,7 @@ fn switches_source_after_timeout() {
     let first = nonce(&fixture.receive(HOME, push(FOREIGN, 2, 3)));
     let ahead = Clock::from_iter([(FOREIGN, 3)]);
     let digest = Message::Digest { merged: ahead.clone(), published: ahead, digests: vec![] };
-    assert_eq!(sent(&fixture.receive(NEIGHBOR, digest)), [], "the home is still being asked");
+    assert_eq!(sent(&fixture.receive(NEIGHBOR, digest)), [], "the first pull is still in progress");
     fixture.tick(Duration::from_millis(900));
     let outputs = fixture.tick(Duration::from_millis(100));
     let pulls = sent(&outputs).into_iter().filter(|(_, m)| matches!(m, Message::Pull { .. }));
@@ -223,7 +229,7 @@ fn relays_only_first_hop_pushes() {
     assert_eq!(
         sent(&fixture.receive(HOME, from_home)),
         [(NEIGHBOR, &relayed)],
-        "known here, perhaps not there"
+        "a duplicate is still relayed"
     );
 }
 
@@ -313,11 +319,14 @@ fn compares_digests_only_at_their_position() {
     fixture.replica.committed(NOW, frame(OWN, 0, 3), true);
     fixture.replica.published(&at(2), &[(GroupId(2), [2; 32])]);
     fixture.replica.published(&at(1), &[(GroupId(2), [1; 32])]);
-    assert!(alarms(&fixture.receive(HOME, ack(2, 2))).is_empty(), "an older step was told late");
+    assert!(
+        alarms(&fixture.receive(HOME, ack(2, 2))).is_empty(),
+        "an older step was reported late"
+    );
     fixture.replica.published(&at(3), &[]);
     assert!(
         alarms(&fixture.receive(HOME, ack(3, 3))).is_empty(),
-        "a step was told without a digest"
+        "a step was reported without a digest"
     );
 }
 
@@ -346,7 +355,7 @@ fn ignores_outdated_full_state() {
     let mut fixture = Fixture::new();
     let nonce = nonce(&fixture.receive(HOME, push(FOREIGN, 2, 3)));
     fixture.receive(NEIGHBOR, push(FOREIGN, 0, 2));
-    assert_eq!(fixture.replica.merged_clock().get(FOREIGN), 3, "pushes closed the gap meanwhile");
+    assert_eq!(fixture.replica.merged_clock().get(FOREIGN), 3, "pushes filled the gap");
     let frame = frame(FOREIGN, 0, 2);
     let (next, replaces) = (Continuation::Done, true);
     let full_state = Message::PullReply { nonce, response_id: 1, frame, cut: 2, next, replaces };
@@ -382,8 +391,8 @@ fn unreadable_store_sends_no_page() {
     assert_eq!(sent(&fixture.receive(HOME, pull)).len(), 1);
 }
 
-/// The peer has more than is published here, and an unreadable store cannot tell whether more
-/// follows.
+/// The peer is ahead of this node's published position, and an unreadable store cannot determine
+/// whether more records follow.
 #[test]
 fn unreadable_store_sends_no_page_to_peer_ahead() {
     struct Unreadable;
@@ -405,7 +414,7 @@ fn unreadable_store_sends_no_page_to_peer_ahead() {
     for after in [3, 5] {
         let pull = Message::Pull { origin: OWN, after, base: after, nonce: 1 };
         fixture.replica.receive(NOW, HOME, pull, &Unreadable);
-        assert_eq!(fixture.outputs(), [], "behind {after}");
+        assert_eq!(fixture.outputs(), [], "after {after}");
     }
 }
 
@@ -467,7 +476,7 @@ fn response_stops_if_needed_tombstone_was_collected() {
     let pull = Message::Pull { origin: FOREIGN, after: 0, base: 2, nonce: 1 };
     fixture.replica.receive(NOW, HOME, pull, &fixture.store);
     let outputs: Vec<_> = core::iter::from_fn(|| fixture.replica.poll()).collect();
-    let [first, Output::Answer(rest)] = outputs.as_slice() else { panic!("{outputs:?}") };
+    let [first, Output::ContinueResponse(rest)] = outputs.as_slice() else { panic!("{outputs:?}") };
     let page = |output: &Output| match output {
         Output::Send {
             message: Message::PullReply { response_id: response, frame, next, .. },
@@ -494,93 +503,18 @@ fn response_stops_if_needed_tombstone_was_collected() {
 const LOCAL_LOG: Origin = Origin::Node { node: NodeId(2), incarnation: 5 };
 
 #[test]
-fn local_writes_use_urgent_channel() {
-    let mut fixture = Fixture::new();
-    fixture.replica.set_incarnation(5);
-    fixture.replica.appended(NOW, &frame(LOCAL_LOG, 0, 1));
-    fixture.replica.published(&Clock::from_iter([(LOCAL_LOG, 1)]), &[]);
-    let outputs = fixture.outputs();
-    for to in [HOME, NEIGHBOR] {
-        let expected =
-            Output::Send { to, channel: Channel::Urgent, message: push(LOCAL_LOG, 0, 1) };
-        assert!(outputs.contains(&expected), "{outputs:?}");
-    }
-    assert_eq!(fixture.replica.published_clock().get(LOCAL_LOG), 1);
-}
-
-#[test]
-fn serves_local_writes_only_when_durable() {
-    let mut fixture = Fixture::new();
-    fixture.replica.set_incarnation(5);
-    fixture.store.write(&record(LOCAL_LOG, 1));
-    fixture.store.clock.advance(LOCAL_LOG, 1);
-    let pull = Message::Pull { origin: LOCAL_LOG, after: 0, base: 0, nonce: 1 };
-    fixture.replica.receive(NOW, HOME, pull.clone(), &fixture.store);
-    assert_eq!(fixture.outputs(), []);
-    fixture.replica.appended(NOW, &frame(LOCAL_LOG, 0, 1));
-    fixture.outputs();
-    fixture.replica.receive(NOW, HOME, pull, &fixture.store);
-    let outputs = fixture.outputs();
-    let [
-        Output::Send {
-            to: HOME,
-            channel: Channel::Urgent,
-            message: Message::PullReply { frame: f, .. },
-        },
-    ] = &outputs[..]
-    else {
-        panic!("{outputs:?}");
-    };
-    assert_eq!(*f, frame(LOCAL_LOG, 0, 1));
-}
-
-#[test]
-fn node_local_pulls_have_separate_limit() {
-    let mut fixture = Fixture::new();
-    let groups = (10..60).map(|g| (Origin::Group { group: GroupId(g), generation: 0 }, 9));
-    let theirs = Origin::Node { node: HOME, incarnation: 1 };
-    let merged: Clock = groups.chain([(theirs, 3)]).collect();
-    let digest = Message::Digest { merged, published: Clock::default(), digests: vec![] };
-    fixture.replica.receive(NOW, HOME, digest, &fixture.store);
-    let outputs = fixture.outputs();
-    let is_pulled = sent(&outputs)
-        .into_iter()
-        .any(|(_, m)| matches!(m, Message::Pull { origin, .. } if *origin == theirs));
-    assert!(is_pulled, "{outputs:?}");
-}
-
-#[test]
-fn lost_local_writes_raise_alarm_and_are_pulled() {
-    let mut fixture = Fixture::new();
-    fixture.replica.set_incarnation(5);
-    let merged = Clock::from_iter([(LOCAL_LOG, 3)]);
-    let digest = Message::Digest { merged, published: Clock::default(), digests: vec![] };
-    fixture.replica.receive(NOW, HOME, digest.clone(), &fixture.store);
-    let outputs = fixture.outputs();
-    let dot = Dot { origin: LOCAL_LOG, sequence: 3 };
-    assert!(outputs.contains(&Output::Alarm(Alarm::Forgotten { from: HOME, dot })), "{outputs:?}");
-    let pulled = sent(&outputs)
-        .into_iter()
-        .any(|(_, m)| matches!(m, Message::Pull { origin: LOCAL_LOG, after: 0, .. }));
-    assert!(pulled, "{outputs:?}");
-    // An append in the meantime reuses a dot under which peers have another write.
-    fixture.replica.appended(NOW, &frame(LOCAL_LOG, 0, 1));
-    fixture.replica.receive(NOW, HOME, digest, &fixture.store);
-    assert_eq!(fixture.outputs(), []);
-    fixture.replica.set_incarnation(6);
-    fixture.replica.appended(NOW, &frame(Origin::Node { node: NodeId(2), incarnation: 6 }, 0, 1));
-    assert_eq!(fixture.outputs().len(), 2);
-}
-
-#[test]
 fn enforces_generation_boundaries() {
     let next = Origin::Group { group: GroupId(1), generation: 1 };
     let mut fixture = Fixture::new();
     assert_eq!(merges(&fixture.receive(HOME, push(FOREIGN, 0, 3))).len(), 1);
     fixture.replica.set_ended([(GroupId(1), vec![5])].into());
 
-    assert_eq!(fixture.receive(HOME, push(FOREIGN, 3, 6)), [], "it ends above");
-    assert_eq!(fixture.receive(HOME, push(next, 0, 6)), [], "its base is not here");
+    assert_eq!(fixture.receive(HOME, push(FOREIGN, 3, 6)), [], "the frame extends past the end");
+    assert_eq!(
+        fixture.receive(HOME, push(next, 0, 6)),
+        [],
+        "the previous generation is incomplete"
+    );
     let ahead = Clock::from_iter([(FOREIGN, 9), (next, 6)]);
     let digest = Message::Digest { merged: ahead, published: Clock::default(), digests: vec![] };
     let outputs = fixture.receive(HOME, digest.clone());
@@ -588,12 +522,16 @@ fn enforces_generation_boundaries() {
     assert_eq!(
         merges(&fixture.receive(HOME, reply(nonce, 3, 9))).len(),
         0,
-        "what was lost is offered"
+        "discarded writes are rejected"
     );
     assert_eq!(fixture.replica.merged_clock().get(FOREIGN), 3);
 
     assert_eq!(merges(&fixture.receive(HOME, push(FOREIGN, 3, 5))).len(), 1);
-    assert_eq!(merges(&fixture.receive(HOME, push(next, 0, 6))).len(), 1, "its base is here");
-    assert_eq!(fixture.receive(HOME, digest), [], "nothing more is asked for");
+    assert_eq!(
+        merges(&fixture.receive(HOME, push(next, 0, 6))).len(),
+        1,
+        "the previous generation is complete"
+    );
+    assert_eq!(fixture.receive(HOME, digest), [], "nothing more is pulled");
     assert_eq!(fixture.replica.merged_clock(), &Clock::from_iter([(FOREIGN, 5), (next, 6)]));
 }

@@ -41,7 +41,7 @@ fn reply_with_proof(nonce: u64, upto: u64) -> Message {
 }
 
 fn check(outputs: &[Output]) -> CaughtUp {
-    let [Output::Check(state)] = outputs else { panic!("not to be checked: {outputs:?}") };
+    let [Output::Check(state)] = outputs else { panic!("expected a check: {outputs:?}") };
     state.clone()
 }
 
@@ -51,25 +51,25 @@ fn merges_catch_up_after_verification() {
     let nonce = nonce(&fixture.receive(HOME, ahead(3)));
     let state = check(&fixture.receive(HOME, reply_with_proof(nonce, 3)));
     assert_eq!((state.from, state.origin, state.upto, state.writes.len()), (HOME, FOREIGN, 3, 3));
-    assert_eq!(fixture.replica.merged_clock().get(FOREIGN), 0, "nothing of it counts yet");
+    assert_eq!(fixture.replica.merged_clock().get(FOREIGN), 0, "nothing is merged yet");
     fixture.replica.checked(fixture.now, state, true, &fixture.store);
     let outputs = fixture.outputs();
-    let [batch] = merges(&outputs)[..] else { panic!("not one batch") };
+    let [batch] = merges(&outputs)[..] else { panic!("expected exactly one batch") };
     assert_eq!((batch.writes.len(), batch.clock.get(FOREIGN)), (3, 3));
-    assert_eq!(batch.proof, Some("proof".into()), "it is kept, to be passed on");
+    assert_eq!(batch.proof, Some("proof".into()), "the proof is stored for relaying");
 }
 
 #[test]
 fn forged_state_switches_source() {
     let mut fixture = Fixture::new();
     let nonce = nonce(&fixture.receive(NEIGHBOR, ahead(3)));
-    assert_eq!(sent(&fixture.receive(HOME, ahead(3))), [], "the neighbour is being asked");
+    assert_eq!(sent(&fixture.receive(HOME, ahead(3))), [], "the first pull is still in progress");
     let state = check(&fixture.receive(NEIGHBOR, reply_with_proof(nonce, 3)));
     fixture.replica.checked(fixture.now, state, false, &fixture.store);
     let outputs = fixture.outputs();
     assert!(merges(&outputs).is_empty());
     let [Alarm::Forged { from: NEIGHBOR, dot, .. }] = alarms(&outputs)[..] else {
-        panic!("not told: {outputs:?}")
+        panic!("expected an alarm: {outputs:?}")
     };
     assert_eq!(*dot, Dot { origin: FOREIGN, sequence: 3 });
     let [(HOME, Message::Pull { .. })] = sent(&outputs)[..] else { panic!("{outputs:?}") };
@@ -104,7 +104,11 @@ fn push_does_not_publish_spilled_records() {
     assert!(matches!(merges(&fixture.receive(HOME, page))[..], [batch] if !batch.publish));
     for (after, upto) in [(0, 1), (9, 10)] {
         let push = Message::Push { frame: frame(FOREIGN, after, upto), hops: 1 };
-        assert_eq!(merges(&fixture.receive(NEIGHBOR, push)).len(), 0, "it waits for the end");
+        assert_eq!(
+            merges(&fixture.receive(NEIGHBOR, push)).len(),
+            0,
+            "the push waits for the catch-up"
+        );
     }
     let _end = fixture.receive(HOME, reply(nonce, 5, 9));
     assert_eq!(fixture.replica.merged_clock().get(FOREIGN), 10);
@@ -128,17 +132,18 @@ fn rejected_message_switches_source() {
     let dot = Dot { origin: FOREIGN, sequence: 3 };
     fixture.replica.rejected(fixture.now, NEIGHBOR, dot, None);
     let outputs = fixture.outputs();
-    assert!(alarms(&outputs).is_empty(), "a key that is on its way is no forgery");
+    assert!(alarms(&outputs).is_empty(), "an unknown key is not a forgery");
     let [(HOME, Message::Pull { .. })] = sent(&outputs)[..] else { panic!("{outputs:?}") };
     fixture.replica.rejected(fixture.now, NEIGHBOR, dot, Some("why".to_owned()));
-    assert_eq!(sent(&fixture.outputs()), [], "the home is being asked");
+    assert_eq!(sent(&fixture.outputs()), [], "a pull from the voter is in progress");
     let counters = fixture.replica.counters();
     assert_eq!((counters.unverified, counters.forged), (1, 1));
 }
 
 #[test]
 fn does_not_serve_without_proof() {
-    for (proof, pages) in [(Proof::Missing, 0), (Proof::Unneeded, 1), (Proof::There("p".into()), 1)]
+    for (proof, pages) in
+        [(Proof::Missing, 0), (Proof::NotRequired, 1), (Proof::Present("p".into()), 1)]
     {
         let mut fixture = Fixture::new();
         let _merged = fixture.receive(HOME, Message::Push { frame: frame(FOREIGN, 0, 2), hops: 1 });
@@ -153,7 +158,7 @@ fn does_not_serve_without_proof() {
         assert_eq!(replies.len(), pages, "{proof:?}");
         for (_, reply) in replies {
             let Message::PullReply { frame, .. } = reply else { panic!("no reply") };
-            assert_eq!(frame.proof.is_some(), matches!(proof, Proof::There(_)));
+            assert_eq!(frame.proof.is_some(), matches!(proof, Proof::Present(_)));
         }
     }
 }
@@ -165,8 +170,8 @@ fn only_voters_may_declare_other_logs_complete() {
     let (records, trace, proof) = (vec![], None, None);
     let empty = crate::Frame { origin: writer, after: 0, upto: 1_000, records, trace, proof };
     let push = Message::Push { frame: empty, hops: 1 };
-    assert_eq!(fixture.receive(NEIGHBOR, push.clone()), [], "it does not vote in the directory");
+    assert_eq!(fixture.receive(NEIGHBOR, push.clone()), [], "the sender is not a directory voter");
     assert_eq!(fixture.replica.merged_clock().get(writer), 0);
-    assert_eq!(merges(&fixture.receive(HOME, push)).len(), 1, "a voter is believed");
+    assert_eq!(merges(&fixture.receive(HOME, push)).len(), 1, "a voter is trusted");
     assert_eq!(fixture.replica.merged_clock().get(writer), 1_000);
 }

@@ -291,11 +291,11 @@ impl World {
             match output {
                 Output::Send { to, message, .. } => self.transmit(node, to, message),
                 Output::Merge(batch) => self.merge(node, batch),
-                Output::Answer(response) => {
+                Output::ContinueResponse(response) => {
                     let n = self.node(node);
                     n.replica.send_next_page(response, &n.store);
                 }
-                Output::Check(state) => panic!("nobody vouches for anything here: {state:?}"),
+                Output::Check(state) => panic!("the simulation has no proofs to check: {state:?}"),
                 Output::Confirm { id, groups } => {
                     let is_leader = |g: &GroupId| LEADERS.contains(&(*g, node));
                     let lease =
@@ -314,7 +314,7 @@ impl World {
     }
 
     fn on_alarm(&mut self, node: NodeId, alarm: &Alarm) {
-        self.record_violation(format_args!("{node} alarms: {alarm:?}"));
+        self.record_violation(format_args!("{node} raised an alarm: {alarm:?}"));
     }
 
     fn merge(&mut self, node: NodeId, mut batch: MergeBatch) {
@@ -361,7 +361,7 @@ impl World {
             let digest = self.nodes[&node].store.digest(group);
             if self.logs[&group].digests.get(&position) != Some(&digest) {
                 self.record_violation(format_args!(
-                    "{node} at {origin}:{position} is not the fold of the log"
+                    "the state of {node} at {origin}:{position} does not match the log"
                 ));
             }
             digests.push((group, digest.to_bytes()));
@@ -385,7 +385,7 @@ impl World {
             Some(at) if event.upper >= at.saturating_sub(committed) => {}
             at => {
                 let truth = format!("published at {at:?}, committed at {committed:?}");
-                self.record_violation(format_args!("{home} says {event:?}; {truth}"));
+                self.record_violation(format_args!("{home} reported {event:?}; {truth}"));
             }
         }
         self.propagation_events.push(event);
@@ -400,7 +400,8 @@ impl World {
             let missing = self.logs[&group].after(published).first();
             let truth = missing.map_or(Duration::ZERO, |(at, _)| self.now.saturating_sub(*at));
             if bound < truth {
-                self.violations.push(format!("{node}: bound {bound:?} below the truth {truth:?}"));
+                self.violations
+                    .push(format!("{node}: bound {bound:?} is below the true staleness {truth:?}"));
                 return;
             }
         }
@@ -526,10 +527,10 @@ impl World {
         }
         for (id, node) in &self.nodes {
             if *node.replica.published_clock() != truth || node.store.clock != truth {
-                problems.push(format!("{id} stands at {:?} of {truth:?}", node.store.clock));
+                problems.push(format!("{id} is at {:?}, expected {truth:?}", node.store.clock));
             }
             if node.store.live() != live {
-                problems.push(format!("{id} has other records"));
+                problems.push(format!("{id} has different records"));
             }
         }
         self.violations.extend(problems);
@@ -543,15 +544,15 @@ impl World {
             let local = self.now + node.clock_offset;
             let bound = node.replica.staleness(local, &[GroupId(1), GroupId(2)]);
             if bound.is_none_or(|b| b > Duration::from_millis(300)) {
-                problems.push(format!("{id} is {bound:?} stale in a healthy world"));
+                problems.push(format!("{id} is {bound:?} stale on a healthy network"));
             }
             let dead = self.nodes.keys().filter(|other| !node.replica.is_alive(**other));
-            problems.extend(dead.map(|other| format!("{id} holds {other} for dead")));
+            problems.extend(dead.map(|other| format!("{id} considers {other} dead")));
         }
         for (group, leader) in LEADERS {
             let end = Clock::from_iter([(origin(group), self.logs[&group].end())]);
             if !self.nodes[&leader].replica.coverage(&end, &CoverageScope::All).covered {
-                problems.push(format!("{leader} has not heard that all of {group} has arrived"));
+                problems.push(format!("{leader} does not know that {group} has fully propagated"));
             }
         }
         self.violations.extend(problems);

@@ -71,13 +71,13 @@ fn read_replica_quarantine_needs_authorized_issuer() {
     };
     assert!(is_accepted(arn(BOB), ADA) && is_accepted(arn(BOB), ROLE));
     for issuer in
-        [BOB, "", "arn:aws:iam::123456789012:user/nobody", "arn:aws:iam::000000000009:root"]
+        [BOB, "", "arn:aws:iam::123456789012:user/missing", "arn:aws:iam::000000000009:root"]
     {
         assert!(!is_accepted(arn(ADA), issuer), "{issuer}");
     }
     assert!(
         !is_accepted(QuarantineTarget::AccessKey(key_id(ACCOUNT, "")), ADA),
-        "the root user stands above her"
+        "a user cannot quarantine the root user"
     );
 }
 
@@ -100,7 +100,7 @@ fn rejects_lift_of_decoy_with_same_id() {
         check_caller_status(&fixture.view, &ada.state, &ada.reference, &ada.resolved, NOW).is_err()
     );
     let rejected = lift(&fixture.view, &operator, ada.account, &[decoy.id]).unwrap_err();
-    assert!(rejected.message.starts_with("n5 and n4 name different targets"), "{rejected}");
+    assert!(rejected.message.starts_with("n5 and n4 report different targets"), "{rejected}");
 }
 
 #[test]

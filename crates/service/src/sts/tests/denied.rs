@@ -5,7 +5,10 @@ use super::*;
 #[test]
 fn only_same_account_decodes_denial() {
     let mut fixture = Fixture::new();
-    let deny = r#"{"Version":"2012-10-17","Statement":{"Sid":"NoRoles","Effect":"Deny","Action":"iam:*","Resource":"*"}}"#;
+    let deny = concat!(
+        r#"{"Version":"2012-10-17","Statement":{"Sid":"NoRoles","Effect":"Deny","Action":"iam:*","#,
+        r#""Resource":"*"}}"#,
+    );
     fixture.grant(EntityKind::User, "ada", deny);
     let mut ada = fixture.ada();
     ada.context.insert("aws:TagKeys", Value::Many(vec!["a".into(), "b".into()]));
@@ -46,5 +49,5 @@ fn root_user_and_its_session_cannot_assume_roles() {
     let session =
         fixture.caller_for_token(&fixture.session_token(&root, 900, None).unwrap().token, NOW);
     assert_eq!(fixture.assume(&session, &worker()).unwrap_err().message, error.message);
-    assert!(fixture.assume(&ada, &worker()).is_ok(), "what a user of the account may");
+    assert!(fixture.assume(&ada, &worker()).is_ok(), "a regular user can assume the role");
 }

@@ -7,7 +7,11 @@ use super::*;
 fn cross_account_role_needs_both_accounts_and_records_lineage() {
     use tidegate_model::node_local::{NodeLocalKey, Quarantine, Target, target_kind};
     let mut fixture = Fixture::new();
-    let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"arn:aws:iam::123456789012:user/ada"},"Action":"sts:AssumeRole","Condition":{"StringEquals":{"sts:ExternalId":"agreed"}}}}"#;
+    let trust = concat!(
+        r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","#,
+        r#""Principal":{"AWS":"arn:aws:iam::123456789012:user/ada"},"Action":"sts:AssumeRole","#,
+        r#""Condition":{"StringEquals":{"sts:ExternalId":"agreed"}}}}"#,
+    );
     fixture.create_account(OTHER);
     let mut create = Command::CreateRole(CreateRole {
         name: "guest".into(),

@@ -58,12 +58,15 @@ fn lists_residual_access_with_commands() {
     };
     let created_by_ada = [
         "tidegate key set BOBSKEY Inactive --user bob",
-        "tidegate instance end i-0123456789abcdef0",
+        "tidegate instance deregister i-0123456789abcdef0",
     ];
     assert_eq!(commands(quarantine(target_kind::PRINCIPAL, "AIDAADA")), created_by_ada);
     let created_with_key = commands(quarantine(target_kind::ACCESS_KEY, "ADA"));
     assert_eq!(created_with_key[0], "tidegate key set ADASSECOND Inactive --user ada");
     assert_eq!(created_with_key[1..], created_by_ada);
     assert!(commands(quarantine(target_kind::PRINCIPAL, "AIDABOB")).is_empty());
-    assert!(commands(quarantine(target_kind::ACCOUNT, "")).is_empty(), "all of it is denied");
+    assert!(
+        commands(quarantine(target_kind::ACCOUNT, "")).is_empty(),
+        "the quarantine covers everything"
+    );
 }

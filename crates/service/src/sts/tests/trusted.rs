@@ -57,7 +57,7 @@ fn displays_current_name_or_id_after_deletion() {
     fixture.create_eve("AIDAEVE");
     fixture.create_trusting_role(EVE);
     assert_eq!(fixture.app().trusted[0].id, "AIDAEVE");
-    assert_eq!(fixture.displayed_principal(), EVE, "who wrote it reads it as it was");
+    assert_eq!(fixture.displayed_principal(), EVE, "the policy is returned as written");
     let rename = UpdateUser { name: "eve".into(), new_name: "eva".into(), ..Default::default() };
     fixture.apply_in_other_account(Command::UpdateUser(rename));
     assert_eq!(fixture.displayed_principal(), EVE.replace("eve", "eva"));

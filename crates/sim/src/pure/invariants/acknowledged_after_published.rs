@@ -9,16 +9,18 @@ pub(super) struct AcknowledgedAfterPublished;
 
 impl Invariant for AcknowledgedAfterPublished {
     fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
-        let Observation::Arrived { home, event, took } = observation else { return Verdict::Pass };
+        let Observation::Propagated { home, event, took } = observation else {
+            return Verdict::NotApplicable;
+        };
         let upper = super::super::clocks::max_real_duration(event.upper);
         match took {
-            Some(took) if upper >= *took => Verdict::Holds,
-            Some(took) => Verdict::Broken(format!(
-                "{home} says that {} took {upper:?} at most to {}, it took {took:?}",
+            Some(took) if upper >= *took => Verdict::Satisfied,
+            Some(took) => Verdict::Violated(format!(
+                "{home} reports that {} took at most {upper:?} to reach {}, but it took {took:?}",
                 event.dot, event.node
             )),
-            None => Verdict::Broken(format!(
-                "{home} says that {} has arrived at {}, which does not decide on it",
+            None => Verdict::Violated(format!(
+                "{home} reports that {} reached {}, which has not published it",
                 event.dot, event.node
             )),
         }

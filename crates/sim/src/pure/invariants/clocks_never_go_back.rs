@@ -13,14 +13,14 @@ pub(super) struct ClocksNeverGoBack(BTreeMap<NodeId, Clock>);
 impl Invariant for ClocksNeverGoBack {
     fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
         let Observation::Published { node, positions, .. } = observation else {
-            return Verdict::Pass;
+            return Verdict::NotApplicable;
         };
         let previous = self.0.insert(*node, (*positions).clone()).unwrap_or_default();
         let regression =
             previous.iter().find(|(origin, position)| positions.get(*origin) < *position);
         match regression {
-            None => Verdict::Holds,
-            Some((origin, position)) => Verdict::Broken(format!(
+            None => Verdict::Satisfied,
+            Some((origin, position)) => Verdict::Violated(format!(
                 "{node} went back from {origin}:{position} to {}",
                 positions.get(origin)
             )),

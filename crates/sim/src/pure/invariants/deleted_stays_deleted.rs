@@ -14,7 +14,7 @@ pub(super) struct DeletedStaysDeleted(BTreeMap<(NodeId, GroupId, Bytes), Stamp>)
 impl Invariant for DeletedStaysDeleted {
     fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
         let Observation::Published { node, view, changed, .. } = observation else {
-            return Verdict::Pass;
+            return Verdict::NotApplicable;
         };
         for (group, rows) in view.groups.iter().filter(|(g, _)| changed.contains(g)) {
             for (key, record) in &rows.records {
@@ -28,13 +28,13 @@ impl Invariant for DeletedStaysDeleted {
                 if record.value.is_none() {
                     *deleted = record.stamp.max(*deleted);
                 } else if record.stamp < *deleted {
-                    return Verdict::Broken(format!(
-                        "{} is back at {node}, which has seen it deleted at revision {}",
+                    return Verdict::Violated(format!(
+                        "{} reappeared at {node}, which saw it deleted at revision {}",
                         record.dot, deleted.revision
                     ));
                 }
             }
         }
-        Verdict::Holds
+        Verdict::Satisfied
     }
 }

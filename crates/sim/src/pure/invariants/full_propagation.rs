@@ -8,9 +8,11 @@ pub(super) struct FullPropagation;
 
 impl Invariant for FullPropagation {
     fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
-        let Observation::Everywhere { node, lacking } = observation else { return Verdict::Pass };
+        let Observation::FullyPropagated { node, lacking } = observation else {
+            return Verdict::NotApplicable;
+        };
         Verdict::check(lacking.is_empty(), || {
-            format!("{node} says that a change is everywhere, and {lacking:?} lack it")
+            format!("{node} reports a change as fully propagated, but {lacking:?} do not have it")
         })
     }
 }

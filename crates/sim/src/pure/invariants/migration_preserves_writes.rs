@@ -37,19 +37,20 @@ impl MigrationPreservesWrites {
     ) -> Verdict {
         let visible = prefix_len(values, committed);
         if *values != values_after(committed.get(..visible).unwrap_or_default()) {
-            return Verdict::Broken(format!(
-                "{node} shows {values:?}, which no beginning of what was taken is"
+            return Verdict::Violated(format!(
+                "{node} shows {values:?}, which is not a prefix of the committed writes"
             ));
         }
         let previous = self.0.entry(node).or_default();
         if visible < (*previous).max(floor) {
-            return Verdict::Broken(format!(
-                "{node} shows {visible} of {} writes; it has shown {previous}, and {floor} are to be covered",
+            return Verdict::Violated(format!(
+                "{node} shows {visible} of {} writes, but showed {previous} earlier and must \
+                 cover {floor}",
                 committed.len()
             ));
         }
         *previous = visible;
-        Verdict::Holds
+        Verdict::Satisfied
     }
 }
 
@@ -67,24 +68,27 @@ impl Invariant for MigrationPreservesWrites {
                     || {
                         let last = committed.iter().rev().take(3).collect::<Vec<_>>();
                         format!(
-                            "write {write} is said to be at {revision}, and is there twice, not at all or not in its place: {last:?}"
+                            "write {write}, acknowledged at revision {revision}, is duplicated, \
+                             missing or out of order: {last:?}"
                         )
                     },
                 )
             }
             // A node that just joined can know the account's placement before it has the data.
-            Observation::AccountShown { node, values: None, floor, .. } => {
+            Observation::AccountRead { node, values: None, floor, .. } => {
                 Verdict::check(*floor == 0, || {
-                    format!("{node} knows no account, and {floor} writes of it are to be covered")
+                    format!(
+                        "{node} does not have the account, but must cover {floor} of its writes"
+                    )
                 })
             }
-            Observation::AccountShown { node, values: Some(values), floor, committed } => {
+            Observation::AccountRead { node, values: Some(values), floor, committed } => {
                 self.check_read(*node, values, *floor, committed)
             }
-            Observation::AccountAtRest { migrating } => {
-                Verdict::check(!migrating, || "a move of the account does not end".to_owned())
+            Observation::AccountSettled { migrating } => {
+                Verdict::check(!migrating, || "an account migration never finished".to_owned())
             }
-            _ => Verdict::Pass,
+            _ => Verdict::NotApplicable,
         }
     }
 }
@@ -106,14 +110,14 @@ mod tests {
         invariant: &mut MigrationPreservesWrites,
         observation: &Observation<'_>,
     ) -> bool {
-        matches!(invariant.check(observation, &GroupLogs::new()), Verdict::Broken(_))
+        matches!(invariant.check(observation, &GroupLogs::new()), Verdict::Violated(_))
     }
 
     #[test]
     fn detects_lost_reordered_and_duplicate_writes() {
         let all = committed_writes(&[(1, 0), (2, 1), (3, 0)]);
         let node = NodeId(4);
-        let read = |values: &[(u32, u64)], floor| Observation::AccountShown {
+        let read = |values: &[(u32, u64)], floor| Observation::AccountRead {
             node,
             values: Some(values.iter().copied().collect()),
             floor,
@@ -121,15 +125,18 @@ mod tests {
         };
         let mut invariant = MigrationPreservesWrites::default();
         assert!(!is_violated(&mut invariant, &read(&[(0, 1), (1, 2)], 2)));
-        assert!(is_violated(&mut invariant, &read(&[(0, 1), (1, 2)], 3)), "a token covers more");
-        assert!(is_violated(&mut invariant, &read(&[(0, 3)], 0)), "one is missing");
+        assert!(
+            is_violated(&mut invariant, &read(&[(0, 1), (1, 2)], 3)),
+            "the token covers more writes"
+        );
+        assert!(is_violated(&mut invariant, &read(&[(0, 3)], 0)), "a write is missing");
         assert!(!is_violated(&mut invariant, &read(&[(0, 3), (1, 2)], 0)));
-        assert!(is_violated(&mut invariant, &read(&[(0, 1), (1, 2)], 0)), "it goes back");
-        let missing = Observation::AccountShown { node, values: None, floor: 1, committed: &all };
+        assert!(is_violated(&mut invariant, &read(&[(0, 1), (1, 2)], 0)), "the prefix shrank");
+        let missing = Observation::AccountRead { node, values: None, floor: 1, committed: &all };
         assert!(is_violated(&mut invariant, &missing));
         let twice = committed_writes(&[(1, 0), (1, 0)]);
         let duplicate = Observation::AccountWritten { write: 1, revision: 11, committed: &twice };
         assert!(is_violated(&mut invariant, &duplicate));
-        assert!(is_violated(&mut invariant, &Observation::AccountAtRest { migrating: true }));
+        assert!(is_violated(&mut invariant, &Observation::AccountSettled { migrating: true }));
     }
 }

@@ -10,7 +10,7 @@ pub(super) struct NoFalseAlarms;
 impl Invariant for NoFalseAlarms {
     fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
         let Observation::Alarmed { node, alarm, poison } = observation else {
-            return Verdict::Pass;
+            return Verdict::NotApplicable;
         };
         let is_expected = matches!(alarm, Alarm::Poison { dot, .. } if poison.contains(dot));
         Verdict::check(is_expected, || format!("{node}: {alarm}"))

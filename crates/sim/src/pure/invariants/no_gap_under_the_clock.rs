@@ -9,14 +9,14 @@ pub(super) struct NoGapUnderTheClock;
 impl Invariant for NoGapUnderTheClock {
     fn check(&mut self, observation: &Observation<'_>, logs: &GroupLogs) -> Verdict {
         let Observation::Published { node, view, positions, changed, .. } = observation else {
-            return Verdict::Pass;
+            return Verdict::NotApplicable;
         };
         for (origin, position) in positions.iter() {
             let group = origin.group().filter(|g| changed.contains(g));
             let Some(log) = group.and_then(|g| logs.get(&g)) else { continue };
             let Some(entry) = log.entry_at(position) else {
-                return Verdict::Broken(format!(
-                    "{node} stands at {origin}:{position}, where the log has no entry that ends"
+                return Verdict::Violated(format!(
+                    "{node} is at {origin}:{position}, but no log entry ends there"
                 ));
             };
             let live = view.live(log.group).count();
@@ -27,18 +27,19 @@ impl Invariant for NoGapUnderTheClock {
                 let actual = view.record(log.group, &record.key);
                 if actual != Some(record) {
                     let actual = actual.map(|r| (r.dot.sequence, r.value.is_some()));
-                    return Verdict::Broken(format!(
+                    return Verdict::Violated(format!(
                         "{node} at {origin}:{position} lacks {}: it has {actual:?}",
                         record.dot
                     ));
                 }
             }
             if live != expected_live {
-                return Verdict::Broken(format!(
-                    "{node} at {origin}:{position} has {live} live records, the log {expected_live}"
+                return Verdict::Violated(format!(
+                    "{node} at {origin}:{position} has {live} live records, but the log has \
+                     {expected_live}"
                 ));
             }
         }
-        Verdict::Holds
+        Verdict::Satisfied
     }
 }

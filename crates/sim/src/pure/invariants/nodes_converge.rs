@@ -8,13 +8,13 @@ pub(super) struct NodesConverge;
 
 impl Invariant for NodesConverge {
     fn check(&mut self, observation: &Observation<'_>, logs: &GroupLogs) -> Verdict {
-        let Observation::Healed { nodes, .. } = observation else { return Verdict::Pass };
+        let Observation::Healed { nodes, .. } = observation else { return Verdict::NotApplicable };
         for state in *nodes {
             for log in logs.values() {
                 let position = state.published.get(origin(log.group));
                 if position != log.end() {
-                    return Verdict::Broken(format!(
-                        "{} still stands at {}:{position} of {}",
+                    return Verdict::Violated(format!(
+                        "{} is still at {}:{position} of {}",
                         state.node,
                         log.group,
                         log.end()
@@ -22,6 +22,6 @@ impl Invariant for NodesConverge {
                 }
             }
         }
-        Verdict::Holds
+        Verdict::Satisfied
     }
 }

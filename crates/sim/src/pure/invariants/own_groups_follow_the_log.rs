@@ -8,10 +8,10 @@ pub(super) struct OwnGroupsFollowTheLog;
 impl Invariant for OwnGroupsFollowTheLog {
     fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
         let Observation::Merging { node, origin, votes } = observation else {
-            return Verdict::Pass;
+            return Verdict::NotApplicable;
         };
         Verdict::check(!votes, || {
-            format!("{node} votes in {origin} and merges its records from gossip")
+            format!("{node} is a voter of {origin} but merged its records from gossip")
         })
     }
 }

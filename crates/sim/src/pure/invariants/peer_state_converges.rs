@@ -13,24 +13,27 @@ pub(super) struct PeerStateConverges;
 
 impl Invariant for PeerStateConverges {
     fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
-        let Observation::Settled(nodes) = observation else { return Verdict::Pass };
+        let Observation::Settled(nodes) = observation else { return Verdict::NotApplicable };
         for knowledge in *nodes {
             let node = knowledge.node;
             if knowledge.bound.is_none_or(|b| b > STALENESS_MAX) {
-                return Verdict::Broken(format!(
-                    "{node} holds its view for {:?} old",
+                return Verdict::Violated(format!(
+                    "{node} has a staleness bound of {:?}",
                     knowledge.bound
                 ));
             }
             if !knowledge.dead.is_empty() {
-                return Verdict::Broken(format!("{node} holds {:?} for dead", knowledge.dead));
+                return Verdict::Violated(format!(
+                    "{node} considers live nodes {:?} dead",
+                    knowledge.dead
+                ));
             }
             if let Some((group, unacked)) = knowledge.unacked.first() {
-                return Verdict::Broken(format!(
-                    "{node} leads {group} and has not heard that {unacked:?} have all of it"
+                return Verdict::Violated(format!(
+                    "{node} leads {group} and is missing acknowledgments from {unacked:?}"
                 ));
             }
         }
-        Verdict::Holds
+        Verdict::Satisfied
     }
 }

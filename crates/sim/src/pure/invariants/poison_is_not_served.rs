@@ -11,25 +11,23 @@ pub(super) struct PoisonIsNotServed;
 impl Invariant for PoisonIsNotServed {
     fn check(&mut self, observed: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
         match observed {
-            Observation::Answered(ClientResponse { node, record: observed, .. }) => {
-                match observed {
-                    Some(record) if is_poison(record) => Verdict::Broken(format!(
-                        "{node} decided on {}, which it can't read",
-                        record.dot
-                    )),
-                    Some(_) => Verdict::Holds,
-                    None => Verdict::Pass,
+            Observation::Responded(ClientResponse { node, record: observed, .. }) => match observed
+            {
+                Some(record) if is_poison(record) => {
+                    Verdict::Violated(format!("{node} served poison record {}", record.dot))
                 }
-            }
+                Some(_) => Verdict::Satisfied,
+                None => Verdict::NotApplicable,
+            },
             Observation::Healed { nodes, .. } => {
-                let mut verdict = Verdict::Pass;
+                let mut verdict = Verdict::NotApplicable;
                 for state in *nodes {
                     let all = state.view.groups.values().flat_map(|g| g.records.values());
                     for record in all.filter(|r| is_poison(r)) {
-                        verdict = Verdict::Holds;
+                        verdict = Verdict::Satisfied;
                         if !state.view.poisoned.contains(&record.dot) {
-                            return Verdict::Broken(format!(
-                                "{} did not set {} aside",
+                            return Verdict::Violated(format!(
+                                "{} did not mark {} as poison",
                                 state.node, record.dot
                             ));
                         }
@@ -37,7 +35,7 @@ impl Invariant for PoisonIsNotServed {
                 }
                 verdict
             }
-            _ => Verdict::Pass,
+            _ => Verdict::NotApplicable,
         }
     }
 }

@@ -9,13 +9,13 @@ pub(super) struct PublishedWasDurable;
 impl Invariant for PublishedWasDurable {
     fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
         let Observation::Published { node, positions, durable, .. } = observation else {
-            return Verdict::Pass;
+            return Verdict::NotApplicable;
         };
         let ahead = positions.iter().find(|(origin, position)| durable.get(*origin) < *position);
         match ahead {
-            None => Verdict::Holds,
-            Some((origin, position)) => Verdict::Broken(format!(
-                "{node} decides on {origin}:{position}, its disk has {} for sure",
+            None => Verdict::Satisfied,
+            Some((origin, position)) => Verdict::Violated(format!(
+                "{node} published {origin}:{position}, but only {} is durable",
                 durable.get(origin)
             )),
         }

@@ -9,18 +9,20 @@ pub(super) struct QuarantinesAreDurable;
 
 impl Invariant for QuarantinesAreDurable {
     fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
-        let Observation::Contained { node, view, quarantines } = observation else {
-            return Verdict::Pass;
+        let Observation::QuarantinesChanged { node, view, quarantines } = observation else {
+            return Verdict::NotApplicable;
         };
         for (dot, key) in &quarantines.accepted {
             let covered = view.clock.covers(*dot);
             if !covered && writer(dot.origin) == Some(*node) {
-                return Verdict::Broken(format!("{node} took {dot}, and knows nothing of it"));
+                return Verdict::Violated(format!("{node} acknowledged {dot} but lost it"));
             }
             if covered && view.record(LOCAL_LOGS, key).map(|r| r.dot) != Some(*dot) {
-                return Verdict::Broken(format!("{node} covers {dot}, and does not show it"));
+                return Verdict::Violated(format!(
+                    "the clock of {node} covers {dot}, but the record is missing"
+                ));
             }
         }
-        Verdict::Holds
+        Verdict::Satisfied
     }
 }

@@ -13,7 +13,9 @@ pub(super) struct QuarantinesConverge;
 
 impl Invariant for QuarantinesConverge {
     fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
-        let Observation::Healed { nodes, quarantines } = observation else { return Verdict::Pass };
+        let Observation::Healed { nodes, quarantines } = observation else {
+            return Verdict::NotApplicable;
+        };
         let mut first: Option<BTreeSet<Dot>> = None;
         for state in *nodes {
             let active = active_quarantines(state.view);
@@ -25,15 +27,18 @@ impl Invariant for QuarantinesConverge {
             if let Some(dot) =
                 quarantines.accepted.keys().filter(is_expected).find(|d| !active.contains(d))
             {
-                return Verdict::Broken(format!("{dot} does not bite at {}", state.node));
+                return Verdict::Violated(format!("{dot} is not enforced at {}", state.node));
             }
             if let Some(dot) = quarantines.lifted.iter().find(|d| active.contains(d)) {
-                return Verdict::Broken(format!("{dot} was lifted, and bites at {}", state.node));
+                return Verdict::Violated(format!(
+                    "{dot} was lifted but is still enforced at {}",
+                    state.node
+                ));
             }
             match &first {
                 Some(first) if *first != active => {
                     let difference = first.symmetric_difference(&active).next();
-                    return Verdict::Broken(format!(
+                    return Verdict::Violated(format!(
                         "{} and the first node disagree on {difference:?}",
                         state.node
                     ));
@@ -42,6 +47,6 @@ impl Invariant for QuarantinesConverge {
                 None => first = Some(active),
             }
         }
-        if quarantines.accepted.is_empty() { Verdict::Pass } else { Verdict::Holds }
+        if quarantines.accepted.is_empty() { Verdict::NotApplicable } else { Verdict::Satisfied }
     }
 }

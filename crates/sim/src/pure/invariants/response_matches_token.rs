@@ -9,14 +9,19 @@ pub(super) struct ResponseMatchesToken;
 
 impl Invariant for ResponseMatchesToken {
     fn check(&mut self, observed: &Observation<'_>, logs: &GroupLogs) -> Verdict {
-        let Observation::Answered(ClientResponse {
-            node, group, key, record: observed, token, ..
+        let Observation::Responded(ClientResponse {
+            node,
+            group,
+            key,
+            record: observed,
+            token,
+            ..
         }) = observed
         else {
-            return Verdict::Pass;
+            return Verdict::NotApplicable;
         };
         let Some(entry) = logs.get(group).and_then(|h| h.entry_at(*token)) else {
-            return Verdict::Pass;
+            return Verdict::NotApplicable;
         };
         let expected = entry.snapshot.get(*key);
         // Poison records are hidden from clients.
@@ -27,7 +32,7 @@ impl Invariant for ResponseMatchesToken {
         Verdict::check(actual == expected, || {
             let sequence = |r: Option<&tidegate_replica::Record>| r.map(|r| r.dot.sequence);
             format!(
-                "{node} answered at {group}:{token} with {:?}, the log has {:?}",
+                "{node} responded at {group}:{token} with {:?}, but the log has {:?}",
                 sequence(actual),
                 sequence(expected)
             )

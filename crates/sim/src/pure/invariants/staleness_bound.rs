@@ -9,12 +9,10 @@ pub(super) struct StalenessBound;
 impl Invariant for StalenessBound {
     fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
         let Observation::Bound { node, group, bound, actual } = observation else {
-            return Verdict::Pass;
+            return Verdict::NotApplicable;
         };
         Verdict::check(bound >= actual, || {
-            format!(
-                "{node} says that its view of {group} is at most {bound:?} old, it is {actual:?}"
-            )
+            format!("{node} bounds the staleness of {group} at {bound:?}, but it is {actual:?}")
         })
     }
 }

@@ -8,15 +8,15 @@ pub(super) struct TokenFloor;
 
 impl Invariant for TokenFloor {
     fn check(&mut self, observation: &Observation<'_>, _logs: &GroupLogs) -> Verdict {
-        let Observation::Answered(ClientResponse { node, group, token, floor, .. }) = observation
+        let Observation::Responded(ClientResponse { node, group, token, floor, .. }) = observation
         else {
-            return Verdict::Pass;
+            return Verdict::NotApplicable;
         };
         if *floor == 0 {
-            return Verdict::Pass;
+            return Verdict::NotApplicable;
         }
         Verdict::check(token >= floor, || {
-            format!("{node} answered from {group}:{token}, {group}:{floor} had to be covered")
+            format!("{node} responded at {group}:{token}, but the request required {group}:{floor}")
         })
     }
 }

@@ -19,7 +19,7 @@ impl PureWorld {
     /// Replaces a node that detected corruption with a new node that resyncs from its peers.
     pub(super) fn replace_damaged_node(&mut self, id: NodeId) {
         let Some(region) = self.nodes.get(&id).map(|n| n.region) else { return };
-        self.mark(id, "damaged", || "has found damage".to_owned());
+        self.mark(id, "damaged", || "detected corruption".to_owned());
         self.stop(id, 0);
         if !self.is_leaving(id) {
             self.counts.corrupt_rows += 1;

@@ -41,8 +41,9 @@ impl PureWorld {
         let config = ReplicaConfig::new(id, layout::region_name(node.region));
         let clock = node.disk.clock();
         let mut replica = Replica::new(config, clock.clone(), seed);
-        replica
-            .set_validator(|r| if is_poison(r) { Err("unknown form".to_owned()) } else { Ok(()) });
+        replica.set_validator(|r| {
+            if is_poison(r) { Err("unknown record format".to_owned()) } else { Ok(()) }
+        });
         replica.set_incarnation(1);
         node.pushed_upto = clock.get(local_origin(id));
         replica.published(&clock, &node.disk.durable.digests(&clock));
@@ -135,7 +136,7 @@ impl PureWorld {
         if node.disk.syncing > 0 || node.disk.pending.is_empty() {
             return;
         }
-        if node.disk.full && self.options.bug != Bug::FullIsDone {
+        if node.disk.full && self.options.bug != Bug::FullDiskIgnored {
             return;
         }
         node.disk.syncing = match self.options.bug {
@@ -163,7 +164,7 @@ impl PureWorld {
             self.tear_write(id);
             return;
         }
-        if node.disk.full && self.options.bug != Bug::FullIsDone {
+        if node.disk.full && self.options.bug != Bug::FullDiskIgnored {
             node.disk.syncing = 0;
             self.counts.disk_full_syncs += 1;
             return;
@@ -286,7 +287,7 @@ impl PureWorld {
                         replica.checked(local, state, true, records);
                     });
                 }
-                Output::Answer(reply) => {
+                Output::ContinueResponse(reply) => {
                     let now = self.now;
                     let Some(node) = self.nodes.get_mut(&id) else { return };
                     node.with_replica(now, |replica, _, records| {
@@ -333,7 +334,7 @@ impl PureWorld {
         };
         node.disk.write(rows, OnDurable::Merged { id: merge, publish });
         if is_full_state {
-            self.mark(id, "whole", || "takes a whole state".to_owned());
+            self.mark(id, "full-state", || "installs a full state".to_owned());
         }
         if bug == Bug::PublishBeforeDurable && publish {
             self.publish(id, &clock);
@@ -401,7 +402,7 @@ impl PureWorld {
         let took = self
             .published_at(event.node, event.dot)
             .map(|position| position.saturating_sub(committed_at));
-        self.checker.check(self.now, &Observation::Arrived { home, event, took }, &self.logs);
+        self.checker.check(self.now, &Observation::Propagated { home, event, took }, &self.logs);
     }
 
     fn on_alarm(&mut self, id: NodeId, alarm: &Alarm) {

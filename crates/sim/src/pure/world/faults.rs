@@ -56,8 +56,8 @@ impl PureWorld {
                 vec![(*a, *b), (*b, *a)]
             }
             (PureFault::Isolate(_), [a]) => all().flat_map(|b| [(*a, b), (b, *a)]).collect(),
-            (PureFault::Deaf(_), [a]) => all().map(|b| (b, *a)).collect(),
-            (PureFault::Island(_), inside) => {
+            (PureFault::DropInbound(_), [a]) => all().map(|b| (b, *a)).collect(),
+            (PureFault::IsolateRegion(_), inside) => {
                 let outside: Vec<NodeId> = all().filter(|n| !inside.contains(n)).collect();
                 let both = |a: &NodeId| {
                     outside.iter().flat_map(|b| [(*a, *b), (*b, *a)]).collect::<Vec<_>>()
@@ -72,15 +72,15 @@ impl PureWorld {
     fn victims(&self, fault: PureFault) -> Vec<NodeId> {
         match fault {
             PureFault::Crash(a, _)
-            | PureFault::Gone(a)
+            | PureFault::Offline(a)
             | PureFault::DiskFails(a)
-            | PureFault::Torn(a) => {
+            | PureFault::TornWrite(a) => {
                 self.member_at(a).filter(|id| self.is_up(*id)).into_iter().collect()
             }
             PureFault::CrashRegion(region) => {
                 self.in_region(region).into_iter().filter(|id| self.is_up(*id)).collect()
             }
-            PureFault::Island(region) => self.in_region(region),
+            PureFault::IsolateRegion(region) => self.in_region(region),
             PureFault::Slow(a, b, _)
             | PureFault::Partition(a, b)
             | PureFault::OneWay(a, b)
@@ -89,9 +89,9 @@ impl PureWorld {
             | PureFault::FullDisk(a)
             | PureFault::SlowDisk(a, _)
             | PureFault::Pause(a)
-            | PureFault::Leap(a, _)
+            | PureFault::ClockJump(a, _)
             | PureFault::Isolate(a)
-            | PureFault::Deaf(a) => self.member_at(a).into_iter().collect(),
+            | PureFault::DropInbound(a) => self.member_at(a).into_iter().collect(),
             PureFault::Quarantine(a) => self.pick_quarantine_node(a).into_iter().collect(),
             PureFault::Wipe(a) | PureFault::Leave(a) | PureFault::BitRot(a, _) => {
                 let is_allowed = self.nodes.len() > MEMBERS_MIN;
@@ -103,7 +103,7 @@ impl PureWorld {
             | PureFault::Poison(_)
             | PureFault::Burst(..)
             | PureFault::Lift(_)
-            | PureFault::Move
+            | PureFault::Migrate
             | PureFault::Join(_) => Vec::new(),
         }
     }
@@ -113,7 +113,7 @@ impl PureWorld {
     }
 
     pub(super) fn start_fault(&mut self, n: usize) {
-        let Some(Planned { random_fault: fault, .. }) = self.plan.events.get(n).copied() else {
+        let Some(Planned { fault, .. }) = self.plan.events.get(n).copied() else {
             return;
         };
         let victims = self.victims(fault);
@@ -131,13 +131,13 @@ impl PureWorld {
             }
         }
         if self.options.timeline {
-            let end_fault = self.plan.events.get(n).map_or(self.now, |e| e.end);
+            let ends_at = self.plan.events.get(n).map_or(self.now, |e| e.end);
             for node in if victims.is_empty() {
                 vec!["all".to_owned()]
             } else {
                 victims.iter().map(ToString::to_string).collect()
             } {
-                self.timeline.bar(&node, self.now, end_fault, fault.name(), fault.to_string());
+                self.timeline.bar(&node, self.now, ends_at, fault.name(), fault.to_string());
             }
         }
         self.fault_targets.insert(n, (victims, links));
@@ -147,9 +147,9 @@ impl PureWorld {
     fn inject(&mut self, fault: PureFault, victims: &[NodeId]) -> bool {
         match fault {
             PureFault::Crash(_, kept) => self.crash(victims, kept),
-            PureFault::CrashRegion(_) | PureFault::Gone(_) => self.crash(victims, 1),
+            PureFault::CrashRegion(_) | PureFault::Offline(_) => self.crash(victims, 1),
             PureFault::DiskFails(_) => self.update_running(victims, |n| n.disk_fails = true),
-            PureFault::Torn(_) => self.update_running(victims, |n| n.tears_next_sync = true),
+            PureFault::TornWrite(_) => self.update_running(victims, |n| n.tears_next_sync = true),
             PureFault::FullDisk(_) => self.update_running(victims, |n| n.disk.full = true),
             PureFault::BitRot(_, number) => self.try_each(victims, |world, id| {
                 world.is_up(id)
@@ -157,13 +157,13 @@ impl PureWorld {
             }),
             PureFault::Quarantine(_) => self.try_each(victims, Self::write_quarantine),
             PureFault::Lift(group_at) => self.lift_quarantines(self.group_at(group_at)),
-            PureFault::Move => self.start_migration(),
+            PureFault::Migrate => self.start_migration(),
             PureFault::Unreadable(_) => self.update_running(victims, |n| n.disk.unreadable = true),
             PureFault::SlowDisk(_, latency) => {
                 self.update_running(victims, |n| n.sync_latency = latency)
             }
             PureFault::Pause(_) => self.update_running(victims, |n| n.paused = true),
-            PureFault::Leap(_, by) => {
+            PureFault::ClockJump(_, by) => {
                 let now = self.now;
                 self.update_running(victims, |n| n.clock.jump(now, by))
             }
@@ -277,7 +277,7 @@ impl PureWorld {
     }
 
     pub(super) fn end_fault(&mut self, n: usize) {
-        let Some(Planned { random_fault: fault, .. }) = self.plan.events.get(n).copied() else {
+        let Some(Planned { fault, .. }) = self.plan.events.get(n).copied() else {
             return;
         };
         let Some((victims, links)) = self.fault_targets.remove(&n) else { return };
@@ -301,9 +301,9 @@ impl PureWorld {
             }
             PureFault::Crash(..)
             | PureFault::CrashRegion(_)
-            | PureFault::Gone(_)
+            | PureFault::Offline(_)
             | PureFault::DiskFails(_)
-            | PureFault::Torn(_) => {
+            | PureFault::TornWrite(_) => {
                 for id in &victims {
                     self.restart(*id);
                 }

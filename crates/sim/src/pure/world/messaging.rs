@@ -33,7 +33,7 @@ impl PureWorld {
             if !bug.apply_to_message(&mut message, merged) {
                 return;
             }
-            if let (Bug::LostWakeup, Message::Pull { origin, .. }) = (bug, &message)
+            if let (Bug::NoPullRetry, Message::Pull { origin, .. }) = (bug, &message)
                 && !sender.pulls_in_flight.insert(*origin)
             {
                 return;
@@ -42,7 +42,7 @@ impl PureWorld {
                 && let Some(positions) = sender.echoes.get(&to)
             {
                 let echo = Message::Echo { nonce: *nonce, positions: positions.clone() };
-                let packet = Packet::Whole(Box::new(echo));
+                let packet = Packet::Decoded(Box::new(echo));
                 self.schedule(Duration::ZERO, WorldEvent::Deliver { link: (to, from), packet });
             }
         }
@@ -57,15 +57,15 @@ impl PureWorld {
             {
                 counts.sent(&message, bytes.len() as u64);
             }
-            Packet::Bytes(bytes)
+            Packet::Encoded(bytes)
         } else {
             self.counts.sent(&message, 0);
-            Packet::Whole(Box::new(message))
+            Packet::Decoded(Box::new(message))
         };
         let link = (from, to);
         match self.net.send(self.now, link, (region, target_region), &mut self.random.net) {
             Delivery::Lost => {}
-            Delivery::Held => self.held.entry(link).or_default().push(packet),
+            Delivery::Buffered => self.held.entry(link).or_default().push(packet),
             Delivery::Arrives(first, duplicate) => {
                 if let Some(duplicate) = duplicate {
                     self.schedule(duplicate, WorldEvent::Deliver { link, packet: packet.clone() });
@@ -95,8 +95,8 @@ impl PureWorld {
             return;
         }
         let message = match packet {
-            Packet::Whole(message) => *message,
-            Packet::Bytes(bytes) => match Message::decode(bytes) {
+            Packet::Decoded(message) => *message,
+            Packet::Encoded(bytes) => match Message::decode(bytes) {
                 Ok(message) => message,
                 Err(_) => return self.counts.unreadable += 1,
             },
@@ -106,7 +106,7 @@ impl PureWorld {
             return;
         }
         match (bug, &message) {
-            (Bug::LostWakeup, Message::PullReply { frame, .. }) => {
+            (Bug::NoPullRetry, Message::PullReply { frame, .. }) => {
                 node.pulls_in_flight.remove(&frame.origin);
             }
             (Bug::StalenessFromReply, Message::Echo { positions, .. }) => {

@@ -10,7 +10,7 @@ use tidegate_model::{
     Envelope,
     membership::{
         AccountMoved, AccountReleased, AdoptAccount, FenceAccount, MembershipChange as Membership,
-        MigrationStep, MoveAccount, ReleaseAccount,
+        MigrateAccount, MigrationStep, ReleaseAccount,
     },
     record::AccountPlacement,
 };
@@ -65,7 +65,7 @@ impl PureWorld {
         let account = MigratingAccount::new(self.logs.keys().copied());
         let sessions = vec![AccountSession::default(); self.plan.clients as usize];
         for session in 0..sessions.len() {
-            self.schedule(Duration::from_millis(300), WorldEvent::Account(session));
+            self.schedule(Duration::from_millis(300), WorldEvent::AccountClientStep(session));
         }
         self.migration =
             Some(MigrationState { account, sessions, release_positions: None, finishing: false });
@@ -74,14 +74,14 @@ impl PureWorld {
         let stored = account::to_store_record(GroupId::DIRECTORY, placement.clone());
         directory.append(self.now, placement.dot.sequence, vec![stored]);
         if let Some(migration) = &mut self.migration {
-            let absorbed = migration.account.directory.apply_record(&placement);
-            debug_assert!(absorbed.is_ok(), "the directory reads where an account is");
+            let applied = migration.account.directory.apply_record(&placement);
+            debug_assert!(applied.is_ok(), "the directory accepts placement records");
         }
         for envelope in account::bootstrap_commands() {
             let Some(home) = self.logs.get(&INITIAL_GROUP) else { return };
             self.propose(home.leader, INITIAL_GROUP, &envelope);
         }
-        self.schedule(POLL_INTERVAL, WorldEvent::Moves);
+        self.schedule(POLL_INTERVAL, WorldEvent::MigrationStep);
     }
 
     /// Proposes a command through `via` and commits it. Returns the log index, the revision and
@@ -119,7 +119,7 @@ impl PureWorld {
     pub(super) fn start_migration(&mut self) -> bool {
         let Some(migration) = &self.migration else { return false };
         let Some(placement) = migration.account.placement() else { return false };
-        let change = MoveAccount { account: placement.account, group: 3 - placement.group };
+        let change = MigrateAccount { account: placement.account, group: 3 - placement.group };
         let Some(leader) = self.logs.get(&GroupId::DIRECTORY).map(|d| d.leader) else {
             return false;
         };
@@ -160,7 +160,7 @@ impl PureWorld {
                 self.migration_step(leader, old);
             }
         }
-        self.schedule(POLL_INTERVAL, WorldEvent::Moves);
+        self.schedule(POLL_INTERVAL, WorldEvent::MigrationStep);
     }
 
     #[expect(clippy::too_many_lines, reason = "a linear sequence of steps")]
@@ -189,7 +189,7 @@ impl PureWorld {
             .and_then(|placement_in| placement_in.fence.as_deref());
         let (fence, base) = match fence {
             Some(fence) => (fence.index, fence.base),
-            None if self.options.bug == Bug::MovedWithoutFence => {
+            None if self.options.bug == Bug::MigrateWithoutFence => {
                 let position = state.clock.get(origin(old));
                 let home = placement_in(old, placement.epoch - 1)
                     .and_then(|placement_in| placement_in.source.as_ref());
@@ -225,10 +225,10 @@ impl PureWorld {
         let source = self.migration.as_ref().and_then(|m| m.account.groups.get(&old));
         let requests = source.into_iter().flat_map(|g| g.requests_after(account::id(), None));
         let mut requests: Vec<_> = requests.map(|(_, row)| row).collect();
-        if !last || self.options.bug == Bug::RequestsLeftBehind {
+        if !last || self.options.bug == Bug::IdempotencyNotMigrated {
             requests.clear();
         }
-        let last = last || self.options.bug == Bug::PartForWhole;
+        let last = last || self.options.bug == Bug::PartialMigration;
         let (epoch, from) = (placement.epoch, old.0);
         let adopt = AdoptAccount {
             epoch,
@@ -300,7 +300,7 @@ impl PureWorld {
                 self.read_account(session, via);
             }
         }
-        self.schedule(Duration::from_millis(pause), WorldEvent::Account(session));
+        self.schedule(Duration::from_millis(pause), WorldEvent::AccountClientStep(session));
     }
 
     fn pick_account_node(&mut self) -> Option<NodeId> {
@@ -370,7 +370,7 @@ impl PureWorld {
         }
         let values = account::register_values(&view);
         let committed = &migration.account.committed;
-        let observation = Observation::AccountShown { node: via, values, floor, committed };
+        let observation = Observation::AccountRead { node: via, values, floor, committed };
         self.checker.check(self.now, &observation, &self.logs);
     }
 
@@ -381,11 +381,11 @@ impl PureWorld {
         for (id, node) in &self.nodes {
             let values = account::register_values(&account::view(node.disk.view()));
             let observation =
-                Observation::AccountShown { node: *id, values, floor: committed.len(), committed };
+                Observation::AccountRead { node: *id, values, floor: committed.len(), committed };
             self.checker.check(self.now, &observation, &self.logs);
         }
         let observation =
-            Observation::AccountAtRest { migrating: migration.account.is_migrating() };
+            Observation::AccountSettled { migrating: migration.account.is_migrating() };
         self.checker.check(self.now, &observation, &self.logs);
     }
 }

@@ -33,7 +33,7 @@ impl PureWorld {
         let clock = Clock::from_iter([(local_origin(id), sequence)]);
         let rows = WriteBatch { records: vec![record.clone()], clock, ..WriteBatch::default() };
         node.disk.write(rows, OnDurable::Appended { record: record.clone() });
-        if self.options.bug == Bug::ContainedTooEarly {
+        if self.options.bug == Bug::EarlyQuarantineAck {
             self.ack_quarantine(id, &record);
         }
         self.sync(id);
@@ -62,7 +62,7 @@ impl PureWorld {
     /// Checks the quarantines in a node's view.
     pub(super) fn check_quarantines(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get(&id).filter(|_| self.options.checks) else { return };
-        let observation = Observation::Contained {
+        let observation = Observation::QuarantinesChanged {
             node: id,
             view: node.disk.view(),
             quarantines: &self.quarantines,

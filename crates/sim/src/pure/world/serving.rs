@@ -193,7 +193,7 @@ impl PureWorld {
             _ => self.read(session, group),
         }
         let pause = 5 + self.random_below(60);
-        self.schedule(Duration::from_millis(pause), WorldEvent::Act(session));
+        self.schedule(Duration::from_millis(pause), WorldEvent::ClientStep(session));
     }
 
     /// Reads a key from a random node, with or without the session's tokens.
@@ -217,7 +217,7 @@ impl PureWorld {
         let token = if bug == Bug::TokenOfMerged { merged } else { published };
         let record = view.visible_record(group, &random_key);
         let response = ClientResponse { node: id, group, key: &random_key, record, token, floor };
-        self.checker.check(self.now, &Observation::Answered(response), &self.logs);
+        self.checker.check(self.now, &Observation::Responded(response), &self.logs);
         self.counts.responses += 1;
         if let Some(tokens) = self.sessions.get_mut(session) {
             tokens.advance(group_origin, token);
@@ -256,7 +256,11 @@ impl PureWorld {
         };
         let lacking = replica.members().map(|m| m.node).filter(lacks).collect();
         self.counts.fully_propagated += 1;
-        self.checker.check(self.now, &Observation::Everywhere { node: id, lacking }, &self.logs);
+        self.checker.check(
+            self.now,
+            &Observation::FullyPropagated { node: id, lacking },
+            &self.logs,
+        );
     }
 }
 

@@ -15,10 +15,10 @@ fn event(node: u64, seconds: u64, action: EventKind) -> Event {
 
 /// Builds a run with one write followed by a strong read that observes the given state.
 fn outcome(observed: State) -> CheckReport {
-    let write = EventKind::Wrote {
+    let write = EventKind::Write {
         register: 0,
         id: 1,
-        state: State::Of(1),
+        state: State::WrittenBy(1),
         denies: false,
         revision: Some(5),
     };
@@ -55,15 +55,15 @@ fn outcome(observed: State) -> CheckReport {
 
 #[test]
 fn reports_passed_and_unexercised_guarantees() {
-    let outcome = outcome(State::Of(1));
+    let outcome = outcome(State::WrittenBy(1));
     assert!(!outcome.has_violations());
-    assert_eq!(outcome.verdict(Guarantee::StrongReads), Verdict::Held);
+    assert_eq!(outcome.verdict(Guarantee::StrongReads), Verdict::Passed);
     assert_eq!(outcome.verdict(Guarantee::TokenFloor), Verdict::NotExercised);
     let json = outcome.to_json();
-    assert_eq!((&json["held"], &json["converged_ms"]), (&json!(true), &json!(7)));
+    assert_eq!((&json["passed"], &json["converged_ms"]), (&json!(true), &json!(7)));
     assert_eq!(json["faults"][0]["kind"], "pause");
-    assert!(outcome.to_text().unwrap().contains("all nodes were equal 7 ms"));
-    assert!(render(&outcome).unwrap().contains("<title>No guarantee was broken</title>"));
+    assert!(outcome.to_text().unwrap().contains("all nodes converged 7 ms"));
+    assert!(render(&outcome).unwrap().contains("<title>No guarantee was violated</title>"));
 }
 
 #[test]
@@ -76,9 +76,9 @@ fn reports_violation_with_evidence() {
     let evidence = &strong.unwrap()["findings"][0]["evidence"];
     assert_eq!(evidence.as_array().unwrap().len(), 2, "{evidence}");
     let text = outcome.to_text().unwrap();
-    assert!(text.contains("broken         strong-reads"), "{text}");
+    assert!(text.contains("violated       strong-reads"), "{text}");
     assert!(text.contains("a strong read of user <script> saw nothing"), "{text}");
     let page = render(&outcome).unwrap();
     assert!(page.contains("user &lt;script&gt; saw nothing") && !page.contains("<script>"));
-    assert!(page.contains("<circle"), "the read is marked in its node's lane");
+    assert!(page.contains("<circle"), "the read is marked on its node's timeline");
 }

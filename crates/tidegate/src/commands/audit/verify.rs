@@ -26,7 +26,7 @@ use crate::{
         GlobalOptions,
         backup::location::StorageLocation,
         output::{escape_control, print, print_structured},
-        report::{UsageError, code},
+        report::{UsageError, exit_code},
     },
     profile::{self, Profile},
 };
@@ -45,7 +45,7 @@ pub(crate) struct VerifyArgs {
     /// Sink directory, or s3://BUCKET/PREFIX
     ///
     /// S3 access uses the standard AWS environment variables.
-    place: StorageLocation,
+    location: StorageLocation,
     /// Sink name, if several sinks receive files
     #[arg(long)]
     sink: Option<String>,
@@ -78,7 +78,7 @@ struct VerifyReport {
     until: String,
     /// Number of files outside the verified period.
     not_covered: usize,
-    asked: Vec<String>,
+    queried_nodes: Vec<String>,
     /// Start and end time of each unbroken digest chain. Only set with `--public-keys`.
     chains: Vec<[String; 2]>,
     witnesses: BTreeSet<String>,
@@ -99,7 +99,8 @@ async fn fetch_digests(
         ListDigestsRequest { account_id: args.account.clone(), after: Some(args.since.into()) };
     let mut all = Vec::new();
     for _ in 0..PAGES_MAX {
-        let ListDigestsResponse { digests: page, kept_since } = client.send(&request).await?;
+        let ListDigestsResponse { digests: page, retained_since: kept_since } =
+            client.send(&request).await?;
         let seconds = |time: Option<prost_types::Timestamp>| time.map(|time| time.seconds);
         let Some(last) = page.last().filter(|last| seconds(last.end_time) > seconds(request.after))
         else {
@@ -111,7 +112,7 @@ async fn fetch_digests(
                 .filter(|digest| args.sink.as_ref().is_none_or(|name| *name == digest.sink_name)),
         );
     }
-    Err("its list has no end: use --since".into())
+    Err("too many digests: narrow the range with --since".into())
 }
 
 fn end_time(digest: &Digest) -> SystemTime {
@@ -140,7 +141,7 @@ async fn collect_digests(
             Ok((digests, _)) => digests,
             Err(error) if all_failed => return Err(error),
             Err(error) => {
-                eprintln!("{node} gave no digests: {error}");
+                eprintln!("failed to fetch digests from {node}: {error}");
                 continue;
             }
         };
@@ -159,16 +160,16 @@ async fn collect_digests(
             known.witnesses.extend(own);
             nodes.insert(node.clone());
         }
-        report.asked.push(node);
+        report.queried_nodes.push(node);
     }
     // A digest that only one node has could be forged.
     let (confirmed, unconfirmed): (Vec<_>, Vec<_>) =
-        all.into_values().partition(|(_, nodes)| nodes.len() >= report.asked.len().min(2));
+        all.into_values().partition(|(_, nodes)| nodes.len() >= report.queried_nodes.len().min(2));
     for (digest, nodes) in
         unconfirmed.into_iter().filter(|(d, _)| end_time(d) < SystemTime::now() - GRACE_PERIOD)
     {
         report.findings.push(format!(
-            "DISPUTED {}: only {} knows it",
+            "DISPUTED {}: only {} has this digest",
             digest.key,
             String::from_iter(nodes)
         ));
@@ -180,7 +181,7 @@ fn check_one_sink(digests: &[Digest]) -> Result<(), UsageError> {
     let sinks: BTreeSet<&str> = digests.iter().map(|digest| &*digest.sink_name).collect();
     if sinks.len() > 1 {
         let names = Vec::from_iter(sinks).join(" or ");
-        return Err(UsageError(format!("name the sink with --sink: {names}")));
+        return Err(UsageError(format!("select a sink with --sink: {names}")));
     }
     Ok(())
 }
@@ -247,12 +248,12 @@ pub(super) async fn run(
         .iter()
         .filter(|d| end_time(d) < SystemTime::now() + GRACE_PERIOD)
         .max_by_key(|d| end_time(d));
-    let last = last
-        .ok_or("the nodes know no digest of this account and sink yet: see `tidegate sink list`")?;
+    let last =
+        last.ok_or("no digests exist yet for this account and sink: see `tidegate sink list`")?;
     let end = last.end_time.unwrap_or_default();
     let folder = last.key.split('/').take(2).collect::<Vec<_>>().join("/");
-    let present = args.place.list_files(&folder).await?.into_iter().collect();
-    let mut files = SinkFiles { location: &args.place, present, listed: unsigned };
+    let present = args.location.list_files(&folder).await?.into_iter().collect();
+    let mut files = SinkFiles { location: &args.location, present, listed: unsigned };
     for digest in &digests {
         report.witnesses.extend(digest.witnesses.iter().cloned());
         report.without_witness += usize::from(digest.witnesses.is_empty());
@@ -299,7 +300,7 @@ impl VerifyReport {
         Ok(if self.findings.is_empty() {
             ExitCode::SUCCESS
         } else {
-            ExitCode::from(code::CHECK_FAILED)
+            ExitCode::from(exit_code::CHECK_FAILED)
         })
     }
 
@@ -310,11 +311,14 @@ impl VerifyReport {
         let mut lines: Vec<_> =
             self.findings.iter().map(|line| line.replace('\n', "\\n")).collect();
         if until.is_empty() {
-            return lines.join("\n") + "\nNOT VALID: none of these keys has signed a digest here\n";
+            return lines.join("\n")
+                + "\nNOT VALID: no digest is signed by any of the given keys\n";
         }
-        lines.push(format!("{verdict}: {digests} digests and {log_files} log files are as they were written, up to {until}"));
+        lines.push(format!(
+            "{verdict}: verified {digests} digests and {log_files} log files up to {until}"
+        ));
         if *digests == 0 {
-            lines.push("is this the place that holds the folder AWSLogs?".to_owned());
+            lines.push("check that the location contains the AWSLogs directory".to_owned());
         }
         if self.findings.is_empty() && !self.witnesses.is_empty() {
             lines.push(format!(
@@ -322,29 +326,30 @@ impl VerifyReport {
                 self.witnesses.iter().cloned().collect::<Vec<_>>().join(", ")
             ));
         }
-        if self.asked.is_empty() {
+        if self.queried_nodes.is_empty() {
             lines.extend(
                 self.chains
                     .iter()
-                    .map(|[from, to]| format!("a chain of digests covers {from} to {to}")),
+                    .map(|[from, to]| format!("a digest chain covers {from} to {to}")),
             );
             lines.push(
-                "signatures prove nothing outside those times, and nothing if the key was stolen"
+                "signatures prove nothing outside these periods, or if the signing key was stolen"
                     .to_owned(),
             );
             if self.findings.iter().any(|line| line.starts_with("UNSIGNED")) {
                 lines.push(
-                    "if the cluster has had another key, give --public-keys for that one too"
+                    "if the cluster has used another key, pass it with --public-keys too"
                         .to_owned(),
                 );
             }
         } else if *without_witness > 0 {
             lines.push(format!(
-                "no asked node of another region has countersigned {without_witness} of the digests"
+                "{without_witness} digests are not countersigned by a queried node in another \
+                 region"
             ));
         }
         if *not_covered > 0 {
-            lines.push(format!("{not_covered} files lie outside that time, and were not checked"));
+            lines.push(format!("{not_covered} files are outside this period and were not checked"));
         }
         lines.join("\n") + "\n"
     }

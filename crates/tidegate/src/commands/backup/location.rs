@@ -41,7 +41,7 @@ fn read_regular_file(path: &Path) -> Result<Vec<u8>, BoxError> {
 /// Builds a read error. The untrusted path is escaped to prevent terminal injection.
 fn read_error(path: &Path) -> impl Fn(std::io::Error) -> BoxError + use<> {
     let name = path.to_string_lossy().escape_debug().to_string();
-    move |error| format!("`{name}` can't be read: {error}").into()
+    move |error| format!("failed to read `{name}`: {error}").into()
 }
 
 /// A stored backup.
@@ -76,7 +76,7 @@ async fn upload_parts(upload: &mut WriteMultipart, file: &Path) -> Result<(), Bo
 /// A directory or `s3://BUCKET/PREFIX`.
 #[derive(Clone, Debug)]
 pub(crate) enum StorageLocation {
-    Folder(PathBuf),
+    Directory(PathBuf),
     /// A prefix in a bucket. The endpoint and credentials come from the standard AWS environment
     /// variables.
     Bucket {
@@ -91,11 +91,13 @@ impl FromStr for StorageLocation {
 
     fn from_str(text: &str) -> Result<Self, BoxError> {
         let Some(address) = text.strip_prefix(S3_SCHEME) else {
-            return Ok(Self::Folder(text.into()));
+            return Ok(Self::Directory(text.into()));
         };
         let (bucket, prefix) = address.split_once('/').unwrap_or((address, ""));
         if bucket.is_empty() {
-            return Err(format!("`{text}` names no bucket: s3://BUCKET/PREFIX").into());
+            return Err(
+                format!("missing bucket name in `{text}`: expected s3://BUCKET/PREFIX").into()
+            );
         }
         // Allow plain HTTP endpoints, since backups are encrypted.
         let store = AmazonS3Builder::from_env().with_bucket_name(bucket).with_allow_http(true);
@@ -108,7 +110,7 @@ impl StorageLocation {
     /// Returns the path or URL of the backup `name`.
     pub(super) fn address(&self, name: &str) -> String {
         match self {
-            Self::Folder(dir) => dir.join(name).display().to_string(),
+            Self::Directory(dir) => dir.join(name).display().to_string(),
             Self::Bucket { bucket, prefix, .. } => {
                 format!("{S3_SCHEME}{bucket}/{}", prefix.clone().join(name))
             }
@@ -119,8 +121,8 @@ impl StorageLocation {
     /// temporary directory for a bucket.
     pub(super) fn staging_dir(&self) -> Result<PathBuf, BoxError> {
         match self {
-            Self::Folder(dir) => {
-                fs::create_dir_all(dir).map_err(io_error("made", dir))?;
+            Self::Directory(dir) => {
+                fs::create_dir_all(dir).map_err(io_error("create", dir))?;
                 Ok(dir.clone())
             }
             Self::Bucket { .. } => Ok(std::env::temp_dir()),
@@ -130,15 +132,15 @@ impl StorageLocation {
     /// Stores a finished backup as `name`.
     pub(super) async fn persist(&self, file: NamedTempFile, name: &str) -> Result<(), BoxError> {
         match self {
-            Self::Folder(dir) => {
+            Self::Directory(dir) => {
                 let path = dir.join(name);
-                file.persist(&path).map_err(|e| io_error("written", &path)(e.error))?;
+                file.persist(&path).map_err(|e| io_error("write", &path)(e.error))?;
                 File::open(dir)?.sync_all()?;
             }
             Self::Bucket { store, prefix, .. } => {
                 let key = prefix.clone().join(name);
                 let to_error =
-                    |e| format!("`{}` can't be written: {}", self.address(name), error_message(&e));
+                    |e| format!("failed to write `{}`: {}", self.address(name), error_message(&e));
                 let upload = store.put_multipart(&key).await.map_err(to_error)?;
                 let mut upload = WriteMultipart::new_with_chunk_size(upload, PART_BYTES);
                 if let Err(error) = upload_parts(&mut upload, file.path()).await {
@@ -156,7 +158,7 @@ impl StorageLocation {
     pub(super) async fn list_backups(&self) -> Result<Vec<BackupEntry>, BoxError> {
         let mut found = Vec::new();
         match self {
-            Self::Folder(dir) => {
+            Self::Directory(dir) => {
                 for entry in fs::read_dir(dir).map_err(io_error("read", dir))? {
                     let entry = entry?;
                     let name = entry.file_name().to_string_lossy().into_owned();
@@ -173,7 +175,7 @@ impl StorageLocation {
             Self::Bucket { store, prefix, .. } => {
                 let listed = store.list_with_delimiter(Some(prefix)).await;
                 let listed = listed.map_err(|e| {
-                    format!("`{}` can't be read: {}", self.address(""), error_message(&e))
+                    format!("failed to list `{}`: {}", self.address(""), error_message(&e))
                 })?;
                 for object in listed.objects {
                     let name = object.location.filename().unwrap_or_default().to_owned();
@@ -193,7 +195,7 @@ impl StorageLocation {
     pub(crate) async fn list_files(&self, path: &str) -> Result<Vec<String>, BoxError> {
         let mut found = Vec::new();
         match self {
-            Self::Folder(root) => {
+            Self::Directory(root) => {
                 fs::read_dir(root).map_err(io_error("read", root))?;
                 let mut pending = Vec::from_iter(root.join(path).is_dir().then(|| path.to_owned()));
                 while let Some(path) = pending.pop() {
@@ -217,7 +219,7 @@ impl StorageLocation {
                 while let Some(object) = objects.next().await {
                     let key = object
                         .map_err(|e| {
-                            format!("`{}` can't be read: {}", self.address(""), error_message(&e))
+                            format!("failed to list `{}`: {}", self.address(""), error_message(&e))
                         })?
                         .location;
                     found.extend(
@@ -235,7 +237,7 @@ impl StorageLocation {
     /// missing or is not a file that a node could have written.
     pub(crate) async fn read(&self, path: &str) -> Result<(Vec<u8>, String), BoxError> {
         match self {
-            Self::Folder(root) => {
+            Self::Directory(root) => {
                 let signature = read_regular_file(&root.join(format!("{path}.signature")))?;
                 Ok((
                     read_regular_file(&root.join(path))?,
@@ -244,7 +246,7 @@ impl StorageLocation {
             }
             Self::Bucket { store, prefix, .. } => {
                 let to_error = |e| {
-                    format!("`{path}` can't be read: {}", error_message(&e))
+                    format!("failed to read `{path}`: {}", error_message(&e))
                         .replace(char::is_control, " ")
                 };
                 let Ok(key) = Key::parse(format!("{prefix}/{path}")) else {
@@ -265,14 +267,14 @@ impl StorageLocation {
     /// Deletes a backup.
     pub(super) async fn delete(&self, name: &str) -> Result<(), BoxError> {
         match self {
-            Self::Folder(dir) => {
+            Self::Directory(dir) => {
                 let path = dir.join(name);
-                fs::remove_file(&path).map_err(io_error("deleted", &path))?;
+                fs::remove_file(&path).map_err(io_error("delete", &path))?;
             }
             Self::Bucket { store, prefix, .. } => {
                 let deleted = store.delete(&prefix.clone().join(name)).await;
                 deleted.map_err(|e| {
-                    format!("`{}` can't be deleted: {}", self.address(name), error_message(&e))
+                    format!("failed to delete `{}`: {}", self.address(name), error_message(&e))
                 })?;
             }
         }
@@ -283,11 +285,13 @@ impl StorageLocation {
 /// Opens a local backup file, or downloads `s3://BUCKET/PREFIX/NAME` to a temporary file.
 pub(super) async fn open(address: &str) -> Result<File, BoxError> {
     let (store, key) = match StorageLocation::from_str(address)? {
-        StorageLocation::Folder(path) => return File::open(&path).map_err(io_error("read", &path)),
+        StorageLocation::Directory(path) => {
+            return File::open(&path).map_err(io_error("read", &path));
+        }
         StorageLocation::Bucket { store, prefix, .. } => (store, prefix),
     };
     let to_error =
-        |e: object_store::Error| format!("`{address}` can't be read: {}", error_message(&e));
+        |e: object_store::Error| format!("failed to read `{address}`: {}", error_message(&e));
     let mut chunks = store.get(&key).await.map_err(to_error)?.into_stream();
     let mut file = tempfile::tempfile()?;
     while let Some(chunk) = chunks.next().await {

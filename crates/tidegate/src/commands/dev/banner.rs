@@ -17,14 +17,14 @@ use crate::{
 /// Returns the security warnings printed before startup.
 pub(super) fn warning(listen: Option<IpAddr>) -> String {
     let mut startup_banner = String::from(
-        "DEVELOPMENT MODE: links can be broken on purpose and keys lie in a folder. \
-         It must guard nothing.\n",
+        "DEVELOPMENT MODE: fault injection is enabled and keys are stored unprotected on disk. \
+         Do not use in production.\n",
     );
     if let Some(address) = listen.filter(|a| !a.is_loopback()) {
         let _written = writeln!(
             startup_banner,
-            "WARNING: it listens on {address}. Whoever reaches this machine can call it, and who has \
-             the profile's token can reset and stop it, over HTTP without TLS."
+            "WARNING: listening on {address}. Anyone who can reach this machine can call the \
+             cluster, and anyone with the profile's token can reset or stop it over plain HTTP."
         );
     }
     startup_banner
@@ -41,7 +41,7 @@ fn program() -> String {
 
 /// Returns the node list and example commands.
 pub(super) fn startup_banner(profile: &Profile, path: &Path, model: PropagationModel) -> String {
-    let mut startup_banner = String::from("\nThe cluster serves: five nodes in three regions.\n\n");
+    let mut startup_banner = String::from("\nCluster ready: five nodes in three regions.\n\n");
     for endpoint in &profile.endpoints {
         let _written = writeln!(
             startup_banner,
@@ -52,7 +52,7 @@ pub(super) fn startup_banner(profile: &Profile, path: &Path, model: PropagationM
     if let Some(delayed) = profile.delayed.as_ref().filter(|_| model.has_delay()) {
         let _written = writeln!(
             startup_banner,
-            "\nPropagation is `{model}`. `dev env` chooses {}, where changes are late.",
+            "\nPropagation model: `{model}`. `dev env` selects {}, where changes are delayed.",
             delayed.node
         );
     }
@@ -61,7 +61,7 @@ pub(super) fn startup_banner(profile: &Profile, path: &Path, model: PropagationM
     let _written = write!(
         startup_banner,
         r#"
-Paste this into a terminal, and then any of the lines below it. It holds until that terminal is closed:
+Run the first two lines to set up your shell, then try any of the examples:
 
   export TIDEGATE_PROFILE={path}
   eval "$({program} dev env)"
@@ -69,7 +69,7 @@ Paste this into a terminal, and then any of the lines below it. It holds until t
   aws iam create-user --user-name ada                            # AWS CLI
   python3 -c 'import boto3; print(boto3.client("iam").list_users()["Users"])'   # pip install boto3
   terraform apply                                                # with `provider "aws" {{}}`
-  {program} can-i s3:GetObject arn:aws:s3:::photos/cat.jpg       # a decision, over gRPC
+  {program} can-i s3:GetObject arn:aws:s3:::photos/cat.jpg       # authorize over gRPC
 "#
     );
     startup_banner
@@ -82,13 +82,13 @@ pub(super) fn console_instructions(profile: &Profile, password: &str) -> String 
     };
     format!(
         "
-Or open the console, and sign in as the root user:
+Or open the console and sign in as the root user:
 
   {}/signin?as=root
-  E-mail          {OPERATOR_EMAIL}
-  First password  {password}
+  Email             {OPERATOR_EMAIL}
+  Initial password  {password}
 
-Users whom you make there sign in to the account {OPERATOR_ACCOUNT}. They need no access key:
+Users you create there can sign in to account {OPERATOR_ACCOUNT} without an access key:
 
   aws login --profile ada                                        # AWS CLI v2
   aws iam get-user --profile ada
@@ -105,6 +105,6 @@ mod tests {
     fn warns_only_for_non_loopback_address() {
         assert!(!warning(None).contains("WARNING"));
         assert!(!warning("127.0.0.1".parse().ok()).contains("WARNING"));
-        assert!(warning("0.0.0.0".parse().ok()).contains("WARNING: it listens on 0.0.0.0"));
+        assert!(warning("0.0.0.0".parse().ok()).contains("WARNING: listening on 0.0.0.0"));
     }
 }

@@ -42,21 +42,21 @@ async fn admin_request(
     let profile = profile::read(&globals.profile)?;
     let admin = profile
         .admin
-        .ok_or("the profile has no admin endpoint: use the one that `tidegate dev` wrote")?;
+        .ok_or("the profile has no admin endpoint: use the profile written by `tidegate dev`")?;
     let request = post(&admin.address, &admin.token, path);
     let response = timeout(RESPONSE_TIMEOUT, request)
         .await
-        .map_err(|_| format!("`{}` did not answer within {RESPONSE_TIMEOUT:?}", admin.address))?
-        .map_err(|e| format!("no cluster runs at `{}`: {e}", admin.address))?;
+        .map_err(|_| format!("`{}` did not respond within {RESPONSE_TIMEOUT:?}", admin.address))?
+        .map_err(|e| format!("no cluster is running at `{}`: {e}", admin.address))?;
     if path == STOP_PATH && response.is_empty() {
         // The process exited before it sent a response.
         return Ok((Value::Null, admin));
     }
-    let (head, body) = response.split_once("\r\n\r\n").ok_or("the answer is no HTTP")?;
+    let (head, body) = response.split_once("\r\n\r\n").ok_or("invalid HTTP response")?;
     let body: Value = serde_json::from_str(body)?;
     if !head.starts_with("HTTP/1.1 200 ") {
         let message = body.get("message").and_then(Value::as_str);
-        return Err(message.unwrap_or("the cluster refused").to_owned().into());
+        return Err(message.unwrap_or("the cluster rejected the request").to_owned().into());
     }
     Ok((body, admin))
 }
@@ -68,7 +68,7 @@ pub(super) async fn reset(globals: &GlobalOptions) -> Result<ExitCode, BoxError>
         let id = body.get("cluster_id").and_then(Value::as_str).unwrap_or_default();
         let elapsed_ms = body.get("milliseconds").and_then(Value::as_f64);
         let elapsed_ms = elapsed_ms.unwrap_or_default();
-        output::print(&format!("The cluster {id} began anew within {elapsed_ms:.0} ms.\n"))?;
+        output::print(&format!("Reset cluster {id} in {elapsed_ms:.0} ms.\n"))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -82,8 +82,8 @@ pub(super) async fn stop(globals: &GlobalOptions) -> Result<ExitCode, BoxError> 
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    let timed_out = |_| format!("the cluster still runs after {RESPONSE_TIMEOUT:?}");
+    let timed_out = |_| format!("the cluster is still running after {RESPONSE_TIMEOUT:?}");
     timeout(RESPONSE_TIMEOUT, exited).await.map_err(timed_out)?;
-    eprintln!("The cluster has stopped.");
+    eprintln!("Cluster stopped.");
     Ok(ExitCode::SUCCESS)
 }

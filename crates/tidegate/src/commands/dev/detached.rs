@@ -37,16 +37,20 @@ pub(super) fn start(data: &Path) -> Result<(), BoxError> {
     let output = output.get(log_offset..).unwrap_or(&output);
     if line == "ready\n" {
         eprint!("{output}");
-        eprintln!("\nIt runs until `tidegate dev stop`. Its log: {}", path.display());
+        eprintln!(
+            "\nRunning in the background; stop it with `tidegate dev stop`. Log: {}",
+            path.display()
+        );
         return Ok(());
     }
     child.wait()?;
     let mut tail: Vec<&str> = output.lines().rev().take(LOG_TAIL_LINES).collect();
     tail.reverse();
-    let mut message = format!("the cluster did not start:\n{}", tail.join("\n"));
+    let mut message = format!("the cluster failed to start:\n{}", tail.join("\n"));
     if output.contains("Address already in use") {
         message.push_str(
-            "\nAnother cluster may run already: `tidegate dev stop` ends it, and `--base-port 0` lets both run",
+            "\nAnother cluster may be running: stop it with `tidegate dev stop`, or use \
+             `--base-port 0` to run both",
         );
     }
     Err(message.into())

@@ -21,7 +21,11 @@ pub(crate) struct EnvArgs {
     /// Read consistency for all of the client's requests
     ///
     /// `eventual` matches AWS. `read-your-writes` applies to the chosen node.
-    #[arg(long, default_value = "eventual", value_parser = ["eventual", "read-your-writes", "strong"])]
+    #[arg(
+        long,
+        default_value = "eventual",
+        value_parser = ["eventual", "read-your-writes", "strong"]
+    )]
     reads: String,
 }
 
@@ -51,15 +55,15 @@ fn shell_exports(profile: &Profile, endpoint: &Endpoint, ca: &Path, reads: &str)
         ("TIDEGATE_ADMIN", admin.map(|a| format!("http://{}", a.address)).unwrap_or_default()),
         ("TIDEGATE_ADMIN_TOKEN", admin.map(|a| a.token.clone()).unwrap_or_default()),
     ];
-    let mut shell_exports = String::from("unset AWS_PROFILE\n");
+    let mut script = String::from("unset AWS_PROFILE\n");
     for (name, value) in variables {
         if value.is_empty() {
-            shell_exports.extend(["unset ", name, "\n"]);
+            script.extend(["unset ", name, "\n"]);
         } else {
-            shell_exports.extend(["export ", name, "=", &shell_quote(&value), "\n"]);
+            script.extend(["export ", name, "=", &shell_quote(&value), "\n"]);
         }
     }
-    shell_exports
+    script
 }
 
 /// Returns the node's propagation model if it delays changes, or `None` if it does not or the node
@@ -82,13 +86,13 @@ pub(super) async fn print(args: &EnvArgs, globals: &GlobalOptions) -> Result<Exi
     let mut chosen = profile::endpoints(&profile, &globals.at)?
         .into_iter()
         .find(|e| !e.aws.is_empty())
-        .ok_or("no endpoint of the profile has an `aws` address")?;
+        .ok_or("no endpoint in the profile has an `aws` address")?;
     if let (true, Some(delayed)) = (globals.at.is_empty(), &profile.delayed)
         && let Some(model) = delay_model(&profile, delayed).await
     {
         eprintln!(
-            "Clients call {} in {}, where changes are late: the propagation is `{model}`. \
-             `--at {}` is at home.",
+            "Using {} in {}, where changes are delayed by the `{model}` propagation model. Use \
+             `--at {}` for the home region.",
             delayed.node, delayed.region, chosen.node
         );
         chosen = delayed;
@@ -122,18 +126,14 @@ mod tests {
             delayed: None,
             login: None,
         };
-        let shell_exports =
-            shell_exports(&profile, &endpoint, Path::new("/d/ca.pem"), "read-your-writes");
+        let script = shell_exports(&profile, &endpoint, Path::new("/d/ca.pem"), "read-your-writes");
         for line in [
             "export AWS_ENDPOINT_URL='https://127.0.0.1:7701/read-your-writes'",
             r"export AWS_SECRET_ACCESS_KEY='it'\''s'",
             "export AWS_REGION='eu-central-1'",
             "unset AWS_SESSION_TOKEN",
         ] {
-            assert!(
-                shell_exports.lines().any(|l| l == line),
-                "{line} is missing in:\n{shell_exports}"
-            );
+            assert!(script.lines().any(|l| l == line), "{line} is missing from:\n{script}");
         }
     }
 }

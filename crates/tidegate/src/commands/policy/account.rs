@@ -31,7 +31,7 @@ pub(crate) struct AccountArgs {
     #[arg(long, value_name = "PATH")]
     account: PathBuf,
     #[command(flatten)]
-    around: AccountContextArgs,
+    context: AccountContextArgs,
 }
 
 /// An account's ID and organization context.
@@ -43,12 +43,12 @@ pub(crate) struct AccountContextArgs {
     /// Organization ID and the account's path in it
     #[arg(long, value_name = "ID=PATH", value_parser = parse_pair)]
     pub(crate) org: Option<(String, String)>,
-    /// Service control policies of one level
+    /// Service control policies for one organization level
     ///
     /// Repeat for each level, from the root to the account.
     #[arg(long, value_name = "FILE,FILE")]
     pub(crate) scp: Vec<String>,
-    /// Resource control policies of one level
+    /// Resource control policies for one organization level
     ///
     /// Repeat for each level, from the root to the account.
     #[arg(long, value_name = "FILE,FILE")]
@@ -58,7 +58,7 @@ pub(crate) struct AccountContextArgs {
 impl AccountArgs {
     /// Loads the account.
     pub(crate) fn read(&self) -> Result<Account, BoxError> {
-        self.around.read(&self.account)
+        self.context.read(&self.account)
     }
 }
 
@@ -70,7 +70,7 @@ impl AccountContextArgs {
         } else {
             let text = files::read(path)?;
             serde_json::from_str(&text).map_err(|e| {
-                format!("`{}` is no dump of an account: {e}", files::display_name(path))
+                format!("`{}` is not a valid account export: {e}", files::display_name(path))
             })?
         };
         self.with_organization(Account::new(&details, self.account_id)?)
@@ -110,7 +110,7 @@ pub(crate) fn compile_policy(
     source: PolicySource,
 ) -> Result<Arc<CompiledPolicy>, BoxError> {
     let document = PolicyDocument::parse(&files::read_policy(path)?, kind)
-        .map_err(|e| format!("policy `{}` can't be read: {e}", path.display()))?;
+        .map_err(|e| format!("invalid policy `{}`: {e}", path.display()))?;
     Ok(Arc::new(CompiledPolicy::compile(source, &document)))
 }
 
@@ -133,7 +133,7 @@ fn sorted_entries(dir: &Path) -> Result<Vec<(String, PathBuf)>, BoxError> {
     if !dir.is_dir() {
         return Ok(Vec::new());
     }
-    let read_error = |e| format!("`{}` can't be read: {e}", dir.display());
+    let read_error = |e| format!("failed to read `{}`: {e}", dir.display());
     let mut all = Vec::new();
     for entry in fs::read_dir(dir).map_err(read_error)? {
         let path = entry.map_err(read_error)?.path();
@@ -179,7 +179,7 @@ impl EntityDir {
 
 /// Reads an account from a directory with policies in `users/NAME`, `groups/NAME` and `roles/NAME`.
 fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails, BoxError> {
-    let id = id.ok_or_else(|| UsageError("a folder of policies needs --account-id".to_owned()))?;
+    let id = id.ok_or_else(|| UsageError("a policy directory requires --account-id".to_owned()))?;
     let mut details = AccountDetails::default();
     let mut boundary = |name: &str, document: Option<Document>| {
         let arn = format!("arn:aws:iam::{id}:policy/{name}-boundary");

@@ -39,17 +39,24 @@ pub(crate) fn run(args: &PolicyCheckArgs, format: OutputFormat) -> Result<ExitCo
                 let statement_count = files::pluralize(statements, "statement", "statements");
                 writeln!(
                     text,
-                    "{name}: well formed, {statement_count}, {characters} characters without white space"
+                    "{name}: well formed, {statement_count}, {characters} characters excluding \
+                     whitespace"
                 )?;
                 results.push(json!({
-                    "file": name, "well_formed": true, "statements": statements, "characters": characters,
+                    "file": name,
+                    "well_formed": true,
+                    "statements": statements,
+                    "characters": characters,
                 }));
             }
             Err(error) => {
                 all_valid = false;
                 text += &render_error(&name, &policy, &error);
                 results.push(json!({
-                    "file": name, "well_formed": false, "line": error.line(), "column": error.column(),
+                    "file": name,
+                    "well_formed": false,
+                    "line": error.line(),
+                    "column": error.column(),
                     "expected": error.expected(), "found": error.found(),
                 }));
             }
@@ -79,7 +86,8 @@ fn render_error(name: &str, text: &str, error: &PolicyError) -> String {
     let number = line.to_string();
     let margin = " ".repeat(number.len());
     format!(
-        "{name}:{line}:{column}: expected {}, found {}\n{margin} |\n{number} | {snippet}\n{margin} | {indent}^\n",
+        "{name}:{line}:{column}: expected {}, found {}\n{margin} |\n{number} | {snippet}\n\
+         {margin} | {indent}^\n",
         error.expected(),
         error.found()
     )
@@ -103,11 +111,13 @@ mod tests {
     fn caret_points_at_error() {
         assert_eq!(
             error_for("{\n\t\"Statement\": {\"Effect\": \"allow\"}\n}"),
-            "p.json:2:26: expected `Allow` or `Deny`, found `allow`\n  |\n2 | \t\"Statement\": {\"Effect\": \"allow\"}\n  | \t                        ^\n"
+            "p.json:2:26: expected `Allow` or `Deny`, found `allow`\n  |\n2 | \t\"Statement\": \
+             {\"Effect\": \"allow\"}\n  | \t                        ^\n"
         );
         assert_eq!(
             error_for("{"),
-            "p.json:1:2: expected a key in double quotes, found the end of the document\n  |\n1 | {\n  |  ^\n"
+            "p.json:1:2: expected a key in double quotes, found the end of the document\n  |\n1 \
+             | {\n  |  ^\n"
         );
         assert!(error_for("").starts_with("p.json:1:1: expected"));
     }

@@ -52,7 +52,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_enum, default_value = "never", value_name = "DIFFERENCE")]
     fail_on: FailOn,
     #[command(flatten)]
-    around: AccountContextArgs,
+    context: AccountContextArgs,
 }
 
 /// The differences that make the command fail.
@@ -72,16 +72,18 @@ enum FailOn {
 pub(crate) fn run(args: &CompareArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
     let comparison = match (account::is_account(&args.old)?, account::is_account(&args.new)?) {
         (true, true) => {
-            let (old, new) = (args.around.read(&args.old)?, args.around.read(&args.new)?);
+            let (old, new) = (args.context.read(&args.old)?, args.context.read(&args.new)?);
             let only = args.principal.as_deref();
             if let Some(arn) = only.filter(|a| old.member(a).is_none() && new.member(a).is_none()) {
-                return Err(UsageError(format!("neither account has a member `{arn}`")).into());
+                return Err(
+                    UsageError(format!("principal `{arn}` not found in either account")).into()
+                );
             }
             compare_accounts(&old, &new, only)
         }
         (false, false) => compare_policies(args)?,
         _ => {
-            let message = "an account is compared with an account, a policy with a policy";
+            let message = "cannot compare an account with a policy";
             return Err(UsageError(message.to_owned()).into());
         }
     };
@@ -106,9 +108,9 @@ fn compare_policies(args: &CompareArgs) -> Result<Comparison, BoxError> {
     let (new, _) = load_version(&args.new, Some(kind))?;
     let scope = match &args.principal {
         None => CompareScope::all_callers(&old, &new, args.resource_account),
-        Some(to_text) => {
+        Some(arn) => {
             let principal =
-                PrincipalSpec::new(to_text).principal().map_err(|e| UsageError(e.to_string()))?;
+                PrincipalSpec::new(arn).principal().map_err(|e| UsageError(e.to_string()))?;
             CompareScope { owner: args.resource_account, ..CompareScope::for_principal(principal) }
         }
     };
@@ -122,7 +124,7 @@ fn load_version(
 ) -> Result<(PolicySet, PolicyKind), BoxError> {
     let name = files::display_name(path);
     let document = files::parse(&files::read_policy(path)?, kind)
-        .map_err(|e| format!("policy `{name}` can't be read: {e}"))?;
+        .map_err(|e| format!("invalid policy `{name}`: {e}"))?;
     let kind = document.kind();
     // Use the same source for both versions so that they are treated as one policy.
     let source = match kind {
@@ -136,12 +138,12 @@ fn load_version(
 /// Converts an example request to JSON.
 pub(crate) fn witness_json(witness_json: &Witness) -> Json {
     let mut context = serde_json::Map::new();
-    for (key, to_json) in witness_json.context_entries() {
-        let to_json = match to_json {
-            Value::One(to_json) => to_json.into(),
+    for (key, value) in witness_json.context_entries() {
+        let value = match value {
+            Value::One(value) => value.into(),
             Value::Many(values) => values.into(),
         };
-        context.insert(key, to_json);
+        context.insert(key, value);
     }
     json!({
         "principal": &*witness_json.principal.arn,
@@ -190,19 +192,19 @@ pub(crate) fn truncated_list(list: &[String]) -> String {
 }
 
 fn to_text(comparison: &Comparison) -> Result<String, BoxError> {
-    let mut to_text = String::new();
+    let mut out = String::new();
     for difference in &comparison.differences {
         let heading = match difference.change {
-            AccessChange::Widened => "allowed now",
-            AccessChange::Narrowed => "denied now",
+            AccessChange::Widened => "newly allowed",
+            AccessChange::Narrowed => "newly denied",
         };
-        writeln!(to_text, "{heading}: {}", truncated_list(&difference.actions))?;
-        writeln!(to_text, "  on       {}", truncated_list(&difference.resources))?;
+        writeln!(out, "{heading}: {}", truncated_list(&difference.actions))?;
+        writeln!(out, "  on       {}", truncated_list(&difference.resources))?;
         let callers: Vec<String> = difference.callers.iter().map(ToString::to_string).collect();
-        writeln!(to_text, "  by       {}", truncated_list(&callers))?;
-        writeln!(to_text, "  before   {}", difference.before)?;
-        writeln!(to_text, "  after    {}", difference.after)?;
-        writeln!(to_text, "  witness  {}", difference.witness)?;
+        writeln!(out, "  by       {}", truncated_list(&callers))?;
+        writeln!(out, "  before   {}", difference.before)?;
+        writeln!(out, "  after    {}", difference.after)?;
+        writeln!(out, "  example  {}", difference.witness)?;
     }
     let count =
         |change_name| comparison.differences.iter().filter(|d| d.change == change_name).count();
@@ -211,13 +213,13 @@ fn to_text(comparison: &Comparison) -> Result<String, BoxError> {
     let caveat = if limits.is_empty() {
         String::new()
     } else {
-        format!("; not everything was looked at: {}", limits.join(", "))
+        format!("; analysis incomplete: {}", limits.join(", "))
     };
     let summary = match (widened + narrowed, limits.is_empty()) {
         (0, true) => "equal: no request is decided differently".to_owned(),
-        (0, false) => "equal on every representative".to_owned(),
+        (0, false) => "equal for every request examined".to_owned(),
         _ => format!("{widened} widened, {narrowed} narrowed"),
     };
-    writeln!(to_text, "{summary}{caveat}")?;
-    Ok(to_text)
+    writeln!(out, "{summary}{caveat}")?;
+    Ok(out)
 }

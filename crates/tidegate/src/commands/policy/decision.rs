@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 use tidegate_policy::{Decision, Effect, Request, StatementRef};
 
-use super::super::report::code;
+use super::super::report::exit_code;
 
 /// Returns the name that the AWS policy simulator uses for `effect`.
 pub(super) fn effect_name(effect_name: Effect) -> &'static str {
@@ -17,14 +17,16 @@ pub(super) fn effect_name(effect_name: Effect) -> &'static str {
 }
 
 pub(super) fn exit_code(allowed: bool) -> ExitCode {
-    if allowed { ExitCode::SUCCESS } else { ExitCode::from(code::DENIED) }
+    if allowed { ExitCode::SUCCESS } else { ExitCode::from(exit_code::DENIED) }
 }
 
 /// Converts a statement reference to JSON.
 pub(crate) fn statement_json(statement: &StatementRef) -> Value {
     let ((line, column), _) = statement.position();
     json!({
-        "policy": statement.policy.source().to_string(), "sid": statement.sid(), "index": statement.index,
+        "policy": statement.policy.source().to_string(),
+        "sid": statement.sid(),
+        "index": statement.index,
         "line": line, "column": column,
     })
 }

@@ -35,15 +35,15 @@ pub(crate) struct ExplainArgs {
     #[arg(default_value = "*")]
     resource: String,
     #[command(flatten)]
-    question: ScenarioArgs,
+    scenario: ScenarioArgs,
 }
 
 /// Evaluates the request and prints the explanation.
 pub(crate) fn run(args: &ExplainArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
     let (actions, resources) = ([args.action.clone()], [args.resource.clone()]);
-    let scenario = args.question.to_scenario(&actions, &resources)?;
+    let scenario = args.scenario.to_scenario(&actions, &resources)?;
     let situation = scenario.resolve(&files::loader(PathBuf::new()))?;
-    let request = situation.requests().next().ok_or("there is nothing to decide")?;
+    let request = situation.requests().next().ok_or("no request to evaluate")?;
     let explanation = explain(&situation.policies, &request);
     if !print_structured(format, &explanation_json(&explanation, &request))? {
         let use_color = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
@@ -57,12 +57,12 @@ fn render(lines: &[Line], use_color: bool) -> String {
     let paint = |(n, line): (usize, &Line)| {
         // The first line is the decision, so make it bold.
         let code = match (line.style, n) {
-            (LineStyle::Good, 0) => "1;32",
-            (LineStyle::Bad, 0) => "1;31",
-            (LineStyle::Good, _) => "32",
-            (LineStyle::Bad, _) => "31",
-            (LineStyle::Advice, _) => "36",
-            (LineStyle::Faint, _) => "2",
+            (LineStyle::Success, 0) => "1;32",
+            (LineStyle::Failure, 0) => "1;31",
+            (LineStyle::Success, _) => "32",
+            (LineStyle::Failure, _) => "31",
+            (LineStyle::Suggestion, _) => "36",
+            (LineStyle::Dim, _) => "2",
             (LineStyle::Plain, _) => "",
         };
         if use_color && !code.is_empty() {
@@ -89,7 +89,7 @@ fn explanation_json(explanation: &Explanation, request: &Request<'_>) -> Value {
     merge(
         decision_json(&explanation.decision, request),
         json!({
-            "sentence": explanation.message,
+            "summary": explanation.message,
             "checks": explanation.checks.iter().map(check_json).collect::<Vec<_>>(),
             "missing_keys": explanation.missing_keys,
             "suggestion": suggestion,
@@ -97,51 +97,51 @@ fn explanation_json(explanation: &Explanation, request: &Request<'_>) -> Value {
     )
 }
 
-fn check_json(check_json: &Check) -> Value {
-    let (outcome, reason) = match check_json.outcome {
-        CheckOutcome::Allows => ("allows", None),
-        CheckOutcome::Denies => ("denies", None),
-        CheckOutcome::Lacks => ("does_not_allow", None),
-        CheckOutcome::Spared(spared) => ("not_needed", Some(spared)),
+fn check_json(check: &Check) -> Value {
+    let (outcome, reason) = match check.outcome {
+        CheckOutcome::Allow => ("allows", None),
+        CheckOutcome::ExplicitDeny => ("denies", None),
+        CheckOutcome::ImplicitDeny => ("does_not_allow", None),
+        CheckOutcome::NotRequired(spared) => ("not_needed", Some(spared)),
     };
     let reason = reason.map(|spared| match spared {
         Exemption::Absent => "absent",
-        Exemption::Unbound => "unbound",
+        Exemption::NotApplicable => "unbound",
         Exemption::Root => "root_user",
-        Exemption::Homeless => "caller_without_account",
+        Exemption::NoAccount => "caller_without_account",
         Exemption::Named => "named_by_resource",
         Exemption::SameAccount => "same_account",
         Exemption::Undisclosed => "undisclosed",
     });
     json!({
-        "type": check_json.policy_type.aws_name(),
-        "policy_type": check_json.policy_type.to_string(),
+        "type": check.policy_type.aws_name(),
+        "policy_type": check.policy_type.to_string(),
         "outcome": outcome,
-        "because": reason,
-        "parts": check_json.groups.iter().map(part_json).collect::<Vec<_>>(),
+        "reason": reason,
+        "parts": check.groups.iter().map(part_json).collect::<Vec<_>>(),
     })
 }
 
-fn part_json(part_json: &PolicyGroupResult) -> Value {
+fn part_json(part: &PolicyGroupResult) -> Value {
     let compare = |all: &[ElementComparison]| all.iter().map(comparison_json).collect::<Vec<_>>();
     let statement_entry = |statement_entry: &StatementRef, statement_effect: StatementEffect| {
         let statement_effect =
             if statement_effect == StatementEffect::Allow { "allow" } else { "deny" };
         merge(statement_json(statement_entry), json!({ "effect": statement_effect }))
     };
-    let matched = part_json.matched.iter().map(|matched| {
+    let matched = part.matched.iter().map(|matched| {
         let conditions = json!({ "conditions": compare(&matched.conditions) });
         merge(statement_entry(&matched.statement, matched.effect), conditions)
     });
-    let near = part_json.near_misses.iter().map(|miss| {
+    let near = part.near_misses.iter().map(|miss| {
         let failures = json!({ "failures": compare(&miss.failures) });
         merge(statement_entry(&miss.statement, miss.effect), failures)
     });
     json!({
-        "level": part_json.level.map(|level| level + 1),
-        "decision": effect_name(part_json.effect),
-        "policies": part_json.policies.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "statements": part_json.statements,
+        "level": part.level.map(|level| level + 1),
+        "decision": effect_name(part.effect),
+        "policies": part.policies.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "statements": part.statements,
         "matched": matched.collect::<Vec<_>>(),
         "near_misses": near.collect::<Vec<_>>(),
     })
@@ -151,8 +151,8 @@ fn comparison_json(comparison_json: &ElementComparison) -> Value {
     let hint = comparison_json.hint.as_ref().map(|hint| {
         let kind = match hint {
             Hint::Case { .. } => "case",
-            Hint::Inside { .. } => "inside",
-            Hint::Itself { .. } => "itself",
+            Hint::MissingContents { .. } => "inside",
+            Hint::MissingContainer { .. } => "itself",
             Hint::OldVersion { .. } => "old_version",
             Hint::Wildcard { .. } => "wildcard",
             Hint::Spelling { .. } => "spelling",
@@ -163,12 +163,12 @@ fn comparison_json(comparison_json: &ElementComparison) -> Value {
         "element": comparison_json.element.name(),
         "negated": comparison_json.negated,
         "condition": comparison_json.condition,
-        "policy_has": comparison_json.expected,
-        "policy_has_here": comparison_json.resolved,
-        "request_has": comparison_json.actual,
+        "expected": comparison_json.expected,
+        "resolved": comparison_json.resolved,
+        "actual": comparison_json.actual,
         "missing_keys": comparison_json.missing_keys,
         "hint": hint,
-        "place": span_json(comparison_json.location),
+        "span": span_json(comparison_json.location),
     })
 }
 
@@ -195,7 +195,7 @@ fn policy_change_json(change_json: &PolicyChange) -> Value {
         Edit::ReplaceValue(..) => "replace_value",
         Edit::AddCondition(_) => "add_condition",
         Edit::ReplaceOperator(..) => "replace_operator",
-        Edit::NewVersion => "new_version",
+        Edit::UpgradeVersion => "new_version",
     };
     json!({
         "changes": "policy",
@@ -205,8 +205,8 @@ fn policy_change_json(change_json: &PolicyChange) -> Value {
         "policy": change_json.source.as_ref().map(ToString::to_string),
         "index": change_json.statement,
         "sid": change_json.sid,
-        "place": change_json.location.map(span_json),
-        "policy_then": change_json.document,
+        "span": change_json.location.map(span_json),
+        "new_policy": change_json.document,
     })
 }
 
@@ -219,7 +219,7 @@ fn request_change_json(change_json: &RequestChange) -> Value {
     };
     json!({
         "changes": "request",
-        "brought_by": source,
+        "source": source,
         "key": change_json.key,
         "value": change_json.value,
         "pattern": change_json.pattern,
@@ -234,9 +234,9 @@ mod tests {
     fn colors_are_optional() {
         let line = |tone, render: &str| Line { style: tone, text: render.to_owned() };
         let lines = [
-            line(LineStyle::Bad, "no"),
+            line(LineStyle::Failure, "no"),
             line(LineStyle::Plain, ""),
-            line(LineStyle::Bad, "  NO  x"),
+            line(LineStyle::Failure, "  NO  x"),
         ];
         assert_eq!(render(&lines, false), "no\n\n  NO  x\n");
         assert_eq!(render(&lines, true), "\u{1b}[1;31mno\u{1b}[0m\n\n\u{1b}[31m  NO  x\u{1b}[0m\n");

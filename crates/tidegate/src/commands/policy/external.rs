@@ -34,7 +34,7 @@ pub(crate) struct ExternalArgs {
     #[arg(long, value_name = "PATH")]
     account: Option<PathBuf>,
     #[command(flatten)]
-    around: AccountContextArgs,
+    context: AccountContextArgs,
     /// Resource and its policy file (repeatable)
     #[arg(long, value_name = "ARN=FILE", value_parser = parse_pair)]
     resource_policy: Vec<(String, String)>,
@@ -66,21 +66,21 @@ enum FailOn {
 
 /// Analyzes the account's roles and the given resource policies.
 pub(crate) fn run(args: &ExternalArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
-    let load_account = load_account(args)?;
+    let account = load_account(args)?;
     let zone = TrustZone {
-        accounts: args.trust.iter().copied().chain([load_account.id]).collect(),
-        organization: args.around.org.as_ref().map(|(id, _)| id.clone()),
+        accounts: args.trust.iter().copied().chain([account.id]).collect(),
+        organization: args.context.org.as_ref().map(|(id, _)| id.clone()),
         networks: args.network.iter().cloned().collect(),
     };
     let mut result = ExternalAccessReport::default();
     let mut analyze = |resource: &str, policy: &_| {
         let must_allow = policy_must_allow(resource);
         let ExternalAccessReport { findings: found, is_restricting: limits } =
-            external_access(&load_account, &zone, resource, policy, must_allow);
+            external_access(&account, &zone, resource, policy, must_allow);
         result.findings.extend(found);
         result.is_restricting.extend(limits);
     };
-    for (role, policy) in &load_account.trust {
+    for (role, policy) in &account.trust {
         analyze(role, policy);
     }
     for (resource, file) in &args.resource_policy {
@@ -101,19 +101,14 @@ pub(crate) fn run(args: &ExternalArgs, format: OutputFormat) -> Result<ExitCode,
 
 fn load_account(args: &ExternalArgs) -> Result<Account, BoxError> {
     if let Some(path) = &args.account {
-        return args.around.read(path);
+        return args.context.read(path);
     }
     if args.resource_policy.is_empty() {
-        return Err(
-            UsageError("neither --account nor --resource-policy was given".to_owned()).into()
-        );
+        return Err(UsageError("--account or --resource-policy is required".to_owned()).into());
     }
-    match args.around.account_id {
-        Some(id) => args.around.empty(id),
-        None => {
-            Err(UsageError("without --account the account is named by --account-id".to_owned())
-                .into())
-        }
+    match args.context.account_id {
+        Some(id) => args.context.empty(id),
+        None => Err(UsageError("--account-id is required without --account".to_owned()).into()),
     }
 }
 
@@ -125,7 +120,9 @@ fn to_json(result: &ExternalAccessReport) -> Value {
             "principal": &*access.caller.name,
             "public": access.public,
             "actions": access.actions,
-            "statements": access.grants.iter().map(|part| statement_json(&part.statement)).collect::<Vec<_>>(),
+            "statements": access.grants.iter()
+                .map(|part| statement_json(&part.statement))
+                .collect::<Vec<_>>(),
             "witness": witness_json(&access.witness),
         });
         if let (Value::Object(members), Value::Object(extra)) =
@@ -146,12 +143,13 @@ fn to_text(result: &ExternalAccessReport) -> String {
     let note = if limits.is_empty() {
         String::new()
     } else {
-        format!("not everything was looked at: {}\n", limits.join(", "))
+        format!("analysis incomplete: {}\n", limits.join(", "))
     };
     if result.findings.is_empty() {
-        return format!("nobody from outside\n{note}");
+        return format!("no external access\n{note}");
     }
-    let mut table = human::new_table(&["resource", "who", "kind", "actions", "when", "witness"]);
+    let mut table =
+        human::new_table(&["resource", "principal", "kind", "actions", "condition", "example"]);
     for access in &result.findings {
         let public = if access.public { "public: " } else { "" };
         table.add_row([

@@ -14,7 +14,7 @@ const DEPTH_MAX: usize = 32;
 
 /// Failure to read a file.
 #[derive(Debug, thiserror::Error)]
-#[error("`{}` can't be read", path.display())]
+#[error("failed to read `{}`", path.display())]
 pub(crate) struct ReadFileError {
     path: PathBuf,
     source: io::Error,
@@ -22,7 +22,7 @@ pub(crate) struct ReadFileError {
 
 /// A directory contains no files of the expected kind.
 #[derive(Debug, thiserror::Error)]
-#[error("there is no file of {kind} in `{}`", path.display())]
+#[error("no {kind} files found in `{}`", path.display())]
 pub(crate) struct NoFilesFound {
     kind: &'static str,
     path: PathBuf,
@@ -51,7 +51,8 @@ pub(crate) fn pluralize(number: usize, singular: &str, plural: &str) -> String {
 /// Reads a JSON or YAML policy file and returns the policy as JSON text.
 pub(crate) fn read_policy(path: &Path) -> Result<String, String> {
     let text = read(path).map_err(|e| format!("{e}: {}", e.source))?;
-    cases::policy_text(&text).map_err(|e| format!("`{}` holds no policy: {e}", path.display()))
+    cases::policy_text(&text)
+        .map_err(|e| format!("`{}` does not contain a policy: {e}", path.display()))
 }
 
 /// Returns a function that loads policy files relative to a directory.
@@ -137,14 +138,14 @@ pub(crate) fn parse(text: &str, kind: Option<PolicyKind>) -> Result<PolicyDocume
 /// Infers a policy's type. It is a trust policy if it has role assumption actions and no resources,
 /// a resource policy if it has principals, and an identity policy otherwise.
 pub(crate) fn infer_kind(text: &str) -> PolicyKind {
-    let Ok(read_policy) = serde_json::from_str::<Value>(text) else {
+    let Ok(document) = serde_json::from_str::<Value>(text) else {
         return if text.contains("Principal\"") {
             PolicyKind::Resource
         } else {
             PolicyKind::Identity
         };
     };
-    let statements = one_or_many(read_policy.get("Statement"));
+    let statements = one_or_many(document.get("Statement"));
     let has_element = |elements: [&str; 2]| {
         statements.iter().any(|s| elements.iter().any(|element| s.get(element).is_some()))
     };

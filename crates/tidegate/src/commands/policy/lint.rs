@@ -97,13 +97,13 @@ impl LintResult {
 /// Lints every policy. An unreadable file is reported as an error finding.
 pub(crate) fn run(args: &LintArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     if args.fix && args.paths.iter().any(|path| path == Path::new("-")) {
-        return Err(UsageError("standard input can't be mended in its place".to_owned()).into());
+        return Err(UsageError("--fix cannot be used with standard input".to_owned()).into());
     }
     let kind = args.kind.map(PolicyKind::from);
     let contains_policies =
         |_: &Path, text: &str| text.contains("Statement") || account::looks_like_export(text);
     let mut results = Vec::new();
-    for (path, text) in files::find_each(&args.paths, "a policy", contains_policies)? {
+    for (path, text) in files::find_each(&args.paths, "policy", contains_policies)? {
         let file = files::display_name(&path);
         let text = match text {
             Ok(text) => text,
@@ -122,7 +122,7 @@ pub(crate) fn run(args: &LintArgs, globals: &GlobalOptions) -> Result<ExitCode, 
                 ..LintResult::default()
             })),
             Some(Err(cause)) => {
-                let message = Some(format!("`{file}` is no account: {cause}"));
+                let message = Some(format!("`{file}` is not a valid account export: {cause}"));
                 results.push(LintResult { file, error: message, ..LintResult::default() });
             }
             None => results.push(lint_file(&path, file, &text, kind, args.fix, globals.dry_run)),
@@ -130,7 +130,7 @@ pub(crate) fn run(args: &LintArgs, globals: &GlobalOptions) -> Result<ExitCode, 
     }
     if let Some(path) = &args.junit {
         fs::write(path, report::junit(&results, args.fail_on.into()))
-            .map_err(|e| format!("`{}` can't be written: {e}", path.display()))?;
+            .map_err(|e| format!("failed to write `{}`: {e}", path.display()))?;
     }
     if !print_structured(globals.output, &report::to_json(&results))? {
         print(&report::to_text(&results))?;
@@ -153,7 +153,7 @@ fn lint_file(
     let policy = match cases::policy_text(text) {
         Ok(policy) => policy,
         Err(cause) => {
-            let message = Some(format!("`{file}` holds no policy: {cause}"));
+            let message = Some(format!("`{file}` does not contain a policy: {cause}"));
             return LintResult { file, error: message, ..LintResult::default() };
         }
     };
@@ -172,7 +172,7 @@ fn lint_file(
     if dry_run {
         result.diff = diff::unified(&result.file, text, &fixed.text);
     } else if let Err(cause) = fs::write(path, &fixed.text) {
-        let message = Some(format!("`{}` can't be written: {cause}", result.file));
+        let message = Some(format!("failed to write `{}`: {cause}", result.file));
         return LintResult { file: result.file, error: message, ..LintResult::default() };
     }
     result

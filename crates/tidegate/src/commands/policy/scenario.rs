@@ -18,7 +18,7 @@ pub(crate) struct ScenarioArgs {
     principal_id: Option<String>,
     /// ARN of the role (with its path) or user that issued the session
     #[arg(long, value_name = "ARN")]
-    principal_behind: Option<String>,
+    session_issuer: Option<String>,
     /// Organization ID of the principal's account, and the account's path
     #[arg(long, value_name = "ID=PATH", value_parser = parse_pair)]
     principal_org: Option<(String, String)>,
@@ -43,12 +43,12 @@ pub(crate) struct ScenarioArgs {
     /// Trust policy of the role being assumed
     #[arg(long, value_name = "FILE")]
     trust_policy: Option<String>,
-    /// Service control policies of one level
+    /// Service control policies for one organization level
     ///
     /// Repeat for each level, from the root to the account.
     #[arg(long, value_name = "FILE,FILE")]
     scp: Vec<String>,
-    /// Resource control policies of one level
+    /// Resource control policies for one organization level
     ///
     /// Repeat for each level, from the root to the account.
     #[arg(long, value_name = "FILE,FILE")]
@@ -86,10 +86,10 @@ impl ScenarioArgs {
         resources: &[String],
     ) -> Result<Query, BoxError> {
         let name = self.principal.as_deref();
-        let name = name.ok_or_else(|| UsageError("who asks? --principal says it".to_owned()))?;
+        let name = name.ok_or_else(|| UsageError("--principal is required".to_owned()))?;
         let mut principal = PrincipalSpec::new(name)
             .with_id(self.principal_id.clone())
-            .with_issuer_arn(self.principal_behind.clone());
+            .with_issuer_arn(self.session_issuer.clone());
         for (key, value) in &self.principal_tag {
             principal = principal.with_tag(key, value);
         }

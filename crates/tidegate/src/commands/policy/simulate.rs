@@ -31,7 +31,7 @@ const CONFLICTS_WITH_INPUT: [&str; 18] = [
     "resource",
     "principal",
     "principal_id",
-    "principal_behind",
+    "session_issuer",
     "principal_org",
     "principal_tag",
     "session_key",
@@ -62,7 +62,7 @@ pub(crate) struct SimulateArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = CONFLICTS_WITH_INPUT)]
     input: Option<PathBuf>,
     #[command(flatten)]
-    question: ScenarioArgs,
+    scenario: ScenarioArgs,
 }
 
 /// Arguments of `tidegate policy context-keys`.
@@ -93,20 +93,20 @@ pub(crate) fn run(args: &SimulateArgs, format: OutputFormat) -> Result<ExitCode,
 
 fn read_request(path: &Path) -> Result<SimulationRequest, BoxError> {
     let text = files::read(path)?;
-    let read_request = serde_json::from_str(&text);
-    Ok(read_request.map_err(|e| {
-        format!("`{}` is no request of a simulation: {e}", files::display_name(path))
+    let request = serde_json::from_str(&text);
+    Ok(request.map_err(|e| {
+        format!("`{}` is not a valid simulation request: {e}", files::display_name(path))
     })?)
 }
 
 /// Simulates the request given by the arguments and merges all result pages.
 fn simulate_args(args: &SimulateArgs) -> Result<SimulationResponse, BoxError> {
-    let scenario = args.question.to_scenario(&args.action, &args.resource)?;
+    let scenario = args.scenario.to_scenario(&args.action, &args.resource)?;
     let situation = scenario.resolve(&files::loader(PathBuf::new()))?;
     let tags = situation.resource_facts.iter().flat_map(|facts| &facts.tags);
     let tags = tags.map(|(key, value)| (format!("aws:ResourceTag/{key}"), Value::from(&**value)));
     let context_keys = situation.context.iter().map(|(key, value)| (key.to_owned(), value.clone()));
-    let mut read_request = SimulationRequest {
+    let mut request = SimulationRequest {
         action_names: args.action.clone(),
         resource_arns: args.resource.clone(),
         resource_owner: situation.resource_account.map(|account| account.to_string()),
@@ -115,10 +115,10 @@ fn simulate_args(args: &SimulateArgs) -> Result<SimulationResponse, BoxError> {
     };
     let source =
         SimulationSource { principal: Some(situation.principal), policies: situation.policies };
-    let mut response = simulate::principal(&read_request, &source)?;
+    let mut response = simulate::principal(&request, &source)?;
     while let Some(marker) = response.marker.take() {
-        read_request.marker = Some(marker);
-        let mut next = simulate::principal(&read_request, &source)?;
+        request.marker = Some(marker);
+        let mut next = simulate::principal(&request, &source)?;
         response.evaluation_results.append(&mut next.evaluation_results);
         response.is_truncated = next.is_truncated;
         response.marker = next.marker;
@@ -143,19 +143,20 @@ fn context_entry((context_key_name, value): (String, Value)) -> ContextEntry {
 fn unknown_action_warning(action: &str) -> Option<String> {
     let service = Action::parse(action).ok()?.service().to_owned();
     catalog::service(&service)?;
-    catalog::action(action)
-        .is_none()
-        .then(|| format!("AWS's reference lists no action `{action}` of the service `{service}`"))
+    catalog::action(action).is_none().then(|| {
+        format!("warning: the AWS service reference lists no action `{action}` for `{service}`")
+    })
 }
 
 /// Renders one row per action and resource.
 fn to_table(response: &SimulationResponse) -> String {
-    let mut to_table = human::new_table(&["action", "resource", "decision", "by", "missing"]);
+    let mut table =
+        human::new_table(&["action", "resource", "decision", "decided by", "missing keys"]);
     for result in &response.evaluation_results {
         let organizations = result.organizations_decision_detail;
         let is_denied_by_org = organizations.is_some_and(|detail| !detail.allowed_by_organizations);
         let mut row = |resource: &str, decision: EvalDecision, matched, boundary, missing: &[_]| {
-            to_table.add_row([
+            table.add_row([
                 result.eval_action_name.clone(),
                 resource.to_owned(),
                 decision.as_str().to_owned(),
@@ -182,7 +183,7 @@ fn to_table(response: &SimulationResponse) -> String {
             );
         }
     }
-    human::render_table(&to_table)
+    human::render_table(&table)
 }
 
 /// Describes the matching statements, or the reason for an implicit deny.
@@ -196,10 +197,10 @@ fn decided_by(
         let is_denied_by_boundary =
             boundary.is_some_and(|detail| !detail.allowed_by_permissions_boundary);
         return match (matched.is_empty(), is_denied_by_org, is_denied_by_boundary) {
-            (true, ..) => "nothing allows it",
+            (true, ..) => "no statement allows it",
             (false, true, _) => "the organization does not allow it",
             (false, false, true) => "the permissions boundary does not allow it",
-            (false, false, false) => "what allows it is not enough",
+            (false, false, false) => "another required policy does not allow it",
         }
         .to_owned();
     }

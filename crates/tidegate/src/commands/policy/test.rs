@@ -39,13 +39,13 @@ fn is_case_file(path: &Path, text: &str) -> bool {
 /// Runs all cases. Exits with 1 if any fails.
 pub(crate) fn run(args: &PolicyTestArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
     let mut reports = Vec::new();
-    for (path, text) in files::find(&args.paths, "cases", is_case_file)? {
+    for (path, text) in files::find(&args.paths, "test case", is_case_file)? {
         let dir = path.parent().map(Path::to_owned).unwrap_or_default();
         reports.push(cases::run(&path.display().to_string(), &text, &files::loader(dir))?);
     }
     if let Some(path) = &args.junit {
         fs::write(path, cases::junit(&reports))
-            .map_err(|e| format!("`{}` can't be written: {e}", path.display()))?;
+            .map_err(|e| format!("failed to write `{}`: {e}", path.display()))?;
     }
     if !print_structured(format, &serde_json::to_value(&reports)?)? {
         print(&to_text(&reports, args.all))?;

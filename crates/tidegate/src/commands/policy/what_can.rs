@@ -11,7 +11,7 @@ use super::{
     super::{
         BoxError, human,
         output::{OutputFormat, print, print_structured},
-        report::{UsageError, code},
+        report::{UsageError, exit_code},
     },
     account::AccountArgs,
     decision::statement_json,
@@ -34,14 +34,14 @@ pub(crate) struct WhatCanArgs {
 pub(crate) fn run(args: &WhatCanArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
     let account = args.account.read()?;
     let member = account.member(&args.principal).ok_or_else(|| {
-        UsageError(format!("`{}` is no user or role of account {}", args.principal, account.id))
+        UsageError(format!("`{}` is not a user or role in account {}", args.principal, account.id))
     })?;
     let found = what_can(&account, &member);
     if !print_structured(format, &to_json(&found, args.expand))? {
         print(&to_text(&found, args.expand)?)?;
     }
     let is_empty = found.grants.is_empty();
-    Ok(if is_empty { ExitCode::from(code::DENIED) } else { ExitCode::SUCCESS })
+    Ok(if is_empty { ExitCode::from(exit_code::DENIED) } else { ExitCode::SUCCESS })
 }
 
 fn action_names(grant: &Grant) -> Vec<String> {
@@ -66,7 +66,13 @@ fn to_json(found: &WhatCan, expand: bool) -> Value {
         entry
     };
     let service = |service: &ServiceAccess| {
-        let level = |level: &LevelAccess| json!({ "total": level.total, "full": level.full, "limited": level.limited });
+        let level = |level: &LevelAccess| {
+            json!({
+                "total": level.total,
+                "full": level.full,
+                "limited": level.limited,
+            })
+        };
         let levels: Map<String, Value> = service
             .levels
             .iter()
@@ -85,9 +91,9 @@ const SERVICES_MAX: usize = 40;
 
 fn to_text(found: &WhatCan, expand: bool) -> Result<String, BoxError> {
     if found.grants.is_empty() {
-        return Ok("nothing\n".to_owned());
+        return Ok("no permissions\n".to_owned());
     }
-    let mut grants = human::new_table(&["actions", "resources", "when", "by"]);
+    let mut grants = human::new_table(&["actions", "resources", "condition", "granted by"]);
     for grant in &found.grants {
         let granted_by = grant.statement.as_ref().map(ToString::to_string);
         let action_list =
@@ -96,10 +102,10 @@ fn to_text(found: &WhatCan, expand: bool) -> Result<String, BoxError> {
             Formula::True => "always".to_owned(),
             when => when.to_string(),
         };
-        let granted_by = granted_by.unwrap_or_else(|| "being the root user".to_owned());
+        let granted_by = granted_by.unwrap_or_else(|| "root user privileges".to_owned());
         grants.add_row([action_list, grant.resource.clone(), when, granted_by]);
     }
-    let mut services = human::new_table(&["service", "access level", "in full", "limited", "of"]);
+    let mut services = human::new_table(&["service", "access level", "full", "limited", "total"]);
     for service in found.services.iter().take(SERVICES_MAX) {
         for (name, level) in service.levels.iter().filter(|(_, l)| l.full + l.limited > 0) {
             services.add_row([
@@ -111,10 +117,9 @@ fn to_text(found: &WhatCan, expand: bool) -> Result<String, BoxError> {
             ]);
         }
     }
-    let mut to_text =
-        format!("{}\n{}", human::render_table(&grants), human::render_table(&services));
+    let mut out = format!("{}\n{}", human::render_table(&grants), human::render_table(&services));
     if let Some(more @ 1..) = found.services.len().checked_sub(SERVICES_MAX) {
-        writeln!(to_text, "and {more} services more")?;
+        writeln!(out, "and {more} more services")?;
     }
-    Ok(to_text)
+    Ok(out)
 }

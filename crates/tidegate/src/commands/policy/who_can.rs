@@ -14,7 +14,7 @@ use super::{
     super::{
         BoxError, human,
         output::{OutputFormat, print, print_structured},
-        report::code,
+        report::exit_code,
     },
     account::{AccountArgs, compile_policy},
     decision::statement_json,
@@ -70,7 +70,7 @@ pub(crate) fn run(args: &WhoCanArgs, format: OutputFormat) -> Result<ExitCode, B
     if !print_structured(format, &shown.iter().map(|access| access_json(access)).collect())? {
         print(&to_text(&shown, found.len()))?;
     }
-    Ok(if has_access { ExitCode::SUCCESS } else { ExitCode::from(code::DENIED) })
+    Ok(if has_access { ExitCode::SUCCESS } else { ExitCode::from(exit_code::DENIED) })
 }
 
 /// Converts a verdict to JSON.
@@ -88,7 +88,9 @@ fn access_json(access: &PrincipalAccess) -> Value {
         "kind": access.caller.kind.name(),
         "principal": &*access.caller.name,
         "own_account_decides": access.requires_caller_account_allow,
-        "statements": access.grants.iter().map(|part| statement_json(&part.statement)).collect::<Vec<_>>(),
+        "statements": access.grants.iter()
+            .map(|part| statement_json(&part.statement))
+            .collect::<Vec<_>>(),
     });
     if let (Value::Object(members), Value::Object(extra)) =
         (&mut entry, verdict_json(&access.verdict))
@@ -100,14 +102,17 @@ fn access_json(access: &PrincipalAccess) -> Value {
 
 fn to_text(shown: &[&PrincipalAccess], total: usize) -> String {
     if shown.is_empty() {
-        return format!("nobody of {total} may\n");
+        return format!("none of {total} principals is allowed\n");
     }
-    let mut table = human::new_table(&["who", "kind", "may", "by"]);
+    let mut table = human::new_table(&["principal", "kind", "allowed", "granted by"]);
     for access in shown {
         let granted_by: Vec<String> =
             access.grants.iter().map(|part| part.statement.to_string()).collect();
-        let caveat =
-            if access.requires_caller_account_allow { ", if its account lets it" } else { "" };
+        let caveat = if access.requires_caller_account_allow {
+            ", if its own account allows it"
+        } else {
+            ""
+        };
         table.add_row([
             access.caller.name.to_string(),
             access.caller.kind.name().to_owned(),

@@ -79,7 +79,7 @@ pub(super) struct LinkBody {
     #[serde(default)]
     frozen: bool,
     #[serde(default)]
-    cut: bool,
+    partitioned: bool,
 }
 
 /// Body of `POST /clock`.
@@ -99,7 +99,11 @@ fn deserialize_duration<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Duration>, D::Error> {
     let Some(text) = Option::<String>::deserialize(deserializer)? else { return Ok(None) };
-    let invalid = |_| serde::de::Error::custom(format!("`{text}` is no time, such as 40ms or 2h"));
+    let invalid = |_| {
+        serde::de::Error::custom(format!(
+            "invalid duration `{text}`: expected a value such as 40ms or 2h"
+        ))
+    };
     humantime::parse_duration(&text).map(Some).map_err(invalid)
 }
 
@@ -108,11 +112,11 @@ fn deserialize_duration<'de, D: Deserializer<'de>>(
 pub(super) enum AdminCommand {
     Show,
     Held(TargetBody),
-    Propagation(PropagationBody),
+    PropagationBody(PropagationBody),
     Freeze(TargetBody),
     Thaw(TargetBody),
     Partition(PartitionBody),
-    Heal(HealBody),
+    HealBody(HealBody),
     Link(LinkBody),
     Clock(ClockBody),
 }
@@ -120,8 +124,10 @@ pub(super) enum AdminCommand {
 fn parse_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, BadRequest> {
     // Treat an empty body as `{}`.
     let body = if body.is_empty() { b"{}" } else { body };
-    let invalid =
-        |e: serde_json::Error| BadRequest { status: 400, message: format!("the body: {e}") };
+    let invalid = |e: serde_json::Error| BadRequest {
+        status: 400,
+        message: format!("invalid request body: {e}"),
+    };
     serde_json::from_slice(body).map_err(invalid)
 }
 
@@ -131,21 +137,24 @@ pub(super) fn parse(method: &str, path: &str, body: &[u8]) -> Result<AdminComman
         "/" => ("GET", parse_body(body).map(|EmptyBody {}| AdminCommand::Show)),
         "/held" => ("GET", parse_body(body).map(AdminCommand::Held)),
         "/reset" | "/stop" => ("POST", parse_body(body).map(|EmptyBody {}| AdminCommand::Show)),
-        "/propagation" => ("POST", parse_body(body).map(AdminCommand::Propagation)),
+        "/propagation" => ("POST", parse_body(body).map(AdminCommand::PropagationBody)),
         "/freeze" => ("POST", parse_body(body).map(AdminCommand::Freeze)),
         "/thaw" => ("POST", parse_body(body).map(AdminCommand::Thaw)),
         "/partition" => ("POST", parse_body(body).map(AdminCommand::Partition)),
-        "/heal" => ("POST", parse_body(body).map(AdminCommand::Heal)),
+        "/heal" => ("POST", parse_body(body).map(AdminCommand::HealBody)),
         "/link" => ("POST", parse_body(body).map(AdminCommand::Link)),
         "/clock" => ("POST", parse_body(body).map(AdminCommand::Clock)),
         _ => {
-            return Err(BadRequest { status: 404, message: format!("there are {PATHS}") });
+            return Err(BadRequest {
+                status: 404,
+                message: format!("unknown path; valid paths are {PATHS}"),
+            });
         }
     };
     if method != expected_method {
         return Err(BadRequest {
             status: 405,
-            message: format!("{path} is asked for with {expected_method}"),
+            message: format!("{path} requires {expected_method}"),
         });
     }
     command
@@ -162,27 +171,28 @@ fn format_duration(d: Option<&prost_types::Duration>) -> String {
     humantime::format_duration(d.map(convert).unwrap_or_default()).to_string()
 }
 
-fn link_json(link_json: &Link) -> Value {
+fn link_json(link: &Link) -> Value {
     json!({
-        "from": link_json.from_region,
-        "to": link_json.to_region,
-        "delay": format_duration(link_json.delay.as_ref()),
-        "delay_max": link_json.delay_max.as_ref().map(|d| format_duration(Some(d))),
-        "loss": link_json.loss,
-        "frozen": link_json.frozen,
-        "cut": link_json.partitioned,
+        "from": link.from_region,
+        "to": link.to_region,
+        "delay": format_duration(link.delay.as_ref()),
+        "delay_max": link.delay_max.as_ref().map(|d| format_duration(Some(d))),
+        "loss": link.loss,
+        "frozen": link.frozen,
+        "partitioned": link.partitioned,
     })
 }
 
-fn clock_json(clock_json: Option<Clock>) -> Value {
-    let Some(clock_json) = clock_json else { return Value::Null };
-    let seconds = clock_json.now.map(|t| t.seconds).unwrap_or_default();
-    let ahead = clock_json.ahead.map(|d| d.seconds).unwrap_or_default();
-    json!({ "unix_seconds": seconds, "frozen": clock_json.frozen, "ahead_seconds": ahead })
+fn clock_json(clock: Option<Clock>) -> Value {
+    let Some(clock) = clock else { return Value::Null };
+    let seconds = clock.now.map(|t| t.seconds).unwrap_or_default();
+    let ahead = clock.offset.map(|d| d.seconds).unwrap_or_default();
+    json!({ "unix_seconds": seconds, "frozen": clock.frozen, "ahead_seconds": ahead })
 }
 
 fn held_json(all: &[NodeHeldChange]) -> Value {
-    let entry = |h: &NodeHeldChange| json!({ "node": h.node, "what": describe_change(&h.change) });
+    let entry =
+        |h: &NodeHeldChange| json!({ "node": h.node, "description": describe_change(&h.change) });
     all.iter().map(entry).collect()
 }
 
@@ -203,9 +213,9 @@ fn node_json(node_json: &DescribeNodeResponse) -> Value {
 async fn show(faults: &FaultInjector) -> Result<Value, FaultError> {
     let nodes: Vec<Value> = faults.nodes().await?.iter().map(node_json).collect();
     let links: Vec<Value> = faults.links().await?.iter().map(link_json).collect();
-    let clock_json = clock_json(faults.current_clock().await?);
-    let held_json = held_json(&faults.held_changes("").await?);
-    Ok(json!({ "nodes": nodes, "links": links, "clock": clock_json, "held": held_json }))
+    let clock = clock_json(faults.current_clock().await?);
+    let held = held_json(&faults.held_changes("").await?);
+    Ok(json!({ "nodes": nodes, "links": links, "clock": clock, "held": held }))
 }
 
 impl AdminCommand {
@@ -217,9 +227,9 @@ impl AdminCommand {
             Self::Held(TargetBody { at }) => {
                 return Ok(held_json(&faults.held_changes(&at).await?));
             }
-            Self::Propagation(PropagationBody { model, seed, at }) => {
+            Self::PropagationBody(PropagationBody { model, seed, at }) => {
                 let parsed = model.parse::<PropagationModel>();
-                let parsed = parsed.map_err(|e| FaultError::Asked(e.to_string()))?;
+                let parsed = parsed.map_err(|e| FaultError::InvalidRequest(e.to_string()))?;
                 faults.set_model(&at, &model, seed).await?;
                 if at.is_empty() {
                     // A model that is set on all nodes survives a reset.
@@ -227,18 +237,20 @@ impl AdminCommand {
                 }
             }
             Self::Freeze(TargetBody { at }) if at.is_empty() => {
-                let message = "say where: {\"at\": \"us-east-1\"}, a region or a node";
-                return Err(FaultError::Asked(message.to_owned()));
+                let message = "specify a region or node, such as {\"at\": \"us-east-1\"}";
+                return Err(FaultError::InvalidRequest(message.to_owned()));
             }
             Self::Freeze(TargetBody { at }) => faults.freeze(&at, true).await?,
             Self::Thaw(TargetBody { at }) => faults.freeze(&at, false).await?,
             Self::Partition(PartitionBody { region }) => {
                 faults.partition(Some(&region), true).await?;
             }
-            Self::Heal(HealBody { region }) => faults.partition(region.as_deref(), false).await?,
+            Self::HealBody(HealBody { region }) => {
+                faults.partition(region.as_deref(), false).await?;
+            }
             Self::Link(body) => {
-                let LinkBody { from, to, delay, delay_max, loss, frozen, cut } = body;
-                let link_json = Link {
+                let LinkBody { from, to, delay, delay_max, loss, frozen, partitioned: cut } = body;
+                let link = Link {
                     from_region: from,
                     to_region: to,
                     delay: delay.map(to_proto_duration),
@@ -248,7 +260,7 @@ impl AdminCommand {
                     partitioned: cut,
                     ..Link::default()
                 };
-                faults.set_link(link_json).await?;
+                faults.set_link(link).await?;
             }
             Self::Clock(ClockBody { advance, freeze, thaw }) => {
                 let request = SetClockRequest {
@@ -271,13 +283,13 @@ mod tests {
     #[test]
     fn rejects_invalid_requests() {
         for (method, path, body, status, expected) in [
-            ("GET", "/freeze", "", 405, "/freeze is asked for with POST"),
+            ("GET", "/freeze", "", 405, "/freeze requires POST"),
             ("GET", "/reset", "", 405, "POST"),
             ("POST", "/faults", "", 404, "/partition"),
             ("POST", "/partition", "{}", 400, "missing field `region`"),
             ("POST", "/partition", r#"{"region": "a", "for": 3}"#, 400, "unknown field `for`"),
-            ("POST", "/clock", r#"{"advance": "soon"}"#, 400, "`soon` is no time"),
-            ("POST", "/clock", "advance=2h", 400, "the body"),
+            ("POST", "/clock", r#"{"advance": "soon"}"#, 400, "invalid duration `soon`"),
+            ("POST", "/clock", "advance=2h", 400, "invalid request body"),
         ] {
             let error = parse(method, path, body.as_bytes()).unwrap_err();
             assert_eq!(error.status, status, "{path} {body}");

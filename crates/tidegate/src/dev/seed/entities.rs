@@ -38,7 +38,7 @@ type Inline = BTreeMap<String, Document>;
 pub(super) struct AccountContext<'a> {
     pub(super) account: &'a str,
     pub(super) partition: &'a str,
-    pub(super) policy_steps: &'a [Policy],
+    pub(super) policies: &'a [Policy],
 }
 
 impl AccountContext<'_> {
@@ -47,7 +47,7 @@ impl AccountContext<'_> {
         if policy.starts_with("arn:") || policy.is_empty() {
             return policy.to_owned();
         }
-        let local = self.policy_steps.iter().find(|p| p.name.get_ref() == policy);
+        let local = self.policies.iter().find(|p| p.name.get_ref() == policy);
         let path = local.map_or("", |p| p.path.as_str());
         let path = if path.is_empty() { "/" } else { path };
         format!("arn:{}:iam::{}:policy{path}{policy}", self.partition, self.account)

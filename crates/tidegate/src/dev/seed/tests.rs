@@ -10,7 +10,9 @@ root_key = [{ id = "AKIAROOTROOTROOTROOT", secret = "root" }]
 
 [[account.policy]]
 name = "reads"
-document = { Version = "2012-10-17", Statement = [{ Effect = "Allow", Action = "s3:GetObject", Resource = "*" }] }
+document = { Version = "2012-10-17", Statement = [
+    { Effect = "Allow", Action = "s3:GetObject", Resource = "*" },
+] }
 
 [[account.group]]
 name = "devs"
@@ -21,7 +23,8 @@ name = "ada"
 groups = ["devs"]
 policies = ["arn:aws:iam::aws:policy/ReadOnlyAccess"]
 tags = { team = "a" }
-inline.own = '''{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"iam:GetUser","Resource":"*"}}'''
+inline.own = '''{"Version":"2012-10-17",
+    "Statement":{"Effect":"Allow","Action":"iam:GetUser","Resource":"*"}}'''
 
 [[account.user.key]]
 id = "AKIAIOSFODNN7EXAMPLE"
@@ -29,7 +32,9 @@ secret = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
 
 [[account.role]]
 name = "web"
-trust = '''{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"Service":"ec2.amazonaws.com"},"Action":"sts:AssumeRole"}}'''
+trust = '''{"Version":"2012-10-17",
+    "Statement":{"Effect":"Allow","Principal":{"Service":"ec2.amazonaws.com"},
+    "Action":"sts:AssumeRole"}}'''
 
 [[account.instance_profile]]
 name = "web"
@@ -66,14 +71,14 @@ fn parses_accounts_and_entities() {
 fn reports_errors_with_line_numbers() {
     let check = |text: &str, expected: &str| {
         let error = Seed::parse("seed.toml", text).unwrap_err().to_string();
-        assert!(error.starts_with(expected), "{error} is not {expected}");
+        assert!(error.starts_with(expected), "`{error}` does not start with `{expected}`");
     };
     check("account = 1", "seed.toml:1: invalid type");
-    check("\n[[account]]\nid = \"1\"", "seed.toml:3: an account id has 12 digits");
+    check("\n[[account]]\nid = \"1\"", "seed.toml:3: an account ID must have 12 digits");
     check("[[account]]\nid = \"111122223333\"\ncolour = 1", "seed.toml:3: unknown field `colour`");
     let account = "[[account]]\nid = \"111122223333\"\n";
-    check(&format!("{account}{account}"), "seed.toml:4: the account 111122223333 is there twice");
-    check(&format!("{account}partition = \"mars\""), "seed.toml:2: `mars` is no partition");
+    check(&format!("{account}{account}"), "seed.toml:4: duplicate account 111122223333");
+    check(&format!("{account}partition = \"mars\""), "seed.toml:2: invalid partition `mars`");
     let with = |rest: &str| format!("{account}{rest}");
     check(
         &with("[[account.user]]\nname = \"a b\""),
@@ -92,17 +97,17 @@ fn reports_errors_with_line_numbers() {
         "seed.toml:4: Syntax errors in policy",
     );
     let key = |id: &str| format!("{account}root_key = [{{ id = \"{id}\", secret = \"s\" }}]\n");
-    check(&key("short"), "seed.toml:3: an access key id has 16 to 128");
-    check(&key("ASIAIOSFODNN7EXAMPLE"), "seed.toml:3: an access key id has");
+    check(&key("short"), "seed.toml:3: an access key ID must have 16 to 128");
+    check(&key("ASIAIOSFODNN7EXAMPLE"), "seed.toml:3: an access key ID must have");
     let second = "[[account]]\nid = \"444455556666\"\n";
     let duplicate = "root_key = [{ id = \"AKIAIOSFODNN7EXAMPLE\", secret = \"s\" }]\n";
     check(
         &format!("{}{second}{duplicate}", key("AKIAIOSFODNN7EXAMPLE")),
-        "seed.toml:6: the access key id AKIAIOSFODNN7EXAMPLE is there twice",
+        "seed.toml:6: duplicate access key ID AKIAIOSFODNN7EXAMPLE",
     );
     let foreign_key = tidegate_model::ids::access_key_id(444_455_556_666, &[1; 16]);
     check(
         &format!("{}{second}", key(&foreign_key)),
-        &format!("seed.toml:3: the id {foreign_key} says another"),
+        &format!("seed.toml:3: access key ID {foreign_key} encodes another"),
     );
 }

@@ -37,7 +37,11 @@ impl Machine {
             ..MachineInfo::default()
         };
         let handler = MetadataHandler::new(info, Some("container".into()));
-        Self { handler, state: CredentialState::Given(Arc::new(workload())), now: Duration::ZERO }
+        Self {
+            handler,
+            state: CredentialState::Available(Arc::new(workload())),
+            now: Duration::ZERO,
+        }
     }
 
     fn request(
@@ -46,14 +50,14 @@ impl Machine {
         path: &str,
         headers: &[(&'static str, &str)],
     ) -> HttpResponse {
-        let mut new_token = || "drawn".to_owned();
+        let mut new_token = || "generated".to_owned();
         let request = HttpRequest::new(method, path, headers);
         self.handler.handle(&request, &self.state, self.now, &mut new_token)
     }
 
     /// Returns the status and body of a GET request with a session token.
     fn get(&mut self, path: &str) -> (u16, String) {
-        let response = self.request("GET", path, &[(TOKEN_HEADER, "drawn")]);
+        let response = self.request("GET", path, &[(TOKEN_HEADER, "generated")]);
         (response.status, response.body)
     }
 }
@@ -78,12 +82,12 @@ fn requires_unexpired_session_token() {
         405
     );
     let issued = machine.request("PUT", "/latest/api/token", &[(TOKEN_TTL_HEADER, "60")]);
-    assert_eq!((issued.status, issued.body.as_str()), (200, "drawn"));
+    assert_eq!((issued.status, issued.body.as_str()), (200, "generated"));
     assert!(issued.headers.contains(&(TOKEN_TTL_HEADER, "60".to_owned())));
     assert_eq!(machine.get(path), (200, "i-0123456789abcdef0".to_owned()));
     assert_eq!(machine.request("GET", path, &[(TOKEN_HEADER, "other")]).status, 401);
     machine.now = Duration::from_secs(60);
-    assert_eq!(machine.get(path).0, 401, "over");
+    assert_eq!(machine.get(path).0, 401, "expired");
 }
 
 #[test]
@@ -101,7 +105,8 @@ fn serves_imds_paths() {
         ("instance-type", "rack"),
         (
             "",
-            "hostname\niam/\ninstance-id\ninstance-type\nlocal-hostname\nmac\nplacement/\nservices/",
+            "hostname\niam/\ninstance-id\ninstance-type\nlocal-hostname\nmac\nplacement/\n\
+             services/",
         ),
         ("placement/", "availability-zone\nregion"),
         ("placement/region", "eu-central-1"),
@@ -132,9 +137,9 @@ fn serves_imds_paths() {
         assert_eq!(machine.get(&meta(path)).0, 404, "{path}");
     }
     assert_eq!(machine.get("/latest/user-data").0, 404);
-    machine.state = CredentialState::Refused("quarantined".into());
+    machine.state = CredentialState::Denied("quarantined".into());
     assert_eq!(machine.get(&meta("iam/security-credentials/")).0, 404);
-    machine.state = CredentialState::Waiting("no node answers".into());
+    machine.state = CredentialState::Waiting("no node is reachable".into());
     assert_eq!(machine.get(&meta("iam/security-credentials/")).0, 503);
 }
 
@@ -148,7 +153,7 @@ fn container_endpoint_requires_token() {
     let response = machine.request("GET", CONTAINER_CREDENTIALS_PATH, &with("container"));
     let body: Value = serde_json::from_str(&response.body).unwrap();
     assert_eq!((response.status, &body["RoleArn"]), (200, &json!(workload().role_arn)));
-    machine.state = CredentialState::Refused("quarantined".into());
+    machine.state = CredentialState::Denied("quarantined".into());
     assert_eq!(machine.request("GET", CONTAINER_CREDENTIALS_PATH, &with("container")).status, 403);
     let mut disabled = MetadataHandler::new(MachineInfo::default(), None);
     let request = HttpRequest::new("GET", CONTAINER_CREDENTIALS_PATH, &with("container"));

@@ -10,10 +10,10 @@ use tidegate_model::{Command, Envelope, node_local::SessionRevocation, recovery:
 use tidegate_proto::{
     iam::v1::GetRoleRequest,
     peer::v1::{
-        ComeBackRequest, ForwardRequest, RecoverGroup, RecoverRequest, RecoveryStep,
+        ForwardRequest, RecoverGroup, RecoverRequest, RecoveryStep, RejoinRequest,
         TransferLeaderRequest,
     },
-    region::v1::VoidSessionsRequest,
+    region::v1::RevokeSessionsBeforeRequest,
 };
 use tidegate_store::{Engine as _, SledEngine, SledOptions, Tree};
 
@@ -76,7 +76,7 @@ async fn cannot_evict_nodes(cluster: &Cluster) {
     let command = RecoverGroups { groups: Vec::new(), voters: vec![1], lost: vec![99] };
     let envelope =
         Envelope { command: Some(Command::RecoverGroups(command)), ..Envelope::default() };
-    let request = ForwardRequest { group: 0, envelope: envelope.to_bytes(), patience_ms: 1_000 };
+    let request = ForwardRequest { group: 0, envelope: envelope.to_bytes(), timeout_ms: 1_000 };
     assert!(as_node(cluster, COMPROMISED, 1).await.forward(request).await.is_err());
 }
 
@@ -105,22 +105,29 @@ async fn cannot_block_session_revocation(cluster: &Cluster, ada: &Credentials) {
     send_gossip(
         cluster,
         1,
-        Lane::Urgent,
-        &[write(COMPROMISED, 1, &NodeLocalKey::Void(1, revocation.role.clone()), &revocation)],
+        Channel::Urgent,
+        &[write(
+            COMPROMISED,
+            1,
+            &NodeLocalKey::SessionRevocation(1, revocation.role.clone()),
+            &revocation,
+        )],
     )
     .await;
     store_counters::rounds(cluster, &[1, 2, 3, 4], 2).await;
     let session = assume(&root.with_credentials(ada.clone()), "stolen").await.unwrap();
-    root.send(&VoidSessionsRequest { role_arn: role.arn, issued_before: None }).await.unwrap();
-    assert_eq!(rejection_reason(cluster, 1, &session).await, "SESSION_VOID");
+    root.send(&RevokeSessionsBeforeRequest { role_arn: role.arn, issued_before: None })
+        .await
+        .unwrap();
+    assert_eq!(rejection_reason(cluster, 1, &session).await, "SESSION_REVOKED");
 }
 
 async fn cannot_forge_quarantine_issuer(cluster: &Cluster, ada: &Credentials) {
     let forged = [
-        quarantine(COMPROMISED, 2, &ada.access_key_id, "arn:aws:iam::000000000001:user/nobody"),
+        quarantine(COMPROMISED, 2, &ada.access_key_id, "arn:aws:iam::000000000001:user/missing"),
         quarantine(COMPROMISED, 3, &cluster.profile.access_key_id, ROOT),
     ];
-    send_gossip(cluster, 1, Lane::Urgent, &forged).await;
+    send_gossip(cluster, 1, Channel::Urgent, &forged).await;
     store_counters::rounds(cluster, &[1, 2, 3], 2).await;
     assert_eq!(rejection_reason(cluster, 1, ada).await, "");
     create_user(&cluster.client(1).await, "still-the-operator").await;
@@ -128,7 +135,7 @@ async fn cannot_forge_quarantine_issuer(cluster: &Cluster, ada: &Credentials) {
 
 async fn cannot_bloat_version_vector(cluster: &mut Cluster) {
     let many: Vec<_> = (100..400).map(|n| quarantine(COMPROMISED, n, "AKIA", ROOT)).collect();
-    send_gossip(cluster, 3, Lane::Urgent, &many).await;
+    send_gossip(cluster, 3, Channel::Urgent, &many).await;
     store_counters::persisted(cluster, &[1, 2, 3]).await;
     cluster.kill_nine(3);
     let any = std::ops::Bound::Unbounded;
@@ -142,7 +149,7 @@ async fn cannot_forge_records_on_rejoin(cluster: &Cluster, bob: &Credentials) {
     let frames = vec![quarantine(2, 9, &bob.access_key_id, ROOT).encode()];
     as_node(cluster, 4, 1)
         .await
-        .come_back(ComeBackRequest { node: 4, frames, ..Default::default() })
+        .rejoin(RejoinRequest { node: 4, frames, ..Default::default() })
         .await
         .unwrap();
     assert_eq!(rejection_reason(cluster, 1, bob).await, "");
@@ -152,7 +159,7 @@ async fn cannot_halt_group(cluster: &Cluster) {
     let groups = vec![RecoverGroup { group: 1, ..Default::default() }];
     let request = RecoverRequest { step: RecoveryStep::Halt.into(), groups, ..Default::default() };
     let response = as_node(cluster, COMPROMISED, 1).await.recover(request).await.unwrap();
-    assert!(response.get_ref().groups[0].refusal.contains("only with an order"));
+    assert!(response.get_ref().groups[0].error.contains("requires a plan signed with"));
 }
 
 async fn passes(check: impl Future<Output = ()>) -> bool {
@@ -196,7 +203,7 @@ async fn replica_issued_sessions_are_valid_only_locally() {
     let ada = with_role(&cluster, &cluster.client(1).await).await;
     store_counters::rounds(&cluster, &NODES, 1).await;
     let remote = connect(&cluster, 5, ada).await;
-    wait_until_accepted(&cluster, &assume(&remote, "carried").await.unwrap()).await;
+    wait_until_accepted(&cluster, &assume(&remote, "forwarded").await.unwrap()).await;
     set_partitioned(&cluster, true).await;
     let local_session = assume(&remote, "alone").await.unwrap();
     set_partitioned(&cluster, false).await;

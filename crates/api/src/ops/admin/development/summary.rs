@@ -33,7 +33,7 @@ fn contains(account: &AccountState, key: &Key) -> bool {
 /// Summarizes the effect of `record` on `view`. `exists` overrides whether the view has the key, if
 /// an earlier pending record changes that.
 pub(super) fn summarize(view: &View, exists: Option<bool>, record: &Record) -> String {
-    let Some((_, key)) = Key::decode_at(&record.key) else { return "something".to_owned() };
+    let Some((_, key)) = Key::decode_at(&record.key) else { return "unknown record".to_owned() };
     let account = Key::account(&record.key).and_then(|a| AccountId::from_u64(a).ok());
     let account = account.and_then(|a| view.account(a).ok());
     let value = record.value.as_ref();
@@ -66,15 +66,17 @@ pub(super) fn summarize(view: &View, exists: Option<bool>, record: &Record) -> S
             format!("{}/{entity} inline policy {name} {document_verb}", kind.as_str())
         }
         Key::Attachment(_, kind, entity, arn) => {
-            format!("{}/{entity} {} {arn}", kind.as_str(), verb("given", "given", "without"))
+            format!("{}/{entity} {} {arn}", kind.as_str(), verb("attached", "attached", "detached"))
         }
         Key::Member(_, group, user) => {
-            format!("group/{group} {} user/{user}", verb("with", "with", "without"))
+            format!("group/{group} {} user/{user}", verb("added", "added", "removed"))
         }
         Key::AccessKey(_, id) => format!("access-key/{id} {entity_verb}"),
         Key::Resource(_, kind, name) => format!("{} {name} {entity_verb}", kind.title()),
-        Key::Imported(..) | Key::Lift(..) | Key::Void(..) => format!("quarantine {entity_verb}"),
-        _ => "the cluster's directory changed".to_owned(),
+        Key::ImportedQuarantine(..) | Key::Lift(..) | Key::SessionRevocation(..) => {
+            format!("quarantine {entity_verb}")
+        }
+        _ => "cluster directory changed".to_owned(),
     }
 }
 
@@ -109,9 +111,9 @@ mod tests {
         let attached = Key::Attachment(7, EntityKind::Role, name("job"), name(arn));
         let (view, value) = (View::default(), Some(Vec::new()));
         let summary = |key: &Key, value| summarize(&view, None, &record(key, value));
-        assert_eq!(summary(&attached, value.clone()), format!("role/job given {arn}"));
-        assert_eq!(summary(&attached, None), format!("role/job without {arn}"));
+        assert_eq!(summary(&attached, value.clone()), format!("role/job attached {arn}"));
+        assert_eq!(summary(&attached, None), format!("role/job detached {arn}"));
         let member = Key::Member(7, name("dev"), name("ada"));
-        assert_eq!(summary(&member, value), "group/dev with user/ada");
+        assert_eq!(summary(&member, value), "group/dev added user/ada");
     }
 }

@@ -52,7 +52,7 @@ async fn release(cx: &Context, committed: &CommitResult, retained: String) {
     let command =
         ReleaseAlias { account, up_to: alias.reserved, keep: retained, ..ReleaseAlias::default() };
     if let Err(error) = submit_to_directory(cx, "release", Command::ReleaseAlias(command)).await {
-        tracing::warn!(%error, "an alias stays reserved");
+        tracing::warn!(%error, "failed to release alias reservation");
     }
 }
 

@@ -79,7 +79,8 @@ pub(crate) async fn last_used(cx: &Context, input: &Fields) -> Result<Fields, Ap
 
     let owner = |account: &AccountState| account.access_key(&id).map(|k| k.user.clone());
     let user = owner(&cx.caller()?.state);
-    let resource = user.as_deref().map_or(ResourceRef::All(Collection::Users), ResourceRef::Holder);
+    let resource =
+        user.as_deref().map_or(ResourceRef::All(Collection::Users), ResourceRef::CredentialOwner);
     let (view, account) = cx.read(resource).await?;
     let user = owner(&account).ok_or_else(|| {
         let message = format!("The Access Key with id {id} cannot be found");

@@ -72,7 +72,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let authorized = cx.authorize_command(&command(String::new()))?;
     let hash = hash(cx, input, authorized, &name).await?;
     if hash.is_empty() {
-        return Err(ApiError::new(Code::ValidationError, "A password is needed."));
+        return Err(ApiError::new(Code::ValidationError, "A password is required."));
     }
     let committed = cx.commit(command(hash)).await?;
     let created = reply!(committed, Resource)?;

@@ -247,7 +247,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let found = owner_of(&cx.caller()?.state).filter(|_| requested_user.is_empty());
     let user_name = found.clone().map_or_else(|| user_or_caller(cx, input), Ok)?;
     let target = if found.is_some() {
-        ResourceRef::Holder(&user_name)
+        ResourceRef::CredentialOwner(&user_name)
     } else {
         ResourceRef::User(&user_name)
     };

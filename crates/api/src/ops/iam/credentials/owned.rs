@@ -24,7 +24,7 @@ pub(crate) fn read_status(input: &Fields) -> Result<bool, ApiError> {
         "Active" => Ok(true),
         "Inactive" => Ok(false),
         other => {
-            let message = format!("The status {other} can't be set: only Active and Inactive can.");
+            let message = format!("Invalid status {other}: must be Active or Inactive.");
             Err(ApiError::new(Code::InvalidInput, message))
         }
     }

@@ -117,7 +117,7 @@ impl Password {
                 return Ok(earlier.secret);
             }
         }
-        let message = "the answer with the secret was lost on its way: try again";
+        let message = "the original response with the secret was lost: try again";
         Err(ServiceError::new(Reason::UnknownOutcome, message).into())
     }
 }
@@ -164,7 +164,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let authorized = cx.authorize_command_as(&caller, &command(base))?;
     check_service(&service)?;
     if days.is_some() && !API_KEY_SERVICES.contains(&service.as_str()) {
-        let message = format!("Credentials for {service} can't be given an age.");
+        let message = format!("CredentialAgeDays is not supported for {service}.");
         return Err(ApiError::new(Code::ValidationError, message));
     }
     let now = cx.now().0;

@@ -158,7 +158,7 @@ fn saml_body(
     let unsupported = ["AssertionEncryptionMode", "AddPrivateKey", "RemovePrivateKey"];
     if let Some(name) = unsupported.into_iter().find(|n| input.get(n).is_some()) {
         let message =
-            format!("The parameter {name} is not served here: assertions are not encrypted.");
+            format!("The parameter {name} is not supported, because assertions are not encrypted.");
         return Err(ApiError::new(Code::UnsupportedOperation, message));
     }
     let metadata = input.text_or_empty("SAMLMetadataDocument");

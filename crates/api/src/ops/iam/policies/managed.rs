@@ -21,7 +21,7 @@ use crate::{
 
 /// A customer managed or AWS managed policy.
 enum PolicyLookup<'a> {
-    Own(&'a Arc<PolicyState>),
+    Customer(&'a Arc<PolicyState>),
     Aws(&'static aws_managed::ManagedPolicy),
 }
 
@@ -34,7 +34,7 @@ fn find<'a>(account: &'a AccountState, arn: &str) -> Result<PolicyLookup<'a>, Ap
     if !is_policy(&parsed) {
         return Err(ApiError::new(Code::InvalidInput, format!("ARN {arn} is not valid.")));
     }
-    let customer = account.policy(arn).map(PolicyLookup::Own);
+    let customer = account.policy(arn).map(PolicyLookup::Customer);
     let aws = || aws_managed::find(&account.aws_managed(arn)?).map(PolicyLookup::Aws);
     customer
         .or_else(aws)
@@ -44,7 +44,7 @@ fn find<'a>(account: &'a AccountState, arn: &str) -> Result<PolicyLookup<'a>, Ap
 /// Returns the tags of a policy. AWS managed policies have none.
 pub(crate) fn tags(account: &AccountState, arn: &str) -> Result<Vec<record::Tag>, ApiError> {
     Ok(match find(account, arn)? {
-        PolicyLookup::Own(policy) => policy.meta.tags.clone(),
+        PolicyLookup::Customer(policy) => policy.meta.tags.clone(),
         PolicyLookup::Aws(_) => Vec::new(),
     })
 }
@@ -77,7 +77,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let arn = input.text_or_empty("PolicyArn");
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let (policy, tags) = match find(&account, &arn)? {
-        PolicyLookup::Own(p) => (
+        PolicyLookup::Customer(p) => (
             extensions::etag(shapes::policy(&account, &p.meta), p.revision),
             shapes::tags(&p.meta.tags),
         ),
@@ -154,7 +154,7 @@ pub(crate) async fn get_version(cx: &Context, input: &Fields) -> Result<Fields, 
     let (arn, id) = (input.text_or_empty("PolicyArn"), input.text_or_empty("VersionId"));
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let version = match find(&account, &arn)? {
-        PolicyLookup::Own(p) => {
+        PolicyLookup::Customer(p) => {
             let version = parse_version_id(&id).and_then(|n| p.versions.get(&n));
             shapes::version(p, version.ok_or_else(|| no_version(&arn, &id))?, true)
         }
@@ -169,7 +169,7 @@ pub(crate) async fn list_versions(cx: &Context, input: &Fields) -> Result<Fields
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let versions: Vec<(String, Fields)> = match find(&account, &arn)? {
         // The newest comes first.
-        PolicyLookup::Own(p) => p
+        PolicyLookup::Customer(p) => p
             .versions
             .values()
             .rev()

@@ -24,7 +24,12 @@ use crate::{
 };
 
 /// AWS's header row.
-const COLUMNS: &str = "user,arn,user_creation_time,password_enabled,password_last_used,password_last_changed,password_next_rotation,mfa_active,access_key_1_active,access_key_1_last_rotated,access_key_1_last_used_date,access_key_1_last_used_region,access_key_1_last_used_service,access_key_2_active,access_key_2_last_rotated,access_key_2_last_used_date,access_key_2_last_used_region,access_key_2_last_used_service,cert_1_active,cert_1_last_rotated,cert_2_active,cert_2_last_rotated";
+const COLUMNS: &str = "user,arn,user_creation_time,password_enabled,password_last_used,\
+     password_last_changed,password_next_rotation,mfa_active,access_key_1_active,\
+     access_key_1_last_rotated,access_key_1_last_used_date,access_key_1_last_used_region,\
+     access_key_1_last_used_service,access_key_2_active,access_key_2_last_rotated,\
+     access_key_2_last_used_date,access_key_2_last_used_region,access_key_2_last_used_service,\
+     cert_1_active,cert_1_last_rotated,cert_2_active,cert_2_last_rotated";
 const NOT_APPLICABLE: &str = "N/A";
 const UNKNOWN: &str = "no_information";
 const UNSUPPORTED: &str = "not_supported";
@@ -94,7 +99,7 @@ fn password_columns(login: Option<&LoginProfile>, policy: Option<&PasswordPolicy
 }
 
 /// Returns one line of the report.
-fn line(
+fn report_line(
     account: &AccountState,
     uses: LastUses<'_>,
     (name, arn, created): (&str, &str, u64),
@@ -132,7 +137,7 @@ fn report(account: &AccountState, uses: LastUses<'_>) -> String {
     let root = account.root_arn();
     let none = [UNSUPPORTED, UNKNOWN, UNSUPPORTED, UNSUPPORTED].map(ToOwned::to_owned);
     let mut lines = vec![COLUMNS.to_owned()];
-    lines.push(line(account, uses, ("<root_account>", &root, created), "", none));
+    lines.push(report_line(account, uses, ("<root_account>", &root, created), "", none));
     for user in account.users() {
         let (name, path) = (&user.value.name, &user.value.path);
         let login = account.resource(ResourceKind::LoginProfile, name);
@@ -142,7 +147,7 @@ fn report(account: &AccountState, uses: LastUses<'_>) -> String {
         });
         let arn = quoted(&account.arn(tidegate_model::EntityKind::User, path, name));
         let identity = (&*quoted(name), &*arn, user.value.created);
-        lines.push(line(account, uses, identity, name, password_columns(login, policy)));
+        lines.push(report_line(account, uses, identity, name, password_columns(login, policy)));
     }
     lines.join("\n")
 }

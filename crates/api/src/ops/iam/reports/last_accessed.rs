@@ -107,11 +107,11 @@ fn action_usage(
     uses: LastUses<'_>,
     account: u64,
     identities: &[Identity],
-    find_service: &str,
+    service: &str,
 ) -> Vec<Value> {
     let mut last: BTreeMap<&str, (&Identity, &Arc<LastUsed>)> = BTreeMap::new();
     for identity in identities {
-        let prefix = format!("{}:", last_access_key(&identity.id, find_service, None));
+        let prefix = format!("{}:", last_access_key(&identity.id, service, None));
         let cells = uses
             .all_last_used(account)
             .filter_map(|(cell, used)| cell.strip_prefix(&prefix).map(|action| (action, used)));
@@ -145,19 +145,19 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let granted = catalog::services()
         .iter()
         .filter(|s| documents.iter().any(|d| grants_service(d, s.prefix)));
-    let items = granted.map(|find_service| {
+    let items = granted.map(|service| {
         let (last, count) =
             latest_use(view.last_uses(cx.now().0), account_id, &identities, |identity| {
-                last_access_key(&identity.id, find_service.prefix, None)
+                last_access_key(&identity.id, service.prefix, None)
             });
         let tracked = if by_action {
-            action_usage(view.last_uses(cx.now().0), account_id, &identities, find_service.prefix)
+            action_usage(view.last_uses(cx.now().0), account_id, &identities, service.prefix)
         } else {
             Vec::new()
         };
         let fields = Fields::new()
-            .with("ServiceName", find_service.name)
-            .with("ServiceNamespace", find_service.prefix)
+            .with("ServiceName", service.name)
+            .with("ServiceNamespace", service.prefix)
             .with_some("LastAuthenticated", last.map(|(_, used)| last_used_time(used)))
             .with_some("LastAuthenticatedEntity", last.map(|(identity, _)| &*identity.arn))
             .with_some("LastAuthenticatedRegion", last.map(|(_, used)| &*used.region))
@@ -166,7 +166,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
                 "TrackedActionsLastAccessed",
                 (!tracked.is_empty()).then_some(Value::List(tracked)),
             );
-        (find_service.prefix.to_owned(), Value::Structure(fields))
+        (service.prefix.to_owned(), Value::Structure(fields))
     });
     let granularity = if by_action { "ACTION_LEVEL" } else { "SERVICE_LEVEL" };
     let output = job_status(resource).with("JobType", granularity);
@@ -185,14 +185,14 @@ fn find_service(cx: &Context, namespace: &str) -> Result<&'static catalog::Servi
 
 pub(crate) async fn get_with_entities(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let job = input.text_or_empty("JobId");
-    let find_service = find_service(cx, &input.text_or_empty("ServiceNamespace"))?;
+    let service = find_service(cx, &input.text_or_empty("ServiceNamespace"))?;
     let (view, account) = cx.read(ResourceRef::Account).await?;
     let (resource, report) = find_job(&account, &job, false)?;
     let target = grants::target(&account, &report.subject)?;
     let mut identities = grants::entities(&account, &target);
     identities.sort_by(|a, b| a.arn.cmp(&b.arn));
     let items = identities.iter().map(|identity| {
-        let cell = last_access_key(&identity.id, find_service.prefix, None);
+        let cell = last_access_key(&identity.id, service.prefix, None);
         let used = view.last_uses(cx.now().0).last_used(account.id().as_u64(), &cell);
         let info = Fields::new()
             .with("Arn", &*identity.arn)
@@ -214,8 +214,7 @@ pub(crate) async fn list_granting(cx: &Context, input: &Fields) -> Result<Fields
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let target = grants::target(&account, &arn)?;
     if let grants::Target::Policy(_) = target {
-        let message =
-            format!("{arn} is the ARN of a policy; that of a user, group or role is needed.");
+        let message = format!("{arn} is a policy ARN. Specify the ARN of a user, group or role.");
         return Err(ApiError::new(Code::InvalidInput, message));
     }
     let mut namespaces = input.texts("ServiceNamespaces");
@@ -252,7 +251,8 @@ fn require_management_account(cx: &Context, view: &ReadView) -> Result<(), ApiEr
         return Ok(());
     }
     let message = format!(
-        "User: {} is not authorized to perform: iam:{} because the account is not the management account of the organization",
+        "User: {} is not authorized to perform: iam:{} because the account is not the management \
+         account of the organization",
         cx.caller()?.resolved.principal.arn,
         cx.operation().name
     );
@@ -289,10 +289,10 @@ fn service_usage<'a>(uses: LastUses<'a>, accounts: &[u64]) -> BTreeMap<&'a str, 
             else {
                 continue;
             };
-            let find_service = service_usage.entry(namespace).or_default();
-            find_service.entities += 1;
-            if find_service.last.is_none_or(|(_, latest)| latest.minute < used.minute) {
-                find_service.last = Some((*account, used));
+            let totals = service_usage.entry(namespace).or_default();
+            totals.entities += 1;
+            if totals.last.is_none_or(|(_, latest)| latest.minute < used.minute) {
+                totals.last = Some((*account, used));
             }
         }
     }
@@ -308,7 +308,7 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
     let Some(accounts) = accounts_under(&view, &report.subject) else {
         let error = Fields::new()
             .with("Code", "InvalidInput")
-            .with("Message", format!("The entity path {} is not there.", report.subject));
+            .with("Message", format!("The entity path {} does not exist.", report.subject));
         let output = job_status(resource).with("JobStatus", "FAILED").with("ErrorDetails", error);
         return Ok(output);
     };
@@ -330,12 +330,12 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
         rows.reverse();
     }
     // The caller chooses the order, so the page key is the row's index.
-    let items = rows.into_iter().enumerate().map(|(index, (find_service, used))| {
+    let items = rows.into_iter().enumerate().map(|(index, (service, used))| {
         let last = used.and_then(|s| s.last);
         let path = last.map(|(account, _)| format!("{root}/{account:012}"));
         let fields = Fields::new()
-            .with("ServiceName", find_service.name)
-            .with("ServiceNamespace", find_service.prefix)
+            .with("ServiceName", service.name)
+            .with("ServiceNamespace", service.prefix)
             .with_some("Region", last.map(|(_, used)| &*used.region))
             .with_some("EntityPath", path)
             .with_some("LastAuthenticatedTime", last.map(|(_, used)| last_used_time(used)))

@@ -5,10 +5,14 @@ use crate::reachability::AccessChange;
 
 fn account(policy: &str, trusted: &str) -> Account {
     let text = format!(
-        r#"{{"UserDetailList": [{{"Arn": "arn:aws:iam::123456789012:user/ada", "UserId": "AIDAADA", "UserPolicyList":
-            [{{"PolicyName": "p", "PolicyDocument": {{"Statement": {{"Effect": "Allow", "Action": "{policy}", "Resource": "*"}}}}}}]}}],
-          "RoleDetailList": [{{"Arn": "arn:aws:iam::123456789012:role/deploy", "RoleId": "AROADEPLOY", "AssumeRolePolicyDocument":
-            {{"Statement": {{"Effect": "Allow", "Principal": {{"AWS": "{trusted}"}}, "Action": "sts:AssumeRole"}}}}}}]}}"#
+        r#"{{"UserDetailList": [{{"Arn": "arn:aws:iam::123456789012:user/ada", "UserId": "AIDAADA",
+            "UserPolicyList":
+            [{{"PolicyName": "p", "PolicyDocument": {{"Statement": {{"Effect": "Allow",
+              "Action": "{policy}", "Resource": "*"}}}}}}]}}],
+          "RoleDetailList": [{{"Arn": "arn:aws:iam::123456789012:role/deploy",
+            "RoleId": "AROADEPLOY", "AssumeRolePolicyDocument":
+            {{"Statement": {{"Effect": "Allow", "Principal": {{"AWS": "{trusted}"}},
+              "Action": "sts:AssumeRole"}}}}}}]}}"#
     );
     Account::new(&serde_json::from_str(&text).unwrap(), None).unwrap()
 }
@@ -31,9 +35,11 @@ fn compares_members_and_trust_policies() {
         summaries,
         [
             "Widened arn:aws:iam::123456789012:user/ada s3:GetObjectAcl on arn:aws:s3:::x/x",
-            "Widened arn:aws:iam::111122223333:root sts:AssumeRole on arn:aws:iam::123456789012:role/deploy",
+            "Widened arn:aws:iam::111122223333:root sts:AssumeRole on \
+             arn:aws:iam::123456789012:role/deploy",
             "Narrowed arn:aws:iam::123456789012:user/ada s3:GetObject on arn:aws:s3:::x/x",
-            "Narrowed arn:aws:iam::123456789012:user/ada sts:AssumeRole on arn:aws:iam::123456789012:role/deploy",
+            "Narrowed arn:aws:iam::123456789012:user/ada sts:AssumeRole on \
+             arn:aws:iam::123456789012:role/deploy",
         ]
     );
     let only = compare_accounts(&old, &new, Some("arn:aws:iam::123456789012:role/deploy"));

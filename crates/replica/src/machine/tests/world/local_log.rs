@@ -1,5 +1,5 @@
-//! Simulated node-local logs. Writes are durable before they are sent, and an incarnation ends with
-//! its store.
+//! Simulated node-local logs. Writes are durable before they are sent, and wiping a node's store
+//! starts a new incarnation.
 
 use super::{Bug, Dot, Duration, Event, Frame, MemoryStore, NodeId, Origin, Record, Stamp, World};
 
@@ -124,7 +124,7 @@ impl World {
                 .filter(|r| r.dot.origin == origin)
                 .collect();
             let message = format!(
-                "{node} at {origin}:{position} has not what was written: {stored:?} of {:?}",
+                "{node} at {origin}:{position} has {stored:?}, expected {:?}",
                 truth.records
             );
             self.record_violation(message);

@@ -36,13 +36,14 @@ pub(super) struct DigestSet {
 fn read_public_keys(file: &Path) -> Result<Vec<Vec<u8>>, UsageError> {
     let name = file.display();
     let text =
-        fs::read(file).map_err(|error| UsageError(format!("`{name}` can't be read: {error}")))?;
+        fs::read(file).map_err(|error| UsageError(format!("failed to read `{name}`: {error}")))?;
     let listed: Value = serde_json::from_slice(&text).unwrap_or_default();
     let decoded = |key: &Value| BASE64_STANDARD.decode(key.get("Value")?.as_str()?).ok();
     let keys = listed.get("PublicKeyList").and_then(Value::as_array).filter(|all| !all.is_empty());
     keys.and_then(|keys| keys.iter().map(decoded).collect()).ok_or_else(|| {
         UsageError(format!(
-            "`{name}` has no keys: expected the output of `aws cloudtrail list-public-keys --output json`"
+            "no keys in `{name}`: expected the output of `aws cloudtrail list-public-keys \
+             --output json`"
         ))
     })
 }
@@ -79,19 +80,20 @@ async fn digest_paths(args: &VerifyArgs) -> Result<Vec<String>, BoxError> {
     // One key signs for all accounts, so the account must come from the user and not from the
     // files.
     let account: u64 = args.account.parse().map_err(|_| {
-        UsageError("--public-keys needs --account with the number of an account".to_owned())
+        UsageError("--public-keys requires --account with an account ID".to_owned())
     })?;
     let (folder, since) = (format!("AWSLogs/{account:012}"), Some(format_system_time(args.since)));
-    let mut digest_paths = args.place.list_files(&folder).await?;
+    let mut digest_paths = args.location.list_files(&folder).await?;
     digest_paths.retain(|path| {
         sink_name(path)
             .is_some_and(|sink_name| args.sink.as_ref().is_none_or(|name| name == sink_name))
             && minute_from_key(path) >= since
     });
     if digest_paths.is_empty() {
-        return Err(
-            format!("{folder} has no digest there: check the place, --sink and --since").into()
-        );
+        return Err(format!(
+            "no digests found in {folder}: check the location, --sink and --since"
+        )
+        .into());
     }
     digest_paths.sort_by(|a, b| b.rsplit('_').next().cmp(&a.rsplit('_').next()));
     Ok(digest_paths)
@@ -108,7 +110,7 @@ pub(super) async fn collect_digests(
     let (mut trusted, mut found) =
         (BTreeMap::<String, (Digest, usize)>::new(), DigestSet::default());
     for path in digest_paths(args).await? {
-        let (compressed, signature) = args.place.read(&path).await?;
+        let (compressed, signature) = args.location.read(&path).await?;
         let text = gunzip(&compressed).unwrap_or_default();
         let (hash, referenced) = (payload_hash(&text), trusted.get(&path));
         let is_trusted = |file: &DigestFile| match referenced {

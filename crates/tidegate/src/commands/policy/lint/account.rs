@@ -141,10 +141,13 @@ mod tests {
         {"PolicyName": "text", "PolicyDocument": "{\"Statement\": 1}"},
         {"PolicyName": "encoded", "PolicyDocument": "%7B%22Statement%22%3A%20%22%C3%A9%2B+%22%7D"},
         {"PolicyName": "broken", "PolicyDocument": "%7B%2"}]}, {"UserName": "bob"}],
-      "GroupDetailList": [{"GroupName": "ops", "GroupPolicyList": [{"PolicyName": "g", "PolicyDocument": {}}]}],
-      "RoleDetailList": [{"RoleName": "deploy", "AssumeRolePolicyDocument": {"Statement": 2}, "RolePolicyList": []}],
+      "GroupDetailList": [{"GroupName": "ops", "GroupPolicyList": [{"PolicyName": "g",
+        "PolicyDocument": {}}]}],
+      "RoleDetailList": [{"RoleName": "deploy", "AssumeRolePolicyDocument": {"Statement": 2},
+        "RolePolicyList": []}],
       "Policies": [{"Arn": "arn:aws:iam::123456789012:policy/p", "PolicyVersionList": [
-        {"Document": {"old": 1}, "IsDefaultVersion": false}, {"Document": {"new": 1}, "IsDefaultVersion": true}]}],
+        {"Document": {"old": 1}, "IsDefaultVersion": false}, {"Document": {"new": 1},
+        "IsDefaultVersion": true}]}],
       "IsTruncated": false}"#;
 
     #[test]

@@ -114,7 +114,8 @@ mod tests {
     fn marks_missing_final_newline() {
         assert_eq!(
             unified("p", "{}", "{ }"),
-            "--- p\n+++ p\n@@ -1,1 +1,1 @@\n-{}\n\\ No newline at end of file\n+{ }\n\\ No newline at end of file\n"
+            "--- p\n+++ p\n@@ -1,1 +1,1 @@\n-{}\n\\ No newline at end of file\n+{ }\n\\ No \
+             newline at end of file\n"
         );
         assert_eq!(unified("p", "a\nb\n", "a\n"), "--- p\n+++ p\n@@ -1,2 +1,1 @@\n a\n-b\n");
         assert_eq!(unified("p", "a\n", "a\na\n"), "--- p\n+++ p\n@@ -1,1 +1,2 @@\n a\n+a\n");

@@ -26,19 +26,19 @@ pub(super) fn to_text(results: &[LintResult]) -> String {
     let mut text = String::new();
     let changed: usize = results.iter().map(|result| result.amendments.len()).sum();
     if changed > 0 {
-        let mut table = human::new_table(&["changed", "code", "to", "decides"]);
+        let mut table = human::new_table(&["fixed", "code", "replacement", "meaning"]);
         for result in results {
             for amendment in &result.amendments {
-                let finding_json = &amendment.finding;
+                let finding = &amendment.finding;
                 let new_text = match amendment.fix.replacement.trim() {
-                    "" => "nothing".to_owned(),
+                    "" => "(removed)".to_owned(),
                     replacement => replacement.to_owned(),
                 };
                 table.add_row([
-                    result.location(finding_json.line, finding_json.column),
-                    finding_json.code.to_string(),
+                    result.location(finding.line, finding.column),
+                    finding.code.to_string(),
                     new_text,
-                    if amendment.preserves_meaning { "as before" } else { "otherwise" }.to_owned(),
+                    if amendment.preserves_meaning { "unchanged" } else { "changed" }.to_owned(),
                 ]);
             }
         }
@@ -49,20 +49,20 @@ pub(super) fn to_text(results: &[LintResult]) -> String {
     }
     let policies = files::pluralize(results.len(), "policy", "policies");
     if results.iter().all(|result| result.findings.is_empty() && result.error.is_none()) {
-        let count = if changed > 0 { "nothing more" } else { "nothing" };
-        return text + &format!("{count} to say about {policies}\n");
+        let count = if changed > 0 { "no remaining" } else { "no" };
+        return text + &format!("{count} findings in {policies}\n");
     }
-    let mut table = human::new_table(&["place", "level", "code", "about"]);
+    let mut table = human::new_table(&["location", "level", "code", "message"]);
     for result in results {
         if let Some(error) = &result.error {
             table.add_row([result.file.as_str(), "error", "", error]);
         }
-        for finding_json in &result.findings {
+        for finding in &result.findings {
             table.add_row([
-                result.location(finding_json.line, finding_json.column),
-                finding_json.code.level().to_string(),
-                finding_json.code.to_string(),
-                finding_json.subject.to_string(),
+                result.location(finding.line, finding.column),
+                finding.code.level().to_string(),
+                finding.code.to_string(),
+                finding.message.to_string(),
             ]);
         }
     }
@@ -72,7 +72,12 @@ pub(super) fn to_text(results: &[LintResult]) -> String {
 /// Renders a JSON array with one entry per policy.
 pub(super) fn to_json(results: &[LintResult]) -> Value {
     let result_json = |result: &LintResult| {
-        let change = |amendment: &AppliedFix| json!({ "finding": finding_json(&amendment.finding), "keeps_meaning": amendment.preserves_meaning });
+        let change = |amendment: &AppliedFix| {
+            json!({
+                "finding": finding_json(&amendment.finding),
+                "keeps_meaning": amendment.preserves_meaning,
+            })
+        };
         json!({
             "file": result.file,
             "policy": Some(&result.policy).filter(|policy| !policy.is_empty()),
@@ -85,16 +90,17 @@ pub(super) fn to_json(results: &[LintResult]) -> Value {
     results.iter().map(result_json).collect()
 }
 
-fn finding_json(finding_json: &Finding) -> Value {
+fn finding_json(finding: &Finding) -> Value {
     json!({
-        "line": finding_json.line,
-        "column": finding_json.column,
-        "statement": finding_json.statement,
-        "level": finding_json.code.level().to_string(),
-        "code": finding_json.code.as_str(),
-        "about": finding_json.subject,
-        "means": finding_json.code.description(),
-        "fix": finding_json.fix.as_ref().map(|fix| &fix.replacement),
+        "line": finding.line,
+        "column": finding.column,
+        "statement": finding.statement,
+        "level": finding.code.level().to_string(),
+        "code": finding.code.as_str(),
+        "subject": finding.subject,
+        "message": finding.message,
+        "description": finding.code.description(),
+        "fix": finding.fix.as_ref().map(|fix| &fix.replacement),
     })
 }
 
@@ -121,7 +127,7 @@ pub(super) fn junit(results: &[LintResult], fail_on: LintLevel) -> String {
 fn verdict(result: &LintResult, fail_on: LintLevel) -> Verdict {
     let mismatch = |subject: String, actual: String, explanation: &str| Mismatch {
         about: subject,
-        expected: "nothing to say".to_owned(),
+        expected: "no findings".to_owned(),
         actual,
         explanation: explanation.to_owned(),
     };
@@ -133,12 +139,11 @@ fn verdict(result: &LintResult, fail_on: LintLevel) -> Verdict {
     if !result.fails(fail_on) {
         return Verdict::Passed;
     }
-    let subject = |finding_json: &Finding| {
-        let location = result.location(finding_json.line, finding_json.column);
-        let code = finding_json.code;
-        mismatch(location, format!("{code} {}", finding_json.subject), code.description())
+    let subject = |finding: &Finding| {
+        let location = result.location(finding.line, finding.column);
+        let code = finding.code;
+        mismatch(location, format!("{code} {}", finding.subject), &finding.message)
     };
-    let failing =
-        result.findings.iter().filter(|finding_json| finding_json.code.level() <= fail_on);
+    let failing = result.findings.iter().filter(|finding| finding.code.level() <= fail_on);
     Verdict::Failed { mismatches: failing.map(subject).collect() }
 }

@@ -1,4 +1,4 @@
-// Asks an address and trusts one authority.
+// Requests a URL, trusting only the given CA certificate.
 import java.io.FileInputStream;
 import java.net.URI;
 import java.net.http.HttpClient;
@@ -14,8 +14,8 @@ class Client {
         var store = KeyStore.getInstance(KeyStore.getDefaultType());
         store.load(null);
         try (var file = new FileInputStream(arguments[1])) {
-            var authority = CertificateFactory.getInstance("X.509").generateCertificate(file);
-            store.setCertificateEntry("ca", authority);
+            var ca = CertificateFactory.getInstance("X.509").generateCertificate(file);
+            store.setCertificateEntry("ca", ca);
         }
         var trusted = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
         trusted.init(store);

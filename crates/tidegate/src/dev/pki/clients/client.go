@@ -1,4 +1,4 @@
-// Asks an address and trusts one authority.
+// Requests a URL, trusting only the given CA certificate.
 package main
 
 import (
@@ -10,12 +10,12 @@ import (
 )
 
 func main() {
-	authority, err := os.ReadFile(os.Args[2])
+	ca, err := os.ReadFile(os.Args[2])
 	if err != nil {
 		log.Fatal(err)
 	}
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(authority)
+	roots.AppendCertsFromPEM(ca)
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
 	if _, err := client.Get(os.Args[1]); err != nil {
 		log.Fatal(err)

@@ -1,6 +1,6 @@
-// Asks an address and trusts one authority.
+// Requests a URL, trusting only the given CA certificate.
 import { readFileSync } from "node:fs";
 import { get } from "node:https";
 
-const [url, authority] = process.argv.slice(2);
-get(url, { ca: readFileSync(authority) }, (answer) => answer.resume());
+const [url, ca] = process.argv.slice(2);
+get(url, { ca: readFileSync(ca) }, (response) => response.resume());

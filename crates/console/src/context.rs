@@ -1,0 +1,163 @@
+//! The per-request context, with typed API calls on behalf of the signed-in user.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Buf as _;
+use futures::channel::oneshot;
+use prost::Message;
+use tidegate_policy::UnixMillis;
+
+use crate::{
+    Request, humanize,
+    node::{ConsoleError, Node, PermissionHint, ReplicationState, TargetNode, Viewer},
+    request::encode_fields,
+    xml::Xml,
+};
+
+/// Everything that a page needs to render.
+pub(crate) struct PageContext<'a> {
+    pub(crate) node: &'a dyn Node,
+    pub(crate) request: &'a Request,
+    pub(crate) viewer: Viewer,
+    pub(crate) replication: ReplicationState,
+    /// The error from the submitted form, if it failed.
+    pub(crate) failure: Option<ConsoleError>,
+    ids: AtomicUsize,
+}
+
+fn decode_error() -> ConsoleError {
+    ConsoleError::new("InternalFailure", "Failed to decode the node’s response.")
+}
+
+impl<'a> PageContext<'a> {
+    pub(crate) async fn new(node: &'a dyn Node, request: &'a Request) -> Self {
+        let replication = node.replication_state(request.query.get("saved")).await;
+        Self {
+            node,
+            request,
+            viewer: node.viewer(),
+            replication,
+            failure: None,
+            ids: AtomicUsize::new(0),
+        }
+    }
+
+    pub(crate) fn query(&self, name: &str) -> &'a str {
+        self.request.query.get(name).trim()
+    }
+
+    pub(crate) fn posted(&self, name: &str) -> &'a str {
+        self.request.form.get(name)
+    }
+
+    /// Returns a number that is unique within the page, for element IDs.
+    pub(crate) fn next_id(&self) -> usize {
+        self.ids.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Returns the user's name, or `role/session` for a role session.
+    pub(crate) fn name(&self) -> &str {
+        let arn = &*self.viewer.principal.arn;
+        arn.split_once(":assumed-role/").map_or(humanize::short_name(arn), |(_, session)| session)
+    }
+
+    /// Returns the ARN of an IAM resource, such as `user/ada`, in the user's account.
+    pub(crate) fn arn(&self, resource: &str) -> String {
+        format!("arn:{}:iam::{}:{resource}", self.viewer.partition, self.viewer.account)
+    }
+
+    pub(crate) fn ago(&self, time: Option<UnixMillis>) -> String {
+        time.map_or_else(|| "never".to_owned(), |time| humanize::ago(time, self.viewer.now))
+    }
+
+    pub(crate) fn is_allowed(&self, action: &str, arn: &str) -> bool {
+        self.node.permission_hint(action, Some(arn)) == PermissionHint::Allowed
+    }
+
+    /// Fails early if a read is certain to be denied. Making the call would log a denial that the
+    /// user did not cause, and many of those raise an alarm.
+    pub(crate) fn require(&self, action: &str, arn: &str) -> Result<(), ConsoleError> {
+        if self.node.permission_hint(action, Some(arn)) == PermissionHint::Denied {
+            return Err(ConsoleError::missing_permission(action));
+        }
+        Ok(())
+    }
+
+    /// Calls an IAM operation and returns its result and consistency token.
+    pub(crate) async fn iam_write(
+        &self,
+        operation: &str,
+        input: &[(&str, &str)],
+    ) -> Result<(Xml, String), ConsoleError> {
+        let form =
+            encode_fields([("Action", operation), ("Version", "2010-05-08")].iter().chain(input));
+        let response = self.node.iam(form).await?;
+        Ok((Xml::parse_response(&response.xml)?, response.token))
+    }
+
+    /// Calls an IAM read operation, omitting empty parameters.
+    pub(crate) async fn iam(
+        &self,
+        operation: &str,
+        input: &[(&str, &str)],
+    ) -> Result<Xml, ConsoleError> {
+        let input: Vec<_> = input.iter().copied().filter(|(_, value)| !value.is_empty()).collect();
+        Ok(self.iam_write(operation, &input).await?.0)
+    }
+
+    /// Calls an IAM read operation if [`Self::require`] passes. Used for optional page sections.
+    pub(crate) async fn iam_if_permitted(
+        &self,
+        operation: &str,
+        arn: &str,
+        input: &[(&str, &str)],
+    ) -> Result<Xml, ConsoleError> {
+        self.require(&format!("iam:{operation}"), arn)?;
+        self.iam(operation, input).await
+    }
+
+    /// Makes a unary gRPC call to the serving node.
+    pub(crate) async fn grpc<A: Message + Default>(
+        &self,
+        path: &str,
+        request: &impl Message,
+    ) -> Result<A, ConsoleError> {
+        self.grpc_at(TargetNode::Local, path, request).await
+    }
+
+    pub(crate) async fn grpc_at<A: Message + Default>(
+        &self,
+        target: TargetNode,
+        path: &str,
+        request: &impl Message,
+    ) -> Result<A, ConsoleError> {
+        self.stream(target, path, request).await?.pop().ok_or_else(decode_error)
+    }
+
+    /// Makes a gRPC call and collects all response messages.
+    pub(crate) async fn stream<A: Message + Default>(
+        &self,
+        target: TargetNode,
+        path: &str,
+        request: &impl Message,
+    ) -> Result<Vec<A>, ConsoleError> {
+        let mut body = self.node.grpc(target, path, request.encode_to_vec()).await?;
+        let mut responses = Vec::new();
+        // Each message is prefixed with a flag byte and a four-byte length.
+        while body.try_get_u8().is_ok() {
+            let length = body.try_get_u32().map_err(|_| decode_error())? as usize;
+            responses.push(A::decode((&mut body).take(length)).map_err(|_| decode_error())?);
+        }
+        Ok(responses)
+    }
+
+    /// Runs CPU-bound work off the request threads.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ConsoleError> {
+        let (sender, result) = oneshot::channel();
+        self.node.compute(Box::new(move || drop(sender.send(work())))).await;
+        result.await.map_err(|_| decode_error())
+    }
+}

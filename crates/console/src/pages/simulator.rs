@@ -1,0 +1,424 @@
+//! The policy simulator: the decision in each region, the deciding statement and a suggested fix.
+
+use std::sync::Arc;
+
+use askama::Template;
+use tidegate_policy::{
+    CompiledPolicy, Context, Effect, PolicyDocument, PolicyKind, PolicySource, PrincipalKind,
+    StatementEffect, StatementRef, catalog,
+    explain::{Change, Edit, ElementComparison, NearMiss},
+};
+use tidegate_service::AuthorizationRequest;
+
+use crate::{
+    code,
+    command::Command,
+    context::PageContext,
+    html::Html,
+    humanize::{join_names, short_name},
+    kind::{Kind, page_url_for_arn},
+    layout::Page,
+    node::{ConsoleError, ExplainedDecision, Member, PermissionHint},
+    replication::region_of,
+    request::link,
+    xml::Xml,
+};
+
+/// Maximum number of key-value pairs in the request context.
+const CONDITIONS_MAX: usize = 64;
+
+#[derive(Template)]
+#[template(path = "simulator.html")]
+struct SimulatorPage<'a> {
+    ctx: &'a PageContext<'a>,
+    heading: String,
+    lead: String,
+    result: Option<Simulation>,
+}
+
+struct Simulation {
+    commands: Vec<Command>,
+    regions: Vec<RegionDecision>,
+    statement: Option<StatementView>,
+    is_allowed: bool,
+    is_quarantined: bool,
+    fixes: Vec<SuggestedFix>,
+    principal_page: String,
+    missing_keys: String,
+    reasoning: String,
+}
+
+/// The decision in one region.
+struct RegionDecision {
+    region: String,
+    /// `None` if the decision is unknown.
+    allows: Option<bool>,
+    label: &'static str,
+    staleness: String,
+    differs: bool,
+}
+
+/// A statement, highlighted within its policy.
+struct StatementView {
+    title: &'static str,
+    policy: String,
+    page: String,
+    /// Empty if the user is not allowed to read the policy.
+    text: Html,
+}
+
+struct SuggestedFix {
+    summary: String,
+    /// The statement to add, if the fix adds one.
+    text: Html,
+}
+
+pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    let blank = |heading: &str, lead| SimulatorPage {
+        ctx,
+        heading: heading.to_owned(),
+        lead,
+        result: None,
+    };
+    let page = if ctx.query("action").contains(':') {
+        simulate(ctx).await.unwrap_or_else(|error| blank("The simulation failed", error.message))
+    } else {
+        blank(
+            "Policy simulator",
+            "Check whether a principal can perform an action, such as s3:GetObject or \
+             s3:ListBucket."
+                .to_owned(),
+        )
+    };
+    Ok(Page::new("Policy simulator", &page))
+}
+
+/// Calls an IAM read on an entity whose ARN is unknown, unless it is certain to be denied. See
+/// [`PageContext::require`].
+async fn get(
+    ctx: &PageContext<'_>,
+    operation: &str,
+    input: &[(&str, &str)],
+) -> Result<Xml, ConsoleError> {
+    let action = format!("iam:{operation}");
+    if ctx.node.permission_hint(&action, None) == PermissionHint::Denied {
+        return Err(ConsoleError::missing_permission(&action));
+    }
+    ctx.iam(operation, input).await
+}
+
+/// Looks up an entity's ARN, which includes its path.
+async fn arn_of(ctx: &PageContext<'_>, kind: Kind, name: &str) -> Result<String, ConsoleError> {
+    let response = get(ctx, &format!("Get{}", kind.title()), &[(kind.parameter(), name)]).await?;
+    Ok(response.child(kind.title()).get("Arn").to_owned())
+}
+
+/// Resolves an ARN, `user/ada`, `role/deploy` or a bare name. An empty field means the signed-in
+/// user.
+async fn principal(ctx: &PageContext<'_>) -> String {
+    let input = ctx.query("principal");
+    let (kinds, name): (&[Kind], _) = match input.split_once('/') {
+        _ if input.is_empty() => return ctx.viewer.principal.arn.to_string(),
+        _ if input.starts_with("arn:") => return input.to_owned(),
+        _ if input == "root" => return ctx.arn(input),
+        Some(("role", name)) => (&[Kind::Role], name),
+        Some((_, name)) => (&[Kind::User], name),
+        None => (&[Kind::User, Kind::Role], input),
+    };
+    for kind in kinds {
+        if let Ok(arn) = arn_of(ctx, *kind, name).await {
+            return arn;
+        }
+    }
+    ctx.arn(&format!("{}/{name}", kinds.first().map_or("", |kind| kind.as_str())))
+}
+
+/// Expands S3 shorthand such as `photos/cat.jpg` to an ARN. For object-level actions, a bare bucket
+/// name becomes a sample object in it, because the bucket's own ARN would produce a meaningless
+/// decision and fix.
+fn resource(ctx: &PageContext<'_>) -> String {
+    match ctx.query("resource") {
+        "" | "*" => "*".to_owned(),
+        name if !name.starts_with("arn:") && ctx.query("action").starts_with("s3:") => {
+            let name = name.trim_start_matches("s3://");
+            let types = catalog::action(ctx.query("action")).map(|a| &*a.resource_types);
+            let has = |kind| types.unwrap_or_default().iter().any(|t| t.name == kind);
+            let needs_object_key = !name.contains('/') && has("object") && !has("bucket");
+            let file = if needs_object_key { "/some-file" } else { "" };
+            format!("arn:{}:s3:::{name}{file}", ctx.viewer.partition)
+        }
+        arn => arn.to_owned(),
+    }
+}
+
+/// Returns the request context as `key=value` pairs.
+fn conditions<'a>(ctx: &PageContext<'a>) -> impl Iterator<Item = &'a str> {
+    let mfa = ctx.request.query.has("mfa").then_some("aws:MultiFactorAuthPresent=true");
+    ctx.query("context").split_whitespace().chain(mfa)
+}
+
+fn context(ctx: &PageContext<'_>) -> Result<Context, ConsoleError> {
+    if conditions(ctx).count() > CONDITIONS_MAX {
+        return Err(ConsoleError::invalid(format!(
+            "Enter at most {CONDITIONS_MAX} condition keys."
+        )));
+    }
+    let mut context = Context::default();
+    for pair in conditions(ctx) {
+        let (key, value) = pair
+            .split_once('=')
+            .ok_or_else(|| ConsoleError::invalid(format!("Enter {pair} in the form key=value.")))?;
+        match catalog::condition_key(key) {
+            Some(known) if !known.value_type.accepts(value) => {
+                return Err(ConsoleError::invalid(format!(
+                    "The value of {key} must be of type {}.",
+                    known.value_type
+                )));
+            }
+            Some(known) if known.multivalued => {
+                let earlier = context.get(key).map(|values| values.as_slice().to_vec());
+                context.insert(key, [earlier.unwrap_or_default(), vec![value.to_owned()]].concat());
+            }
+            _ => context.insert(key, value),
+        }
+    }
+    Ok(context)
+}
+
+async fn simulate<'a>(ctx: &'a PageContext<'a>) -> Result<SimulatorPage<'a>, ConsoleError> {
+    let (principal, action, resource) = (principal(ctx).await, ctx.query("action"), resource(ctx));
+    let request = AuthorizationRequest {
+        principal: &principal,
+        token_caller: None,
+        action,
+        resource: &resource,
+        context: context(ctx)?,
+    };
+    let lagging = ctx.replication.members.iter().filter(|member| member.lag.is_some());
+    let mut positions: Vec<u64> = lagging.map(|member| member.position).collect();
+    positions.sort_unstable();
+    positions.dedup();
+    let explained = ctx.node.explain(request, &positions).await?;
+    let is_allowed = explained.result.decision.is_allowed();
+    let regions: Vec<RegionDecision> = ctx
+        .replication
+        .regions()
+        .filter_map(|region| region_decision(ctx, &explained, region))
+        .collect();
+    let verb = if is_allowed { "is allowed to" } else { "is not allowed to" };
+    let mut heading = format!("{} {verb} perform {action}", short_name(&principal));
+    for (prefix, allows) in [(", except in ", Some(!is_allowed)), (", not confirmed in ", None)] {
+        let names: Vec<_> = regions
+            .iter()
+            .filter(|region| region.allows == allows)
+            .map(|region| &region.region)
+            .collect();
+        if !names.is_empty() {
+            heading.extend([prefix, &join_names(&names)]);
+        }
+    }
+    let aws_command = Command::iam("SimulatePrincipalPolicy")
+        .value("--policy-source-arn ", &principal)
+        .value("--action-names ", action)
+        .value("--resource-arns ", &resource);
+    let explain = Command::new("tidegate explain")
+        .value("", action)
+        .value("", &resource)
+        .value("--principal ", &principal);
+    let explain = conditions(ctx).fold(explain, |command, pair| command.value("--context ", pair));
+    let explanation = &explained.explanation;
+    let result = Simulation {
+        // The AWS command omits the request context, so it would simulate a different request.
+        commands: [explain]
+            .into_iter()
+            .chain(conditions(ctx).next().is_none().then_some(aws_command))
+            .collect(),
+        regions,
+        statement: statement_view(ctx, &explained).await,
+        is_allowed,
+        is_quarantined: explained.result.quarantine.is_some(),
+        fixes: explanation.suggestion.iter().flat_map(|s| &s.changes).map(suggested_fix).collect(),
+        principal_page: page_url_for_arn(&principal, ctx.viewer.account.as_str()),
+        missing_keys: explanation.missing_keys.join(", "),
+        reasoning: explanation.to_string(),
+    };
+    let mut lead = reason(&explained, &resource);
+    if *principal == *ctx.viewer.principal.arn {
+        lead.push_str(
+            " This result applies to your current session and its MFA status. The result for \
+             your access keys may differ.",
+        );
+    }
+    Ok(SimulatorPage { ctx, heading, lead, result: Some(result) })
+}
+
+/// Returns a node's decision based on its last confirmed state, or `None` if it is unknown.
+fn allows(ctx: &PageContext<'_>, explained: &ExplainedDecision, member: &Member) -> Option<bool> {
+    let replication = &ctx.replication;
+    let by_policies = if member.lag.is_some() {
+        explained.allowed_at.get(&member.position).copied()
+    } else {
+        // The other node may be ahead of this one.
+        let is_in_sync = member.position == replication.position
+            && !(replication.is_stale() && member.unreachable_for.is_some());
+        is_in_sync.then(|| explained.explanation.decision.is_allowed())
+    };
+    match &explained.result.quarantine {
+        Some(q) if member.unconfirmed_origins.contains(&q.node) => {
+            by_policies.filter(|allows| !allows)
+        }
+        Some(_) => Some(false),
+        None => by_policies,
+    }
+}
+
+fn region_decision(
+    ctx: &PageContext<'_>,
+    explained: &ExplainedDecision,
+    region: &[Member],
+) -> Option<RegionDecision> {
+    // An unreachable node may still serve clients, so any node that disagrees represents its
+    // region.
+    let local = Some(explained.result.decision.is_allowed());
+    let decisions = region.iter().map(|member| (member, allows(ctx, explained, member)));
+    let (member, allows) = decisions
+        .min_by_key(|(member, allows)| (*allows == local, allows.is_none(), member.position))?;
+    let differs = allows != local;
+    let label = match (allows, differs) {
+        (None, _) => "Unknown",
+        (Some(true), false) => "Allowed",
+        (Some(false), false) => "Denied",
+        (Some(true), true) => "Still allowed",
+        (Some(false), true) => "Still denied",
+    };
+    Some(RegionDecision {
+        region: region_of(region).to_owned(),
+        allows,
+        label,
+        staleness: ctx.replication.member_status(member),
+        differs,
+    })
+}
+
+fn nearest_allow(explained: &ExplainedDecision) -> Option<&NearMiss> {
+    let blocking = explained.explanation.checks.iter().filter(|check| check.outcome.blocks());
+    blocking
+        .flat_map(|check| &check.groups)
+        .flat_map(|part| &part.near_misses)
+        .find(|miss| miss.effect == StatementEffect::Allow)
+}
+
+fn statement_name(statement: &StatementRef) -> String {
+    let name = statement.sid().map_or_else(|| (statement.index + 1).to_string(), str::to_owned);
+    format!("Statement {name} of “{}”", short_name(&statement.policy.source().to_string()))
+}
+
+/// Describes why an element of a statement does not match the request.
+fn describe_mismatch(failed: &ElementComparison) -> String {
+    let expected = join_names(failed.resolved.as_ref().unwrap_or(&failed.expected));
+    match &failed.condition {
+        Some(condition) => format!("only if {condition} {expected}"),
+        None if failed.negated => format!("not for {expected}"),
+        None => format!("only for {expected}"),
+    }
+}
+
+fn reason(explained: &ExplainedDecision, resource: &str) -> String {
+    if let Some(quarantine) = &explained.result.quarantine {
+        return format!("A quarantine denies all requests: “{}”", quarantine.reason);
+    }
+    let decision = &explained.explanation.decision;
+    match (decision.effect, decision.statements.first()) {
+        (Effect::Allow, None) if explained.result.subject.principal.kind == PrincipalKind::Root => {
+            "The root user does not need a policy.".to_owned()
+        }
+        (Effect::Allow, None) => format!("The policies of both accounts allow it on {resource}."),
+        // The operation rejects the request regardless of policies.
+        _ if decision.policy_type.is_none() && !decision.is_allowed() => {
+            explained.explanation.message.clone().unwrap_or_default()
+        }
+        (Effect::Allow, Some(statement)) => {
+            format!("{} allows it on {resource}.", statement_name(statement))
+        }
+        (Effect::ExplicitDeny, Some(statement)) => {
+            format!("{} denies it on {resource}.", statement_name(statement))
+        }
+        _ => {
+            let kind =
+                decision.policy_type.map_or_else(|| "policy".to_owned(), |kind| kind.to_string());
+            let near_miss = nearest_allow(explained).and_then(|miss| {
+                Some(format!(
+                    " {} would allow it, but {}.",
+                    statement_name(&miss.statement),
+                    describe_mismatch(miss.failures.first()?)
+                ))
+            });
+            format!("No {kind} allows it on {resource}.{}", near_miss.unwrap_or_default())
+        }
+    }
+}
+
+async fn statement_view(
+    ctx: &PageContext<'_>,
+    explained: &ExplainedDecision,
+) -> Option<StatementView> {
+    let decision = &explained.explanation.decision;
+    let (title, statement) =
+        match decision.statements.first().filter(|_| decision.effect != Effect::ImplicitDeny) {
+            Some(statement) if explained.result.quarantine.is_some() => {
+                ("Without the quarantine", statement)
+            }
+            Some(statement) => ("Deciding statement", statement),
+            None => ("Closest match", &nearest_allow(explained)?.statement),
+        };
+    let source = statement.policy.source();
+    let page = readable_policy_url(ctx, source).await;
+    let text = page.as_ref().and_then(|_| highlight_statement(statement)).unwrap_or_default();
+    Some(StatementView { title, policy: source.to_string(), page: page.unwrap_or_default(), text })
+}
+
+/// Returns the URL of a policy if the user may read it. Permission to call `Explain` does not
+/// extend to whole policies.
+async fn readable_policy_url(ctx: &PageContext<'_>, source: &PolicySource) -> Option<String> {
+    let (kind, owner, name) = match source {
+        PolicySource::Managed(arn) | PolicySource::Boundary(arn) => {
+            let (arn, arn_param) = (arn.as_str(), ("PolicyArn", arn.as_str()));
+            let policy = ctx.iam_if_permitted("GetPolicy", arn, &[arn_param]).await.ok()?;
+            let version = ("VersionId", policy.child("Policy").get("DefaultVersionId"));
+            return ctx
+                .iam_if_permitted("GetPolicyVersion", arn, &[arn_param, version])
+                .await
+                .ok()
+                .map(|_| Kind::Policy.page_url(arn));
+        }
+        PolicySource::UserInline { user, name } => (Kind::User, user, name),
+        PolicySource::GroupInline { group, name } => (Kind::Group, group, name),
+        PolicySource::RoleInline { role, name } => (Kind::Role, role, name),
+        _ => return None,
+    };
+    let input = [(kind.parameter(), &**owner), ("PolicyName", &**name)];
+    get(ctx, &format!("Get{}Policy", kind.title()), &input).await.ok()?;
+    Some(link("/edit", &[("kind", kind.as_str()), ("name", owner), ("inline", name)]))
+}
+
+/// Renders a policy with one statement highlighted. The policy is parsed again because indenting
+/// changes line numbers.
+fn highlight_statement(statement: &StatementRef) -> Option<Html> {
+    let text = code::indent_if_minified(statement.policy.text());
+    let document = PolicyDocument::parse(&text, PolicyKind::Identity).ok()?;
+    let policy = Arc::new(CompiledPolicy::compile(statement.policy.source().clone(), &document));
+    let ((first, _), (last, _)) = StatementRef { policy, index: statement.index }.position();
+    Some(code::listing(&text, |line| (first..=last).contains(&line)))
+}
+
+fn suggested_fix(change: &Change) -> SuggestedFix {
+    let (mut change, mut text) = (change.clone(), Html::default());
+    if let Change::Policy(change) = &mut change {
+        // The location refers to the stored text, but the page may show a reformatted version.
+        change.location = None;
+        if let Edit::AddStatement(statement) = &change.edit {
+            text = code::listing(&statement.to_json(), |_| false);
+        }
+    }
+    SuggestedFix { summary: change.to_string().replace('`', ""), text }
+}

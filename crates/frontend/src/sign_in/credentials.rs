@@ -1,0 +1,268 @@
+//! The pages on which users change their own password and MFA devices.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use tidegate_api::{passwords, registry::browser};
+use tidegate_authn::{Secret, Seed, qr_code_png};
+use tidegate_aws_protocol::percent_encode;
+use tidegate_console::sign_in::{
+    AddAuthenticatorApp, AddPasskey, ChangePasswordPage, Confirm, Notice,
+};
+use tidegate_model::{
+    AccountState, Command, ResourceKind,
+    mfa::{ChangePassword, DeactivateMfaDevice, MfaDevice},
+    sign_in::{ChangeSignIn, NewDevice, Passkey, RecoveryCodes, SignInChange},
+};
+use tidegate_service::{Caller, Reason, ServiceError};
+
+use super::{
+    audit, passkeys,
+    reply::{
+        HandlerError, HandlerResult, Reply, SignInReason, denied, fail_with, internal, invalid,
+        page, page_allowing, redirect, with_query,
+    },
+    request::hash,
+    session::{self, SignedIn},
+    step::StepContext,
+};
+
+/// A form is shown only while this many milliseconds are left to submit it.
+const FORM_TIME_LEFT_MIN_MS: u64 = 60_000;
+
+/// A recovery code has 128 random bits, so a fast hash protects it (OWASP ASVS 6.5.2).
+pub(super) fn recovery_hash(entity: &str, code: &str) -> Vec<u8> {
+    hash(&[entity, &code.replace('-', "").to_ascii_lowercase()])
+}
+
+/// A user who has signed in recently.
+struct CurrentUser {
+    caller: Caller,
+    /// The user's name; empty for the root user.
+    user: String,
+}
+
+impl CurrentUser {
+    async fn authenticate(req: &StepContext<'_>) -> Result<Self, HandlerError> {
+        let SignedIn { mut caller, session, .. } = session::identify(req).await?;
+        if req.is_post() {
+            req.read_at_voter(caller.account.as_u64()).await?;
+            caller.revalidate(&req.cluster.views.load(), req.cx.now())?;
+        }
+        let user = caller.state.user_name(&session.entity).map(str::to_owned);
+        let user = user.ok_or_else(|| {
+            denied("Your password and MFA devices are managed by your identity provider.")
+        })?;
+        audit::record_parameters(req, &[("userName", &user)]);
+        if !session.is_fresh(req.now() + if req.is_post() { 0 } else { FORM_TIME_LEFT_MIN_MS }) {
+            return Err(HandlerError::SignIn(SignInReason::NotRecent));
+        }
+        Ok(Self { caller, user })
+    }
+
+    fn state(&self) -> &AccountState {
+        &self.caller.state
+    }
+
+    fn command(&self, change: SignInChange) -> Command {
+        Command::ChangeSignIn(ChangeSignIn { user: self.user.clone(), change: Some(change) })
+    }
+
+    /// Authorizes `blank`, a command without its secrets. For a GET, returns the form. For a POST,
+    /// commits the `complete` command and returns `None`, or fails with the form if the input is
+    /// invalid. The argument of `form` is the error message to show.
+    async fn change(
+        &self,
+        req: &StepContext<'_>,
+        blank: Command,
+        complete: impl Future<Output = Result<Command, ServiceError>>,
+        form: impl FnOnce(&str) -> HandlerResult,
+    ) -> Result<Option<Reply>, HandlerError> {
+        if !req.is_post() {
+            req.cx.authorize_command_as(&self.caller, &blank)?;
+            return form("").map(Some);
+        }
+        let committed = async {
+            req.cx.authorize_command_as(&self.caller, &blank)?;
+            req.cx.commit_as(&self.caller, complete.await?).await
+        };
+        let Err(error) = committed.await else { return Ok(None) };
+        if !matches!(error.reason, Reason::ValidationError | Reason::PasswordPolicyViolation) {
+            return Err(error.into());
+        }
+        let form = form(&error.message);
+        fail_with(error, form).map(Some)
+    }
+
+    fn note_serial(&self, req: &StepContext<'_>, serial: &str) {
+        audit::record_parameters(req, &[("userName", &self.user), ("serialNumber", serial)]);
+    }
+}
+
+pub(super) async fn add_passkey(req: &StepContext<'_>) -> HandlerResult {
+    let current = CurrentUser::authenticate(req).await?;
+    let command = |passkey| current.command(SignInChange::AddPasskey(passkey));
+    let complete = async {
+        let passkey = passkeys::register(req, current.state(), &current.user)?;
+        current.note_serial(req, &current.state().passkey_arn(&current.user, &passkey));
+        Ok(command(passkey))
+    };
+    let form = |error_message: &str| {
+        let ceremony = passkeys::creation_options(req, current.state(), &current.user)?;
+        page(&AddPasskey { error: error_message, ceremony })
+    };
+    let form = current.change(req, command(Passkey::default()), complete, form).await?;
+    Ok(form.unwrap_or_else(|| redirect("/")))
+}
+
+pub(super) async fn add_authenticator_app(req: &StepContext<'_>) -> HandlerResult {
+    let current = CurrentUser::authenticate(req).await?;
+    let (state, kind) = (current.state(), ResourceKind::MfaDevice);
+    let owner = if current.user.is_empty() { "root" } else { &current.user };
+    // Common policies allow only the device that is named after the user. Further devices get a
+    // one-character suffix, so that a policy can allow them and still bound their number.
+    let others = ('2'..='9').chain('a'..='z').map(|suffix| format!("{owner}-{suffix}"));
+    let mut names = [owner.to_owned()].into_iter().chain(others);
+    let name = names.find(|name| state.resource(kind, name).is_none()).ok_or_else(|| {
+        denied("You have too many old MFA devices. Ask an administrator to delete some.")
+    })?;
+    let purpose = format!("new seed of {}", current.caller.reference.access_key);
+    let submitted = req
+        .open(&purpose, req.field("seed"))
+        .and_then(|text| Seed::from_base32(&Secret::new(text)));
+    let seed = submitted
+        .map_or_else(|| Seed::new(hash(&[&req.random_secret()]).into_iter().take(20).collect()), Ok)
+        .map_err(internal)?;
+    let command = |sealed_seed, step| {
+        current.command(SignInChange::AddDevice(NewDevice {
+            name: name.clone(),
+            sealed_seed,
+            step,
+        }))
+    };
+    let complete = async {
+        let arn = kind.arn(state, "/", &name);
+        current.note_serial(req, &arn);
+        let step = seed.find_step(
+            &req.field("code").replace(' ', ""),
+            MfaDevice::default().valid_steps(req.now()),
+        );
+        let step = step.ok_or_else(|| {
+            invalid("Incorrect code. Check your device's clock and enter the next code")
+        })?;
+        Ok(command(req.cx.seal_secret(&arn, seed.expose())?, step))
+    };
+    let form = |error_message: &str| {
+        let secret = seed.base32();
+        let label = format!("otpauth://totp/{}@{}", percent_encode(owner), state.id());
+        let url = with_query(&label, &[("secret", secret.expose()), ("issuer", "Tidegate")]);
+        let form = AddAuthenticatorApp {
+            error: error_message,
+            secret: secret.expose(),
+            sealed: &req.seal(&purpose, &secret.expose())?,
+            png: &STANDARD.encode(qr_code_png(&url).map_err(internal)?),
+        };
+        page_allowing(&form, "img-src", "data:")
+    };
+    let form = current.change(req, command(Vec::new(), 0), complete, form).await?;
+    Ok(form.unwrap_or_else(|| redirect("/")))
+}
+
+pub(super) async fn recovery_codes(req: &StepContext<'_>) -> HandlerResult {
+    let current = CurrentUser::authenticate(req).await?;
+    let code = |_| req.cx.random_id().chunks(4).map(hex::encode).collect::<Vec<_>>().join("-");
+    let codes: Vec<String> = (0..10).map(code).collect();
+    let entity = current.state().user_id(&current.user).unwrap_or_default();
+    let hashes = codes.iter().map(|code| recovery_hash(entity, code)).collect();
+    let command = current.command(SignInChange::SetRecoveryCodes(RecoveryCodes { hashes }));
+    let form = |error_message: &str| {
+        page(&Confirm {
+            heading: "Generate new recovery codes?",
+            text: "Each of the ten codes can be used once instead of your MFA device. Your \
+                 existing codes will stop working.",
+            button_label: "Generate codes",
+            error: error_message,
+        })
+    };
+    match current.change(req, command.clone(), async { Ok(command) }, form).await? {
+        Some(form) => Ok(form),
+        None => page(&Notice {
+            heading: "Save your recovery codes",
+            text: "These codes will not be shown again. Each can be used once, after you enter \
+                 your password.",
+            secrets: &codes,
+        }),
+    }
+}
+
+pub(super) async fn remove_mfa_device(req: &StepContext<'_>) -> HandlerResult {
+    let current = CurrentUser::authenticate(req).await?;
+    let (state, serial) = (current.state(), req.field("serial"));
+    let passkey = state
+        .passkeys(&current.user)
+        .iter()
+        .find(|p| state.passkey_arn(&current.user, p) == serial);
+    let device =
+        state.mfa_devices_of(&current.user).find(|(device, _)| state.mfa_serial(device) == serial);
+    let (label, command) = match (passkey, device) {
+        (Some(passkey), _) => {
+            (&passkey.label, current.command(SignInChange::RemovePasskey(passkey.id.clone())))
+        }
+        (_, Some((device, _))) => (
+            &device.name,
+            Command::DeactivateMfaDevice(DeactivateMfaDevice {
+                name: device.name.clone(),
+                user: current.user.clone(),
+            }),
+        ),
+        _ => {
+            let error = ServiceError::new(Reason::NoSuchEntity, "The user has no such MFA device.");
+            return fail_with(error, Ok(redirect("/")));
+        }
+    };
+    current.note_serial(req, serial);
+    let text = if state.factor_count(&current.user) == 1 {
+        "This is your last MFA device. You will be able to sign in with only your password."
+    } else {
+        "You will no longer be able to sign in with this device. Your other sessions will end, \
+         and you will need to generate new recovery codes."
+    };
+    let heading = &format!("Remove “{label}”?");
+    let form = |error_message: &str| {
+        page(&Confirm { heading, text, button_label: "Remove", error: error_message })
+    };
+    let form = current.change(req, command.clone(), async { Ok(command) }, form).await?;
+    Ok(form.unwrap_or_else(|| redirect("/")))
+}
+
+pub(super) async fn change_password(req: &StepContext<'_>) -> HandlerResult {
+    let current = CurrentUser::authenticate(req).await?;
+    let (state, user) = (current.state(), &current.user);
+    let command = |hash| match state.password(user).filter(|_| !user.is_empty()) {
+        Some(old) => Command::ChangePassword(ChangePassword {
+            user: user.clone(),
+            old_hash: old.hash.clone(),
+            hash,
+        }),
+        None => current.command(SignInChange::SetRootPassword(hash)),
+    };
+    if user.is_empty() {
+        req.cx.audit().record_as(&browser::PASSWORD_UPDATED);
+    }
+    let complete = async {
+        match passwords::is_current(req.cx, state, user, req.field("old")).await? {
+            None => Err(invalid("Too many incorrect passwords. Try again in ten minutes")),
+            Some(false) => Err(invalid("The current password is incorrect")),
+            Some(true) if req.field("new") != req.field("again") => {
+                Err(invalid("The new passwords do not match"))
+            }
+            Some(true) => {
+                let remembered = state.password_history_len(user);
+                passwords::hash(req.cx, state, user, req.field("new"), remembered)
+                    .await
+                    .map(command)
+            }
+        }
+    };
+    let form = |error_message: &str| page(&ChangePasswordPage { error: error_message });
+    let form = current.change(req, command(String::new()), complete, form).await?;
+    Ok(form.unwrap_or_else(|| redirect("/signin?why=changed")))
+}

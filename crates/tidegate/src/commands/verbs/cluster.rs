@@ -1,0 +1,163 @@
+//! The `tidegate cluster` commands.
+
+use super::{ArgKind, NO_LIST, Verb, VerbField, f};
+
+const FROM: VerbField = f("link.from_region", "FROM", ArgKind::Required, "Source region");
+const TO: VerbField = f("link.to_region", "TO", ArgKind::Required, "Destination region");
+
+const NODE: VerbField = f("id", "NODE", ArgKind::Required, "Node ID");
+const TOKEN: VerbField = f("token", "TOKEN", ArgKind::Required, "Consistency token of the change");
+
+verbs! {
+    "cluster" "nodes" "List nodes and their addresses"
+        Cluster/DescribeCluster [] ("nodes", &["id", "region", "peer_address", "client_address"]);
+    "cluster" "groups" "List Raft groups and their voters"
+        Cluster/DescribeCluster []
+        ("groups", &["id", "region", "voters", "leaving", "changing", "apply_version"]);
+    "cluster" "register-node" "Register a node before starting it"
+        Cluster/RegisterNode [
+            f("node.id", "NODE", ArgKind::Required, "Node ID; must never have been used"),
+            f("node.region", "REGION", ArgKind::Required, "Node region"),
+            f("node.peer_address", "PEER_ADDRESS", ArgKind::Required,
+                "Address for other nodes (host:port)"),
+            f("node.client_address", "CLIENT_ADDRESS", ArgKind::Required,
+                "Address for clients (host:port)"),
+        ] NO_LIST;
+    "cluster" "create-join-token" "Create a token for `tidegate node --join`"
+        Membership/CreateJoinToken [
+            f("id", "NODE", ArgKind::Required, "Node ID; must never have been used"),
+            f("region", "REGION", ArgKind::Required, "Node region"),
+            f("lifetime", "lifetime", ArgKind::Option,
+                "Token lifetime, such as 30m [default: 15m]"),
+        ] NO_LIST;
+    "cluster" "change-voters"
+        "Change the voters of Raft groups\n\nCheck progress with `tidegate cluster groups`."
+        Cluster/ChangeVoters [
+            f("voters", "VOTERS", ArgKind::Required, "Node IDs in the home region, such as 1,2,6"),
+            f("groups", "groups", ArgKind::Option,
+                "Raft groups to change, such as 0,3 [default: all]"),
+        ] NO_LIST;
+    "cluster" "remove-node" "Permanently remove a node"
+        Cluster/RemoveNode [f("id", "NODE", ArgKind::Required, "Node ID")] NO_LIST;
+    "cluster" "members" "List nodes and their membership state"
+        Membership/DescribeMembership [] ("nodes", &["id", "region", "state", "voter_of"]);
+    "cluster" "migrations" "List account migrations in progress"
+        Membership/DescribeMembership []
+        ("migrations", &["account_id", "from", "to", "arrived", "moved"]);
+    "cluster" "drain" "Move leadership and clients away from a node"
+        Membership/DrainNode [
+            NODE,
+            f("end", "undo", ArgKind::Flag, "Return the node to service"),
+        ] NO_LIST;
+    "cluster" "decommission"
+        "Gracefully remove a node\n\nThe node first transfers its voter roles and local records. \
+         Check progress with `tidegate cluster members`."
+        Membership/RetireNode [
+            NODE,
+            f("replacement", "replacement", ArgKind::Option, "Node that replaces it as a voter"),
+        ] NO_LIST;
+    "cluster" "evict"
+        "Remove an offline node\n\nIf the node returns, it transfers the records that only it \
+         has, then resyncs."
+        Membership/EvictNode [NODE] NO_LIST;
+    "cluster" "transfer-leader" "Transfer Raft leadership to a voter"
+        Membership/TransferLeader [
+            NODE,
+            f("groups", "groups", ArgKind::Option,
+                "Raft groups to transfer, such as 0,3 [default: all that it votes in]"),
+        ] NO_LIST;
+    "cluster" "add-group" "Add a Raft group for accounts in its voters' region"
+        Membership/AddGroup [
+            f("voters", "VOTERS", ArgKind::Required, "Node IDs in one region, such as 4,5,6"),
+        ] NO_LIST;
+    "cluster" "migrate-account"
+        "Migrate an account to another Raft group\n\nCheck progress with `tidegate cluster \
+         migrations`."
+        Membership/MigrateAccount [
+            f("account_id", "ACCOUNT", ArgKind::Required, "12-digit account ID"),
+            f("group", "GROUP", ArgKind::Required, "Destination Raft group ID"),
+        ] NO_LIST;
+    "cluster" "recover"
+        "Recover Raft groups that have permanently lost quorum\n\nRebuilds them from the \
+         surviving nodes' data. Prints the plan and the possible data loss; pass --yes to execute \
+         it."
+        Membership/RecoverCluster [
+            f("voters", "VOTERS", ArgKind::Required,
+                "New voters: reachable nodes in one region, such as 4,5,6"),
+            f("execute", "yes", ArgKind::Flag, "Execute the recovery"),
+            f("plan", "recovery-key", ArgKind::LocalFile,
+                "Private recovery key for signing the plan, if the nodes have a public one"),
+        ] NO_LIST;
+    "cluster" "set-issuing"
+        "Set whether sessions issued by a node are accepted\n\nWithout --allowed, the node's \
+         sessions are rejected."
+        Cluster/SetIssuing [
+            f("id", "NODE", ArgKind::Required, "Node ID"),
+            f("allowed", "allowed", ArgKind::Flag, "Accept the node's sessions"),
+            f("everywhere", "everywhere", ArgKind::Flag,
+                "Accept a non-voter's sessions on all nodes; secure it like a voter"),
+        ] NO_LIST;
+    "cluster" "revoke-node"
+        "Permanently revoke a compromised node\n\nIts sessions and quarantines become invalid, \
+         and other nodes reject its messages."
+        Cluster/SetIssuing [
+            NODE,
+            f("revoke", "yes", ArgKind::RequiredFlag, "Confirm; this cannot be undone"),
+        ] NO_LIST;
+    "cluster" "links" "List injected network faults (development mode)"
+        Cluster/ListLinks []
+        ("links", &["from_region", "to_region", "delay", "delay_max", "sigma", "loss",
+            "duplication", "reordering", "frozen", "partitioned"]);
+    "cluster" "set-link" "Inject one-way network faults between regions (development mode)"
+        Cluster/SetLink [
+            FROM,
+            TO,
+            f("link.delay", "delay", ArgKind::Option, "One-way delay, such as 40ms"),
+            f("link.delay_max", "delay-max", ArgKind::Option,
+                "Use a uniform delay between --delay and this value"),
+            f("link.sigma", "sigma", ArgKind::Option,
+                "Use a log-normal delay around --delay with this sigma"),
+            f("link.loss", "loss", ArgKind::Option, "Fraction of messages to drop, 0 to 1"),
+            f("link.duplication", "duplication", ArgKind::Option,
+                "Fraction of messages to duplicate, 0 to 1"),
+            f("link.reordering", "reordering", ArgKind::Option,
+                "Fraction of messages to reorder, 0 to 1"),
+            f("link.frozen", "frozen", ArgKind::Flag,
+                "Queue all messages until the link is set again"),
+            f("link.partitioned", "partitioned", ArgKind::Flag,
+                "Drop all messages until the link is set again"),
+        ] NO_LIST;
+    "cluster" "partition" "Partition a region from all others (development mode)"
+        Cluster/SetLink [
+            f("link.from_region", "REGION", ArgKind::Required, "Region to partition"),
+        ] NO_LIST;
+    "cluster" "heal" "Heal partitions (development mode)"
+        Cluster/SetLink [
+            f("link.from_region", "REGION", ArgKind::Optional,
+                "Region to reconnect [default: all]"),
+        ] NO_LIST;
+    "cluster" "clear-links" "Remove all injected network faults (development mode)"
+        Cluster/ClearLinks [] NO_LIST;
+    "cluster" "node" "Show the status of one node" Cluster/DescribeNode [] NO_LIST;
+    "cluster" "set-propagation" "Set the propagation delay model (development mode)"
+        Cluster/SetPropagationModel [
+            f("model", "MODEL", ArgKind::Required,
+                "none, instant, fixed:500ms, aws-like, google-like or worst-legal-order"),
+            f("seed", "seed", ArgKind::Option, "Seed for the random delays"),
+        ] NO_LIST;
+    "cluster" "freeze" "Pause propagation on the nodes selected by --at (development mode)"
+        Cluster/FreezePropagation [] NO_LIST;
+    "cluster" "thaw" "Resume propagation (development mode)" Cluster/ThawPropagation [] NO_LIST;
+    "cluster" "hold" "Hold back a change on the nodes selected by --at (development mode)"
+        Cluster/HoldChange [TOKEN] NO_LIST;
+    "cluster" "release" "Release held changes up to a consistency token (development mode)"
+        Cluster/ReleaseChange [TOKEN] NO_LIST;
+    "cluster" "set-clock" "Adjust the cluster's clock (development mode)"
+        Cluster/SetClock [
+            f("advance", "advance", ArgKind::Option, "Advance the clock, such as by 2h"),
+            f("freeze", "freeze", ArgKind::Flag, "Stop the clock"),
+            f("thaw", "thaw", ArgKind::Flag, "Resume the clock from its current time"),
+        ] NO_LIST;
+    "cluster" "held" "List changes that have arrived but are not yet visible"
+        Cluster/ListHeldChanges [] ("changes", &["summaries", "principal", "due", "held"]);
+}

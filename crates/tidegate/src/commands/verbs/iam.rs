@@ -1,0 +1,281 @@
+//! Commands that manage accounts and the resources in them.
+
+use super::{ArgKind, NO_LIST, Verb, VerbField, f};
+
+const USER: VerbField = f("user_name", "USER", ArgKind::Required, "User name");
+const USER_OR_CALLER: VerbField =
+    f("user_name", "USER", ArgKind::Optional, "User name [default: the caller]");
+const ROLE_OPTION: VerbField =
+    f("role_name", "role", ArgKind::Option, "Select a role instead of a user");
+const PROVIDER: VerbField = f("name", "NAME", ArgKind::Required, "Provider name shown at sign-in");
+const GROUP: VerbField = f("group_name", "GROUP", ArgKind::Required, "Group name");
+const ROLE: VerbField = f("role_name", "ROLE", ArgKind::Required, "Role name");
+const ARN: VerbField = f("policy_arn", "POLICY_ARN", ArgKind::Required, "Managed policy ARN");
+const INLINE: VerbField = f("policy_name", "POLICY", ArgKind::Required, "Policy name");
+const DOCUMENT: VerbField =
+    f("policy_document", "FILE", ArgKind::File, "Policy file, or - for stdin");
+const PATH: VerbField =
+    f("path", "path", ArgKind::Option, "IAM path, such as /engineering/ [default: /]");
+const PREFIX: VerbField =
+    f("path_prefix", "path-prefix", ArgKind::Option, "List only entities under this path");
+const BOUNDARY: VerbField = f(
+    "permissions_boundary",
+    "permissions-boundary",
+    ArgKind::Option,
+    "ARN of the permissions boundary policy",
+);
+const BOUNDARY_ARN: VerbField = f(
+    "permissions_boundary",
+    "POLICY_ARN",
+    ArgKind::Required,
+    "ARN of the permissions boundary policy",
+);
+const TAGS: VerbField = f("tags", "tag", ArgKind::Tags, "Tag (repeatable)");
+const ETAG: VerbField =
+    f("etag", "etag", ArgKind::Option, "Fail unless the entity still has this etag");
+const DESCRIPTION: VerbField = f("description", "description", ArgKind::Option, "Description");
+const VERSION: VerbField = f("version_id", "VERSION", ArgKind::Required, "Version ID, such as v1");
+const KEY: VerbField = f("access_key_id", "KEY_ID", ArgKind::Required, "Access key ID");
+const USER_OPTION: VerbField =
+    f("user_name", "user", ArgKind::Option, "User that owns the key [default: the caller]");
+const SERIAL: VerbField =
+    f("serial_number", "SERIAL", ArgKind::Required, "Serial number of the token");
+
+const USERS: (&str, &[&str]) = ("users", &["user_name", "user_id", "arn", "create_date"]);
+const GROUPS: (&str, &[&str]) = ("groups", &["group_name", "group_id", "arn", "create_date"]);
+const ROLES: (&str, &[&str]) = ("roles", &["role_name", "role_id", "arn", "create_date"]);
+const POLICIES: (&str, &[&str]) =
+    ("policies", &["policy_name", "arn", "default_version_id", "attachment_count"]);
+const ATTACHED: (&str, &[&str]) = ("attached_policies", &["policy_name", "policy_arn"]);
+const NAMES: (&str, &[&str]) = ("policy_names", &["policy_name"]);
+const VERSIONS: (&str, &[&str]) =
+    ("versions", &["version_id", "is_default_version", "create_date"]);
+
+verbs! {
+    "account" "create" "Create an account (operators only)"
+        Account/CreateAccount [
+            f("name", "NAME", ArgKind::Required, "Account name"),
+            f("email", "EMAIL", ArgKind::Required, "Email address of the root user"),
+            f("account_id", "account-id", ArgKind::Option, "12-digit account ID [default: random]"),
+            f("partition", "partition", ArgKind::Option,
+                "aws, aws-cn or aws-us-gov [default: aws]"),
+        ] NO_LIST;
+    "account" "delete" "Delete an account and everything in it (operators only)"
+        Account/DeleteAccount [
+            f("account_id", "ACCOUNT", ArgKind::Required, "12-digit account ID"),
+        ] NO_LIST;
+    "account" "get" "Show an account"
+        Account/GetAccount [
+            f("account_id", "ACCOUNT", ArgKind::Required, "12-digit account ID"),
+        ] NO_LIST;
+    "account" "list" "List accounts (operators only)"
+        Account/ListAccounts []
+        ("accounts", &["id", "name", "email", "state", "partition", "group"]);
+    "account" "quotas" "List an account's adjustable quotas"
+        Account/ListQuotas [f("account_id", "ACCOUNT", ArgKind::Required, "12-digit account ID")]
+        ("quotas", &["name", "value", "default_value", "max_value"]);
+    "account" "set-quota" "Raise or reset an account quota (operators only)"
+        Account/SetQuota [
+            f("account_id", "ACCOUNT", ArgKind::Required, "12-digit account ID"),
+            f("name", "QUOTA", ArgKind::Required, "Quota name, such as RolesPerAccount"),
+            f("value", "VALUE", ArgKind::Required, "New value"),
+        ] NO_LIST;
+
+    "user" "create" "Create a user" Iam/CreateUser [USER, PATH, BOUNDARY, TAGS] NO_LIST;
+    "user" "get" "Show a user" Iam/GetUser [USER_OR_CALLER] NO_LIST;
+    "user" "update" "Change a user's name or path"
+        Iam/UpdateUser [
+            USER,
+            f("new_user_name", "new-name", ArgKind::Option, "New name"),
+            f("new_path", "new-path", ArgKind::Option, "New path"),
+            ETAG,
+        ] NO_LIST;
+    "user" "delete" "Delete a user that has no keys, policies or groups"
+        Iam/DeleteUser [USER, ETAG] NO_LIST;
+    "user" "list" "List users" Iam/ListUsers [PREFIX] USERS;
+    "user" "groups" "List a user's groups" Iam/ListGroupsForUser [USER] GROUPS;
+    "user" "attach" "Attach a managed policy" Iam/AttachUserPolicy [USER, ARN] NO_LIST;
+    "user" "detach" "Detach a managed policy" Iam/DetachUserPolicy [USER, ARN] NO_LIST;
+    "user" "attached" "List attached policies" Iam/ListAttachedUserPolicies [USER] ATTACHED;
+    "user" "put-policy" "Create or replace an inline policy"
+        Iam/PutUserPolicy [USER, INLINE, DOCUMENT] NO_LIST;
+    "user" "get-policy" "Show an inline policy" Iam/GetUserPolicy [USER, INLINE] NO_LIST;
+    "user" "delete-policy" "Delete an inline policy" Iam/DeleteUserPolicy [USER, INLINE] NO_LIST;
+    "user" "policies" "List inline policies" Iam/ListUserPolicies [USER] NAMES;
+    "user" "set-boundary" "Set the permissions boundary"
+        Iam/PutUserPermissionsBoundary [USER, BOUNDARY_ARN] NO_LIST;
+    "user" "clear-boundary" "Remove the permissions boundary"
+        Iam/DeleteUserPermissionsBoundary [USER] NO_LIST;
+
+    "group" "create" "Create a group" Iam/CreateGroup [GROUP, PATH] NO_LIST;
+    "group" "get" "Show a group" Iam/GetGroup [GROUP] NO_LIST;
+    "group" "delete" "Delete an empty group" Iam/DeleteGroup [GROUP, ETAG] NO_LIST;
+    "group" "list" "List groups" Iam/ListGroups [PREFIX] GROUPS;
+    "group" "add-user" "Add a user to a group" Iam/AddUserToGroup [GROUP, USER] NO_LIST;
+    "group" "remove-user" "Remove a user from a group"
+        Iam/RemoveUserFromGroup [GROUP, USER] NO_LIST;
+    "group" "attach" "Attach a managed policy" Iam/AttachGroupPolicy [GROUP, ARN] NO_LIST;
+    "group" "detach" "Detach a managed policy" Iam/DetachGroupPolicy [GROUP, ARN] NO_LIST;
+    "group" "attached" "List attached policies" Iam/ListAttachedGroupPolicies [GROUP] ATTACHED;
+    "group" "put-policy" "Create or replace an inline policy"
+        Iam/PutGroupPolicy [GROUP, INLINE, DOCUMENT] NO_LIST;
+    "group" "get-policy" "Show an inline policy" Iam/GetGroupPolicy [GROUP, INLINE] NO_LIST;
+    "group" "delete-policy" "Delete an inline policy" Iam/DeleteGroupPolicy [GROUP, INLINE] NO_LIST;
+    "group" "policies" "List inline policies" Iam/ListGroupPolicies [GROUP] NAMES;
+
+    "role" "create" "Create a role"
+        Iam/CreateRole [
+            ROLE,
+            f("assume_role_policy_document", "trust", ArgKind::FileOption, "Trust policy file"),
+            PATH,
+            DESCRIPTION,
+            f("max_session_duration", "max-session-duration", ArgKind::Option,
+                "Maximum session duration in seconds"),
+            BOUNDARY,
+            TAGS,
+        ] NO_LIST;
+    "role" "get" "Show a role" Iam/GetRole [ROLE] NO_LIST;
+    "role" "set-trust" "Replace the trust policy"
+        Iam/UpdateAssumeRolePolicy [ROLE, DOCUMENT, ETAG] NO_LIST;
+    "role" "delete" "Delete a role that has no policies or instance profiles"
+        Iam/DeleteRole [ROLE, ETAG] NO_LIST;
+    "role" "list" "List roles" Iam/ListRoles [PREFIX] ROLES;
+    "role" "attach" "Attach a managed policy" Iam/AttachRolePolicy [ROLE, ARN] NO_LIST;
+    "role" "detach" "Detach a managed policy" Iam/DetachRolePolicy [ROLE, ARN] NO_LIST;
+    "role" "attached" "List attached policies" Iam/ListAttachedRolePolicies [ROLE] ATTACHED;
+    "role" "put-policy" "Create or replace an inline policy"
+        Iam/PutRolePolicy [ROLE, INLINE, DOCUMENT] NO_LIST;
+    "role" "get-policy" "Show an inline policy" Iam/GetRolePolicy [ROLE, INLINE] NO_LIST;
+    "role" "delete-policy" "Delete an inline policy" Iam/DeleteRolePolicy [ROLE, INLINE] NO_LIST;
+    "role" "policies" "List inline policies" Iam/ListRolePolicies [ROLE] NAMES;
+    "role" "set-boundary" "Set the permissions boundary"
+        Iam/PutRolePermissionsBoundary [ROLE, BOUNDARY_ARN] NO_LIST;
+    "role" "clear-boundary" "Remove the permissions boundary"
+        Iam/DeleteRolePermissionsBoundary [ROLE] NO_LIST;
+    "role" "assume" "Get temporary credentials for a role"
+        Sts/AssumeRole [
+            f("role_arn", "ROLE_ARN", ArgKind::Required, "Role ARN"),
+            f("role_session_name", "SESSION", ArgKind::Required, "Session name"),
+            f("duration_seconds", "duration-seconds", ArgKind::Option,
+                "Session duration in seconds"),
+        ] NO_LIST;
+
+    "policy" "create" "Create a managed policy"
+        Iam/CreatePolicy [INLINE, DOCUMENT, PATH, DESCRIPTION] NO_LIST;
+    "policy" "get" "Show a managed policy" Iam/GetPolicy [ARN] NO_LIST;
+    "policy" "delete" "Delete an unattached managed policy" Iam/DeletePolicy [ARN, ETAG] NO_LIST;
+    "policy" "list" "List managed policies"
+        Iam/ListPolicies [f("scope", "scope", ArgKind::Option, "All, AWS or Local")] POLICIES;
+    "policy" "add-version" "Create a policy version (up to five per policy)"
+        Iam/CreatePolicyVersion [
+            ARN,
+            DOCUMENT,
+            f("set_as_default", "set-as-default", ArgKind::Flag, "Make it the default version"),
+        ] NO_LIST;
+    "policy" "get-version" "Show a policy version" Iam/GetPolicyVersion [ARN, VERSION] NO_LIST;
+    "policy" "versions" "List a policy's versions" Iam/ListPolicyVersions [ARN] VERSIONS;
+    "policy" "set-default" "Set the default version"
+        Iam/SetDefaultPolicyVersion [ARN, VERSION] NO_LIST;
+    "policy" "delete-version" "Delete a non-default version"
+        Iam/DeletePolicyVersion [ARN, VERSION] NO_LIST;
+    "policy" "entities" "List the entities that a policy is attached to"
+        Iam/ListEntitiesForPolicy [ARN] ("entities", &["entity"]);
+
+    "key" "create" "Create an access key; the secret is shown only once"
+        Iam/CreateAccessKey [USER_OR_CALLER] NO_LIST;
+    "key" "set" "Activate or deactivate an access key"
+        Iam/UpdateAccessKey [
+            KEY,
+            f("status", "STATUS", ArgKind::Required, "Active or Inactive"),
+            USER_OPTION,
+        ] NO_LIST;
+    "key" "delete" "Delete an access key" Iam/DeleteAccessKey [KEY, USER_OPTION] NO_LIST;
+    "key" "list" "List access keys"
+        Iam/ListAccessKeys [USER_OR_CALLER]
+        ("access_keys", &["access_key_id", "user_name", "status", "create_date", "last_used"]);
+
+    "sign-in" "show" "Show a user's MFA devices and lockout status"
+        SignIn/GetSignInProfile [USER_OR_CALLER] NO_LIST;
+    "sign-in" "sessions" "List browser and CLI sessions"
+        SignIn/ListSessions [USER_OR_CALLER, ROLE_OPTION]
+        ("sessions", &["session_id", "client", "subject", "device", "address", "signed_in",
+            "expires"]);
+    "sign-in" "revoke" "Revoke sessions and all credentials derived from them"
+        SignIn/RevokeSessions [
+            USER_OR_CALLER,
+            ROLE_OPTION,
+            f("session_id", "session", ArgKind::Option, "Session ID [default: all sessions]"),
+        ] NO_LIST;
+    "sign-in" "unlock" "Clear a user's failed sign-in attempts"
+        SignIn/UnlockUser [USER_OR_CALLER] NO_LIST;
+    "sign-in" "root-password" "Set the root user's password (root user only)"
+        SignIn/SetRootPassword [
+            f("password", "FILE", ArgKind::File, "File containing the password, or - for stdin"),
+        ] NO_LIST;
+    "sign-in" "cancel-recovery" "Cancel a pending recover-root request (root user only)"
+        SignIn/CancelRootRecovery [] NO_LIST;
+    "sign-in" "settings" "Show the account's sign-in rules and identity providers"
+        SignIn/GetSignInSettings [] NO_LIST;
+    "sign-in" "set-rules" "Set the account's sign-in rules"
+        SignIn/SetSignInRules [f("rules", "RULES", ArgKind::Required, "Rule set: modern or pci")]
+        NO_LIST;
+    "sign-in" "put-provider" "Enable sign-in with an OIDC or SAML provider"
+        SignIn/PutSignInProvider [
+            PROVIDER,
+            f("provider_arn", "PROVIDER_ARN", ArgKind::Required,
+                "ARN of the IAM identity provider"),
+            f("client_id", "client-id", ArgKind::Option, "OIDC: the console's client ID"),
+            f("client_secret", "client-secret", ArgKind::OptionalFileOption,
+                "OIDC: file containing the client secret"),
+            f("allow_unsolicited", "allow-unsolicited", ArgKind::Flag,
+                "SAML: allow IdP-initiated sign-in after the user confirms"),
+        ] NO_LIST;
+    "sign-in" "delete-provider" "Disable sign-in with a provider and revoke its sessions"
+        SignIn/DeleteSignInProvider [PROVIDER] NO_LIST;
+
+    "hardware-token" "import" "Import a hardware token so that a user can enable it"
+        Iam/ImportHardwareToken [
+            SERIAL,
+            f("base32_seed", "FILE", ArgKind::File,
+                "File containing the Base32 seed, or - for stdin"),
+        ] NO_LIST;
+    "hardware-token" "delete" "Delete an unassigned hardware token"
+        Iam/DeleteHardwareToken [SERIAL] NO_LIST;
+
+    "instance" "register" "Register an instance; the secret is shown only once"
+        Instance/RegisterInstance [
+            f("instance_profile_name", "profile-name", ArgKind::Option,
+                "Instance profile that provides the role"),
+            f("role_name", "role-name", ArgKind::Option,
+                "Role to use instead of an instance profile"),
+            f("region", "region", ArgKind::Option, "Instance region [default: the node's region]"),
+        ] NO_LIST;
+    "instance" "list" "List instances"
+        Instance/ListInstances []
+        ("instances", &["instance_id", "region", "instance_profile_name", "role_name",
+            "create_date"]);
+    "instance" "deregister" "Deregister an instance and invalidate its secret"
+        Instance/DeregisterInstance [
+            f("instance_id", "INSTANCE", ArgKind::Required, "Instance ID (i-…)"),
+        ] NO_LIST;
+
+    "sink" "create" "Deliver new audit events to an S3 bucket or a webhook"
+        Audit/CreateSink [
+            f("sink_name", "NAME", ArgKind::Required, "Sink name"),
+            f("kind", "KIND", ArgKind::Required, "s3 or webhook"),
+            f("address", "URL", ArgKind::Required, "Webhook URL, or https://HOST/BUCKET/PREFIX"),
+            f("region", "region", ArgKind::Option, "Bucket region [default: us-east-1]"),
+            f("access_key_id", "access-key-id", ArgKind::Option,
+                "Access key ID for writing to the bucket"),
+            f("secret", "secret-file", ArgKind::OptionalFileOption,
+                "File containing the secret key or the webhook's bearer token"),
+            f("alarms_only", "alarms-only", ArgKind::Flag, "Send only alarms to the webhook"),
+        ] NO_LIST;
+    "sink" "list" "List the account's sinks and their delivery status"
+        Audit/ListSinks [
+            f("account_id", "account", ArgKind::Option, "Account to query (operators only)"),
+        ] ("sinks", &["sink_name", "kind", "owner", "destination", "node", "last_delivery",
+            "error"]);
+    "sink" "delete" "Delete a sink"
+        Audit/DeleteSink [f("sink_name", "NAME", ArgKind::Required, "Sink name")] NO_LIST;
+}
