@@ -4,6 +4,7 @@ mod cycles;
 mod docs;
 mod imports;
 mod public_docs;
+mod wording;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -71,13 +72,13 @@ fn file_headers_and_length(sources: &[Source]) -> Vec<String> {
         let path = source.path.display();
         if !source.text.starts_with("//!") && !source.text.starts_with("#![") {
             violations.push(format!(
-                "{path}: the first line must be a `//!` sentence on what the file is for"
+                "{path}: the first line must be a `//!` comment that describes the file"
             ));
         }
         let lines = source.text.lines().count();
         if lines > LINES_MAX {
             violations.push(format!(
-                "{path}: {lines} lines are more than {LINES_MAX}: split it by purpose"
+                "{path}: {lines} lines exceeds the limit of {LINES_MAX}; split the file"
             ));
         }
     }
@@ -92,7 +93,7 @@ fn leftover_markers(sources: &[Source]) -> Vec<String> {
         for (number, line) in source.text.lines().enumerate() {
             if let Some(word) = markers.iter().find(|w| line.contains(**w)) {
                 violations.push(format!(
-                    "{}:{}: `{word}` is left over",
+                    "{}:{}: leftover `{word}`",
                     source.path.display(),
                     number + 1
                 ));
@@ -153,7 +154,7 @@ fn dead_files(sources: &[Source]) -> Vec<String> {
             .filter_map(|p| texts.get(p.as_path()))
             .any(|t| t.lines().any(|line| declared_module(line) == Some(name)));
         if !known {
-            violations.push(format!("{}: no module names it", path.display()));
+            violations.push(format!("{}: not declared as a module", path.display()));
         }
     }
     violations
@@ -199,7 +200,7 @@ fn dependencies(root: &Path) -> Option<BTreeMap<String, BTreeSet<String>>> {
 /// dependencies.
 fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
     let Some(actual) = dependencies(root) else {
-        return vec!["`cargo metadata` gave no answer".to_owned()];
+        return vec!["`cargo metadata` failed".to_owned()];
     };
     let rows = parse_crate_table(architecture);
     let known: BTreeSet<String> = rows.iter().map(|(name, ..)| name.clone()).collect();
@@ -213,7 +214,7 @@ fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
     let mut above = BTreeSet::new();
     for (name, kind, imports) in rows {
         let Some(depends) = actual.get(&name) else {
-            violations.push(format!("docs/reference/crates.md: there is no crate `{name}`"));
+            violations.push(format!("docs/reference/crates.md: crate `{name}` does not exist"));
             continue;
         };
         let internal: BTreeSet<String> =
@@ -225,7 +226,7 @@ fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
         };
         for import in internal.difference(&allowed) {
             violations.push(format!(
-                "crates/{name}: it imports `{import}`, which docs/reference/crates.md does not allow"
+                "crates/{name}: imports `{import}`, which docs/reference/crates.md does not allow"
             ));
         }
         for import in allowed.difference(&internal).filter(|_| imports != "all above") {
@@ -233,7 +234,7 @@ fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
                 .push(format!("docs/reference/crates.md: `{name}` does not import `{import}`"));
         }
         for impure in IMPURE.iter().filter(|impure| kind == "pure" && depends.contains(**impure)) {
-            violations.push(format!("crates/{name}: it is pure and can't depend on `{impure}`"));
+            violations.push(format!("crates/{name}: a pure crate cannot depend on `{impure}`"));
         }
         above.insert(name);
     }
@@ -246,7 +247,7 @@ fn undocumented_metrics_and_settings(sources: &[Source]) -> Vec<String> {
         sources.iter().find(|s| s.path == Path::new(path)).map_or("", |s| s.text.as_str())
     };
     let operations = text("docs/guides/operations.md");
-    let metrics = text("crates/net/src/telemetry/metrics.rs").split("r.register(").skip(1);
+    let metrics = text("crates/net/src/telemetry/metrics.rs").split("registry.register(").skip(1);
     let metrics =
         metrics.filter_map(|m| m.split('"').nth(1)).map(|m| ("metric", format!("tidegate_{m}")));
     let field = |line: &str| {
@@ -262,7 +263,7 @@ fn undocumented_metrics_and_settings(sources: &[Source]) -> Vec<String> {
         metrics.chain(settings).filter(|(_, name)| !operations.contains(&format!("`{name}`")));
     missing
         .map(|(kind, name)| {
-            format!("docs/guides/operations.md: the {kind} `{name}` is not explained")
+            format!("docs/guides/operations.md: the {kind} `{name}` is not documented")
         })
         .collect()
 }
@@ -327,7 +328,13 @@ fn undocumented_peer_rpcs(sources: &[Source]) -> Vec<String> {
         |line: &str| line.trim().strip_prefix("rpc ")?.split('(').next().map(str::to_owned);
     let methods = text("proto/tidegate/peer/v1/peer.proto").lines().filter_map(method);
     let missing = methods.filter(|m| !text(TABLE).contains(&format!("\n| `{m}` | ")));
-    missing.map(|m| format!("{TABLE}: who may send `{m}`, and what proves it?")).collect()
+    missing
+        .map(|m| {
+            format!(
+                "{TABLE}: add a row for `{m}` with its allowed senders and how they are verified"
+            )
+        })
+        .collect()
 }
 
 /// Requires every handwritten workspace crate to inherit the workspace lints.
@@ -339,7 +346,7 @@ fn lints(sources: &[Source]) -> Vec<String> {
             && !["fuzz", "peers", "crates/proto"].iter().any(|p| s.path.starts_with(p))
     });
     unlinted
-        .map(|s| format!("{}: it does not take the workspace's lints", s.path.display()))
+        .map(|s| format!("{}: does not inherit the workspace lints", s.path.display()))
         .collect()
 }
 
@@ -368,7 +375,7 @@ fn disabled_tests(sources: &[Source]) -> Vec<String> {
             let path = section.lines().find_map(|l| l.strip_prefix("path = \"")?.strip_suffix('"'));
             let scope = match path.map(Path::new) {
                 _ if section.starts_with("lib]") => Path::new("src"),
-                // A binary owns its folder, unless it shares `src` with the library.
+                // A binary owns its directory, unless it shares `src` with the library.
                 Some(path) => path.parent().filter(|dir| !dir.ends_with("src")).unwrap_or(path),
                 None => continue,
             };
@@ -399,6 +406,8 @@ fn violations(root: &Path) -> io::Result<Vec<String>> {
     all.extend(docs::links(root, &sources));
     all.extend(docs::summary(&sources));
     all.extend(public_docs::undocumented_items(&sources));
+    all.extend(wording::retired_words(&sources));
+    all.extend(wording::long_lines(&sources));
     all.extend(excerpts(&sources));
     all.extend(crate_graph(root, &architecture));
     all.extend(cycles::check(&sources, cycles::EXCEPTIONS));
@@ -421,7 +430,7 @@ pub(crate) fn report(root: &Path) -> bool {
             all.is_empty()
         }
         Err(error) => {
-            println!("the tree can't be read: {error}");
+            println!("failed to read the repository: {error}");
             false
         }
     }
