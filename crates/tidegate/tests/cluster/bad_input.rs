@@ -247,7 +247,7 @@ async fn authorization_requests(checker: &mut Checker) {
             bad("ada"),
         )
         .await;
-    let foreign = (Code::PermissionDenied, "ACCESS_DENIED", false, "another account");
+    let foreign = (Code::PermissionDenied, "ACCESS_DENIED", false, "not in the caller's account");
     let arn = "arn:aws:iam::999999999999:user/ada";
     checker
         .check_signed(
