@@ -173,7 +173,7 @@ impl Session {
                     return Ok(());
                 }
                 Err(error) => {
-                    tracing::info!(node, id, error = describe_error(&error), "retrying write")
+                    tracing::info!(node, id, error = describe_error(&error), "retrying write");
                 }
             }
             tokio::time::sleep(RETRY_DELAY).await;
@@ -234,7 +234,7 @@ impl Session {
                 );
             }
             Err(error) => {
-                tracing::info!(node, register, error = describe_error(&error), "read failed")
+                tracing::info!(node, register, error = describe_error(&error), "read failed");
             }
         }
         Ok(())
@@ -253,7 +253,7 @@ impl Session {
             Ok(end) if end.covered => self.record(start, OpKind::Propagated { id }),
             Ok(end) => tracing::info!(node, id, missing = ?end.missing, "not fully propagated yet"),
             Err(error) => {
-                tracing::info!(node, id, error = describe_error(&error), "propagation wait failed")
+                tracing::info!(node, id, error = describe_error(&error), "propagation wait failed");
             }
         }
         Ok(())

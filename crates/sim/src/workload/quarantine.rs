@@ -107,7 +107,7 @@ impl Session {
         match result.await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::info!(node, error = describe_error(&error), "quarantine request failed")
+                tracing::info!(node, error = describe_error(&error), "quarantine request failed");
             }
             Err(_elapsed) => tracing::info!(node, "quarantine request timed out"),
         }
@@ -153,7 +153,7 @@ impl Session {
                     return Ok(());
                 }
                 Err(error) => {
-                    tracing::info!(node, id, error = describe_error(&error), "retrying lift")
+                    tracing::info!(node, id, error = describe_error(&error), "retrying lift");
                 }
             }
             tokio::time::sleep(RETRY_DELAY).await;

@@ -242,7 +242,7 @@ impl SimCluster {
                 self.roster.lock().enqueue(TopologyChange::Leave { node: *a });
             }
             (Fault::Migrate, [_, ..]) => {
-                self.roster.lock().enqueue(TopologyChange::Migrate { home: None })
+                self.roster.lock().enqueue(TopologyChange::Migrate { home: None });
             }
             (Fault::MigrateRegion(_), [a]) => {
                 let mut roster = self.roster.lock();

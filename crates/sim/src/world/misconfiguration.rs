@@ -49,7 +49,7 @@ impl Misconfiguration {
         match Box::pin(Node::start(config, Arc::new(platform))).await {
             Ok(_) => alerts.lock().push((node, HostAlert::BadStart)),
             Err(error) => {
-                tracing::info!(node, %error, "misconfigured node failed to start, as expected")
+                tracing::info!(node, %error, "misconfigured node failed to start, as expected");
             }
         }
     }
@@ -151,7 +151,7 @@ impl SimCluster {
                 self.machines_for(victims).iter().for_each(|m| m.disk.set_read_only(true));
             }
             (Fault::WrongKey(_), [a]) => {
-                self.restart_with(sim, *a, Some(Misconfiguration::WrongKey))
+                self.restart_with(sim, *a, Some(Misconfiguration::WrongKey));
             }
             (Fault::Swap(..), [a, b]) => {
                 for (node, other) in [(*a, *b), (*b, *a)] {

@@ -163,7 +163,7 @@ impl CheckReport {
         )?;
         match self.log.converged {
             Some(after) => {
-                writeln!(out, "all nodes converged {} ms after the last fault", after.as_millis())?
+                writeln!(out, "all nodes converged {} ms after the last fault", after.as_millis())?;
             }
             None => writeln!(out, "the nodes did not converge in time")?,
         }

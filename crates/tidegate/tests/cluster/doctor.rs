@@ -145,7 +145,7 @@ async fn corrupt_account_is_fenced_locally_and_repaired() {
     .await;
     assert_eq!(
         (level.as_str(), subject.as_str()),
-        ("fail", format!("{account:012} at n3").as_str())
+        ("fail", format!("{account:012} on n3").as_str())
     );
     assert!(message.contains("it cannot resync because it is a voter"), "{message}");
     cluster.kill_nine(3);

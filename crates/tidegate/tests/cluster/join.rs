@@ -36,7 +36,7 @@ async fn node_joins_with_single_use_token() {
     }
 
     let existing = create_token(&cluster, "3", &[]);
-    assert!(String::from_utf8_lossy(&existing.stderr).contains("n3 can't join"), "{existing:?}");
+    assert!(String::from_utf8_lossy(&existing.stderr).contains("n3 cannot join"), "{existing:?}");
     let short = create_token(&cluster, "6", &["--lifetime", "10s"]);
     assert!(String::from_utf8_lossy(&short.stderr).contains("between 900"), "{short:?}");
     let created = create_token(&cluster, "6", &["--lifetime", "20m"]);
