@@ -10,7 +10,7 @@
 //! | Compile | [`CompiledPolicy::compile`] | Indexes action and resource prefixes |
 //! | Compose | [`ComposedPolicies::new`] | Builds one reusable index over a principal's policies |
 //! | Evaluate | [`authorize`], [`ComposedPolicies::authorize`], [`ComposedPolicies::effect`] | Visits only candidate statements; does not allocate |
-//! | Explain | [`explain`] | Visits every statement that matches the action |
+//! | Explain | [`explain()`] | Visits every statement that matches the action |
 //! | Simulate | [`simulate::custom`], [`simulate::principal`] | One evaluation and statement scan per action and resource |
 //!
 //! Linting, reachability analysis and policy test files are in `tidegate-policy-analysis`.

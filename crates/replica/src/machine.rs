@@ -281,7 +281,7 @@ impl Replica {
     }
 
     /// Sets a check that runs on each record before it is merged. A rejected record is [set
-    /// aside](MergeBatch::aside), counted and raises an alarm.
+    /// aside](MergeBatch::rejected), counted and raises an alarm.
     ///
     /// The result must depend only on the record, so that all nodes of one build agree.
     pub fn set_validator(

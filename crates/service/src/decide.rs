@@ -290,8 +290,8 @@ impl AuthorizationResponse {
 }
 
 /// Returns the condition keys that every request has but a client can omit: the current time, to
-/// the second, and `aws:ViaAWSService` set to false. Use [`Context::over`] to layer a request's own
-/// context on top.
+/// the second, and `aws:ViaAWSService` set to false. Use [`Context::with_fallback`] to layer a
+/// request's own context on top.
 pub fn default_context_keys(now: UnixMillis) -> Context {
     let seconds = now.0 / 1000;
     Context::default()

@@ -106,7 +106,7 @@ impl GroupState {
         Ok(())
     }
 
-    /// Restores a row that was previously returned in [`super::Applied::local`].
+    /// Restores a row that was previously returned in [`super::ApplyOutput::local`].
     pub fn apply_local_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
         self.requests.apply_row(key, value)
     }
