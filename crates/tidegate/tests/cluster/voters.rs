@@ -69,9 +69,9 @@ async fn voters_change_under_load_and_lose_nothing() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
     let rejected: Result<ChangeVotersResponse, _> = call(&home, CHANGE, change(&[1, 2, 4])).await;
-    assert!(rejected.unwrap_err().message().contains("in the same region"));
+    assert!(rejected.unwrap_err().message().contains("home region"));
     let rejected: Result<ChangeVotersResponse, _> = call(&home, CHANGE, change(&[1, 2])).await;
-    assert!(rejected.unwrap_err().message().contains("three"));
+    assert!(rejected.unwrap_err().message().contains("1, 3, 5 or 7"));
 
     let joined = cluster.join(6, "eu-central-1").await;
     let stop = Arc::new(AtomicBool::new(false));
