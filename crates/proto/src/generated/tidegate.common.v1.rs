@@ -135,6 +135,8 @@ pub enum ErrorReason {
     EntityTemporarilyUnmodifiable = 41,
     /// The password does not meet the account's password policy.
     PasswordPolicyViolation = 42,
+    /// No filter is equivalent to the principal's policies. The message identifies the statement.
+    UnsupportedPolicy = 43,
     /// The token refers to a write that was lost when its Raft group was recovered. Read again without
     /// it. Metadata: `group`, `position`, and `base` (the last position of the old generation).
     PositionDropped = 90,
@@ -187,6 +189,7 @@ impl ErrorReason {
                 "ERROR_REASON_ENTITY_TEMPORARILY_UNMODIFIABLE"
             }
             Self::PasswordPolicyViolation => "ERROR_REASON_PASSWORD_POLICY_VIOLATION",
+            Self::UnsupportedPolicy => "ERROR_REASON_UNSUPPORTED_POLICY",
             Self::PositionDropped => "ERROR_REASON_POSITION_DROPPED",
             Self::AccountFenced => "ERROR_REASON_ACCOUNT_FENCED",
         }
@@ -238,6 +241,7 @@ impl ErrorReason {
             "ERROR_REASON_PASSWORD_POLICY_VIOLATION" => {
                 Some(Self::PasswordPolicyViolation)
             }
+            "ERROR_REASON_UNSUPPORTED_POLICY" => Some(Self::UnsupportedPolicy),
             "ERROR_REASON_POSITION_DROPPED" => Some(Self::PositionDropped),
             "ERROR_REASON_ACCOUNT_FENCED" => Some(Self::AccountFenced),
             _ => None,

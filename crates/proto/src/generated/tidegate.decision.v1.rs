@@ -12,7 +12,7 @@ pub struct ContextEntry {
 /// The principal, action, resource and context to authorize.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuthorizationRequest {
-    /// ARN of the principal. Defaults to the caller.
+    /// ARN of a user or role, or a caller token. Defaults to the caller.
     #[prost(string, tag = "1")]
     pub principal: ::prost::alloc::string::String,
     /// The action, such as `s3:GetObject`.
@@ -24,6 +24,33 @@ pub struct AuthorizationRequest {
     /// The request context.
     #[prost(message, repeated, tag = "4")]
     pub context: ::prost::alloc::vec::Vec<ContextEntry>,
+    /// Decide for this subject, as a session of the role in `principal`.
+    #[prost(message, optional, tag = "5")]
+    pub subject: ::core::option::Option<ExternalSubject>,
+    /// Decide for the subject of this OpenID Connect token, as a session of the role in `principal`.
+    /// Cannot be combined with `subject`.
+    #[prost(string, tag = "6")]
+    pub web_identity_token: ::prost::alloc::string::String,
+    /// The resource's policy, as a JSON document.
+    #[prost(string, tag = "7")]
+    pub resource_policy: ::prost::alloc::string::String,
+    /// The 12-digit ID of the account that owns the resource. Defaults to the account in its ARN, or
+    /// else to the principal's account.
+    #[prost(string, tag = "8")]
+    pub resource_owner: ::prost::alloc::string::String,
+}
+/// A user of an application who is not an IAM user, such as a customer.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExternalSubject {
+    /// The application's ID for the user. Policies refer to it as `tidegate:Subject`.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Attributes of the user. Policies refer to them as `aws:PrincipalTag/KEY`.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub attributes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// A policy statement that determined a decision.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -59,8 +86,8 @@ pub struct Decision {
     /// The access denied message. Empty if allowed.
     #[prost(string, tag = "4")]
     pub message: ::prost::alloc::string::String,
-    /// Set if the request could not be evaluated. Used only in batches and streams; a unary call fails
-    /// with a status that has the same reason.
+    /// Set if the request could not be evaluated. Used only in batches and streams; `Authorize` and
+    /// `Explain` fail with a status that has the same reason.
     #[prost(message, optional, tag = "5")]
     pub error: ::core::option::Option<DecisionError>,
     /// The quarantine that denied the request regardless of policies, if any.
@@ -197,6 +224,80 @@ pub struct ExplainResponse {
         super::super::common::v1::ConsistencyMetadata,
     >,
 }
+/// Request message for `PlanResources`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlanResourcesRequest {
+    /// The request to plan. `resource` is the literal ARN prefix that the resources share, such as
+    /// `arn:aws:docs::123456789012:document/`. The context must not contain resource tags.
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<AuthorizationRequest>,
+    /// Required read consistency. Defaults to eventual.
+    #[prost(message, optional, tag = "2")]
+    pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
+}
+/// Response message for `PlanResources`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlanResourcesResponse {
+    /// True for exactly those resources that `Authorize` would allow, given their tags as
+    /// `aws:ResourceTag/KEY`. It is a constant if the action is always or never allowed.
+    #[prost(message, optional, tag = "1")]
+    pub filter: ::core::option::Option<Filter>,
+    /// Consistency token and staleness bound of this response.
+    #[prost(message, optional, tag = "2")]
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
+}
+/// A condition on a resource's name and tags. It is true or false, never null. A client must reject
+/// a filter that contains a node or operator that it does not know.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Filter {
+    /// The kind of condition.
+    #[prost(oneof = "filter::Node", tags = "1, 2, 3, 4, 5")]
+    pub node: ::core::option::Option<filter::Node>,
+}
+/// Nested message and enum types in `Filter`.
+pub mod filter {
+    /// The kind of condition.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Node {
+        /// True for all resources, or for none. Occurs only at the root.
+        #[prost(bool, tag = "1")]
+        Constant(bool),
+        /// True if every operand is true.
+        #[prost(message, tag = "2")]
+        AllOf(super::FilterList),
+        /// True if at least one operand is true.
+        #[prost(message, tag = "3")]
+        AnyOf(super::FilterList),
+        /// True if the operand is false.
+        #[prost(message, tag = "4")]
+        Negation(::prost::alloc::boxed::Box<super::Filter>),
+        /// A test of the name or of one tag.
+        #[prost(message, tag = "5")]
+        Comparison(super::Comparison),
+    }
+}
+/// The operands of a conjunction or disjunction.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FilterList {
+    /// At least two filters.
+    #[prost(message, repeated, tag = "1")]
+    pub operands: ::prost::alloc::vec::Vec<Filter>,
+}
+/// A test of a resource's name or of one tag. It is false if the resource does not have the tag.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Comparison {
+    /// The tag key, in lowercase. Empty for the name, which is the part of the ARN after the prefix.
+    #[prost(string, tag = "1")]
+    pub tag: ::prost::alloc::string::String,
+    /// How to compare.
+    #[prost(enumeration = "ComparisonOperator", tag = "2")]
+    pub operator: i32,
+    /// The value or pattern. Empty for `EXISTS`.
+    #[prost(string, tag = "3")]
+    pub value: ::prost::alloc::string::String,
+}
 /// The outcome of policy evaluation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -230,6 +331,51 @@ impl Effect {
             "EFFECT_ALLOW" => Some(Self::Allow),
             "EFFECT_IMPLICIT_DENY" => Some(Self::ImplicitDeny),
             "EFFECT_EXPLICIT_DENY" => Some(Self::ExplicitDeny),
+            _ => None,
+        }
+    }
+}
+/// The operator of a comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ComparisonOperator {
+    /// Never sent.
+    Unspecified = 0,
+    /// The resource has the tag.
+    Exists = 1,
+    /// Case-sensitive equality.
+    Equals = 2,
+    /// Equality after converting `A` to `Z`, and no other characters, to lowercase. The value is
+    /// already converted.
+    EqualsIgnoreAsciiCase = 3,
+    /// Case-sensitive match of the whole string. `*` matches any sequence of code points, including
+    /// newlines, and `?` matches one. A backslash makes the next character literal.
+    Like = 4,
+}
+impl ComparisonOperator {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "COMPARISON_OPERATOR_UNSPECIFIED",
+            Self::Exists => "COMPARISON_OPERATOR_EXISTS",
+            Self::Equals => "COMPARISON_OPERATOR_EQUALS",
+            Self::EqualsIgnoreAsciiCase => "COMPARISON_OPERATOR_EQUALS_IGNORE_ASCII_CASE",
+            Self::Like => "COMPARISON_OPERATOR_LIKE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "COMPARISON_OPERATOR_UNSPECIFIED" => Some(Self::Unspecified),
+            "COMPARISON_OPERATOR_EXISTS" => Some(Self::Exists),
+            "COMPARISON_OPERATOR_EQUALS" => Some(Self::Equals),
+            "COMPARISON_OPERATOR_EQUALS_IGNORE_ASCII_CASE" => {
+                Some(Self::EqualsIgnoreAsciiCase)
+            }
+            "COMPARISON_OPERATOR_LIKE" => Some(Self::Like),
             _ => None,
         }
     }
@@ -445,6 +591,37 @@ pub mod decision_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the condition under which a principal may perform an action on resources of one type.
+        /// Fails with `UNSUPPORTED_POLICY` if no filter is equivalent to the policies.
+        pub async fn plan_resources(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PlanResourcesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PlanResourcesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.decision.v1.DecisionService/PlanResources",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.decision.v1.DecisionService",
+                        "PlanResources",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -498,6 +675,15 @@ pub mod decision_service_server {
             &self,
             request: tonic::Request<super::ExplainRequest>,
         ) -> std::result::Result<tonic::Response<super::ExplainResponse>, tonic::Status>;
+        /// Returns the condition under which a principal may perform an action on resources of one type.
+        /// Fails with `UNSUPPORTED_POLICY` if no filter is equivalent to the policies.
+        async fn plan_resources(
+            &self,
+            request: tonic::Request<super::PlanResourcesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PlanResourcesResponse>,
+            tonic::Status,
+        >;
     }
     /// Evaluates authorization requests against this node's local view.
     #[derive(Debug)]
@@ -746,6 +932,52 @@ pub mod decision_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExplainSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.decision.v1.DecisionService/PlanResources" => {
+                    #[allow(non_camel_case_types)]
+                    struct PlanResourcesSvc<T: DecisionService>(pub Arc<T>);
+                    impl<
+                        T: DecisionService,
+                    > tonic::server::UnaryService<super::PlanResourcesRequest>
+                    for PlanResourcesSvc<T> {
+                        type Response = super::PlanResourcesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PlanResourcesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DecisionService>::plan_resources(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PlanResourcesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
