@@ -1,0 +1,65 @@
+//! Decisions for the clients of Envoy and of the Kubernetes API server.
+//!
+//! Neither can sign requests. Each passes on its client's credentials, and the client is then the
+//! caller of [`Api::decide`](crate::Api::decide).
+
+pub mod envoy;
+pub mod kubernetes;
+
+use tidegate_service::{AuthorizationResponse, Caller, Reason, ServiceError};
+
+use crate::{
+    consistency::{Consistency, ConsistencyMetadata},
+    context::Context,
+    decide::{AuthorizationRequest, Decisions},
+    error::ApiError,
+    pipeline::count_error,
+};
+
+/// Decides `request` for an authenticated client, within the limits of the client's account.
+async fn decide(
+    cx: &Context,
+    client: &mut Caller,
+    request: AuthorizationRequest,
+    consistency: &Consistency,
+) -> Result<(AuthorizationResponse, ConsistencyMetadata), ApiError> {
+    let (api, account) = (cx.api()?, client.account.as_u64());
+    cx.hold(api.limits.signed_clients.try_acquire(account).ok_or_else(ApiError::throttled)?);
+    if let Some(connection) = &cx.head().source.connection {
+        connection.assign_to_account(account);
+    }
+    let Decisions { mut results, metadata } =
+        api.decide(client, vec![request], consistency, cx.remaining()).await?;
+    let outcome = results.pop().ok_or_else(|| ApiError::internal("a decision has no result"))??;
+    Ok((outcome, metadata))
+}
+
+/// Returns true if `error` says nothing about the client, so that another node may succeed.
+fn is_node_failure(error: &ApiError) -> bool {
+    matches!(
+        error.service().reason,
+        Reason::AccountFenced
+            | Reason::DiskFull
+            | Reason::Internal
+            | Reason::NoQuorum
+            | Reason::NotReady
+            | Reason::NotYetPropagated
+            | Reason::TooStale
+            | Reason::UnknownOutcome
+    )
+}
+
+/// Counts an error that the pipeline does not see, because the protocol reports it as a result.
+fn count_rejection(cx: &Context, error: &ApiError) -> Result<(), ServiceError> {
+    count_error(cx.api()?, error);
+    Ok(())
+}
+
+/// Adds a failed authentication to the audit log's aggregated failures.
+fn count_failure(cx: &Context, access_key: &str, error: &ApiError) {
+    if let Ok(api) = cx.api() {
+        let address = cx.head().source.address.to_string();
+        let access_key = tidegate_audit::truncate_text(access_key);
+        api.audit_log.count_failure(&address, &access_key, error.aws().code);
+    }
+}

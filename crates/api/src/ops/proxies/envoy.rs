@@ -1,0 +1,157 @@
+//! Envoy's external authorization: decides an HTTP request for the holder of a bearer token.
+
+mod path;
+mod route;
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use http::StatusCode;
+use tidegate_service::{Caller, Reason};
+
+use self::{path::RequestPath, route::Route};
+use super::{count_failure, count_rejection, decide, is_node_failure};
+use crate::{
+    consistency::ConsistencyMetadata, context::Context, decide::AuthorizationRequest,
+    error::ApiError,
+};
+
+/// Condition keys and the headers that supply them.
+const HEADER_KEYS: [(&str, &str); 2] =
+    [("aws:UserAgent", "user-agent"), ("aws:Referer", "referer")];
+
+/// A client's HTTP request, as Envoy describes it.
+#[derive(Default)]
+pub struct ClientRequest {
+    /// The `context_extensions` of the route that matched.
+    pub settings: BTreeMap<String, String>,
+    /// The request target: the path and query, still encoded.
+    pub target: String,
+    /// The headers, by lowercase name. Repeated values are joined with commas.
+    pub headers: BTreeMap<String, String>,
+    /// The client's address; `None` if it did not connect over IP.
+    pub address: Option<IpAddr>,
+    /// True if the scheme is `https`.
+    pub is_secure: bool,
+}
+
+impl core::fmt::Debug for ClientRequest {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        // The headers contain the token.
+        f.debug_struct("ClientRequest").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}
+
+/// The result of a check.
+#[derive(Debug)]
+pub enum Verdict {
+    /// Envoy forwards the request.
+    Allow {
+        /// The ARN of the user, role session or root user.
+        principal: String,
+        /// The consistency metadata of the decision.
+        metadata: ConsistencyMetadata,
+    },
+    /// Envoy responds to the client.
+    Reject {
+        /// The status of that response.
+        status: StatusCode,
+        /// Its body, which reveals nothing about policies.
+        message: String,
+    },
+}
+
+fn reject(status: StatusCode, message: impl Into<String>) -> Verdict {
+    Verdict::Reject { status, message: message.into() }
+}
+
+fn forbidden() -> Verdict {
+    reject(StatusCode::FORBIDDEN, "access denied")
+}
+
+/// Decides a request.
+///
+/// # Errors
+/// Only a failure of this node. Envoy can be configured to forward a request after an error, so
+/// everything that a client can cause is a [`Verdict::Reject`].
+pub async fn check(cx: &Context, request: &ClientRequest) -> Result<Verdict, ApiError> {
+    let invalid = |status, message: String| {
+        count_rejection(cx, &ApiError::invalid(message.as_str()))?;
+        Ok(reject(status, message))
+    };
+    let route = match Route::parse(&request.settings) {
+        Ok(route) => route,
+        Err(problem) => {
+            return invalid(StatusCode::INTERNAL_SERVER_ERROR, format!("invalid route: {problem}"));
+        }
+    };
+    let path = match RequestPath::parse(&request.target) {
+        Ok(path) => path,
+        Err(problem) => return invalid(StatusCode::BAD_REQUEST, problem.to_owned()),
+    };
+    let Some(token) = request.bearer_token() else {
+        return Ok(reject(StatusCode::UNAUTHORIZED, "the request has no bearer token"));
+    };
+    let mut caller = match authenticate(cx, token, route.audience) {
+        Ok(caller) => caller,
+        Err(error) => {
+            count_failure(cx, "", &error);
+            return to_rejection(cx, error, unauthorized());
+        }
+    };
+    // Every account issues tokens, for any audience, and writes its own policies.
+    let Some(resource) = route.resource(&path).filter(|_| caller.account == route.account) else {
+        return Ok(forbidden());
+    };
+    let (action, context) = (route.action.to_owned(), request.condition_keys());
+    let request = AuthorizationRequest { action, resource, context, ..Default::default() };
+    match decide(cx, &mut caller, request, &route.consistency).await {
+        Ok((outcome, metadata)) if outcome.decision.is_allowed() => {
+            Ok(Verdict::Allow { principal: caller.resolved.principal.arn.to_string(), metadata })
+        }
+        Ok(_) => Ok(forbidden()),
+        Err(error) => to_rejection(cx, error, forbidden()),
+    }
+}
+
+fn authenticate(cx: &Context, token: &str, audience: &str) -> Result<Caller, ApiError> {
+    BEARER
+}
+
+fn unauthorized() -> Verdict {
+    reject(StatusCode::UNAUTHORIZED, "the bearer token is not valid")
+}
+
+/// Converts the client's failure to a rejection. The node's failure fails the call.
+fn to_rejection(cx: &Context, error: ApiError, default: Verdict) -> Result<Verdict, ApiError> {
+    if is_node_failure(&error) {
+        return Err(error);
+    }
+    count_rejection(cx, &error)?;
+    Ok(match error.service().reason {
+        Reason::Overloaded | Reason::LimitExceeded => {
+            reject(StatusCode::SERVICE_UNAVAILABLE, "the request could not be authorized")
+        }
+        Reason::Quarantined => forbidden(),
+        Reason::ExpiredToken | Reason::InvalidClientTokenId | Reason::SessionRevoked => {
+            unauthorized()
+        }
+        _ => default,
+    })
+}
+
+impl ClientRequest {
+    fn bearer_token(&self) -> Option<&str> {
+        let (scheme, token) = self.headers.get("authorization")?.split_once(' ')?;
+        scheme.eq_ignore_ascii_case("bearer").then(|| token.trim_start_matches(' '))
+    }
+
+    fn condition_keys(&self) -> Vec<(String, Vec<String>)> {
+        let connection = [
+            ("aws:SecureTransport", Some(self.is_secure.to_string())),
+            ("aws:SourceIp", self.address.map(|address| address.to_canonical().to_string())),
+        ];
+        let headers = HEADER_KEYS.map(|(key, name)| (key, self.headers.get(name).cloned()));
+        let keys = connection.into_iter().chain(headers);
+        keys.filter_map(|(key, value)| Some((key.to_owned(), vec![value?]))).collect()
+    }
+}
