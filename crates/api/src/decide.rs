@@ -20,7 +20,7 @@ use tidegate_service::{
 };
 
 use self::external_id::limit_guesses;
-pub use self::request::AuthorizationRequest;
+pub use self::request::{AuthorizationRequest, ExternalSubject};
 use crate::{
     consistency::{Consistency, ConsistencyMetadata, ReadView},
     context::Context,

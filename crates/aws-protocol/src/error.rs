@@ -133,6 +133,7 @@ fn code(reason: Reason) -> Code {
         Reason::LimitExceeded => Code::LimitExceeded,
         Reason::MalformedPolicyDocument => Code::MalformedPolicyDocument,
         Reason::ValidationError
+        | Reason::UnsupportedPolicy
         | Reason::InvalidToken
         | Reason::IdempotencyMismatch
         | Reason::PositionDropped => Code::ValidationError,

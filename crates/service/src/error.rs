@@ -46,13 +46,14 @@ pub enum Reason {
     InvalidAuthenticationCode = 40,
     EntityTemporarilyUnmodifiable = 41,
     PasswordPolicyViolation = 42,
+    UnsupportedPolicy = 43,
     PositionDropped = 90,
     AccountFenced = 91,
 }
 
 impl Reason {
     /// All reasons, in numeric order.
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 36] = [
         Self::MissingAuthenticationToken,
         Self::IncompleteSignature,
         Self::SignatureDoesNotMatch,
@@ -86,6 +87,7 @@ impl Reason {
         Self::InvalidAuthenticationCode,
         Self::EntityTemporarilyUnmodifiable,
         Self::PasswordPolicyViolation,
+        Self::UnsupportedPolicy,
         Self::PositionDropped,
         Self::AccountFenced,
     ];
@@ -131,6 +133,7 @@ impl Reason {
             Self::InvalidAuthenticationCode => ("INVALID_AUTHENTICATION_CODE", false),
             Self::EntityTemporarilyUnmodifiable => ("ENTITY_TEMPORARILY_UNMODIFIABLE", true),
             Self::PasswordPolicyViolation => ("PASSWORD_POLICY_VIOLATION", false),
+            Self::UnsupportedPolicy => ("UNSUPPORTED_POLICY", false),
             Self::PositionDropped => ("POSITION_DROPPED", false),
             Self::AccountFenced => ("ACCOUNT_FENCED", true),
         }

@@ -9,6 +9,7 @@ use tidegate_cluster::config::NodeConfig;
 use tidegate_proto::decision::v1::{
     AuthorizeRequest, AuthorizeResponse, AuthorizeStreamRequest, AuthorizeStreamResponse,
     BatchAuthorizeRequest, BatchAuthorizeResponse, ExplainRequest, ExplainResponse,
+    PlanResourcesRequest, PlanResourcesResponse,
     decision_service_server::{DecisionService, DecisionServiceServer},
 };
 use tidegate_tests::BoxError;
@@ -73,6 +74,13 @@ impl DecisionService for Echo {
         _: Request<ExplainRequest>,
     ) -> Result<Response<ExplainResponse>, Status> {
         Err(Status::unimplemented("the echo server does not implement Explain"))
+    }
+
+    async fn plan_resources(
+        &self,
+        _: Request<PlanResourcesRequest>,
+    ) -> Result<Response<PlanResourcesResponse>, Status> {
+        Err(Status::unimplemented("the echo server does not implement PlanResources"))
     }
 }
 

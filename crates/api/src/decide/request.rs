@@ -24,6 +24,23 @@ pub struct AuthorizationRequest {
     pub resource: String,
     /// Condition keys with their values.
     pub context: Vec<(String, Vec<String>)>,
+    /// A subject that the caller asserts, as a session of the role in `principal`.
+    pub subject: Option<ExternalSubject>,
+    /// An OIDC token that identifies the subject; empty if there is none.
+    pub web_identity_token: String,
+    /// The resource's policy as JSON; empty if there is none.
+    pub resource_policy: String,
+    /// The ID of the account that owns the resource; empty for the default.
+    pub resource_owner: String,
+}
+
+/// A user of an application who is not an IAM user.
+#[derive(Clone, Debug, Default)]
+pub struct ExternalSubject {
+    /// The application's ID for the user.
+    pub id: String,
+    /// Attributes, which become principal tags.
+    pub attributes: Vec<(String, String)>,
 }
 
 fn invalid(message: String) -> ServiceError {

@@ -13,7 +13,7 @@ use tidegate_service::{AuthorizationResponse, Reason, ServiceError};
 use super::wire::{self, MessageStream};
 use crate::{
     context::Context,
-    decide::{self, AuthorizationRequest, Decisions, ExplainedDecision},
+    decide::{self, AuthorizationRequest, Decisions, ExplainedDecision, ExternalSubject},
     error::ApiError,
 };
 
@@ -83,9 +83,19 @@ fn missing_request() -> ServiceError {
 }
 
 fn to_request(request: pb::AuthorizationRequest) -> AuthorizationRequest {
-    let pb::AuthorizationRequest { principal, action, resource, context } = request;
-    let context = context.into_iter().map(|entry| (entry.key, entry.values)).collect();
-    AuthorizationRequest { principal, action, resource, context }
+    AuthorizationRequest {
+        principal: request.principal,
+        action: request.action,
+        resource: request.resource,
+        context: request.context.into_iter().map(|entry| (entry.key, entry.values)).collect(),
+        subject: request.subject.map(|subject| ExternalSubject {
+            id: subject.id,
+            attributes: subject.attributes.into_iter().collect(),
+        }),
+        web_identity_token: request.web_identity_token,
+        resource_policy: request.resource_policy,
+        resource_owner: request.resource_owner,
+    }
 }
 
 fn to_requests(

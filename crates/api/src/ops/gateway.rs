@@ -159,7 +159,12 @@ fn to_request(permission: pb::Permission) -> Permission {
     let pb::Permission { action, resource, context, unknown_keys, inherited_keys, .. } = permission;
     let context = context.into_iter().map(|entry| (entry.key, entry.values)).collect();
     Permission {
-        request: AuthorizationRequest { principal: String::new(), action, resource, context },
+        request: AuthorizationRequest {
+            action,
+            resource,
+            context,
+            ..AuthorizationRequest::default()
+        },
         unknown_keys: Arc::new(UnknownKeys {
             undetermined: unknown_keys,
             inherited: inherited_keys,

@@ -61,6 +61,7 @@ impl ConsoleAgent<'_> {
             action: query.action.to_owned(),
             resource: query.resource.to_owned(),
             context: context.map(|(key, value)| (key.into(), value.as_slice().into())).collect(),
+            ..AuthorizationRequest::default()
         };
         let history = Arc::clone(self.history);
         self.run(browser::EXPLAIN, Explain { request, positions: positions.to_vec(), history })

@@ -35,6 +35,7 @@ fn code(reason: Reason) -> Code {
         Reason::LimitExceeded | Reason::DiskFull | Reason::TooLarge => Code::ResourceExhausted,
         Reason::MalformedPolicyDocument
         | Reason::PasswordPolicyViolation
+        | Reason::UnsupportedPolicy
         | Reason::ValidationError
         | Reason::InvalidToken
         | Reason::IdempotencyMismatch => Code::InvalidArgument,

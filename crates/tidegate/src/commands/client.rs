@@ -231,6 +231,7 @@ fn build_request(args: AuthorizeArgs) -> Result<AuthorizationRequest, BoxError> 
         action: args.action,
         resource: args.resource,
         context,
+        ..AuthorizationRequest::default()
     })
 }
 

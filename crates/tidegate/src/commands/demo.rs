@@ -166,7 +166,7 @@ impl Demo {
             principal: self.user.clone(),
             action: action.to_owned(),
             resource: "arn:aws:s3:::photos/cat.jpg".to_owned(),
-            context: Vec::new(),
+            ..AuthorizationRequest::default()
         };
         let message = AuthorizeRequest { request: Some(authorization), consistency };
         let request = client.sign("/tidegate.decision.v1.DecisionService/Authorize", message)?;

@@ -91,6 +91,7 @@ fn hint(reason: ErrorReason) -> Option<&'static str> {
         ErrorReason::Unspecified
         | ErrorReason::EntityAlreadyExists
         | ErrorReason::PasswordPolicyViolation
+        | ErrorReason::UnsupportedPolicy
         | ErrorReason::DeleteConflict
         | ErrorReason::LimitExceeded
         | ErrorReason::MalformedPolicyDocument

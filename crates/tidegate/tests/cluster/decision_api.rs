@@ -41,7 +41,7 @@ fn request_for(principal: &str, action: &str) -> AuthorizationRequest {
         principal: principal.to_owned(),
         action: action.to_owned(),
         resource,
-        context: vec![],
+        ..AuthorizationRequest::default()
     }
 }
 
