@@ -1,4 +1,6 @@
-//! Authenticates requests by Signature Version 4 or by console session.
+//! Authenticates requests by Signature Version 4, console session or bearer token.
+
+mod bearer;
 
 use std::time::Duration;
 
@@ -9,6 +11,7 @@ use tidegate_aws_protocol::GLOBAL_REGION;
 use tidegate_cluster::Cluster;
 use tidegate_service::{Caller, Reason, ServiceError, authenticate};
 
+pub use self::bearer::{bearer_token, verify_bearer};
 use crate::{
     error::ApiError,
     forward::{self, signing_keys},

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tidegate_audit_log::AuditLog;
-use tidegate_authn::SigningKeyCache;
+use tidegate_authn::{SigningKeyCache, VerifiedSignatures};
 use tidegate_cluster::Cluster;
 use tidegate_controllers::Controllers;
 use tidegate_net::tls::TlsError;
@@ -34,6 +35,8 @@ pub struct Api {
     pub global_keys: GlobalKeys,
     /// Last-used data that has not been written yet.
     pub usage: Arc<Usage>,
+    /// The bearer tokens whose signatures have been verified.
+    pub(crate) bearer_signatures: Mutex<VerifiedSignatures>,
     pub(crate) recovery_challenge: Challenge,
     is_shut_down: watch::Sender<bool>,
 }
@@ -58,6 +61,7 @@ impl Api {
             )?,
             global_keys: GlobalKeys::default(),
             usage: Arc::default(),
+            bearer_signatures: Mutex::default(),
             recovery_challenge: Challenge::default(),
             is_shut_down: watch::Sender::new(false),
             cluster,

@@ -15,6 +15,7 @@
 //! persists it.
 
 mod authenticate;
+mod bearer;
 mod caller_token;
 mod check_log;
 mod claims;
@@ -35,6 +36,7 @@ mod trusted;
 mod view;
 
 pub use authenticate::{Caller, authenticate, check, check_permissions, unknown_key_error};
+pub use bearer::{BearerToken, CALLER_CLAIM, STS_CLAIM};
 pub use caller_token::{open_caller_token, seal_caller_token};
 pub use check_log::{CheckLog, PermissionCheck};
 pub use claims::claim_validator;

@@ -9,7 +9,7 @@ use tidegate_model::{
 };
 use tidegate_net::blocking;
 use tidegate_policy::UnixMillis;
-use tidegate_service::{add_session_context_keys, check, check_tags};
+use tidegate_service::{CALLER_CLAIM, STS_CLAIM, add_session_context_keys, check, check_tags};
 
 use super::published;
 use crate::{
@@ -28,10 +28,6 @@ use crate::{
 const DURATION_SECONDS_DEFAULT: u64 = 300;
 /// The maximum size of the claims. With its signature, a token still fits in most servers' headers.
 const CLAIMS_BYTES_MAX: usize = 4_096;
-/// The claim that describes the principal.
-pub(crate) const STS_CLAIM: &str = "https://sts.amazonaws.com/";
-/// The member of that claim with the caller token, which only this cluster can read.
-pub(crate) const CALLER_CLAIM: &str = "caller";
 
 fn disabled(code: Code) -> ApiError {
     ApiError::new(code, "Outbound web identity federation is not enabled for this account.")

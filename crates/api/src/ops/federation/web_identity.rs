@@ -8,13 +8,9 @@ use tidegate_model::{
     resource::{OidcProvider, ResourceBody},
 };
 use tidegate_net::egress::{FetchError, is_loopback};
-use tidegate_service::{ProviderAssertion, open_caller_token};
+use tidegate_service::{CALLER_CLAIM, ProviderAssertion, STS_CLAIM, open_caller_token};
 
-use super::{
-    account_of, identify, invalid_token, issue_session,
-    outbound::{CALLER_CLAIM, STS_CLAIM},
-    view_of_account,
-};
+use super::{account_of, identify, invalid_token, issue_session, view_of_account};
 use crate::{context::Context, error::ApiError};
 
 const OIDC: ResourceKind = ResourceKind::OidcProvider;
