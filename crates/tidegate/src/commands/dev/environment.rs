@@ -1,5 +1,5 @@
-//! `tidegate dev env`: prints the environment variables that point standard AWS clients at the
-//! cluster.
+//! `tidegate dev env`: prints the environment variables that point standard AWS clients and
+//! Tidegate's client libraries at the cluster.
 
 use std::{path::Path, process::ExitCode, time::Duration};
 
@@ -37,6 +37,13 @@ pub(crate) fn shell_quote(value: &str) -> String {
     format!("'{}'", value.replace('\'', r"'\''"))
 }
 
+/// Returns the gRPC URLs of all nodes in failover order: `first`, its region, then the rest.
+fn grpc_endpoints(profile: &Profile, first: &Endpoint) -> String {
+    let mut endpoints: Vec<&Endpoint> = profile.endpoints.iter().collect();
+    endpoints.sort_by_key(|e| (e.node != first.node, e.region != first.region));
+    endpoints.iter().map(|e| e.address.as_str()).collect::<Vec<_>>().join(",")
+}
+
 /// Returns the `export` and `unset` lines for a shell to evaluate.
 fn shell_exports(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvArgs) -> String {
     let reads = &args.reads;
@@ -63,6 +70,7 @@ fn shell_exports(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvAr
         ("AWS_SESSION_TOKEN", profile.session_token.clone().unwrap_or_default()),
         ("AWS_REGION", endpoint.region.clone()),
         ("AWS_DEFAULT_REGION", endpoint.region.clone()),
+        ("TIDEGATE_ENDPOINTS", grpc_endpoints(profile, endpoint)),
         ("TIDEGATE_ADMIN", admin.map(|a| format!("http://{}", a.address)).unwrap_or_default()),
         ("TIDEGATE_ADMIN_TOKEN", admin.map(|a| a.token.clone()).unwrap_or_default()),
     ];

@@ -1,0 +1,228 @@
+"""The behavior that all client libraries share. See clients/testdata/README.md."""
+
+import contextlib
+import signal
+import uuid
+
+import pytest
+
+from support import drivers
+from support.clients import CASES, DOCUMENT, IAM, PATIENT, READ, policy, token_of
+from support.tools import free_port
+
+ALLOW = {"Effect": "Allow", "Action": "docs:Read", "Resource": "*"}
+DENY = ALLOW | {"Effect": "Deny"}
+# Even requests are allowed and odd ones are denied, so that a mismatched response shows.
+MIXED = [READ | {"resource": f"{DOCUMENT}{'secret' * (n % 2)}{n}"} for n in range(200)]
+
+
+@pytest.fixture(scope="module", params=drivers.NAMES)
+def process(request, cluster, tmp_path_factory):
+    command = drivers.build(request.param, tmp_path_factory.mktemp(request.param))
+    env = drivers.client_environment(cluster, cluster.service_keys)
+    with drivers.running(command, env) as driver:
+        yield driver
+
+
+@pytest.fixture
+def driver(process):
+    """A driver with a new client that is configured by the environment."""
+    process.ok("open")
+    return process
+
+
+@pytest.fixture
+def reader(cluster):
+    """The name of a new user who may read, and a request that every node allows."""
+    name = uuid.uuid4().hex
+    cluster.iam.create_user(UserName=name)
+    cluster.iam.put_user_policy(UserName=name, PolicyName="p", PolicyDocument=policy(ALLOW))
+    cluster.wait_for_nodes("n5")
+    return name, READ | {"principal": f"{IAM}user/{name}"}
+
+
+@contextlib.contextmanager
+def lagging(cluster, node: str):
+    """Keeps changes from taking effect on a node."""
+    cluster.tidegate("--at", node, "cluster", "freeze")
+    try:
+        yield
+    finally:
+        cluster.tidegate("--at", node, "cluster", "thaw")
+
+
+def revoke(cluster, name: str) -> str:
+    """Denies reading to a user, and returns the token of the write."""
+    document = policy(DENY)
+    return token_of(
+        cluster.iam.put_user_policy(UserName=name, PolicyName="p", PolicyDocument=document)
+    )
+
+
+def subset(actual, expected):
+    """Returns the parts of `actual` that `expected` has."""
+    if isinstance(actual, dict) and isinstance(expected, dict) and expected.keys() <= actual.keys():
+        return {key: subset(actual[key], value) for key, value in expected.items()}
+    if isinstance(actual, list) and isinstance(expected, list) and len(actual) == len(expected):
+        return list(map(subset, actual, expected))
+    return actual
+
+
+def assert_mixed(result: dict) -> None:
+    assert [r.get("allowed", r) for r in result["results"]] == [True, False] * (len(MIXED) // 2)
+    for request, decision in list(zip(MIXED, result["results"]))[1::2]:
+        assert request["resource"] + " " in decision["message"]
+
+
+def assert_retryable(result: dict) -> None:
+    assert result.get("error", {}).get("retryable") is True, result
+
+
+@pytest.mark.parametrize("case", CASES["cases"], ids=lambda case: case["name"])
+def test_case(driver, case):
+    result = driver.call(**PATIENT | case["command"])
+    assert subset(result, case["expect"]) == case["expect"], result
+
+
+@pytest.mark.parametrize("case", CASES["plans"], ids=lambda case: case["name"])
+def test_plan_matches_checks(driver, case):
+    request, rows = case["request"], CASES["rows"]
+    plan = driver.ok("plan", **request, rows=rows, **PATIENT)
+    checks = [request | {"resource": DOCUMENT + row["name"], "tags": row["tags"]} for row in rows]
+    decisions = driver.ok("batch", requests=checks, **PATIENT)["results"]
+    assert plan == {"kind": case["kind"], "matches": [d["allowed"] for d in decisions]}
+
+
+def test_decision_has_metadata(driver):
+    first, second = (driver.ok("check", **READ, **PATIENT) for _ in range(2))
+    assert first["node"].startswith("n") and first["token"] and first["staleness_ms"] >= 0
+    assert first["decision_id"] != second["decision_id"]
+
+
+@pytest.mark.parametrize("op", ["concurrent", "batch"])
+def test_results_belong_to_their_requests(driver, op):
+    assert_mixed(driver.ok(op, requests=MIXED, **PATIENT))
+
+
+def test_error_does_not_affect_concurrent_checks(driver):
+    requests = [READ, READ | {"resource": "1"}] * 10
+    results = driver.ok("concurrent", requests=requests, **PATIENT)["results"]
+    assert [r.get("allowed") or r["error"]["reason"] for r in results] == [
+        True,
+        "VALIDATION_ERROR",
+    ] * 10
+
+
+def test_wrong_secret_is_an_error(driver, cluster):
+    keys = {"access_key_id": cluster.service_keys[0], "secret_access_key": "wrong"}
+    driver.ok("open", credentials=keys)
+    error = driver.call("check", **READ, **PATIENT)["error"]
+    assert (error["reason"], error["retryable"]) == ("SIGNATURE_DOES_NOT_MATCH", False)
+
+
+def test_fails_closed_without_nodes(driver):
+    driver.ok("open", endpoints=[f"https://127.0.0.1:{free_port()}" for _ in range(2)])
+    for op in ("check", "require", "explain"):
+        assert_retryable(driver.call(op, **READ, timeout_ms=50))
+    assert_retryable(driver.call("batch", requests=[READ], timeout_ms=50))
+    assert_retryable(driver.call("plan", **READ, rows=[], timeout_ms=50))
+
+
+def test_skips_unreachable_node(driver, cluster):
+    driver.ok("open", endpoints=[f"https://127.0.0.1:{free_port()}", *cluster.urls("n1")])
+    assert driver.ok("explain", **READ, **PATIENT)["decision"]["allowed"]
+    assert driver.ok("check", **READ, **PATIENT)["allowed"]
+
+
+def test_never_answers_from_before_own_write(driver, cluster, reader):
+    name, request = reader
+    driver.ok("open", endpoints=cluster.urls("n5"))
+    with lagging(cluster, "n5"):
+        assert driver.ok("check", **request, **PATIENT)["allowed"]
+        driver.ok("put_user_policy", user=name, name="p", document=policy(DENY))
+        short = {"timeout_ms": 100}
+        assert_retryable(driver.call("check", **request, **short))
+        bounded = {"bounded_ms": 600_000}
+        assert_retryable(driver.call("check", **request, **short, consistency=bounded))
+        assert_retryable(driver.call("batch", requests=[request], **short))
+        assert_retryable(driver.call("plan", **request, rows=[], **short))
+    assert not driver.ok("check", **request, **PATIENT)["allowed"]
+
+
+def test_token_moves_check_off_lagging_node(driver, cluster, reader):
+    name, request = reader
+    with lagging(cluster, "n5"):
+        revoke(cluster, name)
+        driver.ok("open", endpoints=cluster.urls("n1"))
+        assert not driver.ok("check", **request, **PATIENT)["allowed"]
+        token = driver.ok("token")["token"]
+
+        driver.ok("open", endpoints=cluster.urls("n5"))
+        assert driver.ok("check", **request, **PATIENT)["allowed"], "n5 has the old policy"
+        driver.ok("open", endpoints=cluster.urls("n5", "n1"))
+        driver.ok("observe", token=token)
+        decision = driver.ok("check", **request, **PATIENT)
+        assert (decision["allowed"], decision["node"]) == (False, "n1")
+
+
+def test_invalid_token_does_not_disable_client(driver):
+    driver.call("observe", token="bm90LWEtdG9rZW4")
+    first = driver.call("check", **READ, **PATIENT)
+    assert first.get("allowed") or first["error"]["reason"] == "INVALID_TOKEN"
+    assert driver.ok("check", **READ, **PATIENT)["allowed"]
+
+
+def test_wait_for_propagation(driver, cluster, reader):
+    name, request = reader
+    with lagging(cluster, "n5"):
+        token = revoke(cluster, name)
+        assert "error" in driver.call("wait", token=token, timeout_ms=200)
+    driver.ok("wait", token=token, **PATIENT)
+    driver.ok("open", endpoints=cluster.urls("n5"))
+    assert not driver.ok("check", **request, **PATIENT)["allowed"]
+
+
+def test_answers_while_node_is_frozen(driver, cluster):
+    driver.ok("open", endpoints=cluster.urls("n5", "n4"))
+    node = cluster.process_of(driver.ok("check", **READ, **PATIENT)["node"])
+    node.send_signal(signal.SIGSTOP)
+    try:
+        assert_mixed(driver.ok("concurrent", requests=MIXED, **PATIENT))
+    finally:
+        node.send_signal(signal.SIGCONT)
+
+
+def test_answers_while_node_is_killed(driver, cluster):
+    driver.ok("open", endpoints=cluster.urls("n5", "n4"))
+    node = driver.ok("check", **READ, **PATIENT)["node"]
+    # The node answers nothing from here on, so checks that reach it are in flight when it dies.
+    cluster.process_of(node).send_signal(signal.SIGSTOP)
+    try:
+        driver.send("concurrent", requests=MIXED, **PATIENT)
+        cluster.process_of(node).kill()
+        assert_mixed(driver.receive())
+        assert_mixed(driver.ok("batch", requests=MIXED, **PATIENT))
+    finally:
+        cluster.restart(node)
+
+
+def test_reads_are_monotonic_across_failover(driver, cluster, reader):
+    name, request = reader
+    driver.ok("open", endpoints=cluster.urls("n4", "n5"))
+    current = driver.ok("check", **READ, **PATIENT)["node"]
+    other = {"n4": "n5", "n5": "n4"}[current]
+    cluster.wait_for_nodes(other)
+    with lagging(cluster, other):
+        revoke(cluster, name)
+        strong = {"strong": True}
+        assert not driver.ok("check", **request, consistency=strong, **PATIENT)["allowed"]
+        cluster.process_of(current).kill()
+        try:
+            assert_retryable(driver.call("check", **request, timeout_ms=500))
+        finally:
+            cluster.restart(current)
+    assert not driver.ok("check", **request, **PATIENT)["allowed"]
+
+
+def test_bench(driver):
+    assert driver.ok("bench", request=READ, count=20, concurrency=4)["cpu_seconds"] >= 0

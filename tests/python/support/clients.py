@@ -1,0 +1,69 @@
+"""The cluster that the client libraries are tested against."""
+
+import json
+import subprocess
+
+from support.cluster import ACCOUNT, NODES, Cluster
+from support.tools import REPOSITORY
+from support.wait import wait_until
+
+CASES = json.loads((REPOSITORY / "clients/testdata/cases.json").read_text())
+IAM = f"arn:aws:iam::{ACCOUNT}:"
+DOCUMENT = f"arn:aws:docs::{ACCOUNT}:document/"
+READ = {"principal": IAM + "user/ada", "action": "docs:Read", "resource": DOCUMENT + "1"}
+# The deadline of calls that must succeed, however loaded the machine is.
+PATIENT = {"timeout_ms": 60_000}
+
+
+def policy(*statements: dict) -> str:
+    return json.dumps({"Version": "2012-10-17", "Statement": statements})
+
+
+def token_of(response: dict) -> str:
+    return response["ResponseMetadata"]["HTTPHeaders"]["x-tidegate-token"]
+
+
+class ClientCluster(Cluster):
+    """A development cluster with the principals of `cases.json`."""
+
+    def populate(self) -> None:
+        """Creates the principals, and sets `service_keys` to the key that clients sign with."""
+        self.iam = iam = self.client("iam", path="/read-your-writes")
+        actions = ["tidegate:*", "iam:PutUserPolicy", "docs:Administer"]
+        service = [{"Effect": "Allow", "Action": actions, "Resource": "*"}]
+        for name, statements in (CASES["users"] | {"service": service}).items():
+            iam.create_user(UserName=name)
+            iam.put_user_policy(UserName=name, PolicyName="p", PolicyDocument=policy(*statements))
+        trust = {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": IAM + "root"}}
+        for name, statements in CASES["roles"].items():
+            iam.create_role(RoleName=name, AssumeRolePolicyDocument=policy(trust))
+            iam.put_role_policy(RoleName=name, PolicyName="p", PolicyDocument=policy(*statements))
+        created = iam.create_access_key(UserName="service")
+        key = created["AccessKey"]
+        self.service_keys = (key["AccessKeyId"], key["SecretAccessKey"])
+        for name, reason in CASES["quarantines"].items():
+            self.tidegate(
+                "--at", "n1", "quarantine", "add", f"{IAM}user/{name}", "--reason", reason
+            )
+        self.wait_for_nodes(*NODES)
+
+    def wait_for_nodes(self, *nodes: str) -> None:
+        """Waits until the nodes are ready and have every acknowledged write."""
+        for node in nodes:
+            command = ("--at", node, "user", "list", "--consistency", "strong")
+            wait_until(lambda: self.tidegate(*command, code=None).returncode == 0, f"{node} is up")
+
+    def urls(self, *nodes: str) -> list[str]:
+        return [self.endpoint(node)["address"] for node in nodes]
+
+    def process_of(self, node: str) -> subprocess.Popen:
+        return self.nodes[NODES.index(node)]
+
+    def restart(self, node: str) -> None:
+        """Kills a node of `spawn_nodes` if it is running, starts it and waits until it is ready."""
+        old = self.process_of(node)
+        old.kill()
+        old.wait()
+        with self.log.open("a") as file:
+            self.nodes[NODES.index(node)] = subprocess.Popen(old.args, stderr=file)
+        self.wait_for_nodes(node)
