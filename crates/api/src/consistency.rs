@@ -31,6 +31,17 @@ pub enum Consistency {
     Strong,
 }
 
+impl Consistency {
+    /// Parses `eventual`, `strong` or `bounded:MILLISECONDS`.
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Some(match name {
+            "eventual" => Self::Eventual,
+            "strong" => Self::Strong,
+            _ => Self::Bounded(Duration::from_millis(name.strip_prefix("bounded:")?.parse().ok()?)),
+        })
+    }
+}
+
 /// Verifies consistency tokens and returns the union of their positions.
 ///
 /// # Errors

@@ -40,7 +40,7 @@ pub struct Limits {
     pub(crate) requests: RequestLimiter,
     /// Relayed requests whose signature is not verified yet, by account and source network.
     pub(crate) unverified_clients: Arc<FairLimiter>,
-    /// Verified requests that gateways relay, by the account of the access key.
+    /// Verified requests that gateways and proxies relay, by the client's account.
     pub(crate) signed_clients: Arc<FairLimiter>,
     /// Calls to the registry of resources, by the account that owns the resource.
     pub(crate) registry_calls: Arc<FairLimiter>,

@@ -11,6 +11,7 @@ pub(crate) mod hardware_tokens;
 pub(crate) mod iam;
 pub(crate) mod mfa_codes;
 pub(crate) mod propagation;
+pub mod proxies;
 pub(crate) mod quarantine;
 pub(crate) mod resources;
 pub mod sign_in;

@@ -10,6 +10,7 @@ pub mod browser;
 pub mod cloudtrail;
 #[cfg(test)]
 mod coverage;
+pub mod proxies;
 pub mod rpc;
 #[cfg(test)]
 mod tests;

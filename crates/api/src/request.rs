@@ -70,7 +70,7 @@ impl Source {
     }
 }
 
-/// A request extension: an authorized gateway relayed the request.
+/// A request extension: an authorized gateway relayed the request, or it is a Kubernetes token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Relayed {
     /// True if the client connected to the gateway with TLS.

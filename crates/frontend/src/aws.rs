@@ -2,6 +2,7 @@
 //! JSON protocol and the REST-JSON protocol of IAM Access Analyzer, on one listener.
 
 mod json;
+mod kubernetes;
 mod query;
 mod rest_json;
 
@@ -20,6 +21,7 @@ use tidegate_api::{
     forward::Redirect,
     ops::federation,
     pipeline::{self, Codec, Outcome},
+    registry::proxies::TOKEN_REVIEW,
     relay,
     request::{Payload, Protocol, RequestHead, Source, TOKEN_HEADER},
 };
@@ -33,7 +35,9 @@ use tidegate_service::ServiceError;
 use tokio::sync::{Semaphore, watch};
 use tracing::Instrument as _;
 
-use self::{json::JsonCodec, query::QueryCodec, rest_json::RestJsonCodec};
+use self::{
+    json::JsonCodec, kubernetes::TokenReviewCodec, query::QueryCodec, rest_json::RestJsonCodec,
+};
 use crate::{http_server, state::Frontend};
 
 type HttpResponse = Response<Full<Bytes>>;
@@ -101,7 +105,9 @@ async fn receive(
 fn reject(api: &Api, parts: &Parts, error: &ApiError) -> HttpResponse {
     pipeline::count_error(api, error);
     let request_id = new_request_id(api);
-    let response = if json::is_json(parts) {
+    let response = if kubernetes::cluster_path(parts).is_some() {
+        kubernetes::encode_error(error)
+    } else if json::is_json(parts) {
         json::encode_error(error)
     } else if rest_json::is_rest_json(parts) {
         rest_json::encode_error(error)
@@ -131,6 +137,12 @@ pub(crate) async fn handle(
         timeout,
         ..RequestHead::new(Protocol::Aws, operation, parts, source)
     };
+    if kubernetes::cluster_path(&parts).is_some() {
+        let encode_error = |error: &ApiError, _| kubernetes::encode_error(error);
+        return run(api, build_head(TOKEN_REVIEW, parts), body, TokenReviewCodec, encode_error)
+            .instrument(span)
+            .await;
+    }
     if json::is_json(&parts) {
         let (operation, codec) = JsonCodec::route(&parts);
         let encode_error = |error: &ApiError, _| json::encode_error(error);

@@ -5,6 +5,7 @@
 
 mod audit;
 mod codec;
+mod envoy;
 mod framing;
 mod health;
 mod routes;
@@ -19,14 +20,14 @@ use http::{HeaderValue, Request, Response};
 use tidegate_api::{
     Api, Operation, Service,
     forward::Redirect,
-    pipeline::{self, Outcome},
+    pipeline::{self, Codec, Outcome},
     request::{Payload, Protocol, RequestHead, Source},
 };
 use tidegate_net::telemetry::trace;
 use tonic::body::Body;
 use tracing::Instrument as _;
 
-use self::{codec::GrpcCodec, routes::Method};
+use self::{codec::GrpcCodec, framing::ResponseBody, routes::Method};
 pub use self::{routes::prepare, server::serve};
 
 /// Handles one request without a listener. Health checks and reflection are not available here.
@@ -41,6 +42,19 @@ async fn run(
     request: Request<Body>,
     source: Source,
 ) -> Response<Body> {
+    let operation =
+        method.map_or(Operation::unsupported(Service::Tidegate, None), |method| method.operation);
+    let codec = GrpcCodec { cluster: Arc::clone(&api.cluster), method };
+    run_codec(api, operation, codec, request, source).await
+}
+
+async fn run_codec(
+    api: &Arc<Api>,
+    operation: Operation,
+    codec: impl Codec<Output = ResponseBody>,
+    request: Request<Body>,
+    source: Source,
+) -> Response<Body> {
     let (parts, body) = request.into_parts();
     let header = |name| parts.headers.get(name).map(HeaderValue::to_str).and_then(Result::ok);
     // The sampler limits the traces that clients request by this span kind.
@@ -48,11 +62,8 @@ async fn run(
     let span = tracing::info_span!("call", otel.kind = "server", path, node = %api.cluster.me);
     trace::set_remote_parent(&span, header("traceparent"));
     let timeout = header("grpc-timeout").and_then(timeout::from_header);
-    let operation =
-        method.map_or(Operation::unsupported(Service::Tidegate, None), |method| method.operation);
     let head =
         RequestHead { timeout, ..RequestHead::new(Protocol::Grpc, operation, parts, source) };
-    let codec = GrpcCodec { cluster: Arc::clone(&api.cluster), method };
 
     let result = pipeline::run(api, head, Payload::Streaming(body), codec).instrument(span).await;
     let mut response = match result.outcome {

@@ -12,7 +12,7 @@ use crate::{
     context::Context,
     error::ApiError,
     limits::{BODY_TIMEOUT, UNSIGNED_BODY_TIMEOUT},
-    operation::Service,
+    operation::{Kind, Service},
     request::{
         AT_LEAST_HEADER, Protocol, RequestHead, TOKEN_HEADER, claimed_access_key, header,
         split_endpoint_path,
@@ -80,18 +80,17 @@ fn consistency_mode(head: &RequestHead) -> Result<(Consistency, bool), ServiceEr
     let path = parts.uri.path();
     let (default, rest) = split_endpoint_path(path);
     // Only a REST protocol names its operation in the path.
-    if head.operation.service != Service::AccessAnalyzer && !rest.trim_matches('/').is_empty() {
+    let is_rest =
+        head.operation.service == Service::AccessAnalyzer || head.operation.kind == Kind::Decision;
+    if !is_rest && !rest.trim_matches('/').is_empty() {
         return invalid(format!(
             "the path `{path}` is not `/`, `/eventual`, `/read-your-writes` or `/strong`"
         ));
     }
     let mode = header(parts, CONSISTENCY_HEADER).unwrap_or(default).trim();
-    let bound = mode.strip_prefix("bounded:").and_then(|millis| millis.parse().ok());
-    match (mode, bound) {
-        ("eventual", _) => Ok((Consistency::Eventual, false)),
+    match (mode, Consistency::from_name(mode)) {
         ("read-your-writes", _) => Ok((Consistency::Eventual, true)),
-        ("strong", _) => Ok((Consistency::Strong, false)),
-        (_, Some(millis)) => Ok((Consistency::Bounded(Duration::from_millis(millis)), false)),
+        (_, Some(consistency)) => Ok((consistency, false)),
         (_, None) => invalid(format!(
             "the consistency `{mode}` is not eventual, read-your-writes, strong or \
              bounded:MILLISECONDS"

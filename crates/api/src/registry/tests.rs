@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, fs, path::Path};
 
-use super::{access_analyzer, aws, browser, cloudtrail, rpc};
+use super::{access_analyzer, aws, browser, cloudtrail, proxies, rpc};
 use crate::operation::{Flag, Kind, Operation};
 
 /// Returns every row with the name of its table.
@@ -12,7 +12,8 @@ fn rows() -> Vec<(&'static str, Operation)> {
     let rest = access_analyzer::ROUTES.iter().map(|route| ("rest", route.operation));
     let rpc = rpc::ROUTES.iter().map(|(_, route)| ("rpc", route.operation));
     let browser = browser::OPERATIONS.iter().map(|operation| ("browser", *operation));
-    aws.chain(cloudtrail).chain(rest).chain(rpc).chain(browser).collect()
+    let proxies = proxies::OPERATIONS.iter().map(|operation| ("proxy", *operation));
+    aws.chain(cloudtrail).chain(rest).chain(rpc).chain(browser).chain(proxies).collect()
 }
 
 #[test]

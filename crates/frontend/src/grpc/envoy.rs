@@ -56,7 +56,9 @@ impl Codec for CheckCodec {
             let response = match request {
                 None => reject(StatusCode::PAYLOAD_TOO_LARGE, "the request is too large"),
                 Some(request) => match envoy::check(cx, &request).await? {
-                    Verdict::Allow { principal, metadata } => allow(&request, &principal, &metadata),
+                    Verdict::Allow { principal, metadata } => {
+                        allow(&request, &principal, &metadata)
+                    }
                     Verdict::Reject { status, message } => reject(status, &message),
                 },
             };
@@ -93,7 +95,11 @@ fn set_header((name, value): (&str, &str)) -> HeaderValueOption {
     HeaderValueOption { header, append: Some(false) }
 }
 
-fn allow(request: &ClientRequest, principal: &str, metadata: &ConsistencyMetadata) -> CheckResponse {
+fn allow(
+    request: &ClientRequest,
+    principal: &str,
+    metadata: &ConsistencyMetadata,
+) -> CheckResponse {
     let staleness = metadata.staleness.map(|bound| bound.as_millis().to_string());
     // All are always set, because Envoy can be configured not to report a client's headers.
     let headers = [

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::{Stream, future::BoxFuture};
 use http::{Request, Response};
 use http_body::{Frame, SizeHint};
-use tidegate_api::{Api, ApiError, Flag, pipeline, request::Source};
+use tidegate_api::{Api, ApiError, Flag, pipeline, registry::proxies::EXT_AUTHZ, request::Source};
 use tidegate_net::{
     connection::{AcceptedConnection, PeerIdentity},
     connection_limiter::{ConnectionLimiter, Slot},
@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use tonic::{Status, body::Body, service::Routes, transport::Server};
 use tower::Service;
 
-use super::{health, routes, status};
+use super::{envoy, health, routes, status};
 use crate::state::Frontend;
 
 /// Concurrent requests on one connection.
@@ -31,7 +31,7 @@ const STREAMS_MAX: u32 = 256;
 /// The size of a request's metadata. A session token takes a few hundred bytes, and its session
 /// policies up to a few thousand more.
 const HEADERS_BYTES_MAX: u32 = 64 << 10;
-/// Concurrent requests that need no signature: health, reflection and workload credentials.
+/// Concurrent requests that need no signature: health, reflection, workload credentials and Envoy.
 const UNSIGNED_REQUESTS_MAX: usize = 1_024;
 /// Pings free the connection slot of a client that has vanished.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -115,8 +115,10 @@ async fn route(shared: Arc<Shared>, request: Request<Body>) -> Result<Response<B
     let path = request.uri().path();
     let method = routes::find(path);
     let is_standard = STANDARD_SERVICES.iter().any(|prefix| path.starts_with(prefix));
-    let is_unsigned =
-        is_standard || method.is_some_and(|method| method.operation.has(Flag::Unsigned));
+    let is_envoy = path == envoy::PATH;
+    let is_unsigned = is_standard
+        || is_envoy
+        || method.is_some_and(|method| method.operation.has(Flag::Unsigned));
     let slot =
         if is_unsigned { shared.unsigned_requests.try_acquire(source.address) } else { None };
     if is_unsigned && slot.is_none() {
@@ -126,6 +128,8 @@ async fn route(shared: Arc<Shared>, request: Request<Body>) -> Result<Response<B
     }
     let response = if is_standard {
         shared.standard_services.clone().call(request).await?
+    } else if is_envoy {
+        Box::pin(super::run_codec(&shared.api, EXT_AUTHZ, envoy::CheckCodec, request, source)).await
     } else {
         super::run(&shared.api, method, request, source).await
     };

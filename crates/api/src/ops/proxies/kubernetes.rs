@@ -70,8 +70,8 @@ impl KubernetesCluster {
     }
 
     /// The ARN has no region: the client chooses the token's, and the node's varies.
-    fn arn(&self) -> String {
-        format!("arn:aws:eks::{}:cluster/{}", self.account, self.name)
+    fn arn(&self, partition: &str) -> String {
+        format!("arn:{partition}:eks::{}:cluster/{}", self.account, self.name)
     }
 }
 
@@ -128,7 +128,7 @@ async fn admit(cx: &Context, cluster: &KubernetesCluster, token: &str) -> Result
     }
     let request = AuthorizationRequest {
         action: ACTION.to_owned(),
-        resource: cluster.arn(),
+        resource: cluster.arn(caller.state.partition()),
         // An API server serves only HTTPS.
         context: vec![("aws:SecureTransport".to_owned(), vec!["true".to_owned()])],
         ..AuthorizationRequest::default()

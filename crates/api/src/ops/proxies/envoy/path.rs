@@ -34,7 +34,10 @@ fn decode_segment(raw: &str) -> Result<String, &'static str> {
     let is_needed = |escape: &str| {
         let mut byte = [0];
         escape.get(..2).is_some_and(|digits| hex::decode_to_slice(digits, &mut byte).is_ok())
-            && !matches!(byte, [b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'.' | b'_' | b'~'])
+            && !matches!(
+                byte,
+                [b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'.' | b'_' | b'~']
+            )
     };
     if !raw.bytes().all(|byte| byte.is_ascii_graphic()) || !raw.split('%').skip(1).all(is_needed) {
         return Err(ENCODING);

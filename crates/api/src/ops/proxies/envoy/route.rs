@@ -62,9 +62,8 @@ impl<'a> Route<'a> {
             }
             own.insert(name, value.as_str());
         }
-        let required = |name: &str| {
-            own.get(name).copied().ok_or_else(|| format!("{PREFIX}{name} is missing"))
-        };
+        let required =
+            |name: &str| own.get(name).copied().ok_or_else(|| format!("{PREFIX}{name} is missing"));
         let (action, template) = (required("action")?, required("resource")?);
         check_action(action)?;
         let pattern = own.get("path").copied().map(parse_pattern).transpose()?;
@@ -72,7 +71,14 @@ impl<'a> Route<'a> {
         let consistency = own.get("consistency").copied().unwrap_or("eventual");
         let consistency = Consistency::from_name(consistency)
             .ok_or("tidegate_consistency must be eventual, strong or bounded:MILLISECONDS")?;
-        Ok(Self { action, audience: required("audience")?, consistency, account, pattern, resource })
+        Ok(Self {
+            action,
+            audience: required("audience")?,
+            consistency,
+            account,
+            pattern,
+            resource,
+        })
     }
 
     /// Returns the resource that `path` refers to, or `None` if it does not match the pattern.
