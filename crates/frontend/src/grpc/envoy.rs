@@ -26,7 +26,7 @@ use super::framing::{self, ResponseBody};
 pub(super) const PATH: &str = "/envoy.service.auth.v3.Authorization/Check";
 /// The upstream can trust headers with this prefix, because a client's own are removed.
 const RESERVED_PREFIX: &str = "x-tidegate-";
-/// The message is decoded before anyone is authenticated. Envoy allows 60 KiB of headers by default.
+/// The message is decoded before anyone is authenticated. Envoy allows 60 KiB of headers.
 const MESSAGE_BYTES_MAX: usize = 128 << 10;
 
 /// The codec of a check.

@@ -11,7 +11,10 @@ use tidegate_service::{Caller, Reason};
 use self::{path::RequestPath, route::Route};
 use super::{count_failure, count_rejection, decide, is_node_failure};
 use crate::{
-    consistency::ConsistencyMetadata, context::Context, decide::AuthorizationRequest,
+    authenticate::{bearer_token, verify_bearer},
+    consistency::ConsistencyMetadata,
+    context::Context,
+    decide::AuthorizationRequest,
     error::ApiError,
 };
 
@@ -88,7 +91,8 @@ pub async fn check(cx: &Context, request: &ClientRequest) -> Result<Verdict, Api
         Ok(path) => path,
         Err(problem) => return invalid(StatusCode::BAD_REQUEST, problem.to_owned()),
     };
-    let Some(token) = request.bearer_token() else {
+    let authorization = request.headers.get("authorization");
+    let Some(token) = authorization.and_then(|value| bearer_token(value)) else {
         return Ok(reject(StatusCode::UNAUTHORIZED, "the request has no bearer token"));
     };
     let mut caller = match authenticate(cx, token, route.audience) {
@@ -114,7 +118,8 @@ pub async fn check(cx: &Context, request: &ClientRequest) -> Result<Verdict, Api
 }
 
 fn authenticate(cx: &Context, token: &str, audience: &str) -> Result<Caller, ApiError> {
-    BEARER
+    let (api, keys) = (cx.api()?, cx.condition_keys(cx.node_region()));
+    Ok(verify_bearer(api, token, audience, keys)?)
 }
 
 fn unauthorized() -> Verdict {
@@ -140,11 +145,6 @@ fn to_rejection(cx: &Context, error: ApiError, default: Verdict) -> Result<Verdi
 }
 
 impl ClientRequest {
-    fn bearer_token(&self) -> Option<&str> {
-        let (scheme, token) = self.headers.get("authorization")?.split_once(' ')?;
-        scheme.eq_ignore_ascii_case("bearer").then(|| token.trim_start_matches(' '))
-    }
-
     fn condition_keys(&self) -> Vec<(String, Vec<String>)> {
         let connection = [
             ("aws:SecureTransport", Some(self.is_secure.to_string())),
