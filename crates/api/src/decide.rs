@@ -7,6 +7,7 @@
 
 mod external_id;
 pub(crate) mod gateway;
+mod provider_keys;
 mod record;
 mod request;
 
@@ -14,13 +15,14 @@ use std::{sync::Arc, time::Duration};
 
 use tidegate_policy::{Budget, Exhausted, Explanation, WorkLimit};
 use tidegate_replica::GroupId;
+pub use tidegate_service::ExternalSubject;
 use tidegate_service::{
-    AuthorizationResponse, BATCH_REQUESTS_MAX, Caller, DetailLevel, Reason, ServiceError, View,
-    detail_level, explain_request, other_account,
+    AuthorizationResponse, BATCH_REQUESTS_MAX, Caller, DetailLevel, ProviderKeys, Reason,
+    ServiceError, View, detail_level, explain_request, other_account,
 };
 
 use self::external_id::limit_guesses;
-pub use self::request::{AuthorizationRequest, ExternalSubject};
+pub use self::request::AuthorizationRequest;
 use crate::{
     consistency::{Consistency, ConsistencyMetadata, ReadView},
     context::Context,
@@ -41,6 +43,7 @@ const INLINE_BATCH_SIZE: usize = 128;
 #[derive(Debug)]
 pub struct DecisionView {
     view: ReadView,
+    provider_keys: ProviderKeys,
     is_strong: bool,
 }
 
@@ -56,7 +59,7 @@ pub struct Decisions {
 /// A decision with its reasons.
 #[derive(Debug)]
 pub struct ExplainedDecision {
-    /// The decision, which a quarantine overrides.
+    /// The decision, which a quarantine or invalid credentials override.
     pub outcome: AuthorizationResponse,
     /// The evaluation of the policies.
     pub explanation: Explanation,
@@ -69,6 +72,7 @@ pub struct ExplainedDecision {
 /// Requests, and the results of those that have been evaluated so far.
 struct Batch {
     view: ReadView,
+    provider_keys: ProviderKeys,
     requests: Vec<AuthorizationRequest>,
     results: Vec<Result<AuthorizationResponse, ServiceError>>,
 }
@@ -113,11 +117,21 @@ impl Api {
         let cluster = &self.cluster;
         let deadline = cluster.platform.monotonic() + timeout;
         let mut view = ReadView::for_account(cluster, consistency, caller.account, timeout).await?;
-        if let Some(groups) = groups_across_accounts(&view, caller, requests) {
+        let mut fetched = provider_keys::Fetched::default();
+        if requests.iter().any(AuthorizationRequest::has_web_identity) {
+            let remaining = deadline.saturating_sub(cluster.platform.monotonic());
+            let permission = "tidegate:Authorize";
+            let fetch = provider_keys::fetch(self, &view, caller, requests, permission, remaining);
+            fetched = Box::pin(fetch).await;
+        }
+        let groups = groups_across_accounts(&view, caller, requests)
+            .or_else(|| fetched.has_waited.then(|| view.groups_of(caller.account)));
+        if let Some(groups) = groups {
             let remaining = deadline.saturating_sub(cluster.platform.monotonic());
             view = Box::pin(ReadView::for_groups(cluster, consistency, &groups, remaining)).await?;
         }
-        Ok(DecisionView { view, is_strong: matches!(consistency, Consistency::Strong) })
+        let is_strong = matches!(consistency, Consistency::Strong);
+        Ok(DecisionView { view, provider_keys: fetched.keys, is_strong })
     }
 
     /// The second half of [`Self::decide`]. `view` must have been obtained for `requests`, and
@@ -132,9 +146,10 @@ impl Api {
         view: DecisionView,
         requests: Vec<AuthorizationRequest>,
     ) -> Result<Decisions, ServiceError> {
-        let DecisionView { view, is_strong } = view;
+        let DecisionView { view, provider_keys, is_strong } = view;
         self.revalidate_caller(caller, &view)?;
-        let mut batch = Batch { view, results: Vec::with_capacity(requests.len()), requests };
+        let results = Vec::with_capacity(requests.len());
+        let mut batch = Batch { view, provider_keys, requests, results };
         let limit = WorkLimit::new(INLINE_STEPS);
         let is_inline = batch.requests.len() <= INLINE_BATCH_SIZE;
         if is_inline {
@@ -145,7 +160,7 @@ impl Api {
         } else if limit.spent() > YIELD_STEPS {
             tokio::task::yield_now().await;
         }
-        let Batch { view, requests, mut results } = batch;
+        let Batch { view, requests, mut results, .. } = batch;
         let allowed = requests.iter().zip(&results).filter_map(|(request, result)| {
             result.as_ref().is_ok_and(|outcome| outcome.decision.is_allowed()).then_some(request)
         });
@@ -210,7 +225,7 @@ impl Api {
         let global_keys = self.global_keys.for_decisions(&self.cluster);
         for request in batch.requests.iter().skip(batch.results.len()) {
             let result =
-                self.evaluate_one(&batch.view, caller, detail_level, &global_keys, request, budget);
+                self.evaluate_one(batch, caller, detail_level, &global_keys, request, budget);
             if budget.is_exhausted() {
                 break;
             }
@@ -221,22 +236,25 @@ impl Api {
 
     fn evaluate_one(
         &self,
-        view: &View,
+        batch: &Batch,
         caller: &Caller,
         detail_level: DetailLevel,
         global_keys: &Arc<tidegate_policy::Context>,
         request: &AuthorizationRequest,
         budget: Budget<'_>,
     ) -> Result<AuthorizationResponse, ServiceError> {
-        let cluster = &self.cluster;
+        let (cluster, view, keys) = (&self.cluster, &batch.view, &batch.provider_keys);
         let _span = tracing::info_span!("decision", node = %cluster.me).entered();
         let (start, now) = (cluster.platform.monotonic(), cluster.platform.wall());
-        let validated = request.validate(&cluster.cluster_key, global_keys, budget)?;
+        let validated =
+            request.validate_with_keys(&cluster.cluster_key, global_keys, keys, budget)?;
         let decide =
             || tidegate_service::decide(view, caller, detail_level, &validated, now, budget);
         let is_denied = |outcome: &AuthorizationResponse| !outcome.decision.is_allowed();
         let outcome = limit_guesses(self, view, caller, &validated, decide, is_denied)?;
-        if let Some((service, _)) = request.action.split_once(':') {
+        // Anyone can present a rejected token, which is no use of the role.
+        let is_rejected = outcome.is_vetoed && request.has_web_identity();
+        if let Some((service, _)) = request.action.split_once(':').filter(|_| !is_rejected) {
             self.usage.accesses.record(&outcome.subject.principal, service, now);
         }
         let duration = cluster.platform.monotonic().saturating_sub(start);
@@ -257,13 +275,23 @@ pub async fn explain(
     request: &AuthorizationRequest,
 ) -> Result<ExplainedDecision, ServiceError> {
     let mut view = cx.view().await?;
+    let mut fetched = provider_keys::Fetched::default();
+    if request.has_web_identity() {
+        let (api, caller, requests) = (cx.api()?, cx.caller()?, core::slice::from_ref(request));
+        let permission = "tidegate:Explain";
+        let fetch = provider_keys::fetch(api, &view, caller, requests, permission, cx.remaining());
+        fetched = Box::pin(fetch).await;
+        if fetched.has_waited {
+            view = cx.view().await?;
+        }
+    }
     if let Some(groups) = groups_across_accounts(&view, cx.caller()?, [request]) {
         view = cx.view_of(&groups).await?;
         // An error must not report the other account's groups either.
         cx.note_read(&view, &view.groups_of(cx.caller()?.account));
     }
     let caller = cx.revalidate(&view)?;
-    let (outcome, explanation) = explain_in(cx, &view, &caller, request)?;
+    let (outcome, explanation) = explain_with_keys(cx, &view, &caller, request, &fetched.keys)?;
     let allowed = outcome.decision.is_allowed().then_some(request);
     cx.note_read(&view, &reported_groups(&view, &caller, allowed));
     record::count(cx.cluster()?, &outcome.decision);
@@ -278,12 +306,23 @@ pub fn explain_in(
     caller: &Caller,
     request: &AuthorizationRequest,
 ) -> Result<(AuthorizationResponse, Explanation), ServiceError> {
+    explain_with_keys(cx, view, caller, request, &ProviderKeys::new())
+}
+
+fn explain_with_keys(
+    cx: &Context,
+    view: &View,
+    caller: &Caller,
+    request: &AuthorizationRequest,
+    keys: &ProviderKeys,
+) -> Result<(AuthorizationResponse, Explanation), ServiceError> {
     debug_assert!(cx.operation().queue().is_some(), "an explanation must run in a queue");
     let api = cx.api()?;
     let is_cancelled = || cx.is_cancelled();
     let limit = WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled);
     let global_keys = api.global_keys.for_decisions(&api.cluster);
-    let validated = request.validate(cx.cluster_key(), &global_keys, limit.budget())?;
+    let validated =
+        request.validate_with_keys(cx.cluster_key(), &global_keys, keys, limit.budget())?;
     let explain = || explain_request(view, caller, &validated, cx.now(), limit.budget());
     let is_denied = |(outcome, _): &(AuthorizationResponse, _)| !outcome.decision.is_allowed();
     limit_guesses(api, view, caller, &validated, explain, is_denied)

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 
 use tidegate_cluster::config;
 use tidegate_net::{
-    egress::{FetchError, Fetcher, Post},
+    egress::{FetchError, Fetcher, Post, is_loopback},
     fair_limiter::FairLimiter,
     platform::Platform,
     tls::{Reloader, TlsError},
@@ -32,6 +32,16 @@ const ISSUERS_PER_ACCOUNT_MAX: usize = 128;
 
 /// An account ID and an issuer URL as it appears in tokens.
 type IssuerKey = (u64, String);
+
+/// Returns a provider's name: its issuer URL without the scheme. Plain HTTP is accepted only for
+/// loopback addresses in development mode.
+pub fn provider_name(issuer: &str, development: bool) -> Option<&str> {
+    let (scheme, rest) = issuer.split_once("://")?;
+    let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let hostname = host.rsplit_once(':').map_or(host, |(hostname, _)| hostname);
+    let allows_http = development && scheme == "http" && is_loopback(hostname);
+    (scheme == "https" || allows_http).then_some(rest)
+}
 
 /// The cache entry for one provider of one account.
 #[derive(Debug)]
@@ -124,6 +134,15 @@ impl JwksCache {
             }
         }
         Arc::clone(entries.entry(name.clone()).or_default())
+    }
+
+    /// Returns the signing keys of `issuer` if verifying `jws` needs no fetch.
+    pub(crate) fn cached(&self, account: u64, issuer: &str, jws: &Jws) -> Option<Arc<JwkSet>> {
+        let entry = Arc::clone(self.entries.lock().get(&(account, issuer.to_owned()))?);
+        match self.step(&entry, jws) {
+            JwksAction::Use(keys) => Some(keys),
+            JwksAction::Fetch(_) | JwksAction::Reject => None,
+        }
     }
 
     /// Returns the signing keys of `issuer` for verifying `jws`, fetching them if necessary.

@@ -147,6 +147,11 @@ impl IdentityToken {
         &self.issuer
     }
 
+    /// Returns the unverified `iat` claim.
+    pub fn issued_at(&self) -> Option<UnixMillis> {
+        self.seconds("iat").ok().map(|seconds| UnixMillis(seconds.saturating_mul(1000)))
+    }
+
     /// Returns the `nonce` claim.
     pub fn nonce(&self) -> Option<&str> {
         self.claims.get("nonce")?.as_str()

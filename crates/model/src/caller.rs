@@ -52,7 +52,8 @@ impl ResolvedCaller {
     }
 
     /// Returns a caller with a different principal that shares these policies and their index.
-    fn with_principal(&self, principal: Principal) -> Self {
+    #[must_use]
+    pub fn with_principal(&self, principal: Principal) -> Self {
         let (policies, index) = (self.policies.clone(), Arc::clone(&self.index));
         Self { principal, policies, index }
     }
@@ -160,6 +161,16 @@ impl AccountState {
             }
             _ => Err(invalid_token(&caller.access_key)),
         }
+    }
+
+    /// Like [`Self::resolve`], even if the credentials have expired or are inactive. Use it only to
+    /// find out whose they are. Returns `None` if the key, user or role does not exist.
+    pub fn resolve_owner(&self, caller: &CallerRef, now: u64) -> Option<Arc<ResolvedCaller>> {
+        if !matches!(caller.kind, caller_kind::ROOT | caller_kind::USER) {
+            return self.session(caller, now);
+        }
+        let user = &self.access_key(&caller.access_key)?.user;
+        if user.is_empty() { Some(self.root()) } else { self.resolve_user(user) }
     }
 
     /// Returns the root user as a resolved caller.

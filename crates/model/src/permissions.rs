@@ -103,7 +103,7 @@ impl RequiredPermission {
     /// Adds the condition keys for a request that sets `tags` and removes the tag keys in
     /// `removed`.
     #[must_use]
-    fn with_request_tags(mut self, tags: &[Tag], removed: &[String]) -> Self {
+    pub fn with_request_tags(mut self, tags: &[Tag], removed: &[String]) -> Self {
         let keys: Vec<String> =
             tags.iter().map(|t| &t.key).chain(removed).map(ToOwned::to_owned).collect();
         for tag in tags {

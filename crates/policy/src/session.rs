@@ -25,8 +25,9 @@ pub struct SessionContext {
     keys: Context,
 }
 
-/// The session keys, lowercased and sorted (AWS, "Properties of the role session").
-const KEYS: [&str; 17] = [
+/// The session keys, lowercased and sorted (AWS, "Properties of the role session"), and
+/// Tidegate's own.
+const KEYS: [&str; 18] = [
     "aws:assumedroot",
     "aws:chatbotsourcearn",
     "aws:ec2instancesourceprivateipv4",
@@ -44,9 +45,13 @@ const KEYS: [&str; 17] = [
     "identitystore:userid",
     "lambda:sourcefunctionarn",
     "ssm:sourceinstancearn",
+    "tidegate:subject",
 ];
 
 impl SessionContext {
+    /// The condition key that identifies an application's user in a decision.
+    pub const SUBJECT_KEY: &'static str = "tidegate:Subject";
+
     /// Creates a session issued at `issued`, without MFA.
     pub fn new(issued: UnixMillis) -> Self {
         let keys = Context::default()

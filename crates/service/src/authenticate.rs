@@ -347,6 +347,11 @@ pub(crate) fn check_principal(
     resolved: &ResolvedCaller,
     budget: Budget<'_>,
 ) -> Result<(), ServiceError> {
+    check_permissions_within(caller, &[principal_permission(action, resolved)], budget)
+}
+
+/// Returns the permission to perform `action` on a resolved principal.
+pub(crate) fn principal_permission(action: &str, resolved: &ResolvedCaller) -> RequiredPermission {
     let mut permission = RequiredPermission::new(
         action,
         TargetResource::from_trusted_arn(&resolved.principal.principal_arn),
@@ -355,5 +360,5 @@ pub(crate) fn check_principal(
         permission = permission.with(&format!("aws:ResourceTag/{key}"), &**value);
         permission = permission.with(&format!("iam:ResourceTag/{key}"), &**value);
     }
-    check_permissions_within(caller, &[permission], budget)
+    permission
 }

@@ -1,12 +1,16 @@
 //! Decisions and explanations for any principal in the caller's account.
 //!
-//! This module resolves the principal and checks that the caller is allowed to query it; `evaluate`
-//! makes the decision.
+//! `principal` resolves the principal and checks that the caller is allowed to query it;
+//! `evaluate` makes the decision.
 
+mod asserted;
 mod evaluate;
 mod gateway;
+mod principal;
 mod registered;
 mod role;
+mod supplied;
+mod web_identity;
 
 use std::sync::{Arc, LazyLock};
 
@@ -15,20 +19,25 @@ use tidegate_model::{
     node_local::{Quarantine, QuarantineSubject},
 };
 use tidegate_policy::{
-    Action, ActionError, Arn, Budget, Context, Decision, Effect, Explanation, Request, UnixMillis,
+    Action, ActionError, Budget, Context, Decision, Effect, Explanation, Request, UnixMillis,
 };
 use tidegate_replica::GroupId;
 
-use self::evaluate::{Evaluation, Verdict};
 pub use self::{
+    asserted::ExternalSubject,
     evaluate::other_account,
     gateway::{GatewayDecision, check_gateway_key, decide_for_gateway},
+    principal::check_can_query,
     registered::ANONYMOUS,
+    web_identity::{ProviderKeys, WebIdentity},
+};
+use self::{
+    evaluate::{Evaluation, Verdict},
+    principal::{Subject, subject},
 };
 use crate::{
     Caller, Denial, Reason, ServiceError, View,
     authenticate::{check_permissions_within, check_principal},
-    caller_token::is_caller_token,
     quarantine_status::{check_caller_status, find_quarantine, quarantine_message},
 };
 
@@ -76,7 +85,7 @@ pub fn detail_level(caller: &Caller, budget: Budget<'_>) -> Result<DetailLevel, 
 }
 
 /// A principal, action, resource and context to decide on.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct AuthorizationRequest<'a> {
     /// The principal's ARN or a caller token. Empty means the caller.
     pub principal: &'a str,
@@ -88,6 +97,45 @@ pub struct AuthorizationRequest<'a> {
     pub resource: &'a str,
     /// Condition keys.
     pub context: Context,
+    /// A subject that the caller asserts.
+    pub subject: Option<&'a ExternalSubject>,
+    /// A token that identifies the subject.
+    pub web_identity: Option<WebIdentity<'a>>,
+    /// The resource's policy as JSON; empty if there is none.
+    pub resource_policy: &'a str,
+    /// The ID of the account that owns the resource; empty for the default.
+    pub resource_owner: &'a str,
+}
+
+impl AuthorizationRequest<'_> {
+    /// Returns true if the caller or an identity provider describes the principal.
+    fn has_external_subject(&self) -> bool {
+        self.subject.is_some() || self.web_identity.is_some()
+    }
+}
+
+/// The reason that a principal is denied regardless of its policies.
+#[derive(Clone, Debug)]
+enum Veto {
+    Quarantine(Arc<Quarantine>),
+    /// Its credentials have expired, were revoked or are not trusted. Contains the message.
+    Credentials(String),
+}
+
+impl Veto {
+    /// Returns the veto on credentials that are quarantined or have been revoked.
+    fn find(
+        view: &View,
+        state: &AccountState,
+        credentials: &CallerRef,
+        resolved: &ResolvedCaller,
+        now: UnixMillis,
+    ) -> Option<Self> {
+        let error = check_caller_status(view, state, credentials, resolved, now).err()?;
+        let subject = QuarantineSubject::from_caller(credentials, resolved);
+        let quarantine = find_quarantine(view, state, &subject, now).cloned();
+        Some(quarantine.map_or(Self::Credentials(error.message), Self::Quarantine))
+    }
 }
 
 /// The result of an [`AuthorizationRequest`].
@@ -101,6 +149,8 @@ pub struct AuthorizationResponse {
     pub message: Option<String>,
     /// The quarantine that covers the principal. It overrides all policies.
     pub quarantine: Option<Arc<Quarantine>>,
+    /// True if a quarantine or invalid credentials caused a deny, regardless of policies.
+    pub is_vetoed: bool,
     /// The Raft group of the principal's account.
     pub group: GroupId,
     /// The resolved principal.
@@ -109,14 +159,6 @@ pub struct AuthorizationResponse {
 
 fn invalid(message: String) -> ServiceError {
     ServiceError::new(Reason::ValidationError, message)
-}
-
-fn principal_not_found(arn: &str) -> ServiceError {
-    ServiceError::new(
-        Reason::NoSuchEntity,
-        format!("the principal {arn} is unknown to this node; it may not have propagated yet"),
-    )
-    .possibly_stale()
 }
 
 /// Rejects a resource that no policy can match. Otherwise it would always be denied, for no obvious
@@ -141,117 +183,33 @@ fn check_resource(action: &Action, resource: &str, caller: &Caller) -> Result<()
     Err(invalid(message))
 }
 
-/// Resolves the principal of a request. Any principal other than the caller requires `permission`.
-fn subject(
-    view: &View,
-    caller: &Caller,
-    request: &AuthorizationRequest<'_>,
-    permission: &str,
-    now: UnixMillis,
-    budget: Budget<'_>,
-) -> Result<(Arc<ResolvedCaller>, GroupId), ServiceError> {
-    let principal = request.principal;
-    if is_caller_token(principal) {
-        return subject_from_token(
-            view,
-            caller,
-            request.token_caller.as_ref(),
-            permission,
-            now,
-            budget,
-        );
-    }
-    if principal.is_empty() || *principal == *caller.resolved.principal.arn {
-        return Ok((Arc::clone(&caller.resolved), caller.group));
-    }
-    let arn = Arn::parse(principal).map_err(|e| invalid(e.to_string()))?;
-    let account = arn
-        .account_id()
-        .ok_or_else(|| invalid(format!("the principal ARN {principal} has no account id")))?;
-    if account != caller.account {
-        let message = format!("the principal {principal} is not in the caller's account");
-        return Err(ServiceError::new(Reason::AccessDenied, message));
-    }
-    let found = resolve_principal(view.account(account)?, principal, &arn);
-    if let Ok(Some(resolved)) = &found {
-        check_principal(caller, permission, resolved, budget)?;
-    } else {
-        let required =
-            RequiredPermission::new(permission, TargetResource::from_trusted_arn(principal));
-        check_permissions_within(caller, &[required], budget)?;
-    }
-    Ok((found?.ok_or_else(|| principal_not_found(principal))?, view.group_of(account)?))
-}
-
-/// Resolves the principal of a caller token, including its session policies and tags.
-fn subject_from_token(
-    view: &View,
-    caller: &Caller,
-    token_caller: Option<&CallerRef>,
-    permission: &str,
-    now: UnixMillis,
-    budget: Budget<'_>,
-) -> Result<(Arc<ResolvedCaller>, GroupId), ServiceError> {
-    let token_caller = token_caller
-        .ok_or_else(|| invalid("the caller token was not issued by this cluster".to_owned()))?;
-    if token_caller.account != caller.account.as_u64() {
-        let message = "the principal is not in the caller's account";
-        return Err(ServiceError::new(Reason::AccessDenied, message));
-    }
-    let state = view.account(caller.account)?;
-    let resolved = state.resolve(token_caller, now.0)?;
-    check_principal(caller, permission, &resolved, budget)?;
-    check_caller_status(view, state, token_caller, &resolved, now)?;
-    Ok((resolved, view.group_of(caller.account)?))
-}
-
-/// Looks up a principal by ARN. Returns `None` if it is unknown to this node.
-fn resolve_principal(
-    state: &AccountState,
-    principal: &str,
-    arn: &Arn,
-) -> Result<Option<Arc<ResolvedCaller>>, ServiceError> {
-    let resolve_role = |name: &str, session: &str| {
-        let role = state.role(name).filter(|role| role.value.name == name)?;
-        state.resolve_role_session(&role.value.id, session)
-    };
-    Ok(match (arn.service(), arn.resource().split('/').collect::<Vec<_>>().as_slice()) {
-        ("iam", ["root"]) => Some(state.root()),
-        ("iam", ["user", .., name]) => state
-            .resolve_user(&name.to_ascii_lowercase())
-            .filter(|found| *found.principal.arn == *principal),
-        ("iam", ["role", .., name]) => resolve_role(name, "decision")
-            .filter(|found| *found.principal.principal_arn == *principal),
-        ("sts", ["assumed-role", ..]) => {
-            let message = format!(
-                "{principal} is ambiguous, because sessions with the same name can have \
-                 different policies and tags: use the caller token that GetCallerIdentity \
-                 returns in `x-tidegate-caller`, or the role's ARN"
-            );
-            return Err(invalid(message));
-        }
-        _ => return Err(invalid(format!("{principal} is not a user, role or root user"))),
-    })
-}
-
 impl AuthorizationResponse {
-    /// Combines the result of the policies with the principal's quarantine status.
+    /// Combines the result of the policies with the principal's status.
     fn new(
-        view: &View,
-        caller: &Caller,
-        (subject, group): (Arc<ResolvedCaller>, GroupId),
+        subject: Subject,
         (decision, is_unknown, message): (Decision, bool, Option<String>),
-        now: UnixMillis,
     ) -> Self {
-        Self {
+        let Subject { resolved, group, veto } = subject;
+        let mut response = Self {
             decision,
             is_unknown,
             message,
             quarantine: None,
+            is_vetoed: veto.is_some(),
             group,
-            subject: Arc::clone(&subject),
-        }
-        .apply_quarantine(view, caller, &subject, now)
+            subject: resolved,
+        };
+        let (effect, message) = match veto {
+            None => return response,
+            Some(Veto::Credentials(message)) => (Effect::ImplicitDeny, message),
+            Some(Veto::Quarantine(quarantine)) => {
+                (Effect::ExplicitDeny, quarantine_message(response.quarantine.insert(quarantine)))
+            }
+        };
+        response.is_unknown = false;
+        response.decision = Decision { effect, ..evaluate::implicit_deny(None) };
+        response.message = Some(message);
+        response
     }
 
     /// Removes all information about policies, including whether a deny was explicit.
@@ -267,37 +225,6 @@ impl AuthorizationResponse {
             let message =
                 format!("User: {arn} is not authorized to perform: {action}{on}{resource}");
             self.message = Some(message);
-        }
-        self
-    }
-
-    /// Replaces the decision with a deny if the principal is quarantined at `now`.
-    fn apply_quarantine(
-        mut self,
-        view: &View,
-        caller: &Caller,
-        subject: &Arc<ResolvedCaller>,
-        now: UnixMillis,
-    ) -> Self {
-        // The caller's own account state is already resolved.
-        let is_caller = Arc::ptr_eq(subject, &caller.resolved);
-        let account = || subject.principal.account.and_then(|a| view.account(a).ok());
-        let Some(state) = (if is_caller { Some(&caller.state) } else { account() }) else {
-            return self;
-        };
-        let account_number = state.id().as_u64();
-        if let Some(quarantine) = find_quarantine(
-            view,
-            state,
-            &QuarantineSubject::from_principal(account_number, subject),
-            now,
-        ) {
-            self.is_unknown = false;
-            self.decision.effect = Effect::ExplicitDeny;
-            self.decision.policy_type = None;
-            self.decision.statements.clear();
-            self.message = Some(quarantine_message(quarantine));
-            self.quarantine = Some(Arc::clone(quarantine));
         }
         self
     }
@@ -330,11 +257,10 @@ pub fn decide(
     budget: Budget<'_>,
 ) -> Result<AuthorizationResponse, ServiceError> {
     let subject = subject(view, caller, request, "tidegate:Authorize", now, budget)?;
-    let is_caller = Arc::ptr_eq(&subject.0, &caller.resolved);
+    let is_caller = Arc::ptr_eq(&subject.resolved, &caller.resolved);
     let Verdict { decision, is_unknown, message, .. } =
-        evaluation(view, caller, &subject.0, request, now, budget)?.run()?;
-    let response =
-        AuthorizationResponse::new(view, caller, subject, (decision, is_unknown, message), now);
+        evaluation(view, caller, &subject.resolved, request, now, budget)?.run()?;
+    let response = AuthorizationResponse::new(subject, (decision, is_unknown, message));
     if response.is_unknown {
         return Err(ServiceError::new(Reason::AccessDenied, response.message.unwrap_or_default()));
     }
@@ -342,8 +268,8 @@ pub fn decide(
     Ok(if is_redacted { response.without_reasons(request) } else { response })
 }
 
-/// Like [`decide`], with the reasons. The explanation disregards a quarantine of the principal.
-/// The principal can also be [`ANONYMOUS`].
+/// Like [`decide`], with the reasons. The explanation disregards a quarantine of the principal
+/// and the validity of its credentials. The principal can also be [`ANONYMOUS`].
 pub fn explain_request(
     view: &View,
     caller: &Caller,
@@ -352,22 +278,22 @@ pub fn explain_request(
     budget: Budget<'_>,
 ) -> Result<(AuthorizationResponse, Explanation), ServiceError> {
     let permission = "tidegate:Explain";
-    let subject = if request.principal == ANONYMOUS {
+    let subject = if request.principal == ANONYMOUS && !request.has_external_subject() {
         let required = RequiredPermission::new(permission, TargetResource::from_trusted_arn("*"));
         check_permissions_within(caller, &[required], budget)?;
         let subject = registered::anonymous_subject(view, request.action, request.resource)?;
-        (Arc::new(subject), caller.group)
+        Subject { resolved: Arc::new(subject), group: caller.group, veto: None }
     } else {
         subject(view, caller, request, permission, now, budget)?
     };
-    if Arc::ptr_eq(&subject.0, &caller.resolved) {
+    if Arc::ptr_eq(&subject.resolved, &caller.resolved) {
         check_principal(caller, permission, &caller.resolved, budget)?;
     }
-    let evaluation = evaluation(view, caller, &subject.0, request, now, budget)?;
+    let evaluation = evaluation(view, caller, &subject.resolved, request, now, budget)?;
     let verdict = Evaluation { is_explained: true, ..evaluation }.run()?;
     let result = (verdict.decision.clone(), verdict.is_unknown, verdict.message.clone());
     let explanation = verdict.into_explanation();
-    Ok((AuthorizationResponse::new(view, caller, subject, result, now), explanation))
+    Ok((AuthorizationResponse::new(subject, result), explanation))
 }
 
 /// Predicts whether the caller's own request for `action` on `resource` would be allowed, given the
@@ -385,7 +311,7 @@ pub fn predict(
 ) -> Result<Decision, ServiceError> {
     let context = caller.context.clone();
     let request =
-        AuthorizationRequest { principal: "", token_caller: None, action, resource, context };
+        AuthorizationRequest { action, resource, context, ..AuthorizationRequest::default() };
     Ok(evaluation(view, caller, &caller.resolved, &request, now, budget)?.run()?.decision)
 }
 
@@ -400,6 +326,16 @@ fn evaluation<'a>(
 ) -> Result<Evaluation<'a>, ServiceError> {
     let action = Action::parse(request.action).map_err(|e| invalid(e.to_string()))?;
     check_resource(&action, request.resource, caller)?;
+    // Made-up identities would let the caller probe another account's trust policies.
+    if request.has_external_subject()
+        && other_account(view, caller, request.action, request.resource).is_some()
+    {
+        return Err(invalid(format!(
+            "{action} in another account cannot be decided for a subject or a web identity token"
+        )));
+    }
+    let resource_owner = supplied::owner(view, caller, &action, request)?;
+    let resource_policy = supplied::policy(view, &action, request, budget)?;
     let own_credentials = Arc::ptr_eq(subject, &caller.resolved).then_some(&caller.reference);
     Ok(Evaluation {
         view,
@@ -408,6 +344,8 @@ fn evaluation<'a>(
         credentials: request.token_caller.as_ref().or(own_credentials),
         action,
         resource: request.resource,
+        resource_owner,
+        resource_policy,
         context: &request.context,
         now,
         budget,

@@ -6,14 +6,15 @@ use tidegate_authn::{
     payload_hash,
 };
 use tidegate_model::{
-    AccountState, CallerRef,
+    AccountState, CallerRef, ResourceKind,
     command::ContextEntry,
     federation::{Federation, to_condition_value},
     node_local::QuarantineSubject,
-    record::Tag,
+    record::{Role, Tag},
+    resource::{OidcProvider, ResourceBody},
 };
 use tidegate_policy::{
-    AccountId, Action, Arn, Context, PolicySet, Principal, Request, UnixMillis, WorkLimit,
+    AccountId, Action, Arn, Budget, Context, PolicySet, Principal, Request, UnixMillis, WorkLimit,
     authorize,
 };
 
@@ -52,6 +53,23 @@ fn check_federated_name(name: &str, assertion: &ProviderAssertion<'_>) -> Result
         return Err(foreign_name(name));
     }
     Ok(())
+}
+
+/// Returns the registered name and the settings of the OIDC provider for `name`, an issuer URL
+/// without its scheme.
+pub fn find_oidc_provider<'s>(
+    state: &'s AccountState,
+    name: &str,
+) -> Option<(&'s str, &'s OidcProvider)> {
+    let find = |name: &str| {
+        state.resource(ResourceKind::OidcProvider, name).filter(|found| found.value.name == name)
+    };
+    // The provider may be registered without the issuer's trailing slash.
+    let found = &find(name).or_else(|| find(name.trim_end_matches('/')))?.value;
+    match &found.body {
+        Some(ResourceBody::OidcProvider(provider)) => Some((found.name.as_str(), provider)),
+        _ => None,
+    }
 }
 
 /// A verified identity and the provider that asserted it.
@@ -96,9 +114,8 @@ pub(crate) fn to_log_record(sealed: SessionFederation) -> Federation {
     Federation { provider: sealed.provider, keys: sealed.keys.into_iter().map(key).collect() }
 }
 
-/// Returns the condition keys for evaluating the trust policy.
-fn trust_context(request: &AssumeFederated<'_>, identity: &FederatedIdentity) -> Context {
-    let mut context = request.context.clone().with("sts:RoleSessionName", request.session_name);
+/// Adds the identity's condition keys for evaluating the trust policy.
+fn trust_context(mut context: Context, identity: &FederatedIdentity) -> Context {
     let tag = |(key, value): &(String, String)| Tag { key: key.clone(), value: value.clone() };
     let tags: Vec<Tag> = identity.tags.iter().map(tag).collect();
     let source = identity.source_identity.as_deref().unwrap_or_default();
@@ -107,6 +124,50 @@ fn trust_context(request: &AssumeFederated<'_>, identity: &FederatedIdentity) ->
         context.insert_claim(key, to_condition_value(claim_values));
     }
     context
+}
+
+fn not_authorized(action: &str) -> ServiceError {
+    ServiceError::new(Reason::AccessDenied, format!("Not authorized to perform {action}"))
+}
+
+/// Checks that the trust policy of `role` accepts the assertion, with its tags and source identity.
+///
+/// # Errors
+///
+/// `AccessDenied`, or `LimitExceeded` if `budget` runs out.
+pub(crate) fn check_trust(
+    view: &View,
+    state: &AccountState,
+    role: &Role,
+    assertion: &ProviderAssertion<'_>,
+    context: Context,
+    budget: Budget<'_>,
+) -> Result<(), ServiceError> {
+    let trust = state.trust(&role.name).ok_or_else(|| not_authorized(assertion.action))?;
+    let set = PolicySet { resource: Some(trust), ..PolicySet::default() };
+    let role_arn = state.arn(tidegate_model::EntityKind::Role, &role.path, &role.name);
+    let principal = Principal::federated(assertion.provider);
+    let mut context = trust_context(context, assertion.identity);
+    let facts = role_facts(view, role, &mut context);
+    let required = [
+        Some(assertion.action),
+        (!assertion.identity.tags.is_empty()).then_some("sts:TagSession"),
+        assertion.identity.source_identity.is_some().then_some("sts:SetSourceIdentity"),
+    ];
+    for action in required.into_iter().flatten() {
+        let parsed = Action::parse(action).map_err(|e| invalid(e.to_string()))?;
+        let request = Request {
+            resource_facts: Some(&facts),
+            budget,
+            ..Request::new(&principal, &parsed, &role_arn, &context)
+        };
+        let decision = authorize(&set, &request);
+        budget.check()?;
+        if !decision.is_allowed() {
+            return Err(not_authorized(action));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the session's tags and source identity.
@@ -170,7 +231,6 @@ fn requester_lineage(
 /// Session tags and a source identity also require `sts:TagSession` and `sts:SetSourceIdentity`.
 ///
 /// A denied request gets the same error whether or not the role exists.
-#[expect(clippy::too_many_lines, reason = "a linear sequence of steps")]
 pub fn assume_federated(
     view: &View,
     assertion: &ProviderAssertion<'_>,
@@ -182,10 +242,7 @@ pub fn assume_federated(
     let arn = Arn::parse(request.role_arn).map_err(|e| invalid(e.to_string()))?;
     let name = request.session_name;
     check_federated_name(name, assertion)?;
-    let denied = |action: &str| {
-        ServiceError::new(Reason::AccessDenied, format!("Not authorized to perform {action}"))
-    };
-    let access_denied = || denied(assertion.action);
+    let access_denied = || not_authorized(assertion.action);
     let provider_account = Arn::parse(assertion.provider).ok().and_then(|p| p.account_id());
     let account = arn
         .account_id()
@@ -198,30 +255,9 @@ pub fn assume_federated(
     if role_arn != request.role_arn {
         return Err(access_denied());
     }
-    let trust = state.trust(&role.value.name).ok_or_else(access_denied)?;
-    let set = PolicySet { resource: Some(trust), ..PolicySet::default() };
-    let principal = Principal::federated(assertion.provider);
-    let mut context = trust_context(request, assertion.identity);
-    let facts = role_facts(view, &role.value, &mut context);
-    let required = [
-        Some(assertion.action),
-        (!assertion.identity.tags.is_empty()).then_some("sts:TagSession"),
-        assertion.identity.source_identity.is_some().then_some("sts:SetSourceIdentity"),
-    ];
+    let context = request.context.clone().with("sts:RoleSessionName", name);
     let limit = WorkLimit::new(ENFORCEMENT_STEPS);
-    for action in required.into_iter().flatten() {
-        let parsed = Action::parse(action).map_err(|e| invalid(e.to_string()))?;
-        let trust_request = Request {
-            resource_facts: Some(&facts),
-            budget: limit.budget(),
-            ..Request::new(&principal, &parsed, &role_arn, &context)
-        };
-        let decision = authorize(&set, &trust_request);
-        limit.budget().check()?;
-        if !decision.is_allowed() {
-            return Err(denied(action));
-        }
-    }
+    check_trust(view, state, &role.value, assertion, context, limit.budget())?;
     let duration_ms = session_duration_ms(request, assertion, role.value.session_seconds_max, now)?;
     let role_subject = QuarantineSubject {
         account: account.as_u64(),

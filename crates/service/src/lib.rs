@@ -42,12 +42,15 @@ pub use check_log::{CheckLog, PermissionCheck};
 pub use claims::claim_validator;
 pub use decide::{
     ANONYMOUS, AuthorizationRequest, AuthorizationResponse, BATCH_REQUESTS_MAX, DetailLevel,
-    GatewayDecision, check_gateway_key, decide, decide_for_gateway, default_context_keys,
-    detail_level, explain_request, other_account, predict,
+    ExternalSubject, GatewayDecision, ProviderKeys, WebIdentity, check_can_query,
+    check_gateway_key, decide, decide_for_gateway, default_context_keys, detail_level,
+    explain_request, other_account, predict,
 };
 pub use denial::{AUTHORIZATION_MESSAGE_MAX, Denial, decode_authorization_message};
 pub use error::{Reason, ServiceError};
-pub use federation::{AssumeFederated, ProviderAssertion, assume_federated, derived_session_name};
+pub use federation::{
+    AssumeFederated, ProviderAssertion, assume_federated, derived_session_name, find_oidc_provider,
+};
 pub use quarantine::{
     QuarantineRequest, QuarantineTarget, account_arn, check_foreign_lift, check_list, is_operator,
     lift, list_quarantines, quarantine, revoke_sessions_before,

@@ -1,10 +1,10 @@
 //! Metrics and opt-in audit records for decisions.
 
-use serde_json::json;
+use serde_json::{Map, Value, json};
 use tidegate_audit::{Event, truncate_text};
 use tidegate_cluster::{Cluster, config::audit as config};
 use tidegate_net::{platform::random_id, telemetry::metrics::EffectLabel};
-use tidegate_policy::{Decision, Effect, wildcard_matches};
+use tidegate_policy::{Decision, Effect, SessionContext, wildcard_matches};
 use tidegate_service::{AuthorizationResponse, Caller, PermissionCheck, open_caller_token};
 
 use super::AuthorizationRequest;
@@ -29,6 +29,34 @@ pub(super) fn is_selected(cluster: &Cluster, decision: &Decision, resource: &str
     })
 }
 
+/// Adds the subject and the supplied resource details. A token is a credential and attribute values
+/// are personal data, so only the verified subject and the attribute keys are recorded.
+fn describe(
+    members: &mut Map<String, Value>,
+    request: &AuthorizationRequest,
+    outcome: &AuthorizationResponse,
+) {
+    let session = outcome.subject.principal.session.as_deref();
+    let session_key = |key| {
+        let value = session.and_then(|session| session.get(key)?.as_slice().first());
+        value.map_or("", String::as_str)
+    };
+    for (name, text) in [
+        ("subject", session_key(SessionContext::SUBJECT_KEY)),
+        ("provider", session_key("aws:FederatedProvider")),
+        ("resourceOwner", request.resource_owner.as_str()),
+        ("resourcePolicy", request.resource_policy.as_str()),
+    ] {
+        if !text.is_empty() {
+            members.insert(name.to_owned(), truncate_text(text).into());
+        }
+    }
+    if let Some(subject) = request.subject.as_ref().filter(|s| !s.attributes.is_empty()) {
+        let keys = subject.attributes.iter().map(|(key, _)| key.as_str());
+        members.insert("tagKeys".to_owned(), keys.collect());
+    }
+}
+
 /// Records a decision as a data event, if the setting `audit.decisions` selects it.
 pub(super) fn audit(
     api: &Api,
@@ -49,6 +77,10 @@ pub(super) fn audit(
     let principal = open_caller_token(&request.principal, &cluster.cluster_key)
         .map_or_else(|| truncate_text(&request.principal), |session| session.access_key);
     let (action, resource) = (truncate_text(&request.action), truncate_text(&request.resource));
+    let mut parameters = json!({ "principal": principal, "action": action, "resource": resource });
+    if let Some(members) = parameters.as_object_mut() {
+        describe(members, request, outcome);
+    }
     let mut event = Event {
         id: random_id(cluster.platform.as_ref()).to_vec().into(),
         time: api.audit_log.now(),
@@ -59,8 +91,7 @@ pub(super) fn audit(
         identity: facts::identity(caller),
         address: context("aws:SourceIp"),
         user_agent: context("aws:UserAgent"),
-        request: json!({ "principal": principal, "action": action, "resource": resource })
-            .to_string(),
+        request: parameters.to_string(),
         read_only: true,
         is_data: true,
         ..Event::default()

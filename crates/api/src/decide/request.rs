@@ -2,14 +2,19 @@
 
 use std::sync::Arc;
 
-use tidegate_authn::ClusterKey;
-use tidegate_policy::{Budget, Context, Value, catalog::condition_key};
-use tidegate_service::{Reason, ServiceError, open_caller_token};
+use tidegate_authn::{ClusterKey, IdentityToken};
+use tidegate_policy::{Budget, Context, SessionContext, Value, catalog::condition_key};
+use tidegate_service::{
+    CALLER_CLAIM, ExternalSubject, ProviderKeys, Reason, STS_CLAIM, ServiceError, WebIdentity,
+    open_caller_token,
+};
 
 /// Condition keys in one request. Building a context takes quadratic time.
 const CONTEXT_KEYS_MAX: usize = 512;
 /// The fixed cost of a request, in steps of a [`Budget`].
 const REQUEST_STEPS: usize = 1_000;
+/// The cost of decoding a web identity token.
+const TOKEN_STEPS_PER_BYTE: usize = 20;
 /// How much of an invalid value an error message repeats.
 const QUOTED_CHARS: usize = 200;
 
@@ -34,15 +39,6 @@ pub struct AuthorizationRequest {
     pub resource_owner: String,
 }
 
-/// A user of an application who is not an IAM user.
-#[derive(Clone, Debug, Default)]
-pub struct ExternalSubject {
-    /// The application's ID for the user.
-    pub id: String,
-    /// Attributes, which become principal tags.
-    pub attributes: Vec<(String, String)>,
-}
-
 fn invalid(message: String) -> ServiceError {
     ServiceError::new(Reason::ValidationError, message)
 }
@@ -64,7 +60,10 @@ impl AuthorizationRequest {
         budget.check()?;
         let mut context = Context::default().with_fallback(Arc::clone(global_keys));
         for (name, values) in &self.context {
-            context.add(name, typed_value(name, values)?);
+            // Like the other keys that describe the principal, it is never read from the context.
+            if !name.eq_ignore_ascii_case(SessionContext::SUBJECT_KEY) {
+                context.add(name, typed_value(name, values)?);
+            }
         }
         let Self { principal, action, resource, .. } = self;
         Ok(tidegate_service::AuthorizationRequest {
@@ -73,7 +72,49 @@ impl AuthorizationRequest {
             action,
             resource,
             context,
+            subject: self.subject.as_ref(),
+            web_identity: self.web_identity(key, budget)?,
+            resource_policy: &self.resource_policy,
+            resource_owner: &self.resource_owner,
         })
+    }
+
+    /// Like [`Self::validate`], with the keys that verify a web identity token.
+    pub(super) fn validate_with_keys<'a>(
+        &'a self,
+        key: &ClusterKey,
+        global_keys: &Arc<Context>,
+        provider_keys: &'a ProviderKeys,
+        budget: Budget<'_>,
+    ) -> Result<tidegate_service::AuthorizationRequest<'a>, ServiceError> {
+        let mut validated = self.validate(key, global_keys, budget)?;
+        if let Some(web_identity) = &mut validated.web_identity {
+            web_identity.keys = Some(provider_keys);
+        }
+        Ok(validated)
+    }
+
+    /// Returns true if deciding the request may have to wait for an identity provider.
+    pub(crate) fn has_web_identity(&self) -> bool {
+        !self.web_identity_token.is_empty()
+    }
+
+    fn web_identity(
+        &self,
+        key: &ClusterKey,
+        budget: Budget<'_>,
+    ) -> Result<Option<WebIdentity<'_>>, ServiceError> {
+        if !self.has_web_identity() {
+            return Ok(None);
+        }
+        budget.spend(TOKEN_STEPS_PER_BYTE * self.web_identity_token.len());
+        budget.check()?;
+        let token = IdentityToken::parse(&self.web_identity_token).map_err(|error| {
+            invalid(format!("the web identity token is malformed: {:.400}", error.to_string()))
+        })?;
+        let requester = token.nested_string(STS_CLAIM, CALLER_CLAIM);
+        let requester = requester.and_then(|text| open_caller_token(text, key)).map(Box::new);
+        Ok(Some(WebIdentity { token: Box::new(token), requester, keys: None }))
     }
 }
 

@@ -56,8 +56,9 @@ pub(crate) async fn explain(
 ) -> Result<pb::ExplainResponse, ApiError> {
     let request = to_request(input.request.ok_or_else(missing_request)?);
     let ExplainedDecision { outcome, explanation, .. } = decide::explain(cx, &request).await?;
-    let text = match outcome.message.as_ref().filter(|_| outcome.quarantine.is_some()) {
-        Some(quarantine) => format!("{quarantine}\n\nWithout the quarantine:\n\n{explanation}"),
+    let cause = if outcome.quarantine.is_some() { "the quarantine" } else { "this rejection" };
+    let text = match outcome.message.as_ref().filter(|_| outcome.is_vetoed) {
+        Some(veto) => format!("{veto}\n\nWithout {cause}:\n\n{explanation}"),
         None => explanation.to_string(),
     };
     Ok(pb::ExplainResponse {

@@ -22,7 +22,8 @@ use crate::{
     ops::sts,
 };
 
-pub use self::{published::serve_document, web_identity::provider_name};
+pub use self::published::serve_document;
+pub use crate::jwks_cache::provider_name;
 
 /// Returns the account in an ARN.
 fn account_of(arn: &str) -> Result<AccountId, ApiError> {

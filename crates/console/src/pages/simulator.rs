@@ -190,10 +190,10 @@ async fn simulate<'a>(ctx: &'a PageContext<'a>) -> Result<SimulatorPage<'a>, Con
     let (principal, action, resource) = (principal(ctx).await, ctx.query("action"), resource(ctx));
     let request = AuthorizationRequest {
         principal: &principal,
-        token_caller: None,
         action,
         resource: &resource,
         context: context(ctx)?,
+        ..AuthorizationRequest::default()
     };
     let lagging = ctx.replication.members.iter().filter(|member| member.lag.is_some());
     let mut positions: Vec<u64> = lagging.map(|member| member.position).collect();

@@ -46,7 +46,7 @@ fn effects(document: &PolicyDocument, context: &Context) -> Vec<Effect> {
 
 #[test]
 fn round_trip_preserves_decisions() {
-    assert_eq!(all().len(), 1582 + 1, "AWS managed policies plus Tidegate's");
+    assert_eq!(all().len(), 1582 + 2, "AWS managed policies plus Tidegate's");
     let context = Context::default()
         .with("aws:RequestedRegion", "us-east-1")
         .with("aws:ResourceTag/Owner", "x");
@@ -107,6 +107,7 @@ fn decision_client_can_only_authorize() {
         authorize(&set, &Request::new(&client, &action, ada, &context)).effect == Effect::Allow
     };
     assert!(is_allowed("tidegate:Authorize") && is_allowed("iam:SimulatePrincipalPolicy"));
+    assert!(!is_allowed("tidegate:AssertSubject"));
     for action in ["tidegate:Explain", "tidegate:Quarantine", "iam:GetUser", "sts:AssumeRole"] {
         assert!(!is_allowed(action), "{action}");
     }

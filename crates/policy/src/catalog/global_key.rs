@@ -35,7 +35,7 @@ const fn multivalued(name: &'static str) -> GlobalKey {
 }
 
 /// In AWS's order: principal, session, network, resource and request keys.
-static KEYS: [GlobalKey; 60] = [
+static KEYS: [GlobalKey; 61] = [
     single_valued("aws:PrincipalArn", Arn, Always),
     single_valued("aws:PrincipalAccount", String, Always),
     multivalued("aws:PrincipalOrgPaths"),
@@ -66,6 +66,7 @@ static KEYS: [GlobalKey; 60] = [
     single_valued("lambda:SourceFunctionArn", Arn, Sometimes),
     single_valued("ssm:SourceInstanceArn", Arn, Sometimes),
     single_valued("identitystore:UserId", String, Sometimes),
+    single_valued("tidegate:Subject", String, Sometimes),
     single_valued("aws:SourceIp", IpAddress, Sometimes),
     single_valued("aws:SourceVpc", String, Sometimes),
     single_valued("aws:SourceVpcArn", Arn, Sometimes),

@@ -17,7 +17,7 @@ fn lines(kind: &str) -> usize {
 fn parses_every_line() {
     let count = |size: fn(&Service) -> usize| services().iter().map(size).sum::<usize>();
     assert_eq!((lines("S"), services().len()), (446, 446));
-    assert_eq!((lines("A"), count(|s| s.actions().len())), (20_516, 20_516));
+    assert_eq!((lines("A"), count(|s| s.actions().len())), (20_517, 20_517));
     assert_eq!((lines("R"), count(|s| s.resource_types().len())), (2173, 2173));
     assert_eq!((lines("K"), count(|s| s.condition_keys().len())), (2347, 2347));
     let all = ["S", "A", "R", "K"].map(lines).iter().sum::<usize>();

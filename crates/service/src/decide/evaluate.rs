@@ -4,14 +4,14 @@
 //! [`RequiredPermission`] for IAM's and Tidegate's own actions, and `sts::trust` for assuming a
 //! role. Condition keys that follow from the node's records replace those that the caller supplied.
 //! A resource behind a gateway has its [registered](super::registered) owner and policy. For any
-//! other resource, the caller's context is all that is known.
+//! other resource, the caller [supplies](super::supplied) all that is known.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 use tidegate_model::{CallerRef, RequiredPermission, ResolvedCaller, TargetResource};
 use tidegate_policy::{
-    AccountId, Action, Budget, Context, Decision, Effect, Explanation, PolicySet, PolicyType,
-    Principal, Request, SessionContext, UnixMillis, authorize,
+    AccountId, Action, Budget, CompiledPolicy, Context, Decision, Effect, Explanation, PolicySet,
+    PolicyType, Principal, Request, SessionContext, UnixMillis, authorize,
     explain::{Check, Suggestion},
 };
 
@@ -47,6 +47,10 @@ pub(super) struct Evaluation<'a> {
     pub(super) credentials: Option<&'a CallerRef>,
     pub(super) action: Action,
     pub(super) resource: &'a str,
+    /// The owner that the caller supplied for an external resource.
+    pub(super) resource_owner: Option<AccountId>,
+    /// The policy that the caller supplied for an external resource.
+    pub(super) resource_policy: Option<Arc<CompiledPolicy>>,
     pub(super) context: &'a Context,
     pub(super) now: UnixMillis,
     pub(super) budget: Budget<'a>,
@@ -174,7 +178,8 @@ impl Evaluation<'_> {
     /// Returns the subject's principal. If its credentials are unknown, `context` describes its
     /// session, for example with `aws:MultiFactorAuthPresent`.
     pub(super) fn principal(&self, context: &Context) -> Cow<'_, Principal> {
-        let session = self.credentials.is_none().then(|| SessionContext::from_context(context));
+        let is_unknown = self.credentials.is_none() && self.subject.principal.session.is_none();
+        let session = is_unknown.then(|| SessionContext::from_context(context));
         match session.flatten() {
             Some(session) => Cow::Owned(self.subject.principal.clone().with_session(session)),
             None => Cow::Borrowed(&self.subject.principal),
@@ -247,7 +252,8 @@ impl Evaluation<'_> {
     fn on_external_resource(&self) -> Result<Verdict, ServiceError> {
         // The caller may name the owner of a resource whose ARN has no account, such as a bucket.
         let claimed = || self.context.get("aws:ResourceAccount")?.as_slice().first()?.parse().ok();
-        let owner = AccountId::in_arn(self.resource).or_else(claimed);
+        let owner =
+            self.resource_owner.or_else(|| AccountId::in_arn(self.resource)).or_else(claimed);
         let other = owner.filter(|owner| *owner != self.caller.account);
         let is_member = other.is_some_and(|other| self.view.directory.account(other).is_some());
         let organization = self.caller.organization.as_deref();
@@ -258,7 +264,15 @@ impl Evaluation<'_> {
         }
         let principal = self.principal(self.context);
         let request = Request::new(&principal, &self.action, self.resource, &context);
-        self.evaluate(None, &Request { owner, organization, ..request })
+        // Without either, the application enforces the resource's side of the decision itself.
+        let is_described = self.resource_owner.is_some() || self.resource_policy.is_some();
+        let resource_account = owner.filter(|_| is_described);
+        let policies = self.resource_policy.as_ref().map(|policy| PolicySet {
+            resource: Some(Arc::clone(policy)),
+            ..self.subject.policies.clone()
+        });
+        let request = Request { resource_account, owner, organization, ..request };
+        self.evaluate(policies.as_ref(), &request)
     }
 }
 

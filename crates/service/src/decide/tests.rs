@@ -11,7 +11,13 @@ fn authorize_as(
 ) -> Result<AuthorizationResponse, ServiceError> {
     let caller = fixture.caller(ACCOUNT, user);
     let (action, context) = ("s3:GetObject", Context::default());
-    let request = AuthorizationRequest { principal, token_caller: None, action, resource, context };
+    let request = AuthorizationRequest {
+        principal,
+        action,
+        resource,
+        context,
+        ..AuthorizationRequest::default()
+    };
     decide(
         &fixture.view,
         &caller,

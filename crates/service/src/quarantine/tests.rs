@@ -500,10 +500,10 @@ fn decision_denies_and_reports_quarantine() {
         let (action, resource) = ("s3:GetObject", "arn:aws:s3:::bucket/key");
         let request = AuthorizationRequest {
             principal,
-            token_caller: None,
             action,
             resource,
             context: Context::default(),
+            ..AuthorizationRequest::default()
         };
         decide(view, &root, DetailLevel::Reasons, &request, NOW, tidegate_policy::Budget::UNLIMITED)
             .unwrap()

@@ -1,11 +1,18 @@
 //! Hand-written client commands: authorization, status, and waiting for or watching propagation.
 
-use std::{fmt::Write as _, process::ExitCode};
+use std::{
+    fmt::Write as _,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use clap::Subcommand;
 use tidegate_client::{CallError, Client, PropagationEvent, PropagationResult};
 use tidegate_proto::{
-    decision::v1::{AuthorizationRequest, AuthorizeRequest, ContextEntry, Effect, ExplainRequest},
+    decision::v1::{
+        AuthorizationRequest, AuthorizeRequest, ContextEntry, Effect, ExplainRequest,
+        ExternalSubject,
+    },
     propagation::v1::GetReplicationStatusRequest,
     sts::v1::GetCallerIdentityRequest,
 };
@@ -68,7 +75,7 @@ pub(crate) enum PropagationCommand {
 }
 
 /// An authorization request.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct AuthorizeArgs {
     /// Action, such as `s3:GetObject`
     action: String,
@@ -78,6 +85,22 @@ pub(crate) struct AuthorizeArgs {
     /// Principal ARN [default: the caller]
     #[arg(long, default_value = "")]
     principal: String,
+    /// ID of an application's user, as a session of the role in --principal
+    #[arg(long, value_name = "ID", requires = "principal")]
+    subject: Option<String>,
+    /// Attribute of the subject or user, available as `aws:PrincipalTag/KEY`; repeatable
+    #[arg(long, value_name = "KEY=VALUE", requires = "principal")]
+    attribute: Vec<String>,
+    /// File with an OIDC token that identifies the subject
+    #[arg(long, value_name = "FILE", requires = "principal")]
+    #[arg(conflicts_with_all = ["subject", "attribute"])]
+    web_identity_token_file: Option<PathBuf>,
+    /// File with the resource's policy
+    #[arg(long, value_name = "FILE")]
+    resource_policy: Option<PathBuf>,
+    /// Account that owns the resource [default: the account in its ARN]
+    #[arg(long, value_name = "ACCOUNT")]
+    resource_owner: Option<String>,
     /// Condition key and value; repeat a key for multiple values
     #[arg(long, value_name = "KEY=VALUE")]
     context: Vec<String>,
@@ -99,7 +122,7 @@ pub(crate) struct CanIArgs {
 impl From<CanIArgs> for AuthorizeArgs {
     fn from(args: CanIArgs) -> Self {
         let CanIArgs { action, resource, context } = args;
-        Self { action, resource, principal: String::new(), context }
+        Self { action, resource, context, ..Self::default() }
     }
 }
 
@@ -213,6 +236,34 @@ async fn status(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxEr
     Ok(ExitCode::SUCCESS)
 }
 
+/// Reads an optional file. An empty one is an error, because the API would take it as absent.
+fn read_optional(path: Option<&Path>) -> Result<String, UsageError> {
+    let Some(path) = path else { return Ok(String::new()) };
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| UsageError(format!("cannot read {}: {error}", path.display())))?;
+    if text.trim().is_empty() {
+        return Err(UsageError(format!("{} is empty", path.display())));
+    }
+    Ok(text.trim_end().to_owned())
+}
+
+fn build_subject(args: &AuthorizeArgs) -> Result<Option<ExternalSubject>, UsageError> {
+    if args.subject.is_none() && args.attribute.is_empty() {
+        return Ok(None);
+    }
+    let id = args.subject.clone().unwrap_or_default();
+    let mut subject = ExternalSubject { id, ..ExternalSubject::default() };
+    for pair in &args.attribute {
+        let (key, value) = pair
+            .split_once('=')
+            .ok_or_else(|| UsageError(format!("invalid attribute `{pair}`: expected KEY=VALUE")))?;
+        if subject.attributes.insert(key.to_owned(), value.to_owned()).is_some() {
+            return Err(UsageError(format!("the attribute `{key}` can have only one value")));
+        }
+    }
+    Ok(Some(subject))
+}
+
 fn build_request(args: AuthorizeArgs) -> Result<AuthorizationRequest, BoxError> {
     let mut context: Vec<ContextEntry> = Vec::new();
     for pair in &args.context {
@@ -227,11 +278,14 @@ fn build_request(args: AuthorizeArgs) -> Result<AuthorizationRequest, BoxError> 
         }
     }
     Ok(AuthorizationRequest {
+        subject: build_subject(&args)?,
+        web_identity_token: read_optional(args.web_identity_token_file.as_deref())?,
+        resource_policy: read_optional(args.resource_policy.as_deref())?,
+        resource_owner: args.resource_owner.unwrap_or_default(),
         principal: args.principal,
         action: args.action,
         resource: args.resource,
         context,
-        ..AuthorizationRequest::default()
     })
 }
 

@@ -117,14 +117,15 @@ impl StreamState {
         }
     }
 
-    /// Responds immediately, unless the consistency option may require waiting.
+    /// Responds immediately, unless the consistency option or a token may require waiting.
     async fn receive(&mut self, received: AuthorizeStreamRequest) -> Result<(), ServiceError> {
         let bytes = received.encoded_len();
         let AuthorizeStreamRequest { correlation_id, request, consistency, in_order } = received;
         let message = StreamMessage { correlation_id, in_order, requests: to_requests(request) };
+        let has_token = message.requests.iter().any(AuthorizationRequest::has_web_identity);
         let timeout = self.api.cluster.wait_max();
         let view = match wire::consistency(&self.api.cluster, consistency.as_ref()) {
-            Ok(consistency @ (Consistency::Eventual | Consistency::Bounded(_))) => {
+            Ok(consistency @ (Consistency::Eventual | Consistency::Bounded(_))) if !has_token => {
                 self.api.decision_view(&self.caller, &message.requests, &consistency, timeout).await
             }
             Ok(consistency) => {

@@ -3,15 +3,14 @@
 use tidegate_authn::IdentityToken;
 use tidegate_aws_protocol::{AwsError, Code, Fields};
 use tidegate_cluster::Cluster;
-use tidegate_model::{
-    ResourceKind,
-    resource::{OidcProvider, ResourceBody},
+use tidegate_model::ResourceKind;
+use tidegate_net::egress::FetchError;
+use tidegate_service::{
+    CALLER_CLAIM, ProviderAssertion, STS_CLAIM, find_oidc_provider, open_caller_token,
 };
-use tidegate_net::egress::{FetchError, is_loopback};
-use tidegate_service::{CALLER_CLAIM, ProviderAssertion, STS_CLAIM, open_caller_token};
 
 use super::{account_of, identify, invalid_token, issue_session, view_of_account};
-use crate::{context::Context, error::ApiError};
+use crate::{context::Context, error::ApiError, jwks_cache::provider_name};
 
 const OIDC: ResourceKind = ResourceKind::OidcProvider;
 
@@ -35,16 +34,6 @@ fn fetch_error(error: FetchError) -> ApiError {
     }
 }
 
-/// Returns a provider's name: its issuer URL without the scheme. Plain HTTP is accepted only for
-/// loopback addresses in development mode.
-pub fn provider_name(issuer: &str, development: bool) -> Option<&str> {
-    let (scheme, rest) = issuer.split_once("://")?;
-    let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    let hostname = host.rsplit_once(':').map_or(host, |(hostname, _)| hostname);
-    let allows_http = development && scheme == "http" && is_loopback(hostname);
-    (scheme == "https" || allows_http).then_some(rest)
-}
-
 pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     if let Some(id) = input.text("ProviderId") {
         // OAuth 2.0 access tokens are not signed, so only their issuer can verify them.
@@ -61,17 +50,8 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
         || invalid_token(format!("No OpenIDConnect provider found in your account for {issuer}"));
     let name = provider_name(&issuer, development).ok_or_else(unknown)?;
     let state = view.account(account).map_err(|_| unknown())?;
-    // The provider may be registered without the issuer's trailing slash.
-    let find_provider = |name: &str| state.resource(OIDC, name).filter(|r| r.value.name == name);
-    let resource = find_provider(name)
-        .or_else(|| find_provider(name.trim_end_matches('/')))
-        .ok_or_else(unknown)?;
-    let name = &*resource.value.name;
-    let provider = match &resource.value.body {
-        Some(ResourceBody::OidcProvider(provider)) => provider.clone(),
-        _ => OidcProvider::default(),
-    };
-    let arn = OIDC.arn(state, "", &resource.value.name);
+    let (name, provider) = find_oidc_provider(state, name).ok_or_else(unknown)?;
+    let arn = OIDC.arn(state, "", name);
     let requester = token
         .nested_string(STS_CLAIM, CALLER_CLAIM)
         .and_then(|text| open_caller_token(text, cx.cluster_key()));
@@ -79,7 +59,7 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
     let keys = cx.api()?.jwks.keys(
         account.as_u64(),
         &issuer,
-        provider.thumbprints,
+        provider.thumbprints.clone(),
         development,
         validated.jws(),
     );

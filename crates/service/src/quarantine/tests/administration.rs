@@ -146,10 +146,10 @@ fn assume_root_decision_checks_task_and_quarantine() {
         let context = Context::default().with("sts:TaskPolicyArn", policy);
         let request = AuthorizationRequest {
             principal: "",
-            token_caller: None,
             action: "sts:AssumeRoot",
             resource,
             context,
+            ..AuthorizationRequest::default()
         };
         let (operator, budget) = (fixture.caller(OPERATOR, ""), tidegate_policy::Budget::UNLIMITED);
         let response =

@@ -75,8 +75,13 @@ impl Fixture {
         resource: &str,
         context: Context,
     ) -> (AuthorizationResponse, Explanation) {
-        let request =
-            AuthorizationRequest { principal: "", token_caller: None, action, resource, context };
+        let request = AuthorizationRequest {
+            principal: "",
+            action,
+            resource,
+            context,
+            ..AuthorizationRequest::default()
+        };
         let (view, budget) = (&self.view, Budget::UNLIMITED);
         let decided = decide(view, caller, DetailLevel::Reasons, &request, NOW, budget).unwrap();
         let (explained, explanation) =
@@ -132,8 +137,13 @@ fn trust_policy_decides_assume_role() {
     for (name, expected) in [("hal", false), ("ivy", true)] {
         let principal = &format!("arn:aws:iam::123456789012:user/{name}");
         let (action, context, budget) = ("STS:assumerole", context(&[]), Budget::UNLIMITED);
-        let request =
-            AuthorizationRequest { principal, token_caller: None, action, resource: prod, context };
+        let request = AuthorizationRequest {
+            principal,
+            action,
+            resource: prod,
+            context,
+            ..AuthorizationRequest::default()
+        };
         let by_ada =
             decide(&fixture.view, &fixture.ada(), DetailLevel::Reasons, &request, NOW, budget);
         assert_eq!(by_ada.unwrap().decision.is_allowed(), expected, "{name}");
@@ -296,10 +306,10 @@ fn exceeding_work_limit_is_an_error() {
     let (caller, action) = (fixture.user("slow"), "tidegate:ListSinks");
     let request = AuthorizationRequest {
         principal: "",
-        token_caller: None,
         action,
         resource: "*",
         context: long.clone(),
+        ..AuthorizationRequest::default()
     };
     let limits = [WorkLimit::new(1_000_000), WorkLimit::cancellable(u64::MAX, &|| true)];
     let decided =
@@ -327,8 +337,13 @@ fn cross_account_cost_is_independent_of_trust_policy() {
     let decide_within = |name: &str, limit: &WorkLimit<'_>| {
         let resource = &format!("arn:aws:iam::{OTHER}:role/{name}");
         let (action, context) = ("sts:AssumeRole", context(&[("sts:ExternalId", &external_id)]));
-        let request =
-            AuthorizationRequest { principal: "", token_caller: None, action, resource, context };
+        let request = AuthorizationRequest {
+            principal: "",
+            action,
+            resource,
+            context,
+            ..AuthorizationRequest::default()
+        };
         decide(&fixture.view, &hal, DetailLevel::Reasons, &request, NOW, limit.budget())
     };
     let [prod, costly, missing] = ["prod", "slow", "none"].map(|name| {

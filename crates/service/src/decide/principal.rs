@@ -1,0 +1,178 @@
+//! Resolves the principal of a request, and checks that the caller is allowed to query it.
+
+use std::sync::Arc;
+
+use tidegate_model::{
+    AccountState, CallerRef, RequiredPermission, ResolvedCaller, TargetResource,
+    node_local::QuarantineSubject,
+};
+use tidegate_policy::{Arn, Budget, UnixMillis};
+use tidegate_replica::GroupId;
+
+use super::{AuthorizationRequest, Veto, asserted, invalid, web_identity};
+use crate::{
+    Caller, Reason, ServiceError, View,
+    authenticate::{check_permissions_within, check_principal},
+    caller_token::is_caller_token,
+    quarantine_status::find_quarantine,
+};
+
+/// The principal that a request is about.
+pub(super) struct Subject {
+    pub(super) resolved: Arc<ResolvedCaller>,
+    /// The Raft group of its account.
+    pub(super) group: GroupId,
+    /// Set if every request must be denied, whatever the policies say.
+    pub(super) veto: Option<Veto>,
+}
+
+fn principal_not_found(name: &str) -> ServiceError {
+    ServiceError::new(
+        Reason::NoSuchEntity,
+        format!("the principal {name} is unknown to this node; it may not have propagated yet"),
+    )
+    .possibly_stale()
+}
+
+/// Resolves the principal of a request. Any principal other than the caller requires `permission`.
+pub(super) fn subject(
+    view: &View,
+    caller: &Caller,
+    request: &AuthorizationRequest<'_>,
+    permission: &str,
+    now: UnixMillis,
+    budget: Budget<'_>,
+) -> Result<Subject, ServiceError> {
+    let (principal, state) = (request.principal, view.account(caller.account)?);
+    let is_external = request.has_external_subject();
+    if is_external && (principal.is_empty() || is_caller_token(principal)) {
+        let message = "a subject or a web identity token needs a role's ARN as the principal";
+        return Err(invalid(message.to_owned()));
+    }
+    let is_caller = principal.is_empty() || *principal == *caller.resolved.principal.arn;
+    let (resolved, veto) = if is_caller_token(principal) {
+        from_caller_token(view, caller, request.token_caller.as_ref(), permission, now, budget)?
+    } else if is_caller && !is_external {
+        // A policy that allows everything would reveal the caller's explicit denies.
+        if !request.resource_policy.is_empty() {
+            check_principal(caller, permission, &caller.resolved, budget)?;
+        }
+        (Arc::clone(&caller.resolved), None)
+    } else {
+        (from_arn(view, caller, principal, permission, budget)?, None)
+    };
+    asserted::check_permission(state, caller, &resolved, request, budget)?;
+    let entity = QuarantineSubject::from_principal(caller.account.as_u64(), &resolved);
+    let quarantine = find_quarantine(view, state, &entity, now).cloned().map(Veto::Quarantine);
+    let (resolved, veto) = match (request.subject, &request.web_identity) {
+        (None, None) => (resolved, veto),
+        (Some(subject), None) => {
+            (asserted::resolve(&resolved, subject, &request.context, now)?, None)
+        }
+        (None, Some(token)) => web_identity::resolve(view, caller, resolved, token, now, budget)?,
+        (Some(_), Some(_)) => {
+            let message = "a request cannot have both a subject and a web identity token";
+            return Err(invalid(message.to_owned()));
+        }
+    };
+    Ok(Subject { resolved, group: view.group_of(caller.account)?, veto: quarantine.or(veto) })
+}
+
+/// Checks that the caller has `permission` on the user or role with the ARN `principal`.
+///
+/// # Errors
+///
+/// `AccessDenied`, `NoSuchEntity`, `ValidationError`, or `LimitExceeded` if `budget` runs out.
+pub fn check_can_query(
+    view: &View,
+    caller: &Caller,
+    principal: &str,
+    permission: &str,
+    budget: Budget<'_>,
+) -> Result<(), ServiceError> {
+    from_arn(view, caller, principal, permission, budget).map(drop)
+}
+
+fn from_arn(
+    view: &View,
+    caller: &Caller,
+    principal: &str,
+    permission: &str,
+    budget: Budget<'_>,
+) -> Result<Arc<ResolvedCaller>, ServiceError> {
+    let arn = Arn::parse(principal).map_err(|e| invalid(e.to_string()))?;
+    let account = arn
+        .account_id()
+        .ok_or_else(|| invalid(format!("the principal ARN {principal} has no account id")))?;
+    if account != caller.account {
+        let message = format!("the principal {principal} is not in the caller's account");
+        return Err(ServiceError::new(Reason::AccessDenied, message));
+    }
+    let found = resolve_principal(view.account(account)?, principal, &arn);
+    if let Ok(Some(resolved)) = &found {
+        check_principal(caller, permission, resolved, budget)?;
+    } else {
+        let required =
+            RequiredPermission::new(permission, TargetResource::from_trusted_arn(principal));
+        check_permissions_within(caller, &[required], budget)?;
+    }
+    found?.ok_or_else(|| principal_not_found(principal))
+}
+
+/// Resolves the principal of a caller token, including its session policies and tags.
+fn from_caller_token(
+    view: &View,
+    caller: &Caller,
+    token_caller: Option<&CallerRef>,
+    permission: &str,
+    now: UnixMillis,
+    budget: Budget<'_>,
+) -> Result<(Arc<ResolvedCaller>, Option<Veto>), ServiceError> {
+    let token_caller = token_caller
+        .ok_or_else(|| invalid("the caller token was not issued by this cluster".to_owned()))?;
+    if token_caller.account != caller.account.as_u64() {
+        let message = "the principal is not in the caller's account";
+        return Err(ServiceError::new(Reason::AccessDenied, message));
+    }
+    let state = view.account(caller.account)?;
+    let (resolved, invalid_credentials) = match state.resolve(token_caller, now.0) {
+        Ok(resolved) => (resolved, None),
+        Err(rejection) => {
+            let owner = state.resolve_owner(token_caller, now.0);
+            let owner = owner.ok_or_else(|| principal_not_found("of the caller token"))?;
+            (owner, Some(Veto::Credentials(rejection.message)))
+        }
+    };
+    check_principal(caller, permission, &resolved, budget)?;
+    let veto = Veto::find(view, state, token_caller, &resolved, now).or(invalid_credentials);
+    Ok((resolved, veto))
+}
+
+/// Looks up a principal by ARN. Returns `None` if it is unknown to this node.
+fn resolve_principal(
+    state: &AccountState,
+    principal: &str,
+    arn: &Arn,
+) -> Result<Option<Arc<ResolvedCaller>>, ServiceError> {
+    let resolve_role = |name: &str, session: &str| {
+        let role = state.role(name).filter(|role| role.value.name == name)?;
+        state.resolve_role_session(&role.value.id, session)
+    };
+    Ok(match (arn.service(), arn.resource().split('/').collect::<Vec<_>>().as_slice()) {
+        ("iam", ["root"]) => Some(state.root()),
+        ("iam", ["user", .., name]) => state
+            .resolve_user(&name.to_ascii_lowercase())
+            .filter(|found| *found.principal.arn == *principal),
+        ("iam", ["role", .., name]) => resolve_role(name, "decision")
+            .filter(|found| *found.principal.principal_arn == *principal),
+        ("sts", ["assumed-role", ..]) => {
+            let message = format!(
+                "{principal} is ambiguous, because sessions with the same name can have \
+                 different policies and tags: use the caller token that GetCallerIdentity \
+                 returns in `x-tidegate-caller`, or the role's ARN"
+            );
+            return Err(invalid(message));
+        }
+        _ => return Err(invalid(format!("{principal} is not a user, role or root user"))),
+    })
+}
