@@ -42,7 +42,7 @@ const AWS_REGIONS: &str = "af-south-1 ap-east-1 ap-east-2 ap-northeast-1 \
 #[derive(Debug)]
 pub(crate) struct Authenticated {
     pub(crate) caller: Caller,
-    /// `None` for a console session.
+    /// `None` for a console session or a bearer token.
     pub(crate) signature: Option<RequestSignature>,
 }
 
@@ -62,6 +62,14 @@ pub(crate) async fn verify_head(
     if let Some(session) = &head.session {
         let context = condition_keys(api, head, endpoint_region(&api.cluster, head));
         let caller = Caller { context, ..session.clone() };
+        return Ok(Some(Authenticated { caller, signature: None }));
+    }
+    if head.operation.has(Flag::Bearer)
+        && let Some(authorization) = joined_header(&head.parts, "authorization")
+        && let Some(token) = bearer_token(&authorization)
+    {
+        let context = condition_keys(api, head, endpoint_region(&api.cluster, head));
+        let caller = verify_bearer(api, token, tidegate_authzen::AUDIENCE, context)?;
         return Ok(Some(Authenticated { caller, signature: None }));
     }
     let (caller, signature) = verify_signature(api, head, body, timeout).await?;

@@ -12,7 +12,8 @@ mod request;
 
 use std::{sync::Arc, time::Duration};
 
-use tidegate_policy::{Budget, Exhausted, Explanation, WorkLimit};
+use tidegate_model::AccountState;
+use tidegate_policy::{AccountId, Budget, Exhausted, Explanation, WorkLimit};
 use tidegate_replica::GroupId;
 use tidegate_service::{
     AuthorizationResponse, BATCH_REQUESTS_MAX, Caller, DetailLevel, Reason, ServiceError, View,
@@ -71,6 +72,13 @@ struct Batch {
     view: ReadView,
     requests: Vec<AuthorizationRequest>,
     results: Vec<Result<AuthorizationResponse, ServiceError>>,
+}
+
+impl DecisionView {
+    /// Returns an account's state in this view.
+    pub(crate) fn account(&self, id: AccountId) -> Result<&Arc<AccountState>, ServiceError> {
+        self.view.account(id)
+    }
 }
 
 impl Api {

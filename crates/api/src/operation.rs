@@ -85,6 +85,8 @@ pub enum Flag {
     /// The signature may omit the payload under TLS. gRPC call credentials never see the payload,
     /// so this is allowed for operations that change nothing.
     UnsignedPayload,
+    /// A bearer token for the `AuthZEN` API may replace the signature. Only for decisions.
+    Bearer,
     /// The request is a stream of messages.
     StreamingInput,
     /// A gateway makes the request for a client. The handler applies the limit on concurrent

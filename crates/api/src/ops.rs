@@ -3,6 +3,7 @@
 pub(crate) mod access_analyzer;
 pub(crate) mod admin;
 pub(crate) mod audit;
+pub mod authzen;
 pub(crate) mod cloudtrail;
 pub(crate) mod decision;
 pub mod federation;

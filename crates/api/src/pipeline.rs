@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! admit         the node is ready and has caught up with the request's consistency tokens
-//! authenticate  a signature or a console session; unsigned operations do this in their handler
+//! authenticate  a signature, bearer token or console session; unsigned operations do their own
 //! limit         session restrictions and the account's share of concurrent requests
 //! validate      the codec decodes the input
 //! execute       the handler authorizes, then reads or commits; expensive ones run in a queue

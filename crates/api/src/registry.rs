@@ -5,6 +5,7 @@
 //! rows, so a review shows every change to how an operation is authenticated or audited.
 
 pub mod access_analyzer;
+pub mod authzen;
 pub mod aws;
 pub mod browser;
 pub mod cloudtrail;

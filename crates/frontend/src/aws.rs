@@ -1,6 +1,8 @@
 //! The front end for unmodified AWS clients: the Query protocol of IAM and STS, `CloudTrail`'s
-//! JSON protocol and the REST-JSON protocol of IAM Access Analyzer, on one listener.
+//! JSON protocol and the REST-JSON protocol of IAM Access Analyzer, on one listener. The
+//! `AuthZEN` API and the Kubernetes webhook share it.
 
+mod authzen;
 mod json;
 mod kubernetes;
 mod query;
@@ -18,6 +20,7 @@ use hyper::body::Incoming;
 use tidegate_api::{
     Api, ApiError, Context, Operation, Service,
     authenticate::read_aws_signature,
+    consistency::ConsistencyMetadata,
     forward::Redirect,
     ops::federation,
     pipeline::{self, Codec, Outcome},
@@ -36,7 +39,8 @@ use tokio::sync::{Semaphore, watch};
 use tracing::Instrument as _;
 
 use self::{
-    json::JsonCodec, kubernetes::TokenReviewCodec, query::QueryCodec, rest_json::RestJsonCodec,
+    authzen::Routed, json::JsonCodec, kubernetes::TokenReviewCodec, query::QueryCodec,
+    rest_json::RestJsonCodec,
 };
 use crate::{http_server, state::Frontend};
 
@@ -56,7 +60,14 @@ pub async fn serve(
     let permits = Arc::new(Semaphore::new(frontend.api.cluster.config.limits.requests_max));
     let handler: http_server::Handler = Arc::new(move |request, peer| {
         let (api, permits) = (Arc::clone(&frontend.api), Arc::clone(&permits));
-        Box::pin(async move { receive(&api, permits, request, &peer).await })
+        Box::pin(async move {
+            let request_id = request.headers().get(authzen::REQUEST_ID_HEADER).cloned();
+            let mut response = receive(&api, permits, request, &peer).await;
+            if let Some(id) = request_id {
+                response.headers_mut().insert(authzen::REQUEST_ID_HEADER, id);
+            }
+            response
+        })
     });
     http_server::serve(handler, incoming, stop).await;
 }
@@ -107,6 +118,8 @@ fn reject(api: &Api, parts: &Parts, error: &ApiError) -> HttpResponse {
     let request_id = new_request_id(api);
     let response = if kubernetes::cluster_path(parts).is_some() {
         kubernetes::encode_error(error)
+    } else if authzen::is_authzen(parts) {
+        authzen::encode_error(error)
     } else if json::is_json(parts) {
         json::encode_error(error)
     } else if rest_json::is_rest_json(parts) {
@@ -140,6 +153,16 @@ pub(crate) async fn handle(
     if kubernetes::cluster_path(&parts).is_some() {
         let encode_error = |error: &ApiError, _| kubernetes::encode_error(error);
         return run(api, build_head(TOKEN_REVIEW, parts), body, TokenReviewCodec, encode_error)
+            .instrument(span)
+            .await;
+    }
+    if authzen::is_authzen(&parts) {
+        let (operation, codec) = match authzen::route(api, &parts) {
+            Routed::Operation(operation, codec) => (operation, codec),
+            Routed::Response(response) => return with_node_headers(api, response, &request_id),
+        };
+        let encode_error = |error: &ApiError, _| authzen::encode_error(error);
+        return run(api, build_head(operation, parts), body, codec, encode_error)
             .instrument(span)
             .await;
     }
@@ -195,7 +218,9 @@ async fn run(
 /// Returns a placeholder operation of the service that a request is signed for, which is enough to
 /// verify its signature.
 pub(crate) fn signed_service(parts: &Parts, body: &[u8]) -> Operation {
-    let service = if json::is_json(parts) {
+    let service = if authzen::is_authzen(parts) {
+        Service::Tidegate
+    } else if json::is_json(parts) {
         Service::CloudTrail
     } else if rest_json::is_rest_json(parts) {
         Service::AccessAnalyzer
@@ -239,14 +264,19 @@ fn with_node_headers(api: &Api, mut response: HttpResponse, request_id: &str) ->
 
 /// Reports the consistency metadata in headers, which AWS clients ignore.
 fn set_metadata_headers(cx: &Context) -> Result<(), ServiceError> {
-    let Some(metadata) = cx.metadata()? else { return Ok(()) };
+    if let Some(metadata) = cx.metadata()? {
+        report_metadata(cx, &metadata);
+    }
+    Ok(())
+}
+
+fn report_metadata(cx: &Context, metadata: &ConsistencyMetadata) {
     cx.set_header(TOKEN_HEADER, &metadata.token);
     cx.set_header(HeaderName::from_static("x-tidegate-decision-id"), &metadata.decision_id);
     if let Some(staleness) = metadata.staleness {
         let millis = staleness.as_millis().to_string();
         cx.set_header(HeaderName::from_static("x-tidegate-staleness-ms"), &millis);
     }
-    Ok(())
 }
 
 /// Responds to a CORS preflight request, so that pages of any origin can call STS. Browsers send no

@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, fs, path::Path};
 
-use super::{access_analyzer, aws, browser, cloudtrail, proxies, rpc};
+use super::{access_analyzer, authzen, aws, browser, cloudtrail, proxies, rpc};
 use crate::operation::{Flag, Kind, Operation};
 
 /// Returns every row with the name of its table.
@@ -13,7 +13,14 @@ fn rows() -> Vec<(&'static str, Operation)> {
     let rpc = rpc::ROUTES.iter().map(|(_, route)| ("rpc", route.operation));
     let browser = browser::OPERATIONS.iter().map(|operation| ("browser", *operation));
     let proxies = proxies::OPERATIONS.iter().map(|operation| ("proxy", *operation));
-    aws.chain(cloudtrail).chain(rest).chain(rpc).chain(browser).chain(proxies).collect()
+    let authzen = authzen::OPERATIONS.iter().map(|operation| ("authzen", *operation));
+    aws.chain(cloudtrail)
+        .chain(rest)
+        .chain(rpc)
+        .chain(browser)
+        .chain(authzen)
+        .chain(proxies)
+        .collect()
 }
 
 #[test]
@@ -43,6 +50,7 @@ fn flags_are_consistent() {
         // Queues are per account, and a stream cannot be buffered for forwarding.
         assert!(row.queue().is_none() || !row.has(Flag::Unsigned), "{row:?}");
         assert!(row.kind == Kind::Decision || !row.has(Flag::StreamingInput), "{row:?}");
+        assert!(row.kind == Kind::Decision || !row.has(Flag::Bearer), "{row:?}");
         assert!(row.kind == Kind::Session || !row.has(Flag::CrossAccount), "{row:?}");
     }
 }

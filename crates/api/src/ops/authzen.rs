@@ -1,0 +1,66 @@
+//! The `AuthZEN` operations: converts between `tidegate_authzen` and [`crate::decide`].
+
+use tidegate_authzen::{Evaluation, Principal};
+use tidegate_model::{AccountState, EntityKind};
+use tidegate_service::ServiceError;
+
+use crate::{
+    context::Context,
+    decide::{AuthorizationRequest, Decisions, ExternalSubject},
+};
+
+/// Decides the valid evaluations on one view. The invalid ones keep their errors and positions.
+///
+/// # Errors
+/// Those of [`Api::decide`](crate::Api::decide).
+pub async fn evaluate(
+    cx: &Context,
+    evaluations: Vec<Result<Evaluation, ServiceError>>,
+) -> Result<Decisions, ServiceError> {
+    let (api, mut caller) = (cx.api()?, cx.caller()?.clone());
+    let (mut principals, mut requests, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    for (index, evaluation) in evaluations.into_iter().enumerate() {
+        match evaluation.map(to_request) {
+            Ok((principal, request)) => {
+                principals.push(principal);
+                requests.push(request);
+            }
+            Err(error) => errors.push((index, error)),
+        }
+    }
+    let consistency = cx.options().consistency;
+    let view = api.decision_view(&caller, &requests, &consistency, cx.remaining()).await?;
+    // Names are resolved in the view that decides, so that they are as recent as the policies.
+    let account = view.account(caller.account)?;
+    for (request, principal) in requests.iter_mut().zip(principals) {
+        request.principal = identifier(account, principal);
+    }
+    let mut decisions = api.decide_in(&mut caller, view, requests).await?;
+    for (index, error) in errors {
+        decisions.results.insert(index, Err(error));
+    }
+    Ok(decisions)
+}
+
+/// Returns the principal, and the request without it.
+fn to_request(evaluation: Evaluation) -> (Principal, AuthorizationRequest) {
+    let Evaluation { principal, subject_id, attributes, action, resource, context } = evaluation;
+    let subject = (subject_id.is_some() || !attributes.is_empty())
+        .then(|| ExternalSubject { id: subject_id.unwrap_or_default(), attributes });
+    (principal, AuthorizationRequest { action, resource, context, subject, ..Default::default() })
+}
+
+/// Returns an ARN or a caller token. A name keeps its case, so `Alice` does not resolve to `alice`.
+fn identifier(account: &AccountState, principal: Principal) -> String {
+    match principal {
+        Principal::User(name) => {
+            let path = account.user(&name).map_or("/", |user| user.value.path.as_str());
+            account.arn(EntityKind::User, path, &name)
+        }
+        Principal::Role(name) => {
+            let path = account.role(&name).map_or("/", |role| role.value.path.as_str());
+            account.arn(EntityKind::Role, path, &name)
+        }
+        Principal::Identifier(identifier) => identifier,
+    }
+}

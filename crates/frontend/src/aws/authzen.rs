@@ -1,0 +1,134 @@
+//! The codec of the `OpenID` `AuthZEN` Authorization API. `tidegate_authzen` has the mapping.
+
+use futures::future::BoxFuture;
+use http::{
+    HeaderName, HeaderValue, Method, StatusCode,
+    header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE},
+    request::Parts,
+    uri::Authority,
+};
+use serde_json::{Map, Value};
+use tidegate_api::{
+    Api, ApiError, Context, Operation,
+    decide::Decisions,
+    ops,
+    pipeline::Codec,
+    registry::authzen::{ACCESS_EVALUATION, ACCESS_EVALUATIONS},
+    request::{Payload, header},
+};
+use tidegate_authzen::{
+    Account, Endpoint, Request, Route, discovery_document, encode_response, http_status,
+};
+
+use super::{HttpResponse, report_metadata, response, set_header};
+
+const CONTENT_TYPE: &str = "application/json";
+/// A client's own ID for a request, which the response repeats.
+pub(super) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static("x-request-id");
+
+/// Returns true if the request's path belongs to this API.
+pub(super) fn is_authzen(parts: &Parts) -> bool {
+    Route::claims(parts.uri.path())
+}
+
+/// The destination of a request.
+pub(super) enum Routed {
+    /// An evaluation, for the pipeline.
+    Operation(Operation, AuthzenCodec),
+    /// A response that depends only on the URL and the method, and so needs no credentials.
+    Response(HttpResponse),
+}
+
+/// Looks up the endpoint that the method and path name.
+pub(super) fn route(api: &Api, parts: &Parts) -> Routed {
+    let route = match Route::parse(parts.uri.path()) {
+        Ok(route) => route,
+        Err(error) => return Routed::Response(encode_error(&error.into())),
+    };
+    match (route.endpoint, &parts.method) {
+        (Endpoint::Evaluation, &Method::POST) => {
+            Routed::Operation(ACCESS_EVALUATION, AuthzenCodec { route })
+        }
+        (Endpoint::Evaluations, &Method::POST) => {
+            Routed::Operation(ACCESS_EVALUATIONS, AuthzenCodec { route })
+        }
+        (Endpoint::Discovery, &Method::GET) => Routed::Response(discover(api, parts, &route)),
+        (Endpoint::Discovery, _) => Routed::Response(method_not_allowed("GET")),
+        _ => Routed::Response(method_not_allowed("POST")),
+    }
+}
+
+/// A client must reject metadata for another URL than it asked for, so the host is the request's.
+fn discover(api: &Api, parts: &Parts, route: &Route) -> HttpResponse {
+    let host = header(parts, "host").filter(|host| !host.contains('@'));
+    let Some(host) = host.and_then(|host| host.parse::<Authority>().ok()) else {
+        return encode_error(&ApiError::invalid("the Host header is missing or invalid"));
+    };
+    let scheme = if api.cluster.platform.tls() { "https" } else { "http" };
+    let document = discovery_document(&format!("{scheme}://{host}{}", route.base));
+    response(StatusCode::OK, CONTENT_TYPE, document.to_string())
+}
+
+fn method_not_allowed(allowed: &'static str) -> HttpResponse {
+    let mut response = encode_error(&ApiError::invalid(format!("the method must be {allowed}")));
+    *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
+    response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
+    response
+}
+
+/// One request for an evaluation or a batch.
+pub(super) struct AuthzenCodec {
+    route: Route,
+}
+
+impl Codec for AuthzenCodec {
+    type Input = Request;
+    type Output = HttpResponse;
+
+    fn decode(&self, cx: &Context, payload: Payload) -> Result<Request, ApiError> {
+        let content_type = header(&cx.head().parts, "content-type").unwrap_or_default();
+        let media_type = content_type.split(';').next().unwrap_or_default().trim();
+        if !media_type.eq_ignore_ascii_case(CONTENT_TYPE) {
+            return Err(ApiError::invalid(format!("the Content-Type must be {CONTENT_TYPE}")));
+        }
+        let caller = cx.caller()?;
+        let account = Account { id: caller.account, partition: caller.state.partition() };
+        Ok(Request::parse(&payload.bytes(), self.route.endpoint, &self.route.scope, account)?)
+    }
+
+    fn dispatch<'a>(
+        &'a self,
+        cx: &'a Context,
+        Request { mode, evaluations }: Request,
+    ) -> BoxFuture<'a, Result<HttpResponse, ApiError>> {
+        Box::pin(async move {
+            let Decisions { results, metadata } = ops::authzen::evaluate(cx, evaluations).await?;
+            report_metadata(cx, &metadata);
+            let staleness = metadata.staleness.and_then(|age| u64::try_from(age.as_millis()).ok());
+            let context: Map<String, Value> = Map::from_iter([
+                ("decision_id".to_owned(), metadata.decision_id.into()),
+                ("node".to_owned(), cx.node().to_string().into()),
+                ("staleness_ms".to_owned(), staleness.into()),
+                ("token".to_owned(), metadata.token.into()),
+            ]);
+            let body = encode_response(mode, results, context)?;
+            Ok(response(StatusCode::OK, CONTENT_TYPE, body.to_string()))
+        })
+    }
+}
+
+/// Encodes an error as the specification requires: a status, and the message as a JSON string.
+pub(super) fn encode_error(error: &ApiError) -> HttpResponse {
+    let error = error.service();
+    let status =
+        StatusCode::from_u16(http_status(error)).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let mut response = response(status, CONTENT_TYPE, Value::from(error.to_string()).to_string());
+    set_header(&mut response, "x-tidegate-error", error.reason.row().0.to_owned());
+    let (name, value) = match status {
+        StatusCode::UNAUTHORIZED => (WWW_AUTHENTICATE, r#"Bearer realm="tidegate""#),
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => (RETRY_AFTER, "1"),
+        _ => return response,
+    };
+    response.headers_mut().insert(name, HeaderValue::from_static(value));
+    response
+}
