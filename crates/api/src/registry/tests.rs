@@ -18,8 +18,8 @@ fn rows() -> Vec<(&'static str, Operation)> {
         .chain(rest)
         .chain(rpc)
         .chain(browser)
-        .chain(authzen)
         .chain(proxies)
+        .chain(authzen)
         .collect()
 }
 
