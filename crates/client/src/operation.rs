@@ -181,6 +181,7 @@ operations! {
         read Authorize AuthorizeRequest AuthorizeResponse;
         read BatchAuthorize BatchAuthorizeRequest BatchAuthorizeResponse;
         read Explain ExplainRequest ExplainResponse;
+        read PlanResources PlanResourcesRequest PlanResourcesResponse;
     }
 
     gateway "tidegate.gateway.v1.GatewayService" {

@@ -17,7 +17,7 @@ use crate::{
 /// A compiled condition.
 #[derive(Clone, Debug)]
 pub struct Condition {
-    operator: Operator,
+    pub(crate) operator: Operator,
     /// The condition key.
     pub key: Key,
     expected: PolicyValues,
@@ -169,6 +169,14 @@ impl Condition {
         self.strict.as_deref().map_or(&[], PolicyValues::templates)
     }
 
+    /// Returns the policy values that may contain variables, as `rules` parse them.
+    pub(crate) fn templates_under(&self, rules: Rules) -> &[Template] {
+        match &self.strict {
+            Some(strict) if rules != Rules::Aws => strict.templates(),
+            _ => self.templates(),
+        }
+    }
+
     /// Returns `true` if the result can depend on the [`Rules`] in use.
     pub fn depends_on_rules(&self) -> bool {
         self.depends_on_rules
@@ -211,7 +219,8 @@ impl Condition {
         truth
     }
 
-    fn evaluate_with(&self, request: &Request<'_>, variant: Option<&str>, rules: Rules) -> Truth {
+    /// Like `evaluate_for`, under one set of rules.
+    pub(crate) fn evaluate_with(&self, request: &Request<'_>, variant: Option<&str>, rules: Rules) -> Truth {
         let expected = match &self.strict {
             Some(strict) if rules != Rules::Aws => strict,
             _ => &self.expected,
@@ -270,7 +279,7 @@ impl Condition {
     }
 
     /// Returns `true` if the request values are keys of IAM tags.
-    fn compares_iam_tag_keys(&self, request: &Request<'_>) -> bool {
+    pub(crate) fn compares_iam_tag_keys(&self, request: &Request<'_>) -> bool {
         let is_listed = |name: &str| matches!(name, "aws:tagkeys" | "sts:transitivetagkeys");
         request.context.tag_key_case().is_some()
             && matches!(&self.key, Key::Context(name) if is_listed(name))

@@ -292,7 +292,7 @@ fn is_service(principal: &Principal) -> Option<&'static str> {
 }
 
 /// Extracts the tag key from an `aws:ResourceTag/` key.
-fn tag_key(name: &str) -> &str {
+pub(crate) fn tag_key(name: &str) -> &str {
     name.get(RESOURCE_TAG_PREFIX.len()..).unwrap_or_default()
 }
 

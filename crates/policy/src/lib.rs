@@ -11,6 +11,7 @@
 //! | Compose | [`ComposedPolicies::new`] | Builds one reusable index over a principal's policies |
 //! | Evaluate | [`authorize`], [`ComposedPolicies::authorize`], [`ComposedPolicies::effect`] | Visits only candidate statements; does not allocate |
 //! | Explain | [`explain()`] | Visits every statement that matches the action |
+//! | Plan | [`plan::plan`] | Visits every statement that matches the action |
 //! | Simulate | [`simulate::custom`], [`simulate::principal`] | One evaluation and statement scan per action and resource |
 //!
 //! Linting, reachability analysis and policy test files are in `tidegate-policy-analysis`.
@@ -133,6 +134,7 @@ pub mod explain;
 mod grants;
 mod injected_bugs;
 pub mod internals;
+pub mod plan;
 mod policy_set;
 pub mod simulate;
 mod type_results;

@@ -21,6 +21,7 @@ mod login;
 mod metadata;
 mod node;
 mod output;
+mod plan;
 mod policy;
 mod quarantine;
 mod recover;

@@ -106,6 +106,7 @@ operations! {
             Decision, UnsignedPayload, StreamingInput;
         Tidegate Explain => unary decision::explain,
             Read, UnsignedPayload, CustomAuthorization, Expensive(Simulations);
+        Tidegate PlanResources => unary decision::plan_resources, Decision, UnsignedPayload;
     }
     gateway.GatewayService {
         Tidegate AuthorizeSignedRequest => unary gateway::authorize_signed_request,

@@ -16,19 +16,14 @@ pub struct ResourceArn<'a> {
     name: &'a str,
 }
 
-impl<'a> ResourceArn<'a> {
-    /// Returns the resource that `arn` is or is part of: the bucket of an object, the table of an
-    /// index, the function of a version, or the topic of a subscription.
-    pub fn containing(arn: &'a str) -> Option<Self> {
-        let (partition, key) = arn.strip_prefix("arn:")?.split_once(':')?;
-        let (service, rest) = key.split_once(':')?;
-        let (region, rest) = rest.split_once(':')?;
-        let (account, resource) = rest.split_once(':')?;
+/// Returns the text before a resource's name in the last field of its ARN, and the character that
+/// ends the name. Returns `None` if no resource with these fields can be registered.
+fn layout(service: &str, region: &str, account: &str) -> Option<(&'static str, Option<char>)> {
         let is_bucket = service == "s3";
         if region.is_empty() != is_bucket || account.is_empty() != is_bucket {
             return None;
         }
-        let (prefix, separator) = match service {
+        Some(match service {
             "s3" => ("", Some('/')),
             "sqs" | "sns" => ("", Some(':')),
             "dynamodb" => ("table/", Some('/')),
@@ -37,12 +32,36 @@ impl<'a> ResourceArn<'a> {
             "secretsmanager" => ("secret:", None),
             "ssm" => ("parameter/", None),
             _ => return None,
-        };
+        })
+}
+
+impl<'a> ResourceArn<'a> {
+    /// Returns the resource that `arn` is or is part of: the bucket of an object, the table of an
+    /// index, the function of a version, or the topic of a subscription.
+    pub fn containing(arn: &'a str) -> Option<Self> {
+        let (partition, key) = arn.strip_prefix("arn:")?.split_once(':')?;
+        let (service, rest) = key.split_once(':')?;
+        let (region, rest) = rest.split_once(':')?;
+        let (account, resource) = rest.split_once(':')?;
+        let (prefix, separator) = layout(service, region, account)?;
         let path = resource.strip_prefix(prefix)?;
         let name = separator.and_then(|c| path.split_once(c)).map_or(path, |(name, _)| name);
         let suffix = path.len() - name.len();
         let (text, key) = (arn.get(..arn.len() - suffix)?, key.get(..key.len() - suffix)?);
         Some(Self { text, partition, service, account, key, name })
+    }
+
+    /// Returns `true` if ARNs that start with `prefix` can belong to several resources of a type
+    /// that can be registered. `prefix` must include the colon after the account field.
+    pub fn can_differ_after(prefix: &str) -> bool {
+        let fields: Vec<&str> = prefix.splitn(6, ':').collect();
+        let [_, _, service, region, account, resource] = fields.as_slice() else { return true };
+        layout(service, region, account).is_some_and(|(start, separator)| {
+            match resource.strip_prefix(start) {
+                Some(path) => !separator.is_some_and(|separator| path.contains(separator)),
+                None => start.starts_with(resource),
+            }
+        })
     }
 
     /// Parses the ARN of a resource itself, not of a part of it.

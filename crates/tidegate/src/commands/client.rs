@@ -18,7 +18,7 @@ use super::{
         OutputFormat, message_to_json, print, print_structured, print_structured_item,
         proto_to_json, to_dynamic,
     },
-    quarantine,
+    plan, quarantine,
     report::{UsageError, exit_code},
 };
 
@@ -42,6 +42,15 @@ pub(crate) enum ClientCommand {
     /// Exits with 0 if allowed, 2 if denied, and 1 if the result depends on another account's
     /// resource policy. Use `--principal anonymous` for a request without a signature.
     Explain(AuthorizeArgs),
+    /// Show which resources a principal is allowed to perform an action on
+    ///
+    /// Prints `always`, `never`, or a condition on the name and tags of the resources whose ARNs
+    /// start with a prefix.
+    #[command(mut_arg("resource", |arg| {
+        let help = "ARN prefix, such as `arn:aws:docs::123456789012:document/`";
+        arg.value_name("PREFIX").help(help).default_value(None::<&str>).required(true)
+    }))]
+    Plan(AuthorizeArgs),
     /// Wait until a change has propagated
     Wait {
         /// Consistency token of the change
@@ -130,7 +139,7 @@ pub(crate) async fn run(
     };
     let is_authorization = matches!(
         command,
-        ClientCommand::Authorize(_) | ClientCommand::CanI(_) | ClientCommand::Explain(_)
+        ClientCommand::Authorize(_) | ClientCommand::CanI(_) | ClientCommand::Explain(_) | ClientCommand::Plan(_)
     );
     for (is_set, option) in [
         (globals.consistency.0.is_some() && !is_authorization, "--consistency"),
@@ -150,6 +159,7 @@ pub(crate) async fn run(
         ClientCommand::Authorize(args) => authorize(client, args, globals).await,
         ClientCommand::CanI(args) => authorize(client, args.into(), globals).await,
         ClientCommand::Explain(args) => explain(client, args, globals).await,
+        ClientCommand::Plan(args) => plan::run(client, build_request(args)?, globals).await,
         ClientCommand::Wait { token, scope } => {
             let result = follow_propagation(client, &token, &scope, globals).await?;
             let json = serde_json::json!({

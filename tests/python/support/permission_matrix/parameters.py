@@ -427,6 +427,9 @@ def only_grpc(e: Entities) -> dict:
         "DecisionService/BatchAuthorize": lambda: {"requests": [authz["request"]]},
         "DecisionService/AuthorizeStream": lambda: authz,
         "DecisionService/Explain": lambda: authz,
+        "DecisionService/PlanResources": lambda: {
+            "request": authz["request"] | {"action": "docs:Read", "resource": "arn:aws:docs:::a/"}
+        },
         "GatewayService/AuthorizeSignedRequest": lambda: {"anonymous": True},
         "GatewayService/VerifySignatures": lambda: {"credential": {}, "signed": [{}]},
         "PropagationService/WaitForPropagation": lambda: {"token": e.change()},
