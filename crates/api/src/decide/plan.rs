@@ -1,0 +1,82 @@
+//! Query plans, with the view, the work limits and the records of a decision.
+
+use std::{slice, sync::Arc, time::Duration};
+
+use tidegate_policy::{Budget, WorkLimit, plan::Filter};
+use tidegate_service::{Caller, Plan, ServiceError, View, detail_level, plan_resources};
+
+use super::{AuthorizationRequest, INLINE_STEPS, QUEUED_STEPS, YIELD_STEPS, record};
+use crate::{
+    consistency::{Consistency, ConsistencyMetadata},
+    operation::Queue,
+    state::Api,
+};
+
+impl Api {
+    /// Returns the filter for the resources whose ARNs start with the resource of `request`, on a
+    /// view that satisfies `consistency`.
+    ///
+    /// # Errors
+    /// Those of [`Self::decide`] and [`plan_resources`].
+    pub(crate) async fn plan(
+        self: &Arc<Self>,
+        caller: &mut Caller,
+        request: AuthorizationRequest,
+        consistency: &Consistency,
+        timeout: Duration,
+    ) -> Result<(Filter, ConsistencyMetadata), ServiceError> {
+        let requests = slice::from_ref(&request);
+        let found = self.decision_view(caller, requests, consistency, timeout).await?;
+        let (view, is_strong) = (found.view, found.is_strong);
+        self.revalidate_caller(caller, &view)?;
+        let limit = WorkLimit::new(INLINE_STEPS);
+        let result = self.plan_within(&view, caller, &request, limit.budget());
+        let (view, request, result) = if limit.budget().is_exhausted() {
+            let (api, account, caller) = (Arc::clone(self), caller.account, caller.clone());
+            let job = self.limits.queues.run(Queue::Decisions, account, |cancel| async move {
+                let is_cancelled = || cancel.is_cancelled();
+                let limit = WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled);
+                let result = api.plan_within(&view, &caller, &request, limit.budget());
+                (view, request, result)
+            });
+            Box::pin(job).await?
+        } else {
+            if limit.spent() > YIELD_STEPS {
+                tokio::task::yield_now().await;
+            }
+            (view, request, result)
+        };
+        let plan = result.map_err(|mut error| {
+            // No view is more recent, so retrying cannot help.
+            error.may_be_stale &= !is_strong;
+            error
+        })?;
+        let metadata = view.metadata(&self.cluster, &view.groups_of(caller.account))?;
+        record::plan(self, caller, &request, &plan, &metadata);
+        Ok((plan.filter, metadata))
+    }
+
+    fn plan_within(
+        &self,
+        view: &View,
+        caller: &Caller,
+        request: &AuthorizationRequest,
+        budget: Budget<'_>,
+    ) -> Result<Plan, ServiceError> {
+        let cluster = &self.cluster;
+        let _span = tracing::info_span!("plan", node = %cluster.me).entered();
+        let (start, now) = (cluster.platform.monotonic(), cluster.platform.wall());
+        // Fails if the caller is denied all decisions.
+        detail_level(caller, budget)?;
+        let global_keys = self.global_keys.for_decisions(cluster);
+        let validated = request.validate(&cluster.cluster_key, &global_keys, budget)?;
+        let plan = plan_resources(view, caller, &validated, now, budget)?;
+        budget.check()?;
+        if let Some((service, _)) = request.action.split_once(':') {
+            self.usage.accesses.record(&plan.outcome.subject.principal, service, now);
+        }
+        let duration = cluster.platform.monotonic().saturating_sub(start);
+        cluster.metrics.decision_duration.observe(duration.as_secs_f64());
+        Ok(plan)
+    }
+}
