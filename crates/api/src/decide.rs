@@ -7,6 +7,7 @@
 
 mod external_id;
 pub(crate) mod gateway;
+mod plan;
 mod provider_keys;
 mod record;
 mod request;

@@ -220,7 +220,12 @@ impl Condition {
     }
 
     /// Like `evaluate_for`, under one set of rules.
-    pub(crate) fn evaluate_with(&self, request: &Request<'_>, variant: Option<&str>, rules: Rules) -> Truth {
+    pub(crate) fn evaluate_with(
+        &self,
+        request: &Request<'_>,
+        variant: Option<&str>,
+        rules: Rules,
+    ) -> Truth {
         let expected = match &self.strict {
             Some(strict) if rules != Rules::Aws => strict,
             _ => &self.expected,

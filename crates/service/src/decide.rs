@@ -6,6 +6,7 @@
 mod asserted;
 mod evaluate;
 mod gateway;
+mod plan;
 mod principal;
 mod registered;
 mod role;
@@ -27,6 +28,7 @@ pub use self::{
     asserted::ExternalSubject,
     evaluate::other_account,
     gateway::{GatewayDecision, check_gateway_key, decide_for_gateway},
+    plan::{Plan, plan_resources},
     principal::check_can_query,
     registered::ANONYMOUS,
     web_identity::{ProviderKeys, WebIdentity},

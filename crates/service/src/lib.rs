@@ -42,9 +42,9 @@ pub use check_log::{CheckLog, PermissionCheck};
 pub use claims::claim_validator;
 pub use decide::{
     ANONYMOUS, AuthorizationRequest, AuthorizationResponse, BATCH_REQUESTS_MAX, DetailLevel,
-    ExternalSubject, GatewayDecision, ProviderKeys, WebIdentity, check_can_query,
+    ExternalSubject, GatewayDecision, Plan, ProviderKeys, WebIdentity, check_can_query,
     check_gateway_key, decide, decide_for_gateway, default_context_keys, detail_level,
-    explain_request, other_account, predict,
+    explain_request, other_account, plan_resources, predict,
 };
 pub use denial::{AUTHORIZATION_MESSAGE_MAX, Denial, decode_authorization_message};
 pub use error::{Reason, ServiceError};

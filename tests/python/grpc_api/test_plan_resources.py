@@ -39,12 +39,15 @@ def matches(node: dict, row: dict) -> bool:
     actual, value = row.get(body.get("tag", "")), body.get("value", "")
     wildcards = {"*": ".*", "?": "."}
     pattern = re.sub(r"\\?(.)", lambda m: wildcards.get(m[0]) or re.escape(m[1]), value)
-    return actual is not None and {
-        "EXISTS": True,
-        "EQUALS": actual == value,
-        "EQUALS_IGNORE_ASCII_CASE": actual.encode().lower() == value.encode(),
-        "LIKE": bool(re.fullmatch(pattern, actual, re.DOTALL)),
-    }[body["operator"].removeprefix("COMPARISON_OPERATOR_")]
+    return (
+        actual is not None
+        and {
+            "EXISTS": True,
+            "EQUALS": actual == value,
+            "EQUALS_IGNORE_ASCII_CASE": actual.encode().lower() == value.encode(),
+            "LIKE": bool(re.fullmatch(pattern, actual, re.DOTALL)),
+        }[body["operator"].removeprefix("COMPARISON_OPERATOR_")]
+    )
 
 
 def assert_agrees(env, **request):
@@ -108,7 +111,10 @@ def test_an_inexpressible_statement_is_named(env):
 
 
 def test_large_plans_are_queued_and_limited(env):
-    user = env.user(READ | {"Condition": {"ForAnyValue:StringEquals": {"docs:Teams": "${aws:ResourceTag/Team}"}}})
+    user = env.user(
+        READ
+        | {"Condition": {"ForAnyValue:StringEquals": {"docs:Teams": "${aws:ResourceTag/Team}"}}}
+    )
 
     def for_teams(count: int):
         teams = [str(number) for number in range(count)]

@@ -3,9 +3,9 @@
 use std::{slice, sync::Arc, time::Duration};
 
 use tidegate_policy::{Budget, WorkLimit, plan::Filter};
-use tidegate_service::{Caller, Plan, ServiceError, View, detail_level, plan_resources};
+use tidegate_service::{Caller, Plan, ServiceError, detail_level, plan_resources};
 
-use super::{AuthorizationRequest, INLINE_STEPS, QUEUED_STEPS, YIELD_STEPS, record};
+use super::{AuthorizationRequest, DecisionView, INLINE_STEPS, QUEUED_STEPS, YIELD_STEPS, record};
 use crate::{
     consistency::{Consistency, ConsistencyMetadata},
     operation::Queue,
@@ -26,9 +26,8 @@ impl Api {
         timeout: Duration,
     ) -> Result<(Filter, ConsistencyMetadata), ServiceError> {
         let requests = slice::from_ref(&request);
-        let found = self.decision_view(caller, requests, consistency, timeout).await?;
-        let (view, is_strong) = (found.view, found.is_strong);
-        self.revalidate_caller(caller, &view)?;
+        let view = self.decision_view(caller, requests, consistency, timeout).await?;
+        self.revalidate_caller(caller, &view.view)?;
         let limit = WorkLimit::new(INLINE_STEPS);
         let result = self.plan_within(&view, caller, &request, limit.budget());
         let (view, request, result) = if limit.budget().is_exhausted() {
@@ -46,6 +45,7 @@ impl Api {
             }
             (view, request, result)
         };
+        let DecisionView { view, is_strong, .. } = view;
         let plan = result.map_err(|mut error| {
             // No view is more recent, so retrying cannot help.
             error.may_be_stale &= !is_strong;
@@ -58,21 +58,24 @@ impl Api {
 
     fn plan_within(
         &self,
-        view: &View,
+        view: &DecisionView,
         caller: &Caller,
         request: &AuthorizationRequest,
         budget: Budget<'_>,
     ) -> Result<Plan, ServiceError> {
-        let cluster = &self.cluster;
+        let (cluster, keys) = (&self.cluster, &view.provider_keys);
         let _span = tracing::info_span!("plan", node = %cluster.me).entered();
         let (start, now) = (cluster.platform.monotonic(), cluster.platform.wall());
         // Fails if the caller is denied all decisions.
         detail_level(caller, budget)?;
         let global_keys = self.global_keys.for_decisions(cluster);
-        let validated = request.validate(&cluster.cluster_key, &global_keys, budget)?;
-        let plan = plan_resources(view, caller, &validated, now, budget)?;
+        let validated =
+            request.validate_with_keys(&cluster.cluster_key, &global_keys, keys, budget)?;
+        let plan = plan_resources(&view.view, caller, &validated, now, budget)?;
         budget.check()?;
-        if let Some((service, _)) = request.action.split_once(':') {
+        // Anyone can present a rejected token, which is no use of the role.
+        let is_rejected = plan.outcome.is_vetoed && request.has_web_identity();
+        if let Some((service, _)) = request.action.split_once(':').filter(|_| !is_rejected) {
             self.usage.accesses.record(&plan.outcome.subject.principal, service, now);
         }
         let duration = cluster.platform.monotonic().saturating_sub(start);

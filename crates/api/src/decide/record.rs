@@ -4,8 +4,8 @@ use serde_json::{Map, Value, json};
 use tidegate_audit::{Event, truncate_text};
 use tidegate_cluster::{Cluster, config::audit as config};
 use tidegate_net::{platform::random_id, telemetry::metrics::EffectLabel};
-use tidegate_policy::{Decision, Effect, SessionContext, wildcard_matches};
-use tidegate_service::{AuthorizationResponse, Caller, PermissionCheck, open_caller_token};
+use tidegate_policy::{Decision, Effect, SessionContext, plan::Filter, wildcard_matches};
+use tidegate_service::{AuthorizationResponse, Caller, PermissionCheck, Plan, open_caller_token};
 
 use super::AuthorizationRequest;
 use crate::{audit::facts, consistency::ConsistencyMetadata, state::Api};
@@ -69,6 +69,61 @@ pub(super) fn audit(
     if !is_selected(cluster, &outcome.decision, &request.resource) {
         return;
     }
+    let mut event = data_event(api, "Authorize", caller, request, outcome, metadata);
+    let (action, decision) = (truncate_text(&request.action), outcome.decision.clone());
+    facts::add_check(
+        &mut event,
+        &PermissionCheck { action, resource: request.resource.clone(), decision },
+    );
+    if !is_allowed {
+        event.fail("AccessDenied", outcome.message.as_deref().unwrap_or_default());
+    }
+    api.audit_log.append_data_event(&event);
+}
+
+/// Counts a plan, and records it as a data event if the setting `audit.decisions` could select one
+/// of the decisions that it stands for.
+pub(super) fn plan(
+    api: &Api,
+    caller: &Caller,
+    request: &AuthorizationRequest,
+    plan: &Plan,
+    metadata: &ConsistencyMetadata,
+) {
+    let cluster = &api.cluster;
+    cluster.metrics.decision_histogram.get_or_create(&EffectLabel { effect: "plan" }).inc();
+    let (kind, only_effect) = match plan.filter {
+        Filter::Constant(true) => ("always", Some(config::Effect::Allow)),
+        Filter::Constant(false) => ("never", Some(config::Effect::Deny)),
+        _ => ("conditional", None),
+    };
+    let is_selected = cluster.config.audit.decisions.iter().any(|filter| {
+        filter.effect.zip(only_effect).is_none_or(|(selected, effect)| selected == effect)
+            && can_match_prefix(&filter.resource, &request.resource)
+    });
+    if is_selected {
+        let mut event = data_event(api, "PlanResources", caller, request, &plan.outcome, metadata);
+        event.set_fact("plan", kind);
+        api.audit_log.append_data_event(&event);
+    }
+}
+
+/// Returns true if `pattern` matches some text that starts with `prefix`.
+fn can_match_prefix(pattern: &str, prefix: &str) -> bool {
+    let mut starts = (0..=pattern.len()).filter_map(|end| pattern.get(..end));
+    starts.any(|start| wildcard_matches(start, prefix))
+}
+
+/// Returns the event for a request, without its result.
+fn data_event(
+    api: &Api,
+    name: &str,
+    caller: &Caller,
+    request: &AuthorizationRequest,
+    outcome: &AuthorizationResponse,
+    metadata: &ConsistencyMetadata,
+) -> Event {
+    let cluster = &api.cluster;
     let context = |key| {
         let value = caller.context.get(key).and_then(|value| value.as_slice().first());
         value.map(|text| truncate_text(text)).unwrap_or_default()
@@ -86,7 +141,7 @@ pub(super) fn audit(
         time: api.audit_log.now(),
         account: caller.account.as_u64(),
         service: "tidegate".to_owned(),
-        name: "Authorize".to_owned(),
+        name: name.to_owned(),
         region: cluster.region.to_string(),
         identity: facts::identity(caller),
         address: context("aws:SourceIp"),
@@ -96,16 +151,8 @@ pub(super) fn audit(
         is_data: true,
         ..Event::default()
     };
-    let decision = outcome.decision.clone();
-    facts::add_check(
-        &mut event,
-        &PermissionCheck { action, resource: request.resource.clone(), decision },
-    );
     event.add_resource(&principal);
     event.set_fact("decisionId", &metadata.decision_id);
     event.set_fact("token", &metadata.token);
-    if !is_allowed {
-        event.fail("AccessDenied", outcome.message.as_deref().unwrap_or_default());
-    }
-    api.audit_log.append_data_event(&event);
+    event
 }

@@ -1,5 +1,6 @@
 //! The gRPC decision service: converts between protobuf and [`crate::decide`].
 
+mod filter;
 mod order;
 mod stream;
 
@@ -66,6 +67,20 @@ pub(crate) async fn explain(
         text,
         missing_keys: explanation.missing_keys,
         consistency_metadata: wire::read_metadata(cx)?,
+    })
+}
+
+pub(crate) async fn plan_resources(
+    cx: &Context,
+    input: pb::PlanResourcesRequest,
+) -> Result<pb::PlanResourcesResponse, ApiError> {
+    let request = to_request(input.request.ok_or_else(missing_request)?);
+    let (api, mut caller) = (cx.api()?, cx.caller()?.clone());
+    let consistency = wire::consistency(&api.cluster, input.consistency.as_ref())?;
+    let (plan, metadata) = api.plan(&mut caller, request, &consistency, cx.remaining()).await?;
+    Ok(pb::PlanResourcesResponse {
+        filter: Some(filter::to_wire_filter(plan)),
+        consistency_metadata: Some(wire::to_wire_metadata(&api.cluster, metadata)),
     })
 }
 

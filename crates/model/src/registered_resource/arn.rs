@@ -19,20 +19,20 @@ pub struct ResourceArn<'a> {
 /// Returns the text before a resource's name in the last field of its ARN, and the character that
 /// ends the name. Returns `None` if no resource with these fields can be registered.
 fn layout(service: &str, region: &str, account: &str) -> Option<(&'static str, Option<char>)> {
-        let is_bucket = service == "s3";
-        if region.is_empty() != is_bucket || account.is_empty() != is_bucket {
-            return None;
-        }
-        Some(match service {
-            "s3" => ("", Some('/')),
-            "sqs" | "sns" => ("", Some(':')),
-            "dynamodb" => ("table/", Some('/')),
-            "lambda" => ("function:", Some(':')),
-            "kms" => ("key/", None),
-            "secretsmanager" => ("secret:", None),
-            "ssm" => ("parameter/", None),
-            _ => return None,
-        })
+    let is_bucket = service == "s3";
+    if region.is_empty() != is_bucket || account.is_empty() != is_bucket {
+        return None;
+    }
+    Some(match service {
+        "s3" => ("", Some('/')),
+        "sqs" | "sns" => ("", Some(':')),
+        "dynamodb" => ("table/", Some('/')),
+        "lambda" => ("function:", Some(':')),
+        "kms" => ("key/", None),
+        "secretsmanager" => ("secret:", None),
+        "ssm" => ("parameter/", None),
+        _ => return None,
+    })
 }
 
 impl<'a> ResourceArn<'a> {

@@ -127,7 +127,9 @@ impl Reduction<'_, '_> {
                     let tokens = pattern::tokens(self.builder, template)?;
                     tokens.map(|tokens| self.like(tag, &tokens)).transpose()?
                 }
-                _ => template.substitute(request).map(|text| self.equals(tag, &text)).transpose()?,
+                _ => {
+                    template.substitute(request).map(|text| self.equals(tag, &text)).transpose()?
+                }
             });
         }
         // Comparing a value that is not an ARN is indeterminate. That counts as a match wherever a

@@ -96,7 +96,8 @@ pub(super) fn name_like(
         }
         builder.spend(64 + 16 * positions.len())?;
         let units = if rules.counts_utf16_units() { c.len_utf16() } else { 1 };
-        let mut next = (0..units).fold(positions.clone(), |from, _| match_wildcards(pattern, &from));
+        let mut next =
+            (0..units).fold(positions.clone(), |from, _| match_wildcards(pattern, &from));
         let is_literal = |position: &&usize| pattern.get(**position) == Some(&Token::Char(c));
         next.extend(positions.iter().filter(is_literal).map(|position| position + 1));
         positions = skip_stars(pattern, next);

@@ -158,7 +158,8 @@ impl<'a> Builder<'a> {
 
     /// Fails with the statement and the reason of an opaque part of `term`.
     pub(super) fn finish(mut self, term: Term) -> Result<Filter, (StatementRef, &'static str)> {
-        term.into_filter()
-            .map_err(|number| (self.statements.swap_remove(number), self.reasons.swap_remove(number)))
+        term.into_filter().map_err(|number| {
+            (self.statements.swap_remove(number), self.reasons.swap_remove(number))
+        })
     }
 }

@@ -26,7 +26,9 @@ fn like(pattern: &[char], text: &[char]) -> bool {
     match (pattern, text) {
         (['*', rest @ ..], _) => (0..=text.len()).any(|skip| like(rest, &text[skip..])),
         (['?', rest @ ..], [_, text @ ..]) => like(rest, text),
-        (['\\', c, rest @ ..] | [c, rest @ ..], [first, text @ ..]) => c == first && like(rest, text),
+        (['\\', c, rest @ ..] | [c, rest @ ..], [first, text @ ..]) => {
+            c == first && like(rest, text)
+        }
         _ => pattern.is_empty() && text.is_empty(),
     }
 }
@@ -107,9 +109,28 @@ fn resource() -> impl Strategy<Value = String> {
         "arn:aws:docs::123456789012:other/",
     ];
     const PIECES: &[&str] = &[
-        "*", "*", "*", "*", "a", "a", "a", "b", "b", "/", ":", "\\", "😀", "?", "?*", "${*}",
-        "${aws:username}", "${aws:PrincipalTag/team}", "${docs:Missing}", "${docs:Missing, 'b'}",
-        "${docs:Missing, '}'}", "${aws:ResourceTag/x}",
+        "*",
+        "*",
+        "*",
+        "*",
+        "a",
+        "a",
+        "a",
+        "b",
+        "b",
+        "/",
+        ":",
+        "\\",
+        "😀",
+        "?",
+        "?*",
+        "${*}",
+        "${aws:username}",
+        "${aws:PrincipalTag/team}",
+        "${docs:Missing}",
+        "${docs:Missing, 'b'}",
+        "${docs:Missing, '}'}",
+        "${aws:ResourceTag/x}",
     ];
     prop_oneof![
         2 => Just("*".to_owned()),
@@ -119,15 +140,34 @@ fn resource() -> impl Strategy<Value = String> {
 
 fn condition() -> impl Strategy<Value = (String, &'static str, Vec<&'static str>)> {
     const STRINGS: &[&str] = &[
-        "a", "a", "b", "", "*", "a*", "?*", "?", "??", "*\\", "k", "É", "İ", "${*}*",
-        "${aws:PrincipalTag/team}", "${aws:PrincipalTag/empty}", "${docs:Missing}",
+        "a",
+        "a",
+        "b",
+        "",
+        "*",
+        "a*",
+        "?*",
+        "?",
+        "??",
+        "*\\",
+        "k",
+        "É",
+        "İ",
+        "${*}*",
+        "${aws:PrincipalTag/team}",
+        "${aws:PrincipalTag/empty}",
+        "${docs:Missing}",
         "${docs:Missing, '}'}",
     ];
     const VARIABLES: &[&str] =
         &["a", "${aws:ResourceTag/x}", "${aws:ResourceTag/Y, 'a'}", "${aws:ResourceTag/x}*"];
     const STRING_OPERATORS: &[&str] = &[
-        "StringEquals", "StringNotEquals", "StringLike", "StringNotLike",
-        "StringEqualsIgnoreCase", "StringNotEqualsIgnoreCase",
+        "StringEquals",
+        "StringNotEquals",
+        "StringLike",
+        "StringNotLike",
+        "StringEqualsIgnoreCase",
+        "StringNotEqualsIgnoreCase",
     ];
     const ARNS: &[&str] =
         &["arn:aws:s3:::a", "arn:aws:s3:::*", "arn:aws:*:::a", "arn:aws", "${docs:Missing}"];
@@ -172,7 +212,8 @@ fn policy(kind: PolicyKind) -> impl Strategy<Value = Arc<CompiledPolicy>> {
     );
     let statement = statement.prop_map(
         move |((is_deny, is_negated), action, (named, is_exempt), resources, conditions)| {
-            let mut json = json!({"Effect": if is_deny { "Deny" } else { "Allow" }, "Action": action});
+            let mut json =
+                json!({"Effect": if is_deny { "Deny" } else { "Allow" }, "Action": action});
             json[if is_negated { "NotResource" } else { "Resource" }] = json!(resources);
             if kind == PolicyKind::Resource {
                 let element = if is_exempt && is_deny { "NotPrincipal" } else { "Principal" };
@@ -211,10 +252,32 @@ fn policy_set() -> impl Strategy<Value = PolicySet> {
 }
 
 fn rows() -> impl Strategy<Value = Vec<(String, Tags)>> {
-    const NAMES: &[&str] = &["a", "a", "a", "b", "b", "/", ":", ":doc/", "*", "\\", "😀", "\n", "}"];
+    const NAMES: &[&str] =
+        &["a", "a", "a", "b", "b", "/", ":", ":doc/", "*", "\\", "😀", "\n", "}"];
     const VALUES: &[&str] = &[
-        "a", "a", "A", "b", "", "a*", "ab", "*", "a\\", "😀", "K", "\u{212A}", "é", "É", "İ", "}",
-        "I\u{307}", "true", "FALSE", "0", "arn:aws:s3:::a", "arn:aws:s3:::b:c", "arn:aws:a:b:::a",
+        "a",
+        "a",
+        "A",
+        "b",
+        "",
+        "a*",
+        "ab",
+        "*",
+        "a\\",
+        "😀",
+        "K",
+        "\u{212A}",
+        "é",
+        "É",
+        "İ",
+        "}",
+        "I\u{307}",
+        "true",
+        "FALSE",
+        "0",
+        "arn:aws:s3:::a",
+        "arn:aws:s3:::b:c",
+        "arn:aws:a:b:::a",
     ];
     vec((text(NAMES, 3), btree_map(select(&["x", "y"][..]), select(VALUES), 0..=2)), 40)
 }
@@ -223,9 +286,11 @@ fn rows() -> impl Strategy<Value = Vec<(String, Tags)>> {
 fn every_plan_agrees_with_the_decision_on_each_resource() {
     const CASES: u32 = 2_000;
     let (action, context) = (Action::parse("docs:Read").unwrap(), context());
-    let prefixes = [PREFIX, PREFIX, "arn:aws:docs::123456789012:", "arn:aws:docs::123456789012:doc/😀"];
+    let prefixes =
+        [PREFIX, PREFIX, "arn:aws:docs::123456789012:", "arn:aws:docs::123456789012:doc/😀"];
     let owners = [None, None, None, Some(ACCOUNT), Some("210987654321")];
-    let cases = (policy_set(), 0..14usize, select(prefixes.to_vec()), select(owners.to_vec()), rows());
+    let cases =
+        (policy_set(), 0..14usize, select(prefixes.to_vec()), select(owners.to_vec()), rows());
     let outcomes = core::cell::RefCell::new(BTreeMap::<&str, u32>::new());
     let count = |outcome| *outcomes.borrow_mut().entry(outcome).or_default() += 1;
     let config = Config { cases: CASES, failure_persistence: None, ..Config::default() };
@@ -252,7 +317,15 @@ fn every_plan_agrees_with_the_decision_on_each_resource() {
             prop_assert_eq!(composed.authorize(&request).is_allowed(), is_allowed);
             let texts = || set.all().map(|policy| policy.text()).collect::<Vec<_>>().join("\n");
             let is_match = matches(&filter, &name, &tags);
-            prop_assert_eq!(is_match, is_allowed, "{:?} {:?}\n{:?}\n{}", name, tags, filter, texts());
+            prop_assert_eq!(
+                is_match,
+                is_allowed,
+                "{:?} {:?}\n{:?}\n{}",
+                name,
+                tags,
+                filter,
+                texts()
+            );
             results.insert(is_allowed);
         }
         count(match filter {
@@ -280,7 +353,10 @@ fn plan_within(steps: u64, statements: &[Json]) -> Result<Filter, PlanError> {
     let (principal, action) = (principal(8), Action::parse("docs:Read").unwrap());
     let (context, limit) = (context(), WorkLimit::new(steps));
     let request = Request::new(&principal, &action, PREFIX, &context);
-    plan(&PolicySet { identity, ..PolicySet::default() }, &Request { budget: limit.budget(), ..request })
+    plan(
+        &PolicySet { identity, ..PolicySet::default() },
+        &Request { budget: limit.budget(), ..request },
+    )
 }
 
 fn statement(effect: &str, name: &str) -> Json {

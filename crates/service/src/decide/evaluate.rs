@@ -250,6 +250,15 @@ impl Evaluation<'_> {
     }
 
     fn on_external_resource(&self) -> Result<Verdict, ServiceError> {
+        self.with_external_request(|policies, request| self.evaluate(policies, request))
+    }
+
+    /// Calls `evaluate` with the request for a resource that Tidegate has no record of, and with
+    /// the policies if they are not just the subject's own.
+    pub(super) fn with_external_request<T>(
+        &self,
+        evaluate: impl FnOnce(Option<&PolicySet>, &Request<'_>) -> T,
+    ) -> T {
         // The caller may name the owner of a resource whose ARN has no account, such as a bucket.
         let claimed = || self.context.get("aws:ResourceAccount")?.as_slice().first()?.parse().ok();
         let owner =
@@ -272,7 +281,7 @@ impl Evaluation<'_> {
             ..self.subject.policies.clone()
         });
         let request = Request { resource_account, owner, organization, ..request };
-        self.evaluate(policies.as_ref(), &request)
+        evaluate(policies.as_ref(), &request)
     }
 }
 

@@ -18,14 +18,14 @@ const POLICY_BYTES_MAX: usize = 20 * 1024;
 /// The cost of validating, parsing and compiling a policy, in steps of a [`Budget`].
 const STEPS_PER_BYTE: usize = 200;
 
-fn is_iam_request(action: &Action, resource: &str) -> bool {
+pub(super) fn is_iam_request(action: &Action, resource: &str) -> bool {
     let is_own = |service: &str| {
         ["iam", "sts", "tidegate"].iter().any(|own| own.eq_ignore_ascii_case(service))
     };
     is_own(action.service()) || resource.split(':').nth(2).is_some_and(is_own)
 }
 
-fn registered<'v>(view: &'v View, resource: &str) -> Option<&'v RegisteredResource> {
+pub(super) fn registered<'v>(view: &'v View, resource: &str) -> Option<&'v RegisteredResource> {
     view.directory.registered_resource(resource).filter(|found| found.is_active())
 }
 

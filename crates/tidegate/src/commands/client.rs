@@ -162,7 +162,10 @@ pub(crate) async fn run(
     };
     let is_authorization = matches!(
         command,
-        ClientCommand::Authorize(_) | ClientCommand::CanI(_) | ClientCommand::Explain(_) | ClientCommand::Plan(_)
+        ClientCommand::Authorize(_)
+            | ClientCommand::CanI(_)
+            | ClientCommand::Explain(_)
+            | ClientCommand::Plan(_)
     );
     for (is_set, option) in [
         (globals.consistency.0.is_some() && !is_authorization, "--consistency"),

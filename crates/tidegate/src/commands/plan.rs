@@ -21,7 +21,8 @@ pub(super) async fn run(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let consistency = globals.consistency.0.clone();
-    let response = client.send(&PlanResourcesRequest { request: Some(request), consistency }).await?;
+    let response =
+        client.send(&PlanResourcesRequest { request: Some(request), consistency }).await?;
     let json = proto_to_json("tidegate.decision.v1.PlanResourcesResponse", &response)?;
     if !print_structured(globals.output, &json)? {
         print(&response.filter.and_then(|filter| render(&filter, 0, false)).ok_or(UNKNOWN)?)?;

@@ -29,7 +29,8 @@ use crate::{
 
 const DECISIONS: &str = "/tidegate.decision.v1.DecisionService/";
 /// RPCs that accept an unsigned payload.
-const UNSIGNED: [&str; 5] = ["Authorize", "BatchAuthorize", "AuthorizeStream", "Explain", "PlanResources"];
+const UNSIGNED: [&str; 5] =
+    ["Authorize", "BatchAuthorize", "AuthorizeStream", "Explain", "PlanResources"];
 /// This service's requests include their own credentials and are not signed.
 const UNAUTHENTICATED_SERVICE: &str = "/tidegate.workload.v1.WorkloadService/";
 /// The recovery key authenticates this method, so an access key's signature is ignored.
