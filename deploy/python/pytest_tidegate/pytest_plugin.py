@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tidegate.cluster import Clock, Cluster, Network, Propagation
+from pytest_tidegate.cluster import Clock, Cluster, Network, Propagation
 
 
 def pytest_addoption(parser):

@@ -1,0 +1,287 @@
+"""The blocking and the asyncio client."""
+
+import asyncio
+import contextlib
+import os
+import pathlib
+import queue
+import time
+from collections.abc import Iterable, Sequence
+from typing import Any, Self, TypeVar, Unpack
+
+import botocore.session
+
+from . import _tokens
+from ._core import Core, Exchange, Operation, Step
+from ._errors import AccessDenied, TidegateError, invalid
+from ._plan import Plan
+from ._proto import Message
+from ._request import Consistency, Options, Request
+from ._results import Decision, Explanation, Failure
+from ._transport import Signer, parse_endpoint
+
+T = TypeVar("T")
+
+
+class _BaseClient:
+    def __init__(
+        self,
+        endpoints: str | Sequence[str] | None = None,
+        *,
+        credentials: Any = None,
+        region: str | None = None,
+        ca_bundle: str | os.PathLike[str] | None = None,
+        consistency: Consistency = "eventual",
+        timeout: float = 5.0,
+    ) -> None:
+        """Creates a client. It connects on first use.
+
+        Args:
+            endpoints: `https://host:port` of the nodes' gRPC ports, in order of preference.
+                Defaults to `TIDEGATE_ENDPOINTS`.
+            credentials: botocore credentials, such as `boto3.Session().get_credentials()`, or a
+                function that returns them. Defaults to the AWS credential chain.
+            region: The region to sign for. Defaults to the AWS configuration.
+            ca_bundle: A PEM file of trusted CAs. Defaults to `AWS_CA_BUNDLE`, or else public CAs.
+            consistency: The default for calls.
+            timeout: The default deadline of calls in seconds, including failover.
+        """
+        if endpoints is None:
+            endpoints = os.environ.get("TIDEGATE_ENDPOINTS", "")
+        if isinstance(endpoints, str):
+            endpoints = [url for url in endpoints.split(",") if url.strip()]
+        if not endpoints:
+            raise invalid('no endpoints: set TIDEGATE_ENDPOINTS with `eval "$(tidegate env)"`')
+        session = botocore.session.Session()
+        region = region or os.environ.get("AWS_REGION") or session.get_config_variable("region")
+        ca_bundle = ca_bundle or session.get_config_variable("ca_bundle")
+        try:
+            ca = pathlib.Path(ca_bundle).read_bytes() if ca_bundle else None
+        except OSError as error:
+            raise invalid(f"failed to read the CA bundle: {error}") from error
+        source = session.get_credentials if credentials is None else credentials
+        # Nodes accept any region.
+        signer = Signer(source if callable(source) else lambda: source, region or "us-east-1")
+        self._core = Core([parse_endpoint(e) for e in endpoints], ca, signer, consistency, timeout)
+
+    @property
+    def token(self) -> str:
+        """Everything that this client has seen, for another client's `observe`."""
+        return ",".join(self._core.tokens.all)
+
+    def observe(self, token: str) -> None:
+        """Makes all later calls reflect the state that a consistency token refers to.
+
+        For a token from an untrusted source, use `consistency=AtLeast(token)` instead.
+        """
+        for part in _tokens.split(token):
+            self._core.tokens.add(part, is_verified=False)
+
+    def track(self, sdk_client: T) -> T:
+        """Makes all later calls reflect the writes of a boto3 client, and returns that client."""
+        tokens = self._core.tokens
+
+        def after_call(http_response: Any, **_: object) -> None:
+            tokens.add(http_response.headers.get("x-tidegate-token", ""), is_verified=True)
+
+        sdk_client.meta.events.register("after-call", after_call)  # type: ignore[attr-defined]
+        return sdk_client
+
+
+class Client(_BaseClient):
+    """A blocking client. Create one per process and share it between threads."""
+
+    def check(self, action: str, resource: str, **options: Unpack[Options]) -> Decision:
+        """Decides whether a principal may perform `action` on the ARN `resource`.
+
+        Args:
+            principal: The ARN of a user or role, or a caller token. If omitted, the client's own
+                identity. `None` and the empty string are errors.
+            subject: Decide for this external user, as a session of the role in `principal`.
+            web_identity_token: Like `subject`, for the subject of an OpenID Connect token.
+            tags: The resource's tags. A value of `None` means that the tag is absent.
+            context: Other condition keys, each with a value or a list of values.
+            resource_policy: The resource's policy document.
+            resource_owner: The ID of the account that owns the resource.
+            consistency: "eventual", "strong", a maximum age, or `AtLeast(token)`.
+            timeout: The deadline in seconds.
+
+        Raises:
+            TidegateError: There is no decision.
+        """
+        return _run(self._core.check(action, resource, dict(options)))
+
+    def require(self, action: str, resource: str, **options: Unpack[Options]) -> Decision:
+        """Like `check`, but raises `AccessDenied` unless the request is allowed."""
+        return _require(self.check(action, resource, **options))
+
+    def check_batch(
+        self,
+        requests: Iterable[Request],
+        *,
+        consistency: Consistency | None = None,
+        timeout: float | None = None,
+    ) -> list[Decision | Failure]:
+        """Decides up to 1,000 requests on the same state, and returns the results in order.
+
+        A request that the node cannot evaluate yields a `Failure`. Only an allow is true.
+        """
+        return _run(self._core.check_batch(requests, consistency, timeout))
+
+    def explain(self, action: str, resource: str, **options: Unpack[Options]) -> Explanation:
+        """Like `check`, with an explanation. Requires `tidegate:Explain`."""
+        return _run(self._core.explain(action, resource, dict(options)))
+
+    def plan(self, action: str, resource_prefix: str, **options: Unpack[Options]) -> Plan:
+        """Returns the condition under which `check` allows a resource whose ARN has a prefix.
+
+        Takes the options of `check`, except `tags`. Fails with the reason `UNSUPPORTED_POLICY` if
+        no filter is equivalent to the policies.
+        """
+        return _run(self._core.plan(action, resource_prefix, dict(options)))
+
+    def wait_for_propagation(
+        self, token: str | None = None, *, region: str | None = None, timeout: float = 30.0
+    ) -> None:
+        """Waits until a change has reached all nodes, or those of one region.
+
+        `token` defaults to everything that this client has seen. Requires
+        `tidegate:WaitForPropagation`. Fails with the reason `NOT_YET_PROPAGATED` on timeout.
+        """
+        _run(self._core.wait(token, region, timeout))
+
+    def close(self) -> None:
+        """Closes the connections. Calls in progress and later calls fail."""
+        self._core.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class AsyncClient(_BaseClient):
+    """An asyncio client with the methods of `Client`. It is not tied to one event loop."""
+
+    async def check(self, action: str, resource: str, **options: Unpack[Options]) -> Decision:
+        """See `Client.check`."""
+        return await _run_async(self._core.check(action, resource, dict(options)))
+
+    async def require(self, action: str, resource: str, **options: Unpack[Options]) -> Decision:
+        """See `Client.require`."""
+        return _require(await self.check(action, resource, **options))
+
+    async def check_batch(
+        self,
+        requests: Iterable[Request],
+        *,
+        consistency: Consistency | None = None,
+        timeout: float | None = None,
+    ) -> list[Decision | Failure]:
+        """See `Client.check_batch`."""
+        return await _run_async(self._core.check_batch(requests, consistency, timeout))
+
+    async def explain(self, action: str, resource: str, **options: Unpack[Options]) -> Explanation:
+        """See `Client.explain`."""
+        return await _run_async(self._core.explain(action, resource, dict(options)))
+
+    async def plan(self, action: str, resource_prefix: str, **options: Unpack[Options]) -> Plan:
+        """See `Client.plan`."""
+        return await _run_async(self._core.plan(action, resource_prefix, dict(options)))
+
+    async def wait_for_propagation(
+        self, token: str | None = None, *, region: str | None = None, timeout: float = 30.0
+    ) -> None:
+        """See `Client.wait_for_propagation`."""
+        await _run_async(self._core.wait(token, region, timeout))
+
+    async def close(self) -> None:
+        """See `Client.close`."""
+        await asyncio.to_thread(self._core.close)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+def _require(decision: Decision) -> Decision:
+    if not decision.allowed:
+        raise AccessDenied(decision)
+    return decision
+
+
+def _resume(operation: Operation[T], result: object) -> Step:
+    return operation.throw(result) if isinstance(result, TidegateError) else operation.send(result)
+
+
+def _run(operation: Operation[T]) -> T:
+    result = None
+    while True:
+        try:
+            step = _resume(operation, result)
+        except StopIteration as stop:
+            return stop.value  # type: ignore[no-any-return]
+        try:
+            if isinstance(step, Exchange):
+                result = _exchange(step)
+            elif callable(step):
+                result = step()
+            else:
+                result = None
+                time.sleep(step)
+        except TidegateError as error:
+            result = error
+
+
+async def _run_async(operation: Operation[T]) -> T:
+    result = None
+    while True:
+        try:
+            step = _resume(operation, result)
+        except StopIteration as stop:
+            return stop.value  # type: ignore[no-any-return]
+        try:
+            if isinstance(step, Exchange):
+                result = await _exchange_async(step)
+            elif callable(step):
+                result = await asyncio.to_thread(step)
+            else:
+                result = await asyncio.sleep(step)
+        except TidegateError as error:
+            result = error
+
+
+def _exchange(step: Exchange) -> Message:
+    reply: queue.SimpleQueue[Message] = queue.SimpleQueue()
+    correlation_id = step.stream.send(step.message, reply.put)
+    try:
+        return reply.get(timeout=max(step.timeout, 0))
+    except queue.Empty:
+        return step.timed_out()
+    finally:
+        step.stream.abandon(correlation_id)
+
+
+async def _exchange_async(step: Exchange) -> Message:
+    loop = asyncio.get_running_loop()
+    reply = loop.create_future()
+
+    def resolve(result: Message) -> None:
+        if not reply.done():
+            reply.set_result(result)
+
+    def deliver(result: Message) -> None:
+        # The loop may have been closed.
+        with contextlib.suppress(RuntimeError):
+            loop.call_soon_threadsafe(resolve, result)
+
+    correlation_id = step.stream.send(step.message, deliver)
+    timer = loop.call_later(step.timeout, lambda: resolve(step.timed_out()))
+    try:
+        return await reply
+    finally:
+        timer.cancel()
+        step.stream.abandon(correlation_id)
