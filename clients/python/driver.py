@@ -59,7 +59,9 @@ class Driver:
         if self.client:
             await resolve(self.client.close())
         if credentials:
-            credentials = Credentials(credentials["access_key_id"], credentials["secret_access_key"])
+            credentials = Credentials(
+                credentials["access_key_id"], credentials["secret_access_key"]
+            )
         kind = tidegate.AsyncClient if IS_ASYNC else tidegate.Client
         self.client, self.iam = kind(endpoints, credentials=credentials), None
 

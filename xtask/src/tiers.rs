@@ -37,8 +37,9 @@ pub(crate) const QUICK: &[Step] = &[
     },
     Step {
         name: "ruff",
-        script: "cd tests/python; ruff format --check --quiet . ../../examples ../../deploy; \
-                 ruff check --quiet . ../../examples ../../deploy",
+        script: "cd tests/python; ruff format --check --quiet . ../../examples ../../deploy \
+                 ../../clients; ruff check --quiet . ../../examples ../../deploy ../../clients; \
+                 cd ../../clients/python; mypy --cache-dir /dev/null",
         requires: &[TEST_TOOLS],
     },
 ];

@@ -32,6 +32,9 @@ def generate_stubs(protos: pathlib.Path) -> None:
     ]
     assert protoc.main(arguments) == 0, "the .proto files do not compile"
     sys.path.insert(0, out)
+    # The client library looks for generated packages only when it is imported.
+    if client := sys.modules.get("tidegate"):
+        client.__path__.append(f"{out}/tidegate")
 
 
 class Signer:

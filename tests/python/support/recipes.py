@@ -43,6 +43,7 @@ EXCLUDED = {
 }
 # Slow pages that run only in the release checks. Other suites test the features that they show.
 RELEASE_PAGES = {
+    "docs/getting-started/protect-your-application.md",
     "docs/guides/aws-clients.md",
     "docs/guides/certificates.md",
     "docs/guides/decisions.md",
@@ -214,6 +215,8 @@ def environment(work: pathlib.Path, tidegate: str, release: bool) -> dict:
         "HOME": str(work),
         "PATH": os.pathsep.join([str(programs), os.path.dirname(sys.executable), env["PATH"]]),
         "PIP_CONSTRAINT": str(work / "constraints.txt"),
+        # Stands in for installing the Python client.
+        "PYTHONPATH": str(REPOSITORY / "clients/python/src"),
         "TIDEGATE": tidegate,
         "TIDEGATE_BASE_PORT": "0",
         "AWS_EC2_METADATA_DISABLED": "true",
@@ -240,7 +243,7 @@ def execute(blocks: list[Block], work: pathlib.Path, tidegate: str, release: boo
         return True
     finally:
         # A detached cluster has left the process group.
-        for profile in folder.glob("*/profile.toml"):
+        for profile in work.glob("*/*/profile.toml"):
             with contextlib.suppress(subprocess.TimeoutExpired):
                 stop = [tidegate, "--profile", profile, "dev", "stop"]
                 subprocess.run(stop, capture_output=True, timeout=60)

@@ -35,7 +35,12 @@ _NODE_ERRORS = {
     "UNAVAILABLE",
 }
 # Errors that another node or new credentials may resolve. They get one round of retries.
-_CALLER_ERRORS = {"ACCOUNT_NOT_FOUND", "EXPIRED_TOKEN", "INVALID_CLIENT_TOKEN_ID", "SESSION_REVOKED"}
+_CALLER_ERRORS = {
+    "ACCOUNT_NOT_FOUND",
+    "EXPIRED_TOKEN",
+    "INVALID_CLIENT_TOKEN_ID",
+    "SESSION_REVOKED",
+}
 _TOKEN_ERRORS = {"INVALID_TOKEN", "POSITION_DROPPED"}
 _HEADER_TOKENS_MAX = 32
 # A message over the node's size limit would end the stream, so large ones get their own call.
@@ -120,7 +125,9 @@ class Core:
             raise TidegateError("INTERNAL", "the response has the wrong number of decisions")
         return [to_result(d, response.consistency_metadata) for d in response.decisions]
 
-    def explain(self, action: str, resource: str, options: dict[str, Any]) -> Operation[Explanation]:
+    def explain(
+        self, action: str, resource: str, options: dict[str, Any]
+    ) -> Operation[Explanation]:
         response = yield from self._read_one(_proto.EXPLAIN, action, resource, options)
         return Explanation(to_decision(response), response.text, tuple(response.missing_keys))
 
@@ -148,7 +155,9 @@ class Core:
 
     def _requirements(self, level: Consistency | None) -> tuple[Message | None, tuple[str, ...]]:
         level = self._consistency if level is None else level
-        return to_consistency(level), _tokens.split(level.token) if isinstance(level, AtLeast) else ()
+        return to_consistency(level), _tokens.split(level.token) if isinstance(
+            level, AtLeast
+        ) else ()
 
     def _check_on(
         self, request: Message, mode: Message, node: Node, tokens: tuple[str, ...], timeout: float
@@ -258,7 +267,9 @@ class Core:
 
         consistency = {"at_least_as_fresh": {"tokens": self.tokens.all}}
         with contextlib.suppress(TidegateError):
-            self._nodes[0].stream().send(_proto.STREAM.request(consistency=consistency), on_response)
+            self._nodes[0].stream().send(
+                _proto.STREAM.request(consistency=consistency), on_response
+            )
 
     def _drop_rejected(self, node: Node, tokens: tuple[str, ...], deadline: float) -> bool:
         """Drops the tokens that can never be satisfied. Returns whether to retry the call.

@@ -113,7 +113,9 @@ def to_result(decision: Message, metadata: Message) -> Decision | Failure:
     if decision.HasField("quarantine"):
         info = decision.quarantine
         quarantine = Quarantine(info.quarantine_id, info.reason, info.expire_date.ToDatetime(UTC))
-    statements = [Statement(s.policy, s.index, s.sid, s.line, s.column) for s in decision.statements]
+    statements = [
+        Statement(s.policy, s.index, s.sid, s.line, s.column) for s in decision.statements
+    ]
     return Decision(
         effect,
         decision.message,

@@ -168,7 +168,9 @@ class _IsMatchable(_Test):
 def _compile(element: _Test, compiler: Any, **options: Any) -> str:
     dialect = compiler.dialect.name
     # `str(statement)` uses the dialect "default".
-    template = element.templates.get({"mariadb": "mysql", "default": "sqlite"}.get(dialect, dialect))
+    template = element.templates.get(
+        {"mariadb": "mysql", "default": "sqlite"}.get(dialect, dialect)
+    )
     if template is None:
         raise _unsupported(f"plans cannot be converted exactly for the SQL dialect `{dialect}`")
     operands = [compiler.process(c, **options) for c in element.clauses] if "{" in template else []
