@@ -249,7 +249,8 @@ async def _run_async(operation: Operation[T]) -> T:
             elif callable(step):
                 result = await asyncio.to_thread(step)
             else:
-                result = await asyncio.sleep(step)
+                result = None
+                await asyncio.sleep(step)
         except TidegateError as error:
             result = error
 

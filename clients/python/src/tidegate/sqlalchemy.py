@@ -66,7 +66,7 @@ def _unsupported(message: str) -> TidegateError:
 
 
 def _as_text(column: Column) -> sa.ColumnElement[str]:
-    expression = column.label(None).element
+    expression: sa.ColumnElement[Any] = column.label(None).element
     kind = expression.type
     if isinstance(kind, sa.Integer):
         return sa.cast(expression, sa.String)
