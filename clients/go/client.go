@@ -278,5 +278,6 @@ func (c *Client) ObserveWrites(stack *middleware.Stack) error {
 	}
 	// The ID is unique, so that several clients can observe the same SDK client.
 	id := fmt.Sprintf("TidegateObserveWrites%p", c)
-	return stack.Deserialize.Add(middleware.DeserializeMiddlewareFunc(id, observe), middleware.After)
+	step := middleware.DeserializeMiddlewareFunc(id, observe)
+	return stack.Deserialize.Add(step, middleware.After)
 }

@@ -52,8 +52,7 @@ func (c Config) withDefaults(ctx context.Context) (Config, error) {
 		return c, nil
 	}
 
-	loaded, err := awsconfig.LoadDefaultConfig(ctx,
-		awsconfig.WithDefaultRegion("us-east-1"), awsconfig.WithCredentialsCacheOptions(refreshEarly))
+	loaded, err := awsconfig.LoadDefaultConfig(ctx, awsconfig.WithDefaultRegion("us-east-1"))
 	if err != nil {
 		return c, fmt.Errorf("failed to load the AWS configuration: %w", err)
 	}
@@ -75,9 +74,6 @@ func (c Config) withDefaults(ctx context.Context) (Config, error) {
 	return c, nil
 }
 
-// refreshEarly replaces temporary credentials before they expire on an open stream.
-func refreshEarly(options *aws.CredentialsCacheOptions) { options.ExpiryWindow = time.Minute }
-
 func caBundlePath(loaded aws.Config) string {
 	path := os.Getenv("AWS_CA_BUNDLE")
 	for _, source := range loaded.ConfigSources {
@@ -92,7 +88,7 @@ func (c Config) credentialsCache() *aws.CredentialsCache {
 	if cache, ok := c.Credentials.(*aws.CredentialsCache); ok {
 		return cache
 	}
-	return aws.NewCredentialsCache(c.Credentials, refreshEarly)
+	return aws.NewCredentialsCache(c.Credentials)
 }
 
 func (c Config) tlsConfig() *tls.Config {

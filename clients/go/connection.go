@@ -115,8 +115,8 @@ func (n *node) probe() {
 	n.isProbing = n.tasks.start(func() {
 		ctx, cancel := context.WithTimeout(n.tasks.ctx, probeTimeout)
 		defer cancel()
-		request, err := n.newRequest(ctx, healthCheckPath, bytes.NewReader(make([]byte, prefixBytes)))
-		if err == nil {
+		emptyMessage := bytes.NewReader(make([]byte, prefixBytes))
+		if request, err := n.newRequest(ctx, healthCheckPath, emptyMessage); err == nil {
 			if response, err := n.send(request); err == nil {
 				response.close()
 			} else if ctx.Err() != nil {
@@ -129,7 +129,9 @@ func (n *node) probe() {
 	})
 }
 
-func (n *node) newRequest(ctx context.Context, path string, body io.Reader) (*http.Request, *Error) {
+func (n *node) newRequest(
+	ctx context.Context, path string, body io.Reader,
+) (*http.Request, *Error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+n.host+path, body)
 	if err != nil {
 		return nil, newError(ReasonValidationError, "failed to create the request: %v", err)

@@ -88,7 +88,8 @@ func closedError() *Error { return newError(ReasonClosed, "the client is closed"
 
 func unavailable(host string, cause error) *Error {
 	message := fmt.Sprintf("node %s is unavailable: %v", host, cause)
-	return &Error{Reason: ReasonUnavailable, Message: message, Retryable: true, cause: cause}
+	retryable := !isCertificateError(cause)
+	return &Error{Reason: ReasonUnavailable, Message: message, Retryable: retryable, cause: cause}
 }
 
 // contextError describes the end of a call's context. A timeout keeps the reason of last, the most

@@ -153,7 +153,7 @@ func isCredentialError(err *Error) bool {
 		err.Reason == ReasonInvalidClientTokenID
 }
 
-func isCertificateError(err *Error) bool {
+func isCertificateError(err error) bool {
 	return errors.As(err, new(x509.UnknownAuthorityError)) ||
 		errors.As(err, new(x509.HostnameError)) || errors.As(err, new(x509.CertificateInvalidError))
 }

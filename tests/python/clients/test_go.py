@@ -1,0 +1,22 @@
+"""The Go client's own tests and static checks."""
+
+import subprocess
+
+from support.drivers.go import MODULE, go
+from support.tools import require
+
+
+def test_unit_tests():
+    go("test", "-vet=all", ".")
+
+
+def test_formatting():
+    require("gofmt")
+    assert subprocess.check_output(["gofmt", "-d", MODULE], text=True) == ""
+
+
+def test_generated_code_is_current(tmp_path):
+    require("protoc", "protoc-gen-go")
+    subprocess.run([MODULE / "scripts/generate", tmp_path], check=True)
+    result = subprocess.run(["diff", "-ru", MODULE / "proto", tmp_path])
+    assert result.returncode == 0, "run clients/go/scripts/generate"
