@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -96,7 +97,9 @@ func waitForGoroutines(t *testing.T) {
 	}
 }
 
-func key(id string) aws.Credentials { return aws.Credentials{AccessKeyID: id, SecretAccessKey: "s"} }
+func key(id string) aws.Credentials {
+	return aws.Credentials{AccessKeyID: id, SecretAccessKey: "secret"}
+}
 
 func provider(next func() aws.Credentials) aws.CredentialsProviderFunc {
 	return func(context.Context) (aws.Credentials, error) { return next(), nil }
@@ -158,16 +161,45 @@ func TestStreamIsSignedAgainWithNewCredentials(t *testing.T) {
 
 func TestCancelAndCloseEndCalls(t *testing.T) {
 	interrupts := make(chan func(), 1)
-	client := newTestClient(t, Config{}, func(*http.Request, *pb.AuthorizationRequest) *pb.Decision {
+	interrupting := func(*http.Request, *pb.AuthorizationRequest) *pb.Decision {
 		(<-interrupts)()
 		return nil
-	})
+	}
+	client := newTestClient(t, Config{}, interrupting)
 	canceled, cancel := context.WithCancel(ctx)
 	interrupts <- cancel
 	expect(t, client.Require(canceled, request), ReasonCanceled, context.Canceled)
 	interrupts <- func() { _ = client.Close() }
 	expect(t, client.Require(ctx, request), ReasonClosed)
 	expect(t, client.Require(ctx, request), ReasonClosed)
+}
+
+// lossyConn discards its writes once the network has failed.
+type lossyConn struct {
+	net.Conn
+	isLost atomic.Bool
+}
+
+func (c *lossyConn) Write(p []byte) (int, error) {
+	if c.isLost.Load() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
+func TestHungConnectionIsReplaced(t *testing.T) {
+	client := newTestClient(t, Config{AttemptTimeout: 50 * time.Millisecond}, always(allow))
+	var latest atomic.Pointer[lossyConn]
+	n := client.nodes[0]
+	n.transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := n.dial(ctx, network, address)
+		lossy := &lossyConn{Conn: conn}
+		latest.Store(lossy)
+		return lossy, err
+	}
+	expect(t, client.Require(ctx, request), nil)
+	latest.Load().isLost.Store(true)
+	expect(t, client.Require(ctx, request), nil)
 }
 
 func TestDeadline(t *testing.T) {

@@ -6,7 +6,7 @@ require (
 	github.com/aws/aws-sdk-go-v2 v1.17.1
 	github.com/aws/aws-sdk-go-v2/config v1.17.10
 	github.com/aws/smithy-go v1.13.4
-	google.golang.org/protobuf v1.28.1
+	google.golang.org/protobuf v1.28.0
 )
 
 require (

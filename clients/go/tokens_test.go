@@ -33,7 +33,8 @@ func TestParseServerToken(t *testing.T) {
 func TestCoveredTokensAreDropped(t *testing.T) {
 	var set tokenSet
 	for _, token := range []string{
-		testToken(1, 5, 2, 5), testToken(1, 6), testToken(1, 4), "opaque", testToken(2, 6), "opaque",
+		testToken(1, 5, 2, 5), testToken(1, 6), testToken(1, 4),
+		"opaque", testToken(2, 6), "opaque",
 	} {
 		set.observe(token, 0)
 	}

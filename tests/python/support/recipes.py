@@ -36,6 +36,7 @@ from support.tools import REPOSITORY
 # Pages whose code blocks are deliberately not run, with the reason.
 EXCLUDED = {
     "docs/getting-started/installation.md": "packages/test_archive.py runs its commands",
+    "docs/guides/client-go.md": "release/test_go_client.py runs it with its program",
     "docs/guides/kubernetes.md": "packages/test_chart.py runs its commands",
     "docs/guides/pytest.md": "packages/test_wheel.py runs its examples",
     "CONTRIBUTING.md": "its commands build the project and run these tests",
