@@ -30,9 +30,8 @@ pub fn http_status(error: &ServiceError) -> u16 {
 /// to the response's `context`.
 ///
 /// # Errors
-/// The error of a single evaluation, unless it concerns the subject rather than the request: an
-/// enforcement point must not mistake an unknown subject for a wrong URL, or a subject's expired
-/// session for its own.
+/// The error of a single evaluation, unless its subject does not exist: an enforcement point would
+/// mistake that status for a wrong URL.
 pub fn encode_response(
     mode: Mode,
     results: Vec<Result<AuthorizationResponse, ServiceError>>,
@@ -43,7 +42,7 @@ pub fn encode_response(
         let is_allowed = result.as_ref().is_ok_and(|outcome| outcome.decision.is_allowed());
         let mut context = match result {
             Ok(outcome) => describe(outcome),
-            Err(error) if mode != Mode::Single || concerns_subject(&error) => {
+            Err(error) if mode != Mode::Single || error.reason == Reason::NoSuchEntity => {
                 describe_error(&error)
             }
             Err(error) => return Err(error),
@@ -59,11 +58,6 @@ pub fn encode_response(
         }
     }
     Ok(json!({ "evaluations": evaluations, "context": metadata }))
-}
-
-/// The caller's own credentials are checked before any evaluation, so these are the subject's.
-fn concerns_subject(error: &ServiceError) -> bool {
-    matches!(http_status(error), 401 | 404) || error.reason == Reason::Quarantined
 }
 
 fn describe(outcome: AuthorizationResponse) -> Map<String, Value> {

@@ -25,6 +25,7 @@ VECTORS = json.loads(pathlib.Path(__file__).with_name("vectors.json").read_text(
 CERTIFICATION = [case for case in VECTORS["certification"] if "/search/" not in case["path"]]
 EVALUATION = f"{BASE}/access/v1/evaluation"
 IAM = f"arn:aws:iam::{ACCOUNT}"
+ANY = {"type": "any", "id": "*"}
 SETTINGS = """
 [[audit.decisions]]
 resource = "arn:aws:records::*:audited/*"
@@ -210,6 +211,9 @@ def test_roles_sessions_and_external_subjects(cluster, iam, pep):
     caller = identity["ResponseMetadata"]["HTTPHeaders"]["x-tidegate-caller"]
     context = pep.post(evaluation(caller, kind="session")).json()["context"]
     assert context["reason"] == "implicit_deny" and "user/visitor" in context["message"]
+    iam.delete_access_key(UserName="visitor", AccessKeyId=keys[0])
+    response = pep.post(evaluation(caller, "sts:GetWebIdentityToken", "session", resource=ANY), "")
+    assert (response.status_code, response.json()["decision"]) == (200, False)
 
 
 def test_the_caller_needs_permissions(cluster):
