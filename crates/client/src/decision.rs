@@ -46,6 +46,21 @@ impl Client {
     /// Evaluates many requests against one view. Returns the decisions in order, with the view's
     /// consistency metadata.
     ///
+    /// A request can be about an application's own user, as a session of a role:
+    ///
+    /// ```
+    /// use tidegate_proto::decision::v1::{AuthorizationRequest, ExternalSubject};
+    ///
+    /// let attributes = [("tier".to_owned(), "gold".to_owned())].into();
+    /// let request = AuthorizationRequest {
+    ///     principal: "arn:aws:iam::123456789012:role/customer".into(),
+    ///     subject: Some(ExternalSubject { id: "ada".into(), attributes }),
+    ///     action: "shop:Refund".into(),
+    ///     resource: "arn:aws:shop::123456789012:order/ada/17".into(),
+    ///     ..AuthorizationRequest::default()
+    /// };
+    /// ```
+    ///
     /// # Errors
     ///
     /// Fails if the whole batch is rejected, for example because the view is too stale or the

@@ -43,6 +43,7 @@ EXCLUDED = {
 }
 # Slow pages that run only in the release checks. Other suites test the features that they show.
 RELEASE_PAGES = {
+    "docs/guides/application-principals.md",
     "docs/guides/aws-clients.md",
     "docs/guides/certificates.md",
     "docs/guides/decisions.md",

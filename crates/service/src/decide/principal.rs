@@ -69,7 +69,15 @@ pub(super) fn subject(
         (Some(subject), None) => {
             (asserted::resolve(&resolved, subject, &request.context, now)?, None)
         }
-        (None, Some(token)) => web_identity::resolve(view, caller, resolved, token, now, budget)?,
+        (None, Some(token)) => {
+            match web_identity::resolve(view, caller, Arc::clone(&resolved), token, now, budget) {
+                // The quarantine decides even if the provider's keys are unavailable.
+                Err(error) if error.reason == Reason::NotReady && quarantine.is_some() => {
+                    (resolved, None)
+                }
+                result => result?,
+            }
+        }
         (Some(_), Some(_)) => {
             let message = "a request cannot have both a subject and a web identity token";
             return Err(invalid(message.to_owned()));
