@@ -7,13 +7,15 @@
 
 mod external_id;
 pub(crate) mod gateway;
+mod plan;
 mod provider_keys;
 mod record;
 mod request;
 
 use std::{sync::Arc, time::Duration};
 
-use tidegate_policy::{Budget, Exhausted, Explanation, WorkLimit};
+use tidegate_model::AccountState;
+use tidegate_policy::{AccountId, Budget, Exhausted, Explanation, WorkLimit};
 use tidegate_replica::GroupId;
 pub use tidegate_service::ExternalSubject;
 use tidegate_service::{
@@ -75,6 +77,13 @@ struct Batch {
     provider_keys: ProviderKeys,
     requests: Vec<AuthorizationRequest>,
     results: Vec<Result<AuthorizationResponse, ServiceError>>,
+}
+
+impl DecisionView {
+    /// Returns an account's state in this view.
+    pub(crate) fn account(&self, id: AccountId) -> Result<&Arc<AccountState>, ServiceError> {
+        self.view.account(id)
+    }
 }
 
 impl Api {

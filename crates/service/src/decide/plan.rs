@@ -1,0 +1,113 @@
+//! Query plans: one decision for all resources whose ARNs start with a prefix.
+
+use std::sync::Arc;
+
+use tidegate_model::registered_resource::ResourceArn;
+use tidegate_policy::{
+    Action, Budget, Request, UnixMillis,
+    plan::{self, Filter, PlanError},
+};
+
+use super::{
+    AuthorizationRequest, AuthorizationResponse, evaluate::implicit_deny, evaluation, invalid,
+    principal::subject, supplied,
+};
+use crate::{Caller, Reason, ServiceError, View, authenticate::check_principal};
+
+/// Maximum length of a resource prefix.
+const PREFIX_BYTES_MAX: usize = 2_048;
+
+/// The resources on which a principal may perform an action.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// True for exactly the resources that [`decide`](super::decide) would allow.
+    pub filter: Filter,
+    /// The principal and its status. The decision is about no resource, and is always a deny.
+    pub outcome: AuthorizationResponse,
+}
+
+/// Plans `request`, whose resource is a literal ARN prefix. The plan selects nothing if the
+/// principal is quarantined or its credentials are invalid.
+///
+/// A filter contains the names and tag values that policies mention. Unlike a decision, it
+/// therefore requires `tidegate:Authorize` even if the principal is the caller.
+///
+/// # Errors
+///
+/// `UnsupportedPolicy` if no filter is equivalent to the policies, `LimitExceeded` if the filter is
+/// too large, and the errors of [`decide`](super::decide).
+pub fn plan_resources(
+    view: &View,
+    caller: &Caller,
+    request: &AuthorizationRequest<'_>,
+    now: UnixMillis,
+    budget: Budget<'_>,
+) -> Result<Plan, ServiceError> {
+    let permission = "tidegate:Authorize";
+    let subject = subject(view, caller, request, permission, now, budget)?;
+    let resolved = Arc::clone(&subject.resolved);
+    if Arc::ptr_eq(&resolved, &caller.resolved) {
+        check_principal(caller, permission, &resolved, budget)?;
+    }
+    check_request(view, request)?;
+    let evaluation = evaluation(view, caller, &resolved, request, now, budget)?;
+    let outcome = AuthorizationResponse::new(subject, (implicit_deny(None), false, None));
+    if outcome.is_vetoed {
+        return Ok(Plan { filter: Filter::Constant(false), outcome });
+    }
+    let filter = evaluation.with_external_request(|policies, request| {
+        let policies = policies.unwrap_or(&resolved.policies);
+        plan::plan(policies, &Request { budget, ..*request }).map_err(to_service_error)
+    })?;
+    Ok(Plan { filter, outcome })
+}
+
+fn to_service_error(error: PlanError) -> ServiceError {
+    match error {
+        PlanError::Unsupported { .. } => {
+            ServiceError::new(Reason::UnsupportedPolicy, error.to_string())
+        }
+        PlanError::TooLarge => ServiceError::new(Reason::LimitExceeded, error.to_string()),
+        PlanError::Exhausted(exhausted) => exhausted.into(),
+    }
+}
+
+/// Rejects a request unless every resource with its prefix has the same owner, and is decided from
+/// the request alone.
+fn check_request(view: &View, request: &AuthorizationRequest<'_>) -> Result<(), ServiceError> {
+    let action = Action::parse(request.action).map_err(|error| invalid(error.to_string()))?;
+    let prefix = request.resource;
+    let reject = |problem: &str| Err(invalid(format!("the prefix `{prefix:.200}` {problem}")));
+    if prefix.len() > PREFIX_BYTES_MAX {
+        return reject(&format!("exceeds the limit of {PREFIX_BYTES_MAX} bytes"));
+    }
+    let fields: Vec<&str> = prefix.splitn(6, ':').collect();
+    if !matches!(fields.as_slice(), ["arn", _, _, _, _, _]) {
+        return reject(
+            "must be the start of an ARN, at least up to the colon after the account, such as \
+             `arn:aws:docs::123456789012:document/`",
+        );
+    }
+    if prefix.ends_with('*') || fields.iter().take(5).any(|field| field.contains(['*', '?'])) {
+        return reject("is literal: remove the wildcard");
+    }
+    if supplied::is_iam_request(&action, prefix) {
+        return Err(invalid(format!(
+            "cannot plan {action} on `{prefix:.200}`, because decisions about IAM, STS and \
+             Tidegate depend on the record of each resource: use BatchAuthorize"
+        )));
+    }
+    // The registry is not searched by prefix, which would reveal other accounts' resource names.
+    if ResourceArn::can_differ_after(prefix) || supplied::registered(view, prefix).is_some() {
+        return reject(
+            "can cover resources that are registered with their own owner and policy: use \
+             BatchAuthorize",
+        );
+    }
+    match request.context.iter().find(|(key, _)| key.starts_with("aws:resourcetag/")) {
+        Some((key, _)) => Err(invalid(format!(
+            "the context of a plan cannot contain {key:.200}: the filter tests each resource's tags"
+        ))),
+        None => Ok(()),
+    }
+}
