@@ -146,7 +146,7 @@ fn exposes_action_metadata() {
 #[test]
 fn expand_agrees_with_evaluator() {
     let count = |pattern: &str| expand(pattern).len();
-    assert_eq!(count("*"), 20_516);
+    assert_eq!(count("*"), 20_517);
     assert_eq!(count("sts:assumerole"), 1);
     assert_eq!(count("sts:AssumeRole?"), 0);
     assert_eq!(count("unknown:*"), 0);
