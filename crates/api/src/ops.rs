@@ -13,6 +13,7 @@ pub(crate) mod mfa_codes;
 pub(crate) mod propagation;
 pub(crate) mod quarantine;
 pub(crate) mod resources;
+pub(crate) mod service_definitions;
 pub mod sign_in;
 pub(crate) mod sts;
 pub mod wire;

@@ -3,7 +3,7 @@
 
 use prost::Message;
 use tidegate_proto::{
-    audit, cluster, decision, gateway, iam, membership, propagation, region, resource, sts,
+    audit, cluster, decision, definition, gateway, iam, membership, propagation, region, resource, sts,
     workload,
 };
 
@@ -229,6 +229,14 @@ operations! {
         change PutPublicAccessBlock PutPublicAccessBlockRequest PutPublicAccessBlockResponse;
         read GetResource GetResourceRequest GetResourceResponse;
         read ListResources ListResourcesRequest ListResourcesResponse;
+    }
+
+    definition "tidegate.definition.v1.DefinitionService" {
+        change PutServiceDefinition PutServiceDefinitionRequest PutServiceDefinitionResponse;
+        read GetServiceDefinition GetServiceDefinitionRequest GetServiceDefinitionResponse;
+        read ListServiceDefinitions ListServiceDefinitionsRequest ListServiceDefinitionsResponse;
+        change DeleteServiceDefinition
+            DeleteServiceDefinitionRequest DeleteServiceDefinitionResponse;
     }
 
     membership "tidegate.membership.v1.MembershipService" {

@@ -13,6 +13,7 @@ mod migration;
 mod node_local;
 mod policies;
 mod resources;
+mod service_definitions;
 mod service_linked;
 mod session;
 mod sign_in;

@@ -7,6 +7,7 @@
 mod credentials;
 mod instance;
 mod password;
+mod service_definition;
 mod sink;
 
 use prost::{Message, Oneof};
@@ -22,6 +23,7 @@ pub use credentials::{
 pub(crate) use instance::instance_entity_id;
 pub use instance::{EC2, instance_role, trusts_service};
 pub use password::PasswordState;
+pub use service_definition::StoredDefinition;
 pub use sink::{AuditSink, DELETED_SINKS_MAX, SINK_GRACE_MILLIS, SinkDeletion, deleted_sink_name};
 
 /// The kind of a [`Resource`]. The numbers are stored and must not change.
@@ -63,6 +65,8 @@ pub enum ResourceKind {
     MfaDevice = 40,
     /// A destination for the account's audit records.
     AuditSink = 70,
+    /// The actions, resource types and condition keys of one of the account's own services.
+    ServiceDefinition = 71,
     /// See [`sign_in::SignInState`].
     SignInState = 80,
     /// See [`sign_in::SignInSession`].
@@ -103,6 +107,7 @@ impl ResourceKind {
         Self::Instance,
         Self::MfaDevice,
         Self::AuditSink,
+        Self::ServiceDefinition,
         Self::SignInState,
         Self::SignInSession,
         Self::SignInRules,
@@ -168,6 +173,7 @@ impl ResourceKind {
             Self::SignInProvider => info("Provider", "", ("SignInProvidersPerAccount", 20)),
             Self::UsedAssertion => info("Assertion", "", ("AssertionsPerAccount", 10_000)),
             Self::AuditSink => info("Sink", "", ("SinksPerAccount", 5)),
+            Self::ServiceDefinition => info("Service Definition", "service-definition", ("ServiceDefinitionsPerAccount", 50)),
             Self::Instance => info("Instance", "instance", ("InstancesPerAccount", 10_000)),
             Self::MfaDevice => {
                 info("VirtualMFADevice", "mfa", ("VirtualMFADevicesPerAccount", 5_000))
@@ -217,6 +223,7 @@ impl ResourceKind {
             | Self::OidcProvider
             | Self::SamlProvider
             | Self::MfaDevice
+            | Self::ServiceDefinition
             | Self::ServerCertificate => {
                 let (partition, resource_type) = (account.partition(), self.info().arn);
                 format!("arn:{partition}:iam::{}:{resource_type}{path}{name}", account.id())
@@ -250,7 +257,7 @@ messages! {
         tags: Vec<Tag> = (message, repeated, tag = "5");
         /// Kind-specific data.
         body: Option<ResourceBody> = (oneof = "ResourceBody", tags = "16, 17, 18, 19, 20, 21, \
-             40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 80, 81, 82, 83, 84, 120");
+             40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 71, 80, 81, 82, 83, 84, 120");
         /// For resources that grant credentials, the creators of the current secret. See
         /// [`crate::record::AccessKey::creators`].
         creators: Vec<String> = (string, repeated, tag = "190");
@@ -376,6 +383,8 @@ pub enum ResourceBody {
     MfaDevice(MfaDevice),
     #[prost(message, tag = "70")]
     AuditSink(AuditSink),
+    #[prost(message, tag = "71")]
+    ServiceDefinition(StoredDefinition),
     #[prost(message, tag = "80")]
     SignInState(Box<sign_in::SignInState>),
     #[prost(message, tag = "81")]
@@ -421,6 +430,7 @@ impl ResourceBody {
             Self::CredentialReport(_) => ResourceKind::CredentialReport,
             Self::Instance(_) => ResourceKind::Instance,
             Self::AuditSink(_) => ResourceKind::AuditSink,
+            Self::ServiceDefinition(_) => ResourceKind::ServiceDefinition,
             Self::SignInState(_) => ResourceKind::SignInState,
             Self::SignInSession(_) => ResourceKind::SignInSession,
             Self::SignInRules(_) => ResourceKind::SignInRules,
@@ -484,6 +494,8 @@ pub(crate) fn required_action(kind: ResourceKind, change: &ResourceChange) -> &'
         (ResourceKind::Instance, _) => "tidegate:DeregisterInstance",
         (ResourceKind::AuditSink, ResourceChange::Create(_)) => "tidegate:CreateSink",
         (ResourceKind::AuditSink, _) => "tidegate:DeleteSink",
+        (ResourceKind::ServiceDefinition, ResourceChange::Delete(_)) => "tidegate:DeleteServiceDefinition",
+        (ResourceKind::ServiceDefinition, _) => "tidegate:PutServiceDefinition",
         (ResourceKind::MfaDevice, ResourceChange::Create(_)) => "CreateVirtualMFADevice",
         (ResourceKind::MfaDevice, _) => "DeleteVirtualMFADevice",
         (kind, change) => credentials::required_action(kind, change),

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use parking_lot::Mutex;
 use prost::Message;
-use tidegate_policy::{AccountId, Arn, CompiledPolicy, PolicyKind, PolicySource, aws_managed};
+use tidegate_policy::{AccountId, Arn, CompiledPolicy, PolicyKind, PolicySource, aws_managed, catalog::ServiceDefinitions};
 use tidegate_replica::Record;
 
 use crate::{
@@ -87,6 +87,8 @@ pub struct AccountState {
     pub(crate) memberships: OrdSet<(Arc<str>, Arc<str>)>,
     pub(crate) access_keys: OrdMap<Arc<str>, Arc<AccessKey>>,
     pub(crate) resources: OrdMap<(ResourceKind, Arc<str>), Arc<Entity<Resource>>>,
+    /// The parsed form of the service definitions in `resources`.
+    pub(crate) service_definitions: ServiceDefinitions,
     /// Quarantines imported from node-local logs, by ID.
     pub(crate) imported: OrdMap<Arc<str>, Arc<Quarantine>>,
     pub(crate) lifted: OrdMap<Arc<str>, Arc<Lift>>,
@@ -125,6 +127,7 @@ impl AccountState {
             memberships: OrdSet::new(),
             access_keys: OrdMap::new(),
             resources: OrdMap::new(),
+            service_definitions: ServiceDefinitions::default(),
             imported: OrdMap::new(),
             lifted: OrdMap::new(),
             revocations: OrdMap::new(),
@@ -381,6 +384,9 @@ impl AccountState {
             Key::Fence(..) => self.placement.fence = value.map(decode).transpose()?.map(Arc::new),
             Key::Outbound(_) => self.outbound = value.map(decode).transpose()?.map(Arc::new),
             _ => return Err(BadRecord("directory key found in an account".to_owned())),
+        }
+        if let Key::Resource(_, ResourceKind::ServiceDefinition, prefix) = key {
+            self.reparse_service_definition(prefix);
         }
         self.memo = Memo::default();
         Ok(())

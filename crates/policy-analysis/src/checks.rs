@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tidegate_policy::{
     Action, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, StatementEffect,
-    StatementRef, catalog,
+    StatementRef, catalog::Catalog,
 };
 
 use crate::{
@@ -78,12 +78,13 @@ pub fn access_not_granted(
     policy_type: PolicyType,
     actions: &[String],
     resources: &[String],
+    catalog: &Catalog<'_>,
 ) -> Result<CheckResult, CheckError> {
     let policy = compile(document, policy_type)?;
     if actions.is_empty() && resources.is_empty() {
         return Err(CheckError::InvalidParameter("an action or a resource is required".to_owned()));
     }
-    actions.iter().try_for_each(|action| validate_action(action))?;
+    actions.iter().try_for_each(|action| validate_action(action, catalog))?;
     if let Some(resource) = resources.iter().find(|r| !r.starts_with("arn:") && *r != "*") {
         return Err(CheckError::InvalidParameter(format!("invalid resource `{resource}`")));
     }
@@ -99,16 +100,16 @@ pub fn access_not_granted(
 ///
 /// Returns [`CheckError::InvalidParameter`] if `action` is malformed, or if it is not in the
 /// catalog but is one typo away from an action that is.
-pub fn validate_action(action: &str) -> Result<(), CheckError> {
+pub fn validate_action(action: &str, catalog: &Catalog<'_>) -> Result<(), CheckError> {
     let invalid =
         |hint: &str| CheckError::InvalidParameter(format!("invalid action `{action}`: {hint}"));
     if action != "*" && Action::parse(&action.replace(['*', '?'], "x")).is_err() {
         return Err(invalid("expected `service:Name`"));
     }
     if let Some((prefix, name)) = action.split_once(':')
-        && let Some(service) = catalog::service(prefix)
+        && let Some(service) = catalog.service(prefix)
         && !name.contains(['*', '?'])
-        && catalog::action(action).is_none()
+        && catalog.action(action).is_none()
         && let Some(known) = nearest(name, service.actions().iter().map(|action| action.name))
     {
         return Err(invalid(&format!("did you mean `{prefix}:{known}`?")));

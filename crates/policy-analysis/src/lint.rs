@@ -12,6 +12,7 @@ use core::fmt;
 
 use tidegate_policy::{
     PolicyDocument, PolicyKind, Span, Statement, Version,
+    catalog::Catalog,
     internals::{json, line_and_column},
     wildcard_matches,
 };
@@ -33,7 +34,7 @@ mod values;
 mod variables;
 mod view;
 
-pub use autofix::{AppliedFix, FixedPolicy, apply_fixes};
+pub use autofix::{AppliedFix, FixedPolicy, apply_fixes, apply_fixes_with};
 pub use fix::Fix;
 pub use tidegate_policy::{LintCode, LintLevel};
 use view::StatementView;
@@ -92,6 +93,10 @@ impl fmt::Display for Finding {
 /// # Ok::<(), tidegate_policy::PolicyError>(())
 /// ```
 pub fn lint(document: &PolicyDocument) -> Vec<Finding> {
+    lint_with(document, Catalog::built_in())
+}
+
+fn lint_with(document: &PolicyDocument, catalog: &Catalog<'_>) -> Vec<Finding> {
     // The document was parsed from this source, so it is valid JSON.
     let Ok(parsed) = json::parse(document.source()) else { return Vec::new() };
     let Some(root) = parsed.root() else { return Vec::new() };
@@ -101,7 +106,7 @@ pub fn lint(document: &PolicyDocument) -> Vec<Finding> {
     check_document(document, root, &mut policy_diagnostics);
     findings.extend(policy_diagnostics.into_findings(document, None));
     for (index, statement) in document.statements().iter().enumerate() {
-        let view = StatementView::new(document, statement, located.get(index).copied());
+        let view = StatementView::new(document, statement, located.get(index).copied(), catalog);
         let mut diagnostics = Diagnostics::default();
         check_statement(&view, &mut diagnostics);
         let earlier = document.statements().get(..index).unwrap_or_default();
@@ -124,8 +129,13 @@ pub fn lint(document: &PolicyDocument) -> Vec<Finding> {
 /// assert_eq!(findings[0].to_string(), "line 2, column 27: error INVALID_EFFECT: `Alow`");
 /// ```
 pub fn lint_text(text: &str, kind: PolicyKind) -> Vec<Finding> {
+    lint_text_with(text, kind, Catalog::built_in())
+}
+
+/// Like [`lint_text`], with a catalog that includes an account's own services.
+pub fn lint_text_with(text: &str, kind: PolicyKind, catalog: &Catalog<'_>) -> Vec<Finding> {
     let error = match PolicyDocument::parse(text, kind) {
-        Ok(document) => return lint(&document),
+        Ok(document) => return lint_with(&document, catalog),
         Err(error) => error,
     };
     // No other parse error has an unambiguous fix.

@@ -29,6 +29,7 @@ const COMPROMISED_KEY_EXTRA_DENY: &str = concat!(
     r#""tidegate:RegisterNode","tidegate:RemoveNode","tidegate:RetireNode","#,
     r#""tidegate:SetClock","tidegate:SetIssuing","tidegate:SetQuota","tidegate:ResetGroupTime","#,
     r#""tidegate:PutSignInProvider","tidegate:DeleteSignInProvider","#,
+    r#""tidegate:PutServiceDefinition","tidegate:DeleteServiceDefinition","#,
     r#""tidegate:RevokeSessions","tidegate:UnlockUser","#,
     r#""tidegate:ClaimResource","tidegate:ConfirmResourceClaim","tidegate:ActivateResource","#,
     r#""tidegate:ReleaseResource","tidegate:AdoptResource","tidegate:PutResourcePolicy","#,

@@ -5,21 +5,26 @@
 //! actions. It is used for linting and never affects authorization. An unlisted action is not
 //! necessarily an error, because AWS adds actions every week.
 //!
+//! The functions of this module see only the embedded data. A [`Catalog`] adds the services that an
+//! account has declared with a [`ServiceDefinition`].
+//!
 //! The catalog adds 200 kB to the binary. It is decompressed and indexed on first use, which takes
 //! about 16 ms and 6.7 MB on a two-core machine.
 
 use std::sync::LazyLock;
 
-use crate::wildcard::wildcard_matches;
-
 mod arn_pattern;
 mod condition_key;
 mod decode;
+mod definition;
+mod extended;
 mod global_key;
 mod service;
 
 pub use arn_pattern::ArnPattern;
 pub use condition_key::{ConditionKey, ValueType, condition_key, is_key_prefix};
+pub use definition::{DefinitionError, ServiceDefinition, ServiceDefinitions};
+pub use extended::Catalog;
 pub use global_key::{GlobalKey, Presence, global_key, global_keys};
 pub use service::{AccessLevel, ActionResource, CatalogAction, ResourceType, Service};
 
@@ -44,26 +49,26 @@ static TEXT: LazyLock<String> = LazyLock::new(|| {
 /// A lowercase copy of `TEXT` for case-insensitive comparison.
 static LOWER: LazyLock<String> = LazyLock::new(|| TEXT.to_ascii_lowercase());
 
-static SERVICES: LazyLock<Vec<Service>> = LazyLock::new(|| {
+static SERVICES: LazyLock<Vec<Service<'static>>> = LazyLock::new(|| {
     let mut services = decode::services(&TEXT, &LOWER);
     services.sort_by(|a, b| a.prefix.cmp(b.prefix));
     services
 });
 
 /// Returns all services, sorted by prefix.
-pub fn services() -> &'static [Service] {
+pub fn services() -> &'static [Service<'static>] {
     &SERVICES
 }
 
 /// Looks up a service by prefix, such as `s3`, ignoring case.
-pub fn service(prefix: &str) -> Option<&'static Service> {
+pub fn service(prefix: &str) -> Option<&'static Service<'static>> {
     let prefix = prefix.to_ascii_lowercase();
     let found = SERVICES.binary_search_by(|service| service.prefix.cmp(&prefix)).ok()?;
     SERVICES.get(found)
 }
 
 /// Looks up an action by `service:Name`, ignoring case.
-pub fn action(text: &str) -> Option<&'static CatalogAction> {
+pub fn action(text: &str) -> Option<&'static CatalogAction<'static>> {
     let (prefix, name) = text.split_once(':')?;
     service(prefix)?.action(name)
 }
@@ -77,27 +82,8 @@ pub fn action(text: &str) -> Option<&'static CatalogAction> {
 /// let names: Vec<String> = actions.iter().map(ToString::to_string).collect();
 /// assert_eq!(names, ["sts:GetAccessKeyInfo"]);
 /// ```
-pub fn expand(pattern: &str) -> Vec<&'static CatalogAction> {
-    let pattern = pattern.to_ascii_lowercase();
-    let (services, name) = match pattern.split_once(':') {
-        // A wildcard in the prefix can match the colon, as in `*Get*`. Such patterns are matched
-        // against the full action.
-        Some((prefix, name)) if !prefix.contains(['*', '?']) => {
-            (service(prefix).map(core::slice::from_ref).unwrap_or_default(), Some(name))
-        }
-        _ => (services(), None),
-    };
-    if !pattern.contains(['*', '?']) {
-        return action(&pattern).into_iter().collect();
-    }
-    if pattern.bytes().all(|byte| byte == b'*') {
-        return services.iter().flat_map(Service::actions).collect();
-    }
-    let covers = |action: &&CatalogAction| match name {
-        Some(name) => wildcard_matches(name, action.lower),
-        None => wildcard_matches(&pattern, &format!("{}:{}", action.service, action.lower)),
-    };
-    services.iter().flat_map(Service::actions).filter(covers).collect()
+pub fn expand(pattern: &str) -> Vec<&'static CatalogAction<'static>> {
+    Catalog::built_in().expand(pattern)
 }
 
 /// Returns the resource types that an ARN or ARN pattern can match. Wildcards and policy variables
@@ -110,13 +96,8 @@ pub fn expand(pattern: &str) -> Vec<&'static CatalogAction> {
 /// assert!(types.iter().any(|t| (t.service, t.name) == ("s3", "object")));
 /// assert!(types.iter().all(|t| (t.service, t.name) != ("s3", "bucket")));
 /// ```
-pub fn resource_types_of(arn: &str) -> Vec<&'static ResourceType> {
-    let pattern = ArnPattern::from_policy(arn);
-    SERVICES
-        .iter()
-        .flat_map(Service::resource_types)
-        .filter(|t| pattern.overlaps(&t.pattern))
-        .collect()
+pub fn resource_types_of(arn: &str) -> Vec<&'static ResourceType<'static>> {
+    Catalog::built_in().resource_types_of(arn)
 }
 
 #[cfg(test)]

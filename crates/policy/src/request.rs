@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{AccountId, Action, Budget, Context, Organization, Principal};
+use crate::{AccountId, Action, Budget, Context, Organization, Principal, catalog::ServiceDefinitions};
 
 /// An authorization request: every input to a decision except the policies.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +25,8 @@ pub struct Request<'a> {
     pub context: &'a Context,
     /// The limit on evaluation work; unlimited by default.
     pub budget: Budget<'a>,
+    /// The account's own services. They improve explanations and never affect the decision.
+    pub services: Option<&'a ServiceDefinitions>,
 }
 
 /// Attributes of a resource. When present, they are the only source of `aws:ResourceTag/*`,
@@ -66,6 +68,7 @@ impl<'a> Request<'a> {
             organization: None,
             context,
             budget: Budget::UNLIMITED,
+            services: None,
         }
     }
 

@@ -47,6 +47,8 @@ areas! {
     workload = "tidegate.workload.v1";
     /// Owners and policies of the resources behind a gateway.
     resource = "tidegate.resource.v1";
+    /// Definitions of an account's own services.
+    definition = "tidegate.definition.v1";
     /// The audit log.
     audit = "tidegate.audit.v1";
     /// Node-to-node RPCs.

@@ -25,6 +25,7 @@ mod policy;
 mod quarantine;
 mod recover;
 mod report;
+mod service;
 mod settings;
 mod sim;
 mod verbs;
@@ -148,6 +149,9 @@ enum Command {
     /// Search, follow and verify the audit log
     #[command(subcommand)]
     Audit(audit::AuditCommand),
+    /// Declare the actions, resource types and condition keys of your own services
+    #[command(subcommand)]
+    Service(service::ServiceCommand),
     /// Sign in with a browser
     ///
     /// Writes a profile that needs no access key to login.toml next to the current profile, or to
@@ -282,6 +286,7 @@ async fn dispatch(
         Command::Check(args) => check::run(args, globals).await,
         Command::Doctor(args) => doctor::run(args, globals).await,
         Command::Audit(command) => audit::run(command, globals).await,
+        Command::Service(command) => service::run(command, globals).await,
         Command::Login(args) => login::run(args, globals).await,
         Command::RecoverRoot(args) => login::recover_root(args, globals).await,
         Command::Backup(command) => backup::run(command, globals).await,

@@ -1,9 +1,9 @@
-//! The operations of IAM Access Analyzer that take policy documents and need no state.
+//! The operations of IAM Access Analyzer that take policy documents.
 
 use serde_json::{Value, json};
 use tidegate_audit_log::search::invalid;
 use tidegate_aws_protocol::Fields;
-use tidegate_policy::PolicyKind;
+use tidegate_policy::{PolicyKind, catalog::Catalog};
 use tidegate_policy_analysis::{
     checks::{self, CheckError, CheckResult, PolicyType, Reason},
     validation::{self, Issue, Location, Locator, PathElement, Position, Target},
@@ -20,12 +20,13 @@ const DOCUMENT_CHARS_MAX: usize = 32_767;
 const FINDINGS_MAX: u32 = 1_000;
 
 pub(crate) async fn validate_policy(cx: &Context, input: &Fields) -> Result<Value, ApiError> {
-    cx.read(ResourceRef::Account).await?;
+    let (_, account) = cx.read(ResourceRef::Account).await?;
     let text = document(input, "policyDocument")?;
     let size = input.integer("maxResults").map_or(Some(FINDINGS_MAX), |n| u32::try_from(n).ok());
     let size = size.filter(|size| *size > 0).map(|size| size.min(FINDINGS_MAX));
     let size = size.ok_or_else(|| validation_error("maxResults must be at least 1."))?;
-    let issues = validation::validate(text, target(input)?)
+    let catalog = Catalog::new(account.service_definitions());
+    let issues = validation::validate(text, target(input)?, &catalog)
         .map_err(|error| validation_error(format!("The policy cannot be validated: {error}.")))?;
     let keyed = issues.iter().enumerate().map(|(index, issue)| (format!("{index:08}"), issue));
     let (page, token) = cx
@@ -50,7 +51,7 @@ pub(crate) async fn no_new_access(cx: &Context, input: &Fields) -> Result<Value,
 }
 
 pub(crate) async fn access_not_granted(cx: &Context, input: &Fields) -> Result<Value, ApiError> {
-    cx.read(ResourceRef::Account).await?;
+    let (_, account) = cx.read(ResourceRef::Account).await?;
     let text = document(input, "policyDocument")?;
     let listed = |name| input.structures("access").flat_map(|access| access.texts(name)).collect();
     let (actions, resources): (Vec<_>, Vec<_>) = (listed("actions"), listed("resources"));
@@ -68,7 +69,9 @@ pub(crate) async fn access_not_granted(cx: &Context, input: &Fields) -> Result<V
         fail: &format!("The policy document grants access to {access}."),
         reason: &format!("One or more of the listed {subject} in the statement"),
     };
-    respond(checks::access_not_granted(text, policy_type(input), &actions, &resources), &wording)
+    let catalog = Catalog::new(account.service_definitions());
+    let result = checks::access_not_granted(text, policy_type(input), &actions, &resources, &catalog);
+    respond(result, &wording)
 }
 
 pub(crate) async fn no_public_access(cx: &Context, input: &Fields) -> Result<Value, ApiError> {

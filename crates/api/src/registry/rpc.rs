@@ -16,7 +16,7 @@ use crate::{
         admin::{
             accounts, backup, cluster, development, group_time, membership, node, quotas, recovery,
         },
-        audit, decision, gateway, hardware_tokens, propagation, quarantine, resources, sign_in,
+        audit, decision, gateway, hardware_tokens, propagation, quarantine, resources, service_definitions, sign_in,
         workload,
     },
 };
@@ -177,6 +177,12 @@ operations! {
         Tidegate PutPublicAccessBlock => unary resources::put_public_access_block, Write, Delegated;
         Tidegate GetResource => unary resources::get, Read, Delegated;
         Tidegate ListResources => unary resources::list, Read, Delegated;
+    }
+    definition.DefinitionService {
+        Tidegate PutServiceDefinition => unary service_definitions::put, Write;
+        Tidegate GetServiceDefinition => unary service_definitions::get, Read;
+        Tidegate ListServiceDefinitions => unary service_definitions::list, Read;
+        Tidegate DeleteServiceDefinition => unary service_definitions::delete, Write;
     }
     membership.MembershipService {
         Tidegate DescribeMembership => unary membership::describe, Read;

@@ -170,6 +170,9 @@ impl ApplyContext<'_> {
         if kind == ResourceKind::AuditSink {
             return self.change_sink(&c.name, change);
         }
+        if kind == ResourceKind::ServiceDefinition {
+            return self.change_service_definition(&c.name, change);
+        }
         if let ResourceChange::Create(new) = change {
             return self.create_resource(kind, &c.name, new);
         }

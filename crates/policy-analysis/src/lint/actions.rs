@@ -9,14 +9,14 @@ use super::{
 };
 use tidegate_policy::{
     ResourceBlock,
-    catalog::{self, AccessLevel, ArnPattern, CatalogAction, ResourceType},
+    catalog::{AccessLevel, ArnPattern, Catalog, CatalogAction, ResourceType, Service},
     wildcard_matches,
 };
 
 pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for (action, covered) in view.actions.iter().zip(&view.expanded_actions) {
         if covered.is_empty() {
-            report_unknown_action(*action, diagnostics);
+            report_unknown_action(view.catalog, *action, diagnostics);
         }
     }
     if let (Some(actions), ResourceBlock::Resource(resources)) =
@@ -28,14 +28,14 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
 }
 
 /// Reports an action that matches nothing in the catalog, with a fix if it looks like a typo.
-fn report_unknown_action(action: SpannedStr<'_>, diagnostics: &mut Diagnostics) {
+fn report_unknown_action(catalog: &Catalog<'_>, action: SpannedStr<'_>, diagnostics: &mut Diagnostics) {
     let SpannedStr { text, span } = action;
     let Some((prefix, name)) = text.split_once(':') else { return };
     if prefix.contains(['*', '?']) || text.contains("${") {
         return;
     }
-    let Some(service) = catalog::service(prefix) else {
-        let known = catalog::services().iter().map(|service| service.prefix);
+    let Some(service) = catalog.service(prefix) else {
+        let known = catalog.services().map(|service| service.prefix);
         let Some(suggestion) = nearest(prefix, known) else {
             return diagnostics.add(LintCode::UnknownService, span, text);
         };
@@ -52,13 +52,13 @@ fn report_unknown_action(action: SpannedStr<'_>, diagnostics: &mut Diagnostics) 
 }
 
 /// Resource types by service and name.
-type ResourceTypeMap = BTreeMap<(&'static str, &'static str), &'static ResourceType>;
+type ResourceTypeMap<'a> = BTreeMap<(&'a str, &'a str), &'a ResourceType<'a>>;
 
 /// Returns the resource types of `services` that `resource` can match.
-fn matching_types(resource: &str, services: &[&'static str]) -> ResourceTypeMap {
+fn matching_types<'a>(catalog: &'a Catalog<'a>, resource: &str, services: &[&str]) -> ResourceTypeMap<'a> {
     let pattern = ArnPattern::from_policy(resource);
-    let known = services.iter().filter_map(|prefix| catalog::service(prefix));
-    let types = known.flat_map(catalog::Service::resource_types);
+    let known = services.iter().filter_map(|prefix| catalog.service(prefix));
+    let types = known.flat_map(Service::resource_types);
     types
         .filter(|resource_type| resource_type.pattern().overlaps(&pattern))
         .map(|resource_type| ((resource_type.service, resource_type.name), resource_type))
@@ -109,7 +109,7 @@ fn check_resource_match(
     services.sort_unstable();
     services.dedup();
     let types: Vec<ResourceTypeMap> =
-        resources.iter().map(|r| matching_types(r.text, &services)).collect();
+        resources.iter().map(|r| matching_types(view.catalog, r.text, &services)).collect();
     // Assume that an unknown or service-wide resource suits every action of its service.
     let unconstrained_services: Vec<&str> = resources
         .iter()

@@ -1,7 +1,7 @@
 //! Applies all suggested fixes to a policy.
 
-use super::{Finding, Fix, LintCode, lint_text};
-use tidegate_policy::PolicyKind;
+use super::{Finding, Fix, LintCode, lint_text_with};
+use tidegate_policy::{PolicyKind, catalog::Catalog};
 
 /// Maximum lint-and-fix rounds. Each fix resolves its finding, so few are needed. Any fixes left
 /// after that are not applied.
@@ -41,9 +41,14 @@ pub struct AppliedFix {
 /// assert_eq!(apply_fixes(&fixed.text, PolicyKind::Identity).applied, []);
 /// ```
 pub fn apply_fixes(text: &str, kind: PolicyKind) -> FixedPolicy {
+    apply_fixes_with(text, kind, Catalog::built_in())
+}
+
+/// Like [`apply_fixes`], with a catalog that includes an account's own services.
+pub fn apply_fixes_with(text: &str, kind: PolicyKind, catalog: &Catalog<'_>) -> FixedPolicy {
     let mut fixed = FixedPolicy { text: text.to_owned(), applied: Vec::new() };
     for _ in 0..ROUNDS_MAX {
-        let round = non_overlapping(lint_text(&fixed.text, kind));
+        let round = non_overlapping(lint_text_with(&fixed.text, kind, catalog));
         if round.is_empty() {
             break;
         }

@@ -8,7 +8,7 @@ use super::{
 };
 use tidegate_policy::{
     Operator,
-    catalog::{self, ConditionKey, ValueType},
+    catalog::{self, Catalog, ConditionKey, ValueType},
     internals::{Comparison, Qualifier, is_valid_principal},
 };
 
@@ -36,19 +36,19 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
         check_presence_test(condition, diagnostics);
         check_service_principals(condition, diagnostics);
         check_regions(condition, diagnostics);
-        let found = catalog::condition_key(condition.key.text);
+        let found = view.catalog.condition_key(condition.key.text);
         match found {
             Some(key) => {
                 check_type(condition, key, diagnostics);
                 check_arn_operator(condition, key, diagnostics);
                 check_qualifier(condition, key, diagnostics);
             }
-            None => report_unknown_key(condition, diagnostics),
+            None => report_unknown_key(view.catalog, condition, diagnostics),
         }
     }
 }
 
-fn report_unknown_key(condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostics) {
+fn report_unknown_key(catalog: &Catalog<'_>, condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostics) {
     let key = condition.key;
     let Some((prefix, name)) = key.text.split_once(':') else {
         return diagnostics.add(LintCode::InvalidConditionKeyFormat, key.span, key.text);
@@ -58,8 +58,8 @@ fn report_unknown_key(condition: &SpannedCondition<'_>, diagnostics: &mut Diagno
     if prefix.contains(['.', '/']) {
         return;
     }
-    if !catalog::is_key_prefix(prefix) {
-        let known = catalog::services().iter().map(|service| service.prefix);
+    if !catalog.is_key_prefix(prefix) {
+        let known = catalog.services().map(|service| service.prefix);
         let suggestion =
             nearest(prefix, known).filter(|suggestion| !suggestion.eq_ignore_ascii_case(prefix));
         let code = suggestion.map_or(LintCode::UnknownConditionKey, |_| LintCode::InvalidService);
@@ -68,10 +68,10 @@ fn report_unknown_key(condition: &SpannedCondition<'_>, diagnostics: &mut Diagno
         return diagnostics.add_with_fix(code, key.span, key.text, fix);
     }
     let bare = key.text.strip_suffix('/').unwrap_or(key.text);
-    if catalog::condition_key(&format!("{bare}/x")).is_some() {
+    if catalog.condition_key(&format!("{bare}/x")).is_some() {
         return diagnostics.add(LintCode::MissingTagKeyInCondition, key.span, key.text);
     }
-    let suggestion = suggest_key(prefix, name);
+    let suggestion = suggest_key(catalog, prefix, name);
     let fix = suggestion.map(|suggestion| Fix::replace_string(key.span, suggestion));
     let code = match &fix {
         _ if prefix.eq_ignore_ascii_case("aws") => LintCode::InvalidGlobalConditionKey,
@@ -82,11 +82,11 @@ fn report_unknown_key(condition: &SpannedCondition<'_>, diagnostics: &mut Diagno
 }
 
 /// Returns the known key with the same prefix that `name` is likely a typo of.
-fn suggest_key(prefix: &str, name: &str) -> Option<&'static str> {
-    let keys: Vec<&'static str> = if prefix.eq_ignore_ascii_case("aws") {
+fn suggest_key<'a>(catalog: &'a Catalog<'a>, prefix: &str, name: &str) -> Option<&'a str> {
+    let keys: Vec<&str> = if prefix.eq_ignore_ascii_case("aws") {
         catalog::global_keys().iter().map(|global| global.key.name).collect()
     } else {
-        let keys = catalog::service(prefix).map(catalog::Service::condition_keys);
+        let keys = catalog.service(prefix).map(catalog::Service::condition_keys);
         keys.unwrap_or_default().iter().map(|key| key.name).collect()
     };
     let names = keys.iter().filter_map(|key| {

@@ -7,7 +7,7 @@ use super::{
     view::{SpannedCondition, SpannedStr, StatementView},
 };
 use tidegate_policy::{
-    catalog::{self, CatalogAction, ConditionKey},
+    catalog::{self, Catalog, CatalogAction, ConditionKey},
     internals::{Comparison, Qualifier},
 };
 
@@ -16,7 +16,7 @@ const PER_ACTION_GLOBAL_KEYS: [&str; 3] =
     ["aws:RequestTag/${TagKey}", "aws:ResourceTag/${TagKey}", "aws:TagKeys"];
 
 /// An action pattern and the catalog actions that it matches.
-type ExpandedAction<'a> = (SpannedStr<'a>, &'a [&'static CatalogAction]);
+type ExpandedAction<'a> = (SpannedStr<'a>, &'a [&'a CatalogAction<'a>]);
 
 pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     let Some(actions) = view.positive_actions() else { return };
@@ -31,7 +31,7 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     }
     for condition in &view.conditions {
         let key = condition.key.text;
-        let known = catalog::condition_key(key).filter(|known| is_listed_by_action(known, key));
+        let known = view.catalog.condition_key(key).filter(|known| is_listed_by_action(view.catalog, known, key));
         if let Some(known) = known {
             check_key(view, condition, known, &expanded, diagnostics);
         }
@@ -53,7 +53,7 @@ fn check_key(
     let is_required = requires_key(condition);
     let (untagged, others): (Vec<_>, Vec<_>) = unsupported
         .into_iter()
-        .partition(|(_, covered)| is_required && lacks_tag_key(covered, key));
+        .partition(|(_, covered)| is_required && lacks_tag_key(view.catalog, covered, key));
     let code = if view.allows() {
         LintCode::AllowWithUnsupportedTagConditionKeyForService
     } else {
@@ -74,13 +74,13 @@ fn check_key(
 }
 
 /// Returns `true` if `key` is a global tag key that no action of these services supports.
-fn lacks_tag_key(actions: &[&CatalogAction], key: ConditionKey) -> bool {
+fn lacks_tag_key(catalog: &Catalog<'_>, actions: &[&CatalogAction], key: ConditionKey) -> bool {
     let prefixes: BTreeSet<&str> = actions.iter().map(|action| action.service).collect();
     // The reference lists no keys for the tagging API, but AWS managed policies rely on them.
     if prefixes.contains("tag") {
         return false;
     }
-    let services = prefixes.into_iter().filter_map(catalog::service);
+    let services = prefixes.into_iter().filter_map(|prefix| catalog.service(prefix));
     PER_ACTION_GLOBAL_KEYS.contains(&key.name)
         && !services.flat_map(catalog::Service::actions).any(|action| action.supports_key(&key))
 }
@@ -99,10 +99,10 @@ fn requires_key(condition: &SpannedCondition<'_>) -> bool {
 
 /// Returns `true` if the reference lists which actions support the key. Some service keys are not
 /// listed for any action.
-fn is_listed_by_action(known: &ConditionKey, key: &str) -> bool {
+fn is_listed_by_action(catalog: &Catalog<'_>, known: &ConditionKey, key: &str) -> bool {
     if catalog::global_key(key).is_some() {
         return PER_ACTION_GLOBAL_KEYS.contains(&known.name);
     }
-    let service = known.name.split(':').next().and_then(catalog::service);
+    let service = known.name.split(':').next().and_then(|prefix| catalog.service(prefix));
     service.is_some_and(|service| service.actions().iter().any(|action| action.supports_key(known)))
 }

@@ -9,12 +9,12 @@ use super::{
 };
 use tidegate_policy::{
     AccountId,
-    catalog::{self, ArnPattern, ResourceType},
+    catalog::{self, ArnPattern, Catalog, ResourceType},
     internals::{PARTITIONS, without_variables},
     wildcard_matches,
 };
 
-type TypesByService = BTreeMap<&'static str, Vec<&'static ResourceType>>;
+type TypesByService = BTreeMap<&'static str, Vec<&'static ResourceType<'static>>>;
 
 /// Resource types by the service field of their ARNs. Services without types have an empty list.
 static TYPES: LazyLock<TypesByService> = LazyLock::new(|| {
@@ -35,7 +35,7 @@ static TYPES: LazyLock<TypesByService> = LazyLock::new(|| {
 pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for resource in &view.resources {
         if !is_star(resource.text)
-            && let Some((code, fix)) = first_problem(*resource)
+            && let Some((code, fix)) = first_problem(view.catalog, *resource)
         {
             diagnostics.add_with_fix(code, resource.span, resource.text, fix);
         }
@@ -43,7 +43,7 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
 }
 
 /// Returns the first problem with a resource ARN, and its fix if there is one.
-fn first_problem(resource: SpannedStr<'_>) -> Option<(LintCode, Option<Fix>)> {
+fn first_problem(catalog: &Catalog<'_>, resource: SpannedStr<'_>) -> Option<(LintCode, Option<Fix>)> {
     let plain = without_variables(resource.text);
     let parts: Vec<&str> = plain.splitn(6, ':').collect();
     // A shorter ARN ends in a wildcard that covers the remaining fields.
@@ -52,8 +52,8 @@ fn first_problem(resource: SpannedStr<'_>) -> Option<(LintCode, Option<Fix>)> {
         return Some((LintCode::InvalidPartition, None));
     }
     let lower = service.to_ascii_lowercase();
-    let Some(types) = types_for_service(&lower) else {
-        return Some(unknown_service(resource, service));
+    let Some(types) = types_for_service(catalog, &lower) else {
+        return Some(unknown_service(catalog, resource, service));
     };
     if lower != *service {
         let fixed = resource.text.replacen(service, &lower, 1);
@@ -90,7 +90,7 @@ fn matches_any_type(types: &[&ResourceType], parts: [&str; 5]) -> bool {
 
 /// Returns the types that the resource field `path` most likely refers to, and `true` if it names
 /// them explicitly.
-fn likely_types<'a>(types: &[&'a ResourceType], path: &str) -> (Vec<&'a ResourceType>, bool) {
+fn likely_types<'a>(types: &[&'a ResourceType<'a>], path: &str) -> (Vec<&'a ResourceType<'a>>, bool) {
     let named: Vec<&ResourceType> =
         types.iter().filter(|resource_type| names_type(resource_type, path)).copied().collect();
     if !named.is_empty() {
@@ -117,22 +117,32 @@ fn likely_types<'a>(types: &[&'a ResourceType], path: &str) -> (Vec<&'a Resource
     (if agree { open } else { Vec::new() }, false)
 }
 
-fn resource_part(resource_type: &ResourceType) -> &'static str {
+fn resource_part<'a>(resource_type: &ResourceType<'a>) -> &'a str {
     resource_type.arn.splitn(6, ':').last().unwrap_or_default()
 }
 
 /// Returns the resource types of the services that match `pattern`, or `None` if no service does.
-fn types_for_service(pattern: &str) -> Option<Vec<&'static ResourceType>> {
-    if !pattern.contains(['*', '?']) {
-        return TYPES.get(pattern).cloned();
+fn types_for_service<'a>(
+    catalog: &'a Catalog<'a>,
+    pattern: &str,
+) -> Option<Vec<&'a ResourceType<'a>>> {
+    let mut found: Option<Vec<&ResourceType<'_>>> = None;
+    if pattern.contains(['*', '?']) {
+        for (_, types) in TYPES.iter().filter(|(name, _)| wildcard_matches(pattern, name)) {
+            found.get_or_insert_default().extend_from_slice(types);
+        }
+    } else {
+        found = TYPES.get(pattern).cloned();
     }
-    let mut matching = TYPES.iter().filter(|(name, _)| wildcard_matches(pattern, name)).peekable();
-    matching.peek()?;
-    Some(matching.flat_map(|(_, types)| types).copied().collect())
+    for service in catalog.defined().iter().filter(|s| wildcard_matches(pattern, s.prefix)) {
+        found.get_or_insert_default().extend(service.resource_types());
+    }
+    found
 }
 
-fn unknown_service(resource: SpannedStr<'_>, service: &str) -> (LintCode, Option<Fix>) {
-    match nearest(service, TYPES.keys().copied()) {
+fn unknown_service(catalog: &Catalog<'_>, resource: SpannedStr<'_>, service: &str) -> (LintCode, Option<Fix>) {
+    let defined = catalog.defined().iter().map(|service| service.prefix);
+    match nearest(service, defined.chain(TYPES.keys().map(|name| &**name))) {
         Some(suggestion) => {
             let fixed = resource.text.replacen(service, suggestion, 1);
             (LintCode::InvalidService, Some(Fix::replace_string(resource.span, &fixed)))

@@ -7,14 +7,14 @@ mod codes;
 mod location;
 
 use tidegate_policy::{
-    ActionBlock, PolicyDocument, PolicyKind, ResourceBlock, Span, Statement, catalog,
+    ActionBlock, PolicyDocument, PolicyKind, ResourceBlock, Span, Statement, catalog::{Catalog, Service},
     internals::json::{self, Json, Located},
     wildcard_matches,
 };
 
 pub use self::location::{Location, Locator, PathElement, Position};
 use super::{
-    LintCode, LintLevel, lint_text,
+    LintCode, LintLevel, lint_text_with,
     view::{member, statements},
 };
 
@@ -74,7 +74,7 @@ pub struct TooComplex;
 ///
 /// # Errors
 /// [`TooComplex`] if the policy exceeds the work limit.
-pub fn validate(text: &str, target: Target) -> Result<Vec<Issue>, TooComplex> {
+pub fn validate(text: &str, target: Target, catalog: &Catalog<'_>) -> Result<Vec<Issue>, TooComplex> {
     let parsed = json::parse(text).ok();
     let located = parsed.as_ref().and_then(json::Document::root).map(statements);
     let located = located.unwrap_or_default();
@@ -85,11 +85,12 @@ pub fn validate(text: &str, target: Target) -> Result<Vec<Issue>, TooComplex> {
     };
     let document = PolicyDocument::parse(text, kind).ok();
     let parsed_statements = document.as_ref().map(PolicyDocument::statements).unwrap_or_default();
-    if parsed_statements.iter().map(comparisons).fold(0, usize::saturating_add) > COMPARISONS_MAX {
+    let work = parsed_statements.iter().map(|statement| comparisons(catalog, statement));
+    if work.fold(0, usize::saturating_add) > COMPARISONS_MAX {
         return Err(TooComplex);
     }
     let fits = document.as_ref().is_some_and(|d| d.counted_size() <= IDENTITY_POLICY_QUOTA);
-    let mut issues: Vec<Issue> = lint_text(text, kind)
+    let mut issues: Vec<Issue> = lint_text_with(text, kind, catalog)
         .iter()
         .filter(|finding| !(fits && finding.code == LintCode::PolicySizeExceedsIdentityPolicyQuota))
         .filter_map(codes::to_issue)
@@ -104,14 +105,14 @@ pub fn validate(text: &str, target: Target) -> Result<Vec<Issue>, TooComplex> {
 }
 
 /// Estimates the work of linting a statement, without expanding its actions.
-fn comparisons(statement: &Statement) -> usize {
-    let count = |service: &catalog::Service| service.actions().len();
+fn comparisons(catalog: &Catalog<'_>, statement: &Statement) -> usize {
+    let count = |service: &Service<'_>| service.actions().len();
     let expanded = |pattern: &str| match pattern.split_once(':') {
         _ if !pattern.contains(['*', '?']) => 1,
         Some((prefix, _)) if !prefix.contains(['*', '?']) => {
-            catalog::service(prefix).map_or(1, count)
+            catalog.service(prefix).map_or(1, count)
         }
-        _ => catalog::services().iter().map(count).sum(),
+        _ => catalog.services().map(count).sum(),
     };
     let (ActionBlock::Action(actions) | ActionBlock::NotAction(actions)) = &statement.actions;
     let resources = match &statement.resources {

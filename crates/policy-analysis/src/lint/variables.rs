@@ -4,7 +4,7 @@ use super::{
     Diagnostics, LintCode,
     view::{SpannedStr, StatementView, is_star},
 };
-use tidegate_policy::{Version, catalog};
+use tidegate_policy::{Version, catalog::Catalog};
 
 /// Where a string appears, which determines whether variables are substituted.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,7 +21,7 @@ enum VariableContext {
 
 pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     let mut check =
-        |text: &SpannedStr<'_>, context| check_text(*text, context, view.version, diagnostics);
+        |text: &SpannedStr<'_>, context| check_text(*text, context, view, diagnostics);
     for action in &view.actions {
         check(action, VariableContext::Element);
     }
@@ -46,7 +46,7 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
 fn check_text(
     text: SpannedStr<'_>,
     context: VariableContext,
-    version: Version,
+    view: &StatementView<'_>,
     diagnostics: &mut Diagnostics,
 ) {
     let mut colons = 0;
@@ -62,10 +62,10 @@ fn check_text(
             VariableContext::Resource if colons < 5 && !(colons == 4 && is_account_key(inner)) => {
                 Some(LintCode::VariableUnsupportedInElement)
             }
-            _ if version == Version::V2008 => Some(LintCode::VariableUnsupportedInVersion),
+            _ if view.version == Version::V2008 => Some(LintCode::VariableUnsupportedInVersion),
             _ if after.is_none() => Some(LintCode::MissingBraceInVariable),
             VariableContext::PlainValue => Some(LintCode::InvalidVariableForOperator),
-            VariableContext::Resource | VariableContext::Value => check_variable(inner),
+            VariableContext::Resource | VariableContext::Value => check_variable(view.catalog, inner),
         };
         if let Some(code) = code {
             return diagnostics.add(code, text.span, text.text);
@@ -80,7 +80,7 @@ fn is_account_key(name: &str) -> bool {
 }
 
 /// Validates the text between `${` and `}`.
-fn check_variable(inner: &str) -> Option<LintCode> {
+fn check_variable(catalog: &Catalog<'_>, inner: &str) -> Option<LintCode> {
     if matches!(inner, "*" | "?" | "$") {
         return None;
     }
@@ -95,7 +95,7 @@ fn check_variable(inner: &str) -> Option<LintCode> {
     if name.split('/').next().is_some_and(|name| name.contains(char::is_whitespace)) {
         return Some(LintCode::UnsupportedSpaceInVariable);
     }
-    match catalog::condition_key(name) {
+    match catalog.condition_key(name) {
         Some(key) if key.multivalued => return Some(LintCode::MultivaluedKeyInVariable),
         None if name.to_ascii_lowercase().starts_with("aws:") => {
             return Some(LintCode::InvalidGlobalConditionKey);

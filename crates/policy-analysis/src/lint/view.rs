@@ -3,7 +3,7 @@
 use tidegate_policy::{
     ActionBlock, ConditionEntry, PolicyDocument, PolicyKind, PrincipalBlock, ResourceBlock, Span,
     Statement, StatementEffect, Version,
-    catalog::{self, CatalogAction},
+    catalog::{Catalog, CatalogAction},
     internals::json::{Children, Json, Located},
 };
 
@@ -35,12 +35,13 @@ pub(super) struct SpannedCondition<'a> {
 /// A statement prepared for linting. Each list has the values of an element or of its `Not` form.
 #[derive(Clone, Debug)]
 pub(super) struct StatementView<'a> {
+    pub(super) catalog: &'a Catalog<'a>,
     pub(super) kind: PolicyKind,
     pub(super) version: Version,
     pub(super) statement: &'a Statement,
     pub(super) actions: Vec<SpannedStr<'a>>,
     /// The catalog actions that each action pattern matches. Empty for unknown actions.
-    pub(super) expanded_actions: Vec<Vec<&'static CatalogAction>>,
+    pub(super) expanded_actions: Vec<Vec<&'a CatalogAction<'a>>>,
     pub(super) resources: Vec<SpannedStr<'a>>,
     pub(super) principals: Vec<SpannedPrincipal<'a>>,
     pub(super) conditions: Vec<SpannedCondition<'a>>,
@@ -53,6 +54,7 @@ impl<'a> StatementView<'a> {
         document: &PolicyDocument,
         statement: &'a Statement,
         located: Option<Located<'a, 'a>>,
+        catalog: &'a Catalog<'a>,
     ) -> Self {
         let texts = |values: &'a [Box<str>], names: [&str; 2]| {
             let json = located.and_then(|l| names.iter().find_map(|name| member(l, name)));
@@ -64,11 +66,12 @@ impl<'a> StatementView<'a> {
             ResourceBlock::None => &[],
         };
         Self {
+            catalog,
             kind: document.kind(),
             version: document.version(),
             statement,
             actions: texts(actions, ["Action", "NotAction"]),
-            expanded_actions: actions.iter().map(|action| catalog::expand(action)).collect(),
+            expanded_actions: actions.iter().map(|action| catalog.expand(action)).collect(),
             resources: texts(resources, ["Resource", "NotResource"]),
             principals: principals(statement, located),
             conditions: conditions(statement, located),

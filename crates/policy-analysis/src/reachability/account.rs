@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use tidegate_policy::{
+use tidegate_policy::{catalog::ServiceDefinitions, 
     AccountId, Arn, ArnError, CompiledPolicy, Organization, PolicyDocument, PolicyError,
     PolicyKind, PolicySet, PolicySource, Principal, aws_managed,
 };
@@ -35,6 +35,8 @@ pub struct Account {
     pub service_control: PolicyLevels,
     /// Resource control policies that apply to the account's resources.
     pub resource_control: PolicyLevels,
+    /// The account's own services.
+    pub services: ServiceDefinitions,
 }
 
 /// A principal of the account: the root user, a user, or a role with any session name.
@@ -124,6 +126,7 @@ impl Account {
             organization: None,
             service_control: Vec::new(),
             resource_control: Vec::new(),
+            services: ServiceDefinitions::default(),
         })
     }
 

@@ -27,7 +27,7 @@ use super::{
 };
 use tidegate_policy::{
     Action, Context, PolicySet, Request, StatementRef, authorize,
-    catalog::{self, CatalogAction, ResourceType},
+    catalog::{Catalog, CatalogAction, ResourceType, Service},
     internals::CompiledStatement,
 };
 
@@ -190,7 +190,9 @@ pub fn compare_while(
         return comparison;
     }
     let aborted_searches = Cell::new(0);
+    let catalog = Catalog::new(&scope.services);
     let comparer = Comparer {
+        catalog: &catalog,
         old,
         new,
         scope,
@@ -253,6 +255,7 @@ pub(crate) fn literal_glob(text: &str) -> Glob {
 }
 
 struct Comparer<'a> {
+    catalog: &'a Catalog<'a>,
     old: &'a PolicySet,
     new: &'a PolicySet,
     scope: &'a CompareScope,
@@ -274,7 +277,7 @@ impl Comparer<'_> {
             comparison.limits.insert(SearchLimit::Callers);
         }
         let compiled_statements = || self.statements.iter().filter_map(compiled);
-        let (mut actions, complete) = action_cells(compiled_statements());
+        let (mut actions, complete) = action_cells(self.catalog, compiled_statements());
         if !complete {
             comparison.limits.insert(SearchLimit::Cells);
         }
@@ -283,7 +286,7 @@ impl Comparer<'_> {
                 actions.into_iter().filter_map(|cell| cell.restrict_to_service(service)).collect();
         }
         actions.retain(|cell| self.change_affects_action(&cell.action));
-        let types = resource_types_for(&actions);
+        let types = resource_types_for(self.catalog, &actions);
         for caller in &self.scope.callers {
             if self.is_cancelled(comparison) {
                 return;
@@ -329,7 +332,7 @@ impl Comparer<'_> {
         &self,
         caller: &Caller,
         actions: &[ActionCell],
-        types: &[&'static ResourceType],
+        types: &[&ResourceType<'_>],
         comparison: &mut Comparison,
         groups: &mut DifferenceGroups,
     ) {
@@ -347,10 +350,10 @@ impl Comparer<'_> {
         let compiled_statements: Vec<&CompiledStatement> =
             self.statements.iter().filter_map(compiled).collect();
         let (resources, complete) = if let Some(resource) = &self.scope.resource {
-            (vec![vec![TypedResource::new(resource.clone())]], true)
+            (vec![vec![TypedResource::new(self.catalog, resource.clone())]], true)
         } else {
             let statements = compiled_statements.iter().copied();
-            resource_cells(statements, types, known, &start, caller.open)
+            resource_cells(self.catalog, statements, types, known, &start, caller.open)
         };
         let variables: BTreeSet<_> = compiled_statements
             .iter()
@@ -517,8 +520,8 @@ struct RequestClass<'a> {
     caller: &'a Caller,
     base: BaseRequest,
     pool: &'a CandidatePool,
-    cell: &'a ActionCell,
-    resource: &'a TypedResource,
+    cell: &'a ActionCell<'a>,
+    resource: &'a TypedResource<'a>,
     /// True if the action applies to the resource's type.
     is_applicable: bool,
 }
@@ -535,31 +538,31 @@ impl RequestClass<'_> {
 const SERVICES_MAX: usize = 40;
 
 /// Returns the resource types of the services of `actions`.
-pub(crate) fn resource_types_for(actions: &[ActionCell]) -> Vec<&'static ResourceType> {
+pub(crate) fn resource_types_for<'c>(catalog: &'c Catalog<'c>, actions: &[ActionCell<'_>]) -> Vec<&'c ResourceType<'c>> {
     let services: BTreeSet<&str> = actions.iter().map(|cell| cell.action.service()).collect();
-    let services = services.into_iter().take(SERVICES_MAX).filter_map(catalog::service);
-    services.flat_map(catalog::Service::resource_types).collect()
+    let services = services.into_iter().take(SERVICES_MAX).filter_map(|s| catalog.service(s));
+    services.flat_map(Service::resource_types).collect()
 }
 
 /// Picks an action and a resource from their cells, preferring an action that applies to the
 /// resource. The flag is set if it does.
 pub(crate) fn pick_representatives<'a>(
-    cell: &ActionCell,
-    texts: &'a ResourceCell,
-) -> Option<(Action, &'a TypedResource, bool)> {
+    cell: &ActionCell<'a>,
+    texts: &'a ResourceCell<'a>,
+) -> Option<(Action, &'a TypedResource<'a>, bool)> {
     /// How many actions are tried against every resource, and how many resources against every
     /// action.
     const TRIED_MAX: (usize, usize) = (64, 4);
     let actions = cell.catalog_actions.iter().take(TRIED_MAX.0);
     let mut shortest: Vec<&TypedResource> = texts.iter().collect();
     shortest.sort_by_key(|resource| resource.text.len());
-    let by_action = |action: &&'static CatalogAction| {
+    let by_action = |action: &&'a CatalogAction<'a>| {
         shortest
             .iter()
             .find(|resource| resource.supports(action))
             .map(|resource| (*action, *resource))
     };
-    let by_resource = |resource: &&'a TypedResource| {
+    let by_resource = |resource: &&'a TypedResource<'a>| {
         cell.catalog_actions
             .iter()
             .find(|action| resource.supports(action))

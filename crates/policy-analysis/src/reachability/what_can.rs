@@ -15,7 +15,7 @@ use super::{
 };
 use tidegate_policy::{
     Action, ActionBlock, Context, PolicySet, Request, StatementEffect, StatementRef,
-    catalog::{self, AccessLevel, CatalogAction},
+    catalog::{AccessLevel, Catalog, CatalogAction, Service},
     internals::CompiledStatement,
 };
 
@@ -37,8 +37,8 @@ pub struct Grant {
 
 impl Grant {
     /// Returns the catalog actions that match this grant and are not excluded.
-    pub fn actions(&self) -> Vec<&'static CatalogAction> {
-        let all = catalog::expand(&self.action).into_iter();
+    pub fn actions<'a>(&self, catalog: &'a Catalog<'a>) -> Vec<&'a CatalogAction<'a>> {
+        let all = catalog.expand(&self.action).into_iter();
         all.filter(|action| self.condition_for(action) != Formula::False).collect()
     }
 
@@ -71,7 +71,7 @@ pub struct LevelAccess {
 #[derive(Clone, Debug)]
 pub struct ServiceAccess {
     /// The service prefix, such as `s3`.
-    pub service: &'static str,
+    pub service: String,
     pub levels: BTreeMap<AccessLevel, LevelAccess>,
 }
 
@@ -98,7 +98,7 @@ pub fn what_can(account: &Account, member: &Member) -> WhatCan {
     let mut grants =
         if caller.kind == CallerKind::Root { collector.root() } else { collector.grants() };
     remove_redundant(&mut grants);
-    let services = summarize(&grants);
+    let services = summarize(&Catalog::new(&account.services), &grants);
     WhatCan { grants, services }
 }
 
@@ -213,11 +213,11 @@ fn remove_redundant(grants: &mut Vec<Grant>) {
 }
 
 /// Summarizes the grants by service.
-fn summarize(grants: &[Grant]) -> Vec<ServiceAccess> {
+fn summarize(catalog: &Catalog<'_>, grants: &[Grant]) -> Vec<ServiceAccess> {
     // Maps each granted action to whether it is granted in full.
     let mut granted: BTreeMap<(&str, &str), bool> = BTreeMap::new();
     for grant in grants {
-        for action in catalog::expand(&grant.action) {
+        for action in catalog.expand(&grant.action) {
             let known = granted.get(&(action.service, action.name));
             if known == Some(&true) {
                 continue;
@@ -231,7 +231,7 @@ fn summarize(grants: &[Grant]) -> Vec<ServiceAccess> {
             }
         }
     }
-    let service = |service: &'static catalog::Service| {
+    let service = |service: &Service<'_>| {
         let mut levels: BTreeMap<AccessLevel, LevelAccess> = BTreeMap::new();
         for action in service.actions() {
             let level = levels.entry(action.access_level).or_default();
@@ -243,9 +243,11 @@ fn summarize(grants: &[Grant]) -> Vec<ServiceAccess> {
             }
         }
         let any = levels.values().any(|level| level.full + level.limited > 0);
-        any.then_some(ServiceAccess { service: service.prefix, levels })
+        any.then(|| ServiceAccess { service: service.prefix.to_owned(), levels })
     };
-    catalog::services().iter().filter_map(service).collect()
+    let mut services: Vec<ServiceAccess> = catalog.services().filter_map(service).collect();
+    services.sort_by(|a, b| a.service.cmp(&b.service));
+    services
 }
 
 #[cfg(test)]

@@ -38,6 +38,7 @@ fn account(set: &PolicySet, spec: &RequestSpec) -> Account {
         organization: None,
         service_control: set.service_control.clone(),
         resource_control: set.resource_control.clone(),
+        services: tidegate_policy::catalog::ServiceDefinitions::default(),
     }
 }
 

@@ -50,17 +50,17 @@ impl fmt::Display for ValueType {
 
 /// A condition key from the catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConditionKey {
+pub struct ConditionKey<'a> {
     /// The name as AWS spells it. Placeholders such as `${TagKey}` match any text.
-    pub name: &'static str,
+    pub name: &'a str,
     pub value_type: ValueType,
     /// Whether a request can have several values (`ArrayOf...` in the reference).
     pub multivalued: bool,
 }
 
-impl ConditionKey {
+impl<'a> ConditionKey<'a> {
     /// Parses a key from the packed catalog format.
-    pub(super) fn from_packed(name: &'static str, kind: &str) -> Option<Self> {
+    pub(super) fn from_packed(name: &'a str, kind: &str) -> Option<Self> {
         let (kind, multivalued) = kind.strip_prefix("ArrayOf").map_or((kind, false), |k| (k, true));
         let value_type = match kind {
             "String" => ValueType::String,
@@ -103,9 +103,9 @@ fn matches_placeholder(key: &str, before: &str, after: &str) -> bool {
 
 /// The keys of all services, by lowercase name.
 struct KeyIndex {
-    plain: BTreeMap<String, ConditionKey>,
+    plain: BTreeMap<String, ConditionKey<'static>>,
     /// Keys with a placeholder, by the text before it.
-    placeholders: BTreeMap<String, Vec<(String, ConditionKey)>>,
+    placeholders: BTreeMap<String, Vec<(String, ConditionKey<'static>)>>,
 }
 
 static INDEX: LazyLock<KeyIndex> = LazyLock::new(|| {
@@ -137,7 +137,7 @@ static INDEX: LazyLock<KeyIndex> = LazyLock::new(|| {
 /// assert_eq!((key.value_type, key.multivalued), (ValueType::String, false));
 /// assert!(catalog::condition_key("aws:RequestTag").is_none());
 /// ```
-pub fn condition_key(key: &str) -> Option<ConditionKey> {
+pub fn condition_key(key: &str) -> Option<ConditionKey<'static>> {
     if key.len() > KEY_MAX {
         return None;
     }

@@ -7,7 +7,7 @@ use super::{
 
 /// Parses all services. `lower` is a lowercase copy of `text`. Malformed lines are skipped; a test
 /// checks that there are none.
-pub(super) fn services(text: &'static str, lower: &'static str) -> Vec<Service> {
+pub(super) fn services(text: &'static str, lower: &'static str) -> Vec<Service<'static>> {
     let mut services = Vec::new();
     let mut current: Option<ServiceBuilder> = None;
     for (line, lower) in text.lines().zip(lower.lines()) {
@@ -28,9 +28,9 @@ pub(super) fn services(text: &'static str, lower: &'static str) -> Vec<Service> 
 struct ServiceBuilder {
     prefix: &'static str,
     name: &'static str,
-    actions: Vec<CatalogAction>,
-    resource_types: Vec<ResourceType>,
-    condition_keys: Vec<ConditionKey>,
+    actions: Vec<CatalogAction<'static>>,
+    resource_types: Vec<ResourceType<'static>>,
+    condition_keys: Vec<ConditionKey<'static>>,
 }
 
 impl ServiceBuilder {
@@ -69,6 +69,7 @@ impl ServiceBuilder {
                     condition_keys: self.keys(fields.next()?, ',')?,
                     dependent_actions: items(fields.next()?, ',').collect(),
                     lower: lower.split('\t').nth(1)?,
+                    is_defined: false,
                 };
                 self.actions.push(action);
             }
@@ -82,7 +83,7 @@ impl ServiceBuilder {
         items(indexes, separator).map(key).collect()
     }
 
-    fn action_resources(&self, indexes: &str) -> Option<Box<[ActionResource]>> {
+    fn action_resources(&self, indexes: &str) -> Option<Box<[ActionResource<'static>]>> {
         let resource = |text: &str| {
             let (index, keys) = text.split_once('.').unwrap_or((text, ""));
             let (index, required) = index.strip_suffix('!').map_or((index, false), |p| (p, true));
@@ -92,7 +93,7 @@ impl ServiceBuilder {
         items(indexes, ',').map(resource).collect()
     }
 
-    fn build(mut self) -> Service {
+    fn build(mut self) -> Service<'static> {
         self.actions.sort_by(|a, b| a.lower.cmp(b.lower));
         Service {
             prefix: self.prefix,

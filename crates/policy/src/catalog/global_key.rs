@@ -15,7 +15,7 @@ pub enum Presence {
 /// A global condition key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GlobalKey {
-    pub key: ConditionKey,
+    pub key: ConditionKey<'static>,
     pub presence: Presence,
 }
 

@@ -86,13 +86,14 @@ impl Hint {
             .or_else(|| first(&|value| Self::spelling(value, actual, budget)))
     }
 
-    /// Returns a hint if a listed action is unknown to AWS and is a typo of the requested action.
-    pub(crate) fn for_action(listed: &[String], actual: &str) -> Option<Self> {
+    /// Returns a hint if a listed action is unknown and is a typo of the requested action.
+    pub(crate) fn for_action(listed: &[String], request: &Request<'_>, actual: &str) -> Option<Self> {
         let lower = actual.to_ascii_lowercase();
         let is_misspelled_action = |value: &&String| {
             is_typo(value.to_ascii_lowercase().as_bytes(), lower.as_bytes())
                 && !value.contains(['*', '?'])
                 && catalog::action(value).is_none()
+                && !request.services.is_some_and(|services| services.has_action(value))
         };
         listed
             .iter()

@@ -23,7 +23,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "resource",
         ],
     ),
-    ("Policies and authorization", &["policy", "authorize", "can-i", "explain"]),
+    ("Policies and authorization", &["policy", "service", "authorize", "can-i", "explain"]),
     ("Propagation", &["status", "wait", "propagation"]),
     ("Audit and incident response", &["audit", "sink", "quarantine", "recover-root"]),
     (

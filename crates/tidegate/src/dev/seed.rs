@@ -18,7 +18,7 @@ use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
 use toml::Spanned;
 
-use entities::{Group, InstanceProfile, Policy, Role, User};
+use entities::{Group, InstanceProfile, Policy, Role, Service, User};
 
 const MAX_FILE_BYTES: usize = 8 << 20;
 
@@ -60,6 +60,8 @@ struct AccountSpec {
     role: Vec<Role>,
     #[serde(default)]
     instance_profile: Vec<InstanceProfile>,
+    #[serde(default)]
+    service: Vec<Service>,
 }
 
 #[derive(Clone, Deserialize)]
@@ -118,6 +120,7 @@ impl AccountSpec {
         self.user.iter().for_each(|u| u.steps(&context, next_id, &mut steps));
         self.role.iter().for_each(|r| r.steps(&context, next_id, &mut steps));
         self.instance_profile.iter().for_each(|p| p.steps(next_id, &mut steps));
+        steps.extend(self.service.iter().map(Service::step));
         steps
     }
 

@@ -93,7 +93,9 @@ impl Versions<'_> {
     fn compare_own_policies(&self) -> Comparison {
         let Some(member) = self.latest() else { return Comparison::unknown(SearchLimit::Callers) };
         let [before, after] = self.sets(None);
-        compare(&before, &after, &CompareScope::for_member(member))
+        let [_, new] = self.accounts;
+        let services = new.services.clone();
+        compare(&before, &after, &CompareScope { services, ..CompareScope::for_member(member) })
     }
 
     fn compare_access_to(&self, role: &str) -> Comparison {

@@ -13,7 +13,7 @@ use crate::reachability::{
     who_can::allow_all_policy,
 };
 use tidegate_policy::{
-    AccountId, CompiledPolicy, ConditionEntry, PolicyDocument, PolicyKind, PolicySet, Principal,
+    AccountId, CompiledPolicy, ConditionEntry, PolicyDocument, PolicyKind, PolicySet, Principal, catalog::ServiceDefinitions,
 };
 
 /// The callers and resources that a comparison covers.
@@ -31,6 +31,8 @@ pub struct CompareScope {
     pub resource: Option<String>,
     /// Restricts the comparison to one service's actions, by lowercase prefix.
     pub service: Option<&'static str>,
+    /// The account's own services, whose actions and resource types appear in differences.
+    pub services: ServiceDefinitions,
 }
 
 impl CompareScope {
@@ -86,7 +88,7 @@ impl CompareScope {
             owner,
             policy_must_allow: false,
             resource: None,
-            service: None,
+            service: None, services: ServiceDefinitions::default(),
         }
     }
 

@@ -11,20 +11,20 @@ use crate::reachability::{
 };
 use tidegate_policy::{
     Action,
-    catalog::{self, CatalogAction, ResourceType},
+    catalog::{Catalog, CatalogAction, ResourceType, Service},
     internals::CompiledStatement,
 };
 
 /// A class of actions that no policy distinguishes.
 #[derive(Clone, Debug)]
-pub(crate) struct ActionCell {
+pub(crate) struct ActionCell<'c> {
     /// The representative, taken from the catalog if possible.
     pub(crate) action: Action,
     /// All catalog actions in the cell.
-    pub(crate) catalog_actions: Vec<&'static CatalogAction>,
+    pub(crate) catalog_actions: Vec<&'c CatalogAction<'c>>,
 }
 
-impl ActionCell {
+impl ActionCell<'_> {
     /// Restricts the cell to one service. Returns `None` if nothing remains.
     pub(crate) fn restrict_to_service(mut self, service: &str) -> Option<Self> {
         self.catalog_actions.retain(|action| action.service == service);
@@ -52,19 +52,20 @@ fn action_patterns<'a>(
 }
 
 /// Returns the action cells, and `true` if they are complete.
-pub(crate) fn action_cells<'a>(
+pub(crate) fn action_cells<'a, 'c>(
+    catalog: &'c Catalog<'c>,
     statements: impl IntoIterator<Item = &'a CompiledStatement>,
-) -> (Vec<ActionCell>, bool) {
+) -> (Vec<ActionCell<'c>>, bool) {
     let patterns = action_patterns(statements);
     let listed: Vec<&str> = patterns.iter().copied().filter(|pattern| *pattern != "*").collect();
     let mut covered: BTreeMap<(&str, &str), Signature> = BTreeMap::new();
     for (index, pattern) in listed.iter().enumerate() {
-        for action in catalog::expand(pattern) {
+        for action in catalog.expand(pattern) {
             covered.entry((action.service, action.name)).or_default().push(index);
         }
     }
-    let mut known: BTreeMap<Signature, Vec<&'static CatalogAction>> = BTreeMap::new();
-    for action in catalog::services().iter().flat_map(catalog::Service::actions) {
+    let mut known: BTreeMap<Signature, Vec<&'c CatalogAction<'c>>> = BTreeMap::new();
+    for action in catalog.services().flat_map(Service::actions) {
         let cell_signature = covered.remove(&(action.service, action.name)).unwrap_or_default();
         known.entry(cell_signature).or_default().push(action);
     }
@@ -85,14 +86,14 @@ pub(crate) fn action_cells<'a>(
 
 /// A resource and the catalog types that it can have.
 #[derive(Clone, Debug)]
-pub(crate) struct TypedResource {
+pub(crate) struct TypedResource<'c> {
     pub(crate) text: String,
-    types: Vec<&'static ResourceType>,
+    types: Vec<&'c ResourceType<'c>>,
 }
 
-impl TypedResource {
-    pub(crate) fn new(text: String) -> Self {
-        let types = if text == "*" { Vec::new() } else { catalog::resource_types_of(&text) };
+impl<'c> TypedResource<'c> {
+    pub(crate) fn new(catalog: &'c Catalog<'c>, text: String) -> Self {
+        let types = if text == "*" { Vec::new() } else { catalog.resource_types_of(&text) };
         Self { text, types }
     }
 
@@ -106,16 +107,17 @@ impl TypedResource {
 }
 
 /// Examples of a class of resources that no policy distinguishes, most readable first.
-pub(crate) type ResourceCell = Vec<TypedResource>;
+pub(crate) type ResourceCell<'c> = Vec<TypedResource<'c>>;
 
 /// Returns the resource cells for one caller, and `true` if they are complete.
-pub(crate) fn resource_cells<'a>(
+pub(crate) fn resource_cells<'a, 'c>(
+    catalog: &'c Catalog<'c>,
     statements: impl IntoIterator<Item = &'a CompiledStatement>,
-    types: &[&'static ResourceType],
+    types: &[&ResourceType<'_>],
     known: PartialRequest<'_>,
     base: &BaseRequest,
     open: Unknowns,
-) -> (Vec<ResourceCell>, bool) {
+) -> (Vec<ResourceCell<'c>>, bool) {
     let elements = statements.into_iter().filter_map(|s| s.resources.as_ref());
     let mut globs = BTreeSet::new();
     let mut exact = true;
@@ -151,7 +153,7 @@ pub(crate) fn resource_cells<'a>(
             group.push(text);
         }
     }
-    let typed = |texts: Vec<String>| texts.into_iter().map(TypedResource::new).collect();
+    let typed = |texts: Vec<String>| texts.into_iter().map(|text| TypedResource::new(catalog, text)).collect();
     (groups.into_values().map(typed).collect(), found.complete && exact)
 }
 

@@ -10,6 +10,7 @@ use tidegate_model::{
     record::Tag,
     resource::{self, ChangeResource, Resource, ResourceBody, ResourceChange},
 };
+use tidegate_policy::catalog::{DefinitionError, ServiceDefinition};
 use toml::Spanned;
 
 use super::{IdSource, KeySpec, Step};
@@ -265,5 +266,36 @@ impl InstanceProfile {
             offset: self.name.span().start,
             command: Command::ChangeResource(change(c)),
         }));
+    }
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Service {
+    definition: Spanned<Definition>,
+}
+
+/// A valid service definition.
+#[derive(Clone, Deserialize)]
+#[serde(try_from = "Document")]
+struct Definition {
+    prefix: String,
+    text: String,
+}
+
+impl TryFrom<Document> for Definition {
+    type Error = DefinitionError;
+
+    fn try_from(document: Document) -> Result<Self, Self::Error> {
+        let text = document.json();
+        Ok(Self { prefix: ServiceDefinition::parse(&text)?.prefix().to_owned(), text })
+    }
+}
+
+impl Service {
+    pub(super) fn step(&self) -> Step {
+        let Definition { prefix, text } = self.definition.get_ref();
+        let command = resource::StoredDefinition::put(prefix, text.clone());
+        Step { offset: self.definition.span().start, command }
     }
 }

@@ -1,0 +1,160 @@
+//! `tidegate service`: manages the definitions of an account's own services.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use clap::Subcommand;
+use serde_json::Value;
+use tidegate_policy::catalog::ServiceDefinition;
+use tidegate_proto::{common::v1::ResponseMetadata, definition::v1 as pb};
+
+use super::{
+    BoxError, GlobalOptions, client, connect,
+    document::pretty_print,
+    human::{new_table, render_table},
+    output::{print, print_structured, proto_to_json},
+    report::UsageError,
+};
+
+/// Subcommands of `tidegate service`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ServiceCommand {
+    /// Create or replace a service definition
+    ///
+    /// See docs/guides/service-definitions.md for the format.
+    Put {
+        /// JSON file, or - for stdin
+        file: PathBuf,
+    },
+    /// Print a service definition
+    Get {
+        /// Service prefix, such as `docs`
+        prefix: String,
+    },
+    /// List the account's service definitions
+    List,
+    /// Delete a service definition
+    ///
+    /// Policies for the service keep working.
+    Delete {
+        /// Service prefix, such as `docs`
+        prefix: String,
+    },
+}
+
+/// Reads and validates a definition file. Returns its text too.
+pub(super) fn read(path: &Path) -> Result<(ServiceDefinition, String), BoxError> {
+    let is_stdin = path == Path::new("-");
+    let text = if is_stdin { io::read_to_string(io::stdin()) } else { fs::read_to_string(path) };
+    let text = text.map_err(|e| format!("failed to read `{}`: {e}", path.display()))?;
+    let parsed = ServiceDefinition::parse(&text).map_err(|e| format!("{}: {e}", path.display()))?;
+    Ok((parsed, text))
+}
+
+pub(crate) async fn run(
+    command: ServiceCommand,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    check_options(&command, globals)?;
+    let request_id = globals.request_id.clone().unwrap_or_default();
+    let (validate_only, consistency) = (globals.dry_run, globals.consistency.0.clone());
+    match command {
+        ServiceCommand::Put { file } => {
+            let (_, document) = read(&file)?;
+            let request = pb::PutServiceDefinitionRequest { document, request_id, validate_only };
+            let client = connect(globals).await?;
+            let response = client.send(&request).await?;
+            let json = to_json("PutServiceDefinitionResponse", &response)?;
+            let summary = format!("defined service {}", response.prefix);
+            finish_write(&client, &json, &summary, response.metadata, globals).await
+        }
+        ServiceCommand::Delete { prefix } => {
+            let summary = format!("deleted service {prefix}");
+            let request = pb::DeleteServiceDefinitionRequest { prefix, request_id, validate_only };
+            let client = connect(globals).await?;
+            let response = client.send(&request).await?;
+            let json = to_json("DeleteServiceDefinitionResponse", &response)?;
+            finish_write(&client, &json, &summary, response.metadata, globals).await
+        }
+        ServiceCommand::Get { prefix } => {
+            let request = pb::GetServiceDefinitionRequest { prefix, consistency };
+            let response = connect(globals).await?.send(&request).await?;
+            let json = to_json("GetServiceDefinitionResponse", &response)?;
+            if !print_structured(globals.output, &json)? {
+                let document = response.definition.unwrap_or_default().document;
+                print(&format!("{}\n", pretty_print(document.trim())))?;
+            }
+            Ok(ExitCode::SUCCESS)
+        }
+        ServiceCommand::List => {
+            let request = pb::ListServiceDefinitionsRequest { consistency };
+            let response = connect(globals).await?.send(&request).await?;
+            let json = to_json("ListServiceDefinitionsResponse", &response)?;
+            if !print_structured(globals.output, &json)? {
+                print(&to_table(&response.definitions)?)?;
+            }
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+fn check_options(command: &ServiceCommand, globals: &GlobalOptions) -> Result<(), UsageError> {
+    let is_read = matches!(command, ServiceCommand::Get { .. } | ServiceCommand::List);
+    for (is_unsupported, option) in [
+        (globals.consistency.0.is_some() && !is_read, "--consistency"),
+        (globals.wait.is_some() && is_read, "--wait"),
+        (globals.dry_run && is_read, "--dry-run"),
+        (globals.request_id.is_some() && is_read, "--request-id"),
+        (globals.save_profile.is_some(), "--save-profile"),
+    ] {
+        if is_unsupported {
+            return Err(UsageError(format!("this command does not support {option}")));
+        }
+    }
+    Ok(())
+}
+
+fn to_json(name: &str, response: &impl prost::Message) -> Result<Value, BoxError> {
+    proto_to_json(&format!("tidegate.definition.v1.{name}"), response)
+}
+
+/// Prints the result of a write, and waits for it to propagate if `--wait` is set.
+async fn finish_write(
+    client: &tidegate_client::Client,
+    json: &Value,
+    summary: &str,
+    metadata: Option<ResponseMetadata>,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let token = metadata.unwrap_or_default().token;
+    if !print_structured(globals.output, json)? {
+        let summary = if globals.dry_run { "dry run: the change is valid" } else { summary };
+        print(&format!("{summary}\n"))?;
+    }
+    match &globals.wait {
+        Some(scope) => client::wait(client, &token, scope, globals).await,
+        None => Ok(ExitCode::SUCCESS),
+    }
+}
+
+fn to_table(definitions: &[pb::ServiceDefinition]) -> Result<String, BoxError> {
+    if definitions.is_empty() {
+        return Ok("no service definitions\n".to_owned());
+    }
+    let mut table =
+        new_table(&["prefix", "actions", "resource types", "condition keys", "description"]);
+    for stored in definitions {
+        let definition = ServiceDefinition::parse_stored(&stored.document)?;
+        table.add_row([
+            definition.prefix().to_owned(),
+            definition.actions().count().to_string(),
+            definition.resource_types().count().to_string(),
+            definition.condition_keys().count().to_string(),
+            definition.description().to_owned(),
+        ]);
+    }
+    Ok(render_table(&table))
+}
