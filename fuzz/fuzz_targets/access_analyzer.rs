@@ -5,7 +5,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use tidegate_aws_protocol::{AwsError, Code, RestError, RestOperation};
-use tidegate_policy::PolicyKind;
+use tidegate_policy::{PolicyKind, catalog::Catalog};
 use tidegate_policy_analysis::validation::{Locator, Target, validate};
 use tinyjson::JsonValue;
 
@@ -22,7 +22,7 @@ fn check_error(error: &AwsError) {
 fn check_findings(policy: &str) {
     let (locator, length) = (Locator::new(policy), policy.chars().count());
     for target in [Target::Kind(PolicyKind::Identity), Target::AnyResource] {
-        let Ok(issues) = validate(policy, target) else { continue };
+        let Ok(issues) = validate(policy, target, Catalog::built_in()) else { continue };
         for span in issues.iter().flat_map(|issue| &issue.spans) {
             let location = locator.locate(*span);
             assert!(location.start.offset <= location.end.offset, "{location:?}");

@@ -231,7 +231,8 @@ impl Api {
         let cluster = &self.cluster;
         let _span = tracing::info_span!("decision", node = %cluster.me).entered();
         let (start, now) = (cluster.platform.monotonic(), cluster.platform.wall());
-        let validated = request.validate(&cluster.cluster_key, global_keys, budget)?;
+        let services = caller.state.service_definitions();
+        let validated = request.validate(&cluster.cluster_key, global_keys, services, budget)?;
         let decide =
             || tidegate_service::decide(view, caller, detail_level, &validated, now, budget);
         let is_denied = |outcome: &AuthorizationResponse| !outcome.decision.is_allowed();
@@ -283,7 +284,8 @@ pub fn explain_in(
     let is_cancelled = || cx.is_cancelled();
     let limit = WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled);
     let global_keys = api.global_keys.for_decisions(&api.cluster);
-    let validated = request.validate(cx.cluster_key(), &global_keys, limit.budget())?;
+    let services = caller.state.service_definitions();
+    let validated = request.validate(cx.cluster_key(), &global_keys, services, limit.budget())?;
     let explain = || explain_request(view, caller, &validated, cx.now(), limit.budget());
     let is_denied = |(outcome, _): &(AuthorizationResponse, _)| !outcome.decision.is_allowed();
     limit_guesses(api, view, caller, &validated, explain, is_denied)

@@ -3,8 +3,8 @@
 
 use prost::Message;
 use tidegate_proto::{
-    audit, cluster, decision, definition, gateway, iam, membership, propagation, region, resource, sts,
-    workload,
+    audit, cluster, decision, definition, gateway, iam, membership, propagation, region, resource,
+    sts, workload,
 };
 
 /// A request that can be passed to [`Client::send`](crate::Client::send).

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidegate_model::{AccountState, Collection};
-use tidegate_policy::{AccountId, Explanation, Principal, UnixMillis};
+use tidegate_policy::{AccountId, Explanation, Principal, UnixMillis, catalog::ServiceDefinitions};
 use tidegate_service::{AuthorizationRequest, AuthorizationResponse, ServiceError, View};
 
 /// A node acting on behalf of the signed-in user. Every method is limited to that user's
@@ -73,6 +73,8 @@ pub struct Viewer {
     pub is_operator: bool,
     /// True if the cluster is in development mode.
     pub is_development: bool,
+    /// The account's own services, for checking the policies and requests that the user enters.
+    pub services: ServiceDefinitions,
     /// The current time on the cluster clock.
     pub now: UnixMillis,
 }

@@ -14,6 +14,7 @@ pub(crate) mod user_security;
 pub(crate) mod editor;
 pub(crate) mod policy;
 pub(crate) mod resources;
+pub(crate) mod services;
 pub(crate) mod simulator;
 
 pub(crate) mod audit;

@@ -11,7 +11,7 @@ use crate::{
     outcome::Outcome,
     pages::{
         audit, cluster, development, editor, entity, home, list, policy, propagation, resources,
-        simulator, suggestions,
+        services, simulator, suggestions,
     },
     submit,
 };
@@ -34,6 +34,8 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/edit", "/policies", |v| Box::pin(editor::page(v))),
     ("/resources", "/resources", |v| Box::pin(resources::list(v))),
     ("/resource", "/resources", |v| Box::pin(resources::page(v))),
+    ("/services", "/resources", |v| Box::pin(services::list(v))),
+    ("/service", "/resources", |v| Box::pin(services::page(v))),
     ("/simulator", "/simulator", |v| Box::pin(simulator::page(v))),
     ("/audit", "/audit", |v| Box::pin(audit::search(v))),
     ("/event", "/audit", |v| Box::pin(audit::event(v))),

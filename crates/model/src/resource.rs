@@ -173,7 +173,11 @@ impl ResourceKind {
             Self::SignInProvider => info("Provider", "", ("SignInProvidersPerAccount", 20)),
             Self::UsedAssertion => info("Assertion", "", ("AssertionsPerAccount", 10_000)),
             Self::AuditSink => info("Sink", "", ("SinksPerAccount", 5)),
-            Self::ServiceDefinition => info("Service Definition", "service-definition", ("ServiceDefinitionsPerAccount", 50)),
+            Self::ServiceDefinition => info(
+                "Service Definition",
+                "service-definition",
+                ("ServiceDefinitionsPerAccount", 50),
+            ),
             Self::Instance => info("Instance", "instance", ("InstancesPerAccount", 10_000)),
             Self::MfaDevice => {
                 info("VirtualMFADevice", "mfa", ("VirtualMFADevicesPerAccount", 5_000))
@@ -494,7 +498,9 @@ pub(crate) fn required_action(kind: ResourceKind, change: &ResourceChange) -> &'
         (ResourceKind::Instance, _) => "tidegate:DeregisterInstance",
         (ResourceKind::AuditSink, ResourceChange::Create(_)) => "tidegate:CreateSink",
         (ResourceKind::AuditSink, _) => "tidegate:DeleteSink",
-        (ResourceKind::ServiceDefinition, ResourceChange::Delete(_)) => "tidegate:DeleteServiceDefinition",
+        (ResourceKind::ServiceDefinition, ResourceChange::Delete(_)) => {
+            "tidegate:DeleteServiceDefinition"
+        }
         (ResourceKind::ServiceDefinition, _) => "tidegate:PutServiceDefinition",
         (ResourceKind::MfaDevice, ResourceChange::Create(_)) => "CreateVirtualMFADevice",
         (ResourceKind::MfaDevice, _) => "DeleteVirtualMFADevice",

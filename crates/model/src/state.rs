@@ -12,7 +12,10 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use parking_lot::Mutex;
 use prost::Message;
-use tidegate_policy::{AccountId, Arn, CompiledPolicy, PolicyKind, PolicySource, aws_managed, catalog::ServiceDefinitions};
+use tidegate_policy::{
+    AccountId, Arn, CompiledPolicy, PolicyKind, PolicySource, aws_managed,
+    catalog::ServiceDefinitions,
+};
 use tidegate_replica::Record;
 
 use crate::{

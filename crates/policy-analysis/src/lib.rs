@@ -29,8 +29,8 @@ pub mod reachability;
 mod shared_providers;
 
 pub use lint::{
-    AppliedFix, Finding, Fix, FixedPolicy, LintCode, LintLevel, apply_fixes, apply_fixes_with, lint, lint_text, lint_text_with,
-    validation,
+    AppliedFix, Finding, Fix, FixedPolicy, LintCode, LintLevel, apply_fixes, apply_fixes_with,
+    lint, lint_text, lint_text_with, validation,
 };
 
 #[cfg(test)]

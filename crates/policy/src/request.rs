@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::{AccountId, Action, Budget, Context, Organization, Principal, catalog::ServiceDefinitions};
+use crate::{
+    AccountId, Action, Budget, Context, Organization, Principal, catalog::ServiceDefinitions,
+};
 
 /// An authorization request: every input to a decision except the policies.
 #[derive(Clone, Copy, Debug)]

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use tidegate_authn::ClusterKey;
-use tidegate_policy::{Budget, Context, Value, catalog::condition_key};
+use tidegate_policy::{
+    Budget, Context, Value,
+    catalog::{ServiceDefinitions, condition_key},
+};
 use tidegate_service::{Reason, ServiceError, open_caller_token};
 
 /// Condition keys in one request. Building a context takes quadratic time.
@@ -53,6 +56,7 @@ impl AuthorizationRequest {
         &self,
         key: &ClusterKey,
         global_keys: &Arc<Context>,
+        services: &ServiceDefinitions,
         budget: Budget<'_>,
     ) -> Result<tidegate_service::AuthorizationRequest<'_>, ServiceError> {
         let keys = self.context.len();
@@ -64,7 +68,7 @@ impl AuthorizationRequest {
         budget.check()?;
         let mut context = Context::default().with_fallback(Arc::clone(global_keys));
         for (name, values) in &self.context {
-            context.add(name, typed_value(name, values)?);
+            context.add(name, typed_value(name, values, services)?);
         }
         let Self { principal, action, resource, .. } = self;
         Ok(tidegate_service::AuthorizationRequest {
@@ -79,9 +83,14 @@ impl AuthorizationRequest {
 
 /// Checks values against the type of their key. Applications pass on what their users wrote, and a
 /// value that no policy can parse could bypass a deny.
-fn typed_value(name: &str, values: &[String]) -> Result<Value, ServiceError> {
+fn typed_value(
+    name: &str,
+    values: &[String],
+    services: &ServiceDefinitions,
+) -> Result<Value, ServiceError> {
     let key = condition_key(name);
-    if let Some(key) = key {
+    // A service definition can reject a value, but never changes how policies evaluate it.
+    if let Some(key) = key.or_else(|| services.condition_key(name)) {
         let (name, expected_type) = (key.name, key.value_type);
         if let Some(value) = values.iter().find(|value| !expected_type.accepts(value)) {
             let quoted: String = value.chars().take(QUOTED_CHARS).collect();
@@ -107,7 +116,12 @@ mod tests {
     fn check(context: Vec<(String, Vec<String>)>) -> Result<(), Reason> {
         let request = AuthorizationRequest { context, ..AuthorizationRequest::default() };
         let key = ClusterKey::new(&[7; 32]).unwrap();
-        let validated = request.validate(&key, &Arc::default(), Budget::UNLIMITED);
+        let validated = request.validate(
+            &key,
+            &Arc::default(),
+            &ServiceDefinitions::default(),
+            Budget::UNLIMITED,
+        );
         validated.map(drop).map_err(|error| error.reason)
     }
 

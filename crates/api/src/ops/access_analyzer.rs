@@ -70,7 +70,8 @@ pub(crate) async fn access_not_granted(cx: &Context, input: &Fields) -> Result<V
         reason: &format!("One or more of the listed {subject} in the statement"),
     };
     let catalog = Catalog::new(account.service_definitions());
-    let result = checks::access_not_granted(text, policy_type(input), &actions, &resources, &catalog);
+    let result =
+        checks::access_not_granted(text, policy_type(input), &actions, &resources, &catalog);
     respond(result, &wording)
 }
 

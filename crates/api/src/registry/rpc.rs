@@ -16,8 +16,8 @@ use crate::{
         admin::{
             accounts, backup, cluster, development, group_time, membership, node, quotas, recovery,
         },
-        audit, decision, gateway, hardware_tokens, propagation, quarantine, resources, service_definitions, sign_in,
-        workload,
+        audit, decision, gateway, hardware_tokens, propagation, quarantine, resources,
+        service_definitions, sign_in, workload,
     },
 };
 

@@ -9,8 +9,11 @@ mod usage;
 use askama::Template;
 use sha2::{Digest as _, Sha256};
 use tidegate_model::{DOCUMENT_BYTES_MAX, ROLE_INLINE_MAX};
-use tidegate_policy::{LintLevel, PolicyKind};
-use tidegate_policy_analysis::{Finding, lint_text};
+use tidegate_policy::{
+    LintLevel, PolicyKind,
+    catalog::{Catalog, ServiceDefinitions},
+};
+use tidegate_policy_analysis::{Finding, lint_text_with};
 
 use self::{impact::Impact, target::Target};
 use crate::{
@@ -71,11 +74,17 @@ fn is_too_long(draft: &str) -> bool {
 }
 
 /// Applies the fix identified by `fix`, if any, and returns the text with its findings.
-fn fix_and_lint(mut draft: String, kind: PolicyKind, fix: &str) -> (String, Vec<Finding>) {
-    let mut findings = lint_text(&draft, kind);
+fn fix_and_lint(
+    mut draft: String,
+    kind: PolicyKind,
+    fix: &str,
+    services: &ServiceDefinitions,
+) -> (String, Vec<Finding>) {
+    let catalog = Catalog::new(services);
+    let mut findings = lint_text_with(&draft, kind, &catalog);
     if let Some(fix) = findings.iter().find(|f| finding_id(f) == fix).and_then(|f| f.fix.as_ref()) {
         draft = fix.apply(&draft);
-        findings = lint_text(&draft, kind);
+        findings = lint_text_with(&draft, kind, &catalog);
     }
     findings.sort_by_key(|finding| finding.code.level());
     findings.truncate(FINDINGS_MAX);
@@ -143,7 +152,9 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     } else if !can_save && draft != saved {
         return Err(ConsoleError::missing_permission(&format!("iam:{}", target.operation)));
     } else {
-        let (draft, findings) = ctx.compute(move || fix_and_lint(draft, kind, &fix)).await?;
+        let services = ctx.viewer.services.clone();
+        let (draft, findings) =
+            ctx.compute(move || fix_and_lint(draft, kind, &fix, &services)).await?;
         let impact = if draft == saved && target.name_field.is_none() {
             Impact::none("No changes yet.")
         } else if ctx.request.form.has("findings_only") {

@@ -86,6 +86,7 @@ pub(crate) async fn list(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         heading: "Resources".to_owned(),
         lead: "The buckets and other resources whose owners and policies a gateway enforces."
             .to_owned(),
+        links: vec![("/services".to_owned(), "Service definitions".to_owned())],
         sections: vec![rows, Html::render(&Command::new("tidegate resource list"))],
         ..DetailPage::default()
     };

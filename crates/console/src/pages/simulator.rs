@@ -169,7 +169,7 @@ fn context(ctx: &PageContext<'_>) -> Result<Context, ConsoleError> {
         let (key, value) = pair
             .split_once('=')
             .ok_or_else(|| ConsoleError::invalid(format!("Enter {pair} in the form key=value.")))?;
-        match catalog::condition_key(key) {
+        match catalog::condition_key(key).or_else(|| ctx.viewer.services.condition_key(key)) {
             Some(known) if !known.value_type.accepts(value) => {
                 return Err(ConsoleError::invalid(format!(
                     "The value of {key} must be of type {}.",

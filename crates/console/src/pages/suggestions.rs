@@ -1,7 +1,7 @@
 //! Autocomplete suggestions for form fields.
 
 use askama::Template;
-use tidegate_policy::catalog;
+use tidegate_policy::catalog::{Catalog, Service};
 
 use super::list;
 use crate::{
@@ -28,13 +28,15 @@ async fn entities(ctx: &PageContext<'_>, kind: Kind) -> Result<Vec<String>, Cons
 }
 
 /// Suggests service prefixes before the colon, and that service's actions after it.
-fn actions(input: &str) -> Vec<String> {
+fn actions(catalog: &Catalog<'_>, input: &str) -> Vec<String> {
     let input = input.to_ascii_lowercase();
     let Some((prefix, part)) = input.split_once(':') else {
-        let services = catalog::services().iter().filter(|s| s.prefix.starts_with(&input));
-        return services.take(SUGGESTIONS_MAX).map(|s| format!("{}:", s.prefix)).collect();
+        let services = catalog.services().filter(|s| s.prefix.starts_with(&input));
+        let mut services: Vec<_> = services.collect();
+        services.sort_by_key(|service| service.prefix);
+        return services.iter().take(SUGGESTIONS_MAX).map(|s| format!("{}:", s.prefix)).collect();
     };
-    let all = catalog::service(prefix).into_iter().flat_map(catalog::Service::actions);
+    let all = catalog.service(prefix).into_iter().flat_map(Service::actions);
     let found = all.filter(|action| action.name.to_ascii_lowercase().starts_with(part));
     found.take(SUGGESTIONS_MAX).map(|action| format!("{prefix}:{}", action.name)).collect()
 }
@@ -48,7 +50,10 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
                 .extend(entities(ctx, Kind::Role).await?.iter().map(|name| format!("role/{name}")));
             names
         }
-        _ => actions(ctx.query("q")),
+        _ if ctx.is_allowed("tidegate:ListServiceDefinitions", "*") => {
+            actions(&Catalog::new(&ctx.viewer.services), ctx.query("q"))
+        }
+        _ => actions(Catalog::built_in(), ctx.query("q")),
     };
     Ok(Page::new("Suggestions", &Suggestions { names }))
 }

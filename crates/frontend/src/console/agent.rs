@@ -57,6 +57,7 @@ impl Node for ConsoleAgent<'_> {
             partition: caller.state.partition().to_owned(),
             is_operator: is_operator(&view, caller),
             is_development: Cluster::is_development(&view),
+            services: caller.state.service_definitions().clone(),
             now: self.cluster.platform.wall(),
         }
     }

@@ -139,7 +139,13 @@ fn checks_listed_actions_and_resources() {
         policy(&[allow("home/${aws:username}/*"), allow("logs/*"), deny("logs/secret*")]);
     let check = |actions: &[&str], resources: &[&str]| {
         let owned = |texts: &[&str]| texts.iter().map(ToString::to_string).collect::<Vec<_>>();
-        access_not_granted(&document, PolicyType::Identity, &owned(actions), &owned(resources))
+        access_not_granted(
+            &document,
+            PolicyType::Identity,
+            &owned(actions),
+            &owned(resources),
+            Catalog::built_in(),
+        )
     };
     assert_eq!(offenders(check(&["S3:Get*"], &[])), [0, 1]);
     assert_eq!(offenders(check(&[], &["arn:aws:s3:::home/payroll/*"])), [0]);
@@ -153,10 +159,16 @@ fn checks_listed_actions_and_resources() {
 #[test]
 fn rejects_misspelled_actions() {
     for action in ["*", "s3:Get*", "S3:getobject", "s3:NotInTheCatalogYet", "shop:Refund"] {
-        assert_eq!(validate_action(action), Ok(()), "{action}");
+        assert_eq!(validate_action(action, Catalog::built_in()), Ok(()), "{action}");
     }
     let actions = ["iam:PassRolee".to_owned()];
-    let error = access_not_granted(&policy(&[allow("*")]), PolicyType::Identity, &actions, &[]);
+    let error = access_not_granted(
+        &policy(&[allow("*")]),
+        PolicyType::Identity,
+        &actions,
+        &[],
+        Catalog::built_in(),
+    );
     assert!(error.unwrap_err().to_string().contains("did you mean `iam:PassRole`"));
 }
 

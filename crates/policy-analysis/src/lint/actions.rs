@@ -28,7 +28,11 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
 }
 
 /// Reports an action that matches nothing in the catalog, with a fix if it looks like a typo.
-fn report_unknown_action(catalog: &Catalog<'_>, action: SpannedStr<'_>, diagnostics: &mut Diagnostics) {
+fn report_unknown_action(
+    catalog: &Catalog<'_>,
+    action: SpannedStr<'_>,
+    diagnostics: &mut Diagnostics,
+) {
     let SpannedStr { text, span } = action;
     let Some((prefix, name)) = text.split_once(':') else { return };
     if prefix.contains(['*', '?']) || text.contains("${") {
@@ -55,7 +59,11 @@ fn report_unknown_action(catalog: &Catalog<'_>, action: SpannedStr<'_>, diagnost
 type ResourceTypeMap<'a> = BTreeMap<(&'a str, &'a str), &'a ResourceType<'a>>;
 
 /// Returns the resource types of `services` that `resource` can match.
-fn matching_types<'a>(catalog: &'a Catalog<'a>, resource: &str, services: &[&str]) -> ResourceTypeMap<'a> {
+fn matching_types<'a>(
+    catalog: &'a Catalog<'a>,
+    resource: &str,
+    services: &[&str],
+) -> ResourceTypeMap<'a> {
     let pattern = ArnPattern::from_policy(resource);
     let known = services.iter().filter_map(|prefix| catalog.service(prefix));
     let types = known.flat_map(Service::resource_types);

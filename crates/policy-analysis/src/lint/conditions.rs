@@ -48,7 +48,11 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     }
 }
 
-fn report_unknown_key(catalog: &Catalog<'_>, condition: &SpannedCondition<'_>, diagnostics: &mut Diagnostics) {
+fn report_unknown_key(
+    catalog: &Catalog<'_>,
+    condition: &SpannedCondition<'_>,
+    diagnostics: &mut Diagnostics,
+) {
     let key = condition.key;
     let Some((prefix, name)) = key.text.split_once(':') else {
         return diagnostics.add(LintCode::InvalidConditionKeyFormat, key.span, key.text);

@@ -31,7 +31,10 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     }
     for condition in &view.conditions {
         let key = condition.key.text;
-        let known = view.catalog.condition_key(key).filter(|known| is_listed_by_action(view.catalog, known, key));
+        let known = view
+            .catalog
+            .condition_key(key)
+            .filter(|known| is_listed_by_action(view.catalog, known, key));
         if let Some(known) = known {
             check_key(view, condition, known, &expanded, diagnostics);
         }

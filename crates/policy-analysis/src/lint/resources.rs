@@ -43,7 +43,10 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
 }
 
 /// Returns the first problem with a resource ARN, and its fix if there is one.
-fn first_problem(catalog: &Catalog<'_>, resource: SpannedStr<'_>) -> Option<(LintCode, Option<Fix>)> {
+fn first_problem(
+    catalog: &Catalog<'_>,
+    resource: SpannedStr<'_>,
+) -> Option<(LintCode, Option<Fix>)> {
     let plain = without_variables(resource.text);
     let parts: Vec<&str> = plain.splitn(6, ':').collect();
     // A shorter ARN ends in a wildcard that covers the remaining fields.
@@ -90,7 +93,10 @@ fn matches_any_type(types: &[&ResourceType], parts: [&str; 5]) -> bool {
 
 /// Returns the types that the resource field `path` most likely refers to, and `true` if it names
 /// them explicitly.
-fn likely_types<'a>(types: &[&'a ResourceType<'a>], path: &str) -> (Vec<&'a ResourceType<'a>>, bool) {
+fn likely_types<'a>(
+    types: &[&'a ResourceType<'a>],
+    path: &str,
+) -> (Vec<&'a ResourceType<'a>>, bool) {
     let named: Vec<&ResourceType> =
         types.iter().filter(|resource_type| names_type(resource_type, path)).copied().collect();
     if !named.is_empty() {
@@ -140,7 +146,11 @@ fn types_for_service<'a>(
     found
 }
 
-fn unknown_service(catalog: &Catalog<'_>, resource: SpannedStr<'_>, service: &str) -> (LintCode, Option<Fix>) {
+fn unknown_service(
+    catalog: &Catalog<'_>,
+    resource: SpannedStr<'_>,
+    service: &str,
+) -> (LintCode, Option<Fix>) {
     let defined = catalog.defined().iter().map(|service| service.prefix);
     match nearest(service, defined.chain(TYPES.keys().map(|name| &**name))) {
         Some(suggestion) => {

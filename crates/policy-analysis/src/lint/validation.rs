@@ -7,7 +7,8 @@ mod codes;
 mod location;
 
 use tidegate_policy::{
-    ActionBlock, PolicyDocument, PolicyKind, ResourceBlock, Span, Statement, catalog::{Catalog, Service},
+    ActionBlock, PolicyDocument, PolicyKind, ResourceBlock, Span, Statement,
+    catalog::{Catalog, Service},
     internals::json::{self, Json, Located},
     wildcard_matches,
 };
@@ -74,7 +75,11 @@ pub struct TooComplex;
 ///
 /// # Errors
 /// [`TooComplex`] if the policy exceeds the work limit.
-pub fn validate(text: &str, target: Target, catalog: &Catalog<'_>) -> Result<Vec<Issue>, TooComplex> {
+pub fn validate(
+    text: &str,
+    target: Target,
+    catalog: &Catalog<'_>,
+) -> Result<Vec<Issue>, TooComplex> {
     let parsed = json::parse(text).ok();
     let located = parsed.as_ref().and_then(json::Document::root).map(statements);
     let located = located.unwrap_or_default();

@@ -20,8 +20,7 @@ enum VariableContext {
 }
 
 pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
-    let mut check =
-        |text: &SpannedStr<'_>, context| check_text(*text, context, view, diagnostics);
+    let mut check = |text: &SpannedStr<'_>, context| check_text(*text, context, view, diagnostics);
     for action in &view.actions {
         check(action, VariableContext::Element);
     }
@@ -65,7 +64,9 @@ fn check_text(
             _ if view.version == Version::V2008 => Some(LintCode::VariableUnsupportedInVersion),
             _ if after.is_none() => Some(LintCode::MissingBraceInVariable),
             VariableContext::PlainValue => Some(LintCode::InvalidVariableForOperator),
-            VariableContext::Resource | VariableContext::Value => check_variable(view.catalog, inner),
+            VariableContext::Resource | VariableContext::Value => {
+                check_variable(view.catalog, inner)
+            }
         };
         if let Some(code) = code {
             return diagnostics.add(code, text.span, text.text);

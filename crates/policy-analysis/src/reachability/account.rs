@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use tidegate_policy::{catalog::ServiceDefinitions, 
+use tidegate_policy::{
     AccountId, Arn, ArnError, CompiledPolicy, Organization, PolicyDocument, PolicyError,
-    PolicyKind, PolicySet, PolicySource, Principal, aws_managed,
+    PolicyKind, PolicySet, PolicySource, Principal, aws_managed, catalog::ServiceDefinitions,
 };
 
 mod details;

@@ -538,7 +538,10 @@ impl RequestClass<'_> {
 const SERVICES_MAX: usize = 40;
 
 /// Returns the resource types of the services of `actions`.
-pub(crate) fn resource_types_for<'c>(catalog: &'c Catalog<'c>, actions: &[ActionCell<'_>]) -> Vec<&'c ResourceType<'c>> {
+pub(crate) fn resource_types_for<'c>(
+    catalog: &'c Catalog<'c>,
+    actions: &[ActionCell<'_>],
+) -> Vec<&'c ResourceType<'c>> {
     let services: BTreeSet<&str> = actions.iter().map(|cell| cell.action.service()).collect();
     let services = services.into_iter().take(SERVICES_MAX).filter_map(|s| catalog.service(s));
     services.flat_map(Service::resource_types).collect()

@@ -32,7 +32,7 @@ use super::{
 };
 use tidegate_policy::{
     AccountId, Action, Arn, CompiledPolicy, PolicySet, PolicyType, StatementRef, authorize,
-    catalog::ResourceType,
+    catalog::{Catalog, ResourceType},
 };
 
 mod proof;
@@ -148,7 +148,8 @@ fn list_representatives(
         zone.accounts.iter().copied().chain([account.id, owner]).collect();
     let Some(outside_account) = caller::unmentioned_account([policy], &trusted) else { return };
     let rest = account.resource_control.iter().flatten().flat_map(|policy| policy.statements());
-    let (actions, complete) = action_cells(policy.statements().iter().chain(rest));
+    let catalog = Catalog::new(&account.services);
+    let (actions, complete) = action_cells(&catalog, policy.statements().iter().chain(rest));
     if !complete {
         report.limits.insert(SearchLimit::Cells);
     }
@@ -162,6 +163,7 @@ fn list_representatives(
         documents.load(&set);
         let statements: Vec<StatementRef> = statements(&set).collect();
         let finder = AccessFinder {
+            catalog: &catalog,
             zone,
             set: &set,
             documents: &documents,
@@ -208,6 +210,7 @@ fn candidate_callers(
 }
 
 struct AccessFinder<'a> {
+    catalog: &'a Catalog<'a>,
     zone: &'a TrustZone,
     set: &'a PolicySet,
     documents: &'a DocumentCache,
@@ -222,7 +225,7 @@ impl AccessFinder<'_> {
 
     fn run(&self, actions: &[ActionCell], report: &mut ExternalAccessReport) {
         let compiled_statements: Vec<_> = self.statements.iter().filter_map(compiled).collect();
-        let resources = self.resources(&resource_types_for(actions), report);
+        let resources = self.resources(&resource_types_for(self.catalog, actions), report);
         let conditions = conditions(self.documents, self.statements);
         let elements = compiled_statements.iter().filter_map(|s| s.resources.as_ref());
         let templates = elements.flat_map(|element| element.patterns.iter());
@@ -268,17 +271,17 @@ impl AccessFinder<'_> {
     /// Returns the resource itself and the cells of its sub-resources.
     fn resources(
         &self,
-        types: &[&'static ResourceType],
+        types: &[&ResourceType<'_>],
         report: &mut ExternalAccessReport,
-    ) -> Vec<ResourceCell> {
+    ) -> Vec<ResourceCell<'_>> {
         let resource_arn = &self.base.resource;
-        let mut resources = vec![vec![TypedResource::new(resource_arn.clone())]];
+        let mut resources = vec![vec![TypedResource::new(self.catalog, resource_arn.clone())]];
         let witness = self.base.with_assignment(&Assignment::new());
         let request = witness.request();
         let known = PartialRequest { request: &request, open: Self::OPEN };
         let compiled_statements = self.statements.iter().filter_map(compiled);
         let (cells, complete) =
-            resource_cells(compiled_statements, types, known, &self.base, Self::OPEN);
+            resource_cells(self.catalog, compiled_statements, types, known, &self.base, Self::OPEN);
         if !complete {
             report.limits.insert(SearchLimit::Cells);
         }

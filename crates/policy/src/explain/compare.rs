@@ -208,7 +208,9 @@ impl StatementComparer<'_> {
                     Hint::for_values(resolved.as_ref().unwrap_or(&expected), actual, request.budget)
                 })
             }
-            (FailedElement::Action, false, [actual]) => Hint::for_action(&expected, request, actual),
+            (FailedElement::Action, false, [actual]) => {
+                Hint::for_action(&expected, request, actual)
+            }
             _ => None,
         };
         let missing_keys =

@@ -87,7 +87,11 @@ impl Hint {
     }
 
     /// Returns a hint if a listed action is unknown and is a typo of the requested action.
-    pub(crate) fn for_action(listed: &[String], request: &Request<'_>, actual: &str) -> Option<Self> {
+    pub(crate) fn for_action(
+        listed: &[String],
+        request: &Request<'_>,
+        actual: &str,
+    ) -> Option<Self> {
         let lower = actual.to_ascii_lowercase();
         let is_misspelled_action = |value: &&String| {
             is_typo(value.to_ascii_lowercase().as_bytes(), lower.as_bytes())

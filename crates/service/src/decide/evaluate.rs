@@ -157,7 +157,8 @@ impl Evaluation<'_> {
         policies: Option<&PolicySet>,
         request: &Request<'_>,
     ) -> Result<Verdict, ServiceError> {
-        let request = &Request { budget: self.budget, ..*request };
+        let services = Some(self.caller.state.service_definitions());
+        let request = &Request { budget: self.budget, services, ..*request };
         let verdict = match policies {
             _ if self.is_explained => {
                 let Explanation { decision, message, checks, missing_keys, suggestion } =

@@ -1,6 +1,6 @@
 //! The offline `tidegate policy` commands: `check`, `lint`, `explain`, `simulate`, `context-keys`,
 //! `compare`, `who-can`, `what-can`, `external`, `generate` and `test`. They work on local files
-//! and need no cluster or credentials, except with `--registry`.
+//! and need no cluster or credentials, except with `--registry` or `--online`.
 
 mod account;
 mod check;
@@ -13,6 +13,7 @@ mod generate;
 mod lint;
 mod registry;
 mod scenario;
+mod services;
 mod simulate;
 mod test;
 mod what_can;
@@ -21,9 +22,9 @@ mod who_can;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, FromArgMatches, Subcommand};
-use tidegate_policy::PolicyKind;
+use tidegate_policy::{PolicyKind, catalog::ServiceDefinitions};
 
-use self::registry::Registry;
+use self::{registry::Registry, services::ServiceArgs};
 use super::{BoxError, GlobalOptions, report::UsageError, verbs};
 
 /// Offline subcommands of `tidegate policy`.
@@ -36,29 +37,29 @@ enum PolicyCommand {
     /// Find and fix problems in policies (offline)
     ///
     /// Accepts files, directories or a whole account. Exits with 1 if a policy fails.
-    Lint(lint::LintArgs),
+    Lint(WithServices<lint::LintArgs>),
     /// Explain why policy files allow or deny a request (offline)
     ///
     /// Exits with 0 if allowed and 2 if denied.
-    Explain(explain::ExplainArgs),
+    Explain(WithServices<explain::ExplainArgs>),
     /// Evaluate actions and resources against policy files (offline)
     ///
     /// Evaluates every combination, like the AWS policy simulator. Exits with 2 if any is denied.
-    Simulate(simulate::SimulateArgs),
+    Simulate(WithServices<simulate::SimulateArgs>),
     /// List the condition keys that policy files use (offline)
     ContextKeys(simulate::ContextKeysArgs),
     /// Compare two versions of a policy or account (offline)
     ///
     /// Shows an example request for each difference.
-    Compare(compare::CompareArgs),
+    Compare(WithServices<compare::CompareArgs>),
     /// List the principals that can perform an action (offline)
     ///
     /// Includes principals outside the account. Exits with 2 if it is proved that there are none.
-    WhoCan(who_can::WhoCanArgs),
+    WhoCan(WithServices<who_can::WhoCanArgs>),
     /// List what a principal's own policies allow (offline)
-    WhatCan(what_can::WhatCanArgs),
+    WhatCan(WithServices<what_can::WhatCanArgs>),
     /// Find access from outside an account or organization (offline)
-    External(external::ExternalArgs),
+    External(WithServices<external::ExternalArgs>),
     /// Write a least-privilege policy from gateway access logs (offline)
     ///
     /// The policy allows the principal's requests that were allowed, or that audit-only mode
@@ -68,6 +69,30 @@ enum PolicyCommand {
     ///
     /// Exits with 1 if a case fails. See docs/guides/policy-tests.md.
     Test(test::PolicyTestArgs),
+}
+
+/// A command's own arguments, and the service definitions that it uses.
+#[derive(Debug, clap::Args)]
+struct WithServices<T: clap::Args> {
+    #[command(flatten)]
+    args: T,
+    #[command(flatten)]
+    services: ServiceArgs,
+}
+
+impl PolicyCommand {
+    fn service_args(&self) -> Option<&ServiceArgs> {
+        match self {
+            Self::Lint(WithServices { services, .. })
+            | Self::Explain(WithServices { services, .. })
+            | Self::Simulate(WithServices { services, .. })
+            | Self::Compare(WithServices { services, .. })
+            | Self::WhoCan(WithServices { services, .. })
+            | Self::WhatCan(WithServices { services, .. })
+            | Self::External(WithServices { services, .. }) => Some(services),
+            Self::Check(_) | Self::ContextKeys(_) | Self::Generate(_) | Self::Test(_) => None,
+        }
+    }
 }
 
 /// A policy type, as named on the command line.
@@ -122,16 +147,17 @@ pub(crate) async fn run(
 ) -> Result<ExitCode, BoxError> {
     let command = PolicyCommand::from_arg_matches(matches)?;
     // `--dry-run` only applies to commands that modify files.
-    let supports_dry_run = matches!(&command, PolicyCommand::Lint(args) if args.fix);
+    let supports_dry_run = matches!(&command, PolicyCommand::Lint(c) if c.args.fix);
     let uses_registry = match &command {
-        PolicyCommand::WhoCan(args) => args.registry,
-        PolicyCommand::WhatCan(args) => args.registry,
-        PolicyCommand::External(args) => args.registry,
+        PolicyCommand::WhoCan(c) => c.args.registry,
+        PolicyCommand::WhatCan(c) => c.args.registry,
+        PolicyCommand::External(c) => c.args.registry,
         _ => false,
     };
+    let is_online = uses_registry || command.service_args().is_some_and(|args| args.online);
     for (is_set, option) in [
-        (!globals.at.is_empty() && !uses_registry, "--at"),
-        (globals.consistency.0.is_some() && !uses_registry, "--consistency"),
+        (!globals.at.is_empty() && !is_online, "--at"),
+        (globals.consistency.0.is_some() && !is_online, "--consistency"),
         (globals.wait.is_some(), "--wait"),
         (globals.dry_run && !supports_dry_run, "--dry-run"),
         (globals.request_id.is_some(), "--request-id"),
@@ -144,16 +170,24 @@ pub(crate) async fn run(
     }
     let registry = if uses_registry { Some(Registry::connect(globals).await?) } else { None };
     let registry = registry.as_ref();
+    let services = &match command.service_args() {
+        Some(args) => args.load(globals).await?,
+        None => ServiceDefinitions::default(),
+    };
     match command {
         PolicyCommand::Check(args) => check::run(&args, globals.output),
-        PolicyCommand::Lint(args) => lint::run(&args, globals),
-        PolicyCommand::Explain(args) => explain::run(&args, globals.output),
-        PolicyCommand::Simulate(args) => simulate::run(&args, globals.output),
+        PolicyCommand::Lint(c) => lint::run(&c.args, services, globals),
+        PolicyCommand::Explain(c) => explain::run(&c.args, services, globals.output),
+        PolicyCommand::Simulate(c) => simulate::run(&c.args, services, globals.output),
         PolicyCommand::ContextKeys(args) => simulate::context_keys(&args, globals.output),
-        PolicyCommand::Compare(args) => compare::run(&args, globals.output),
-        PolicyCommand::WhoCan(args) => who_can::run(&args, registry, globals.output).await,
-        PolicyCommand::WhatCan(args) => what_can::run(&args, registry, globals.output).await,
-        PolicyCommand::External(args) => external::run(&args, registry, globals.output).await,
+        PolicyCommand::Compare(c) => compare::run(&c.args, services, globals.output),
+        PolicyCommand::WhoCan(c) => who_can::run(&c.args, services, registry, globals.output).await,
+        PolicyCommand::WhatCan(c) => {
+            what_can::run(&c.args, services, registry, globals.output).await
+        }
+        PolicyCommand::External(c) => {
+            external::run(&c.args, services, registry, globals.output).await
+        }
         PolicyCommand::Generate(args) => generate::run(args, globals),
         PolicyCommand::Test(args) => test::run(&args, globals.output),
     }

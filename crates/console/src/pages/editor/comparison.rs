@@ -7,7 +7,9 @@ use serde_json::json;
 use tidegate_model::ResolvedCaller;
 use tidegate_policy::{
     ActionBlock, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource,
-    PrincipalKind, Request, Statement, authorize, catalog, wildcard_matches,
+    PrincipalKind, Request, Statement, authorize,
+    catalog::{self, ServiceDefinitions},
+    wildcard_matches,
 };
 use tidegate_policy_analysis::reachability::{
     CompareScope, Comparison, Difference, SearchLimit, Unknowns, compare_while,
@@ -40,6 +42,7 @@ pub(super) async fn run_with_timeout(
 pub(super) fn compare_for_principal(
     principal: &ResolvedCaller,
     after: PolicySet,
+    definitions: ServiceDefinitions,
     should_continue: &dyn Fn() -> bool,
 ) -> Comparison {
     let mut sets = [principal.policies.clone(), after];
@@ -62,7 +65,7 @@ pub(super) fn compare_for_principal(
         |pattern: &&str| service(pattern).is_some_and(|name| catalog::service(&name).is_none());
     compare_with_custom_actions(
         sets,
-        &scope(principal),
+        &CompareScope { services: definitions, ..scope(principal) },
         &all.into_iter().filter(is_custom).collect::<Vec<_>>(),
         should_continue,
     )
@@ -80,7 +83,8 @@ fn compare_with_custom_actions(
     let mut combined = compare_while(&before, &after, scope, should_continue);
     let Some(custom_only) = allow_policy(custom) else { return combined };
     let is_custom = |action: &str| {
-        custom.iter().any(|custom| wildcard_matches(&custom.to_ascii_lowercase(), action))
+        let action = action.to_ascii_lowercase();
+        custom.iter().any(|custom| wildcard_matches(&custom.to_ascii_lowercase(), &action))
     };
     let [before, after] = [before, after]
         .map(|set| PolicySet { session: Some(vec![Arc::clone(&custom_only)]), ..set });
@@ -217,7 +221,7 @@ mod tests {
             set.clone(),
         );
         set.identity.extend(allow_policy(actions));
-        compare_for_principal(&ada, set, &|| should_continue)
+        compare_for_principal(&ada, set, ServiceDefinitions::default(), &|| should_continue)
     }
 
     #[test]

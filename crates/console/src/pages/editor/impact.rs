@@ -143,8 +143,9 @@ impl Impact {
         for PrincipalClass { sample, arns } in classes {
             let after = with_draft(&sample.policies, draft);
             let (principal, policies) = (Arc::clone(&sample), after.clone());
+            let services = ctx.viewer.services.clone();
             let comparison = comparison::run_with_timeout(ctx, move |should_continue| {
-                comparison::compare_for_principal(&principal, policies, should_continue)
+                comparison::compare_for_principal(&principal, policies, services, should_continue)
             })
             .await?;
             let names = join_names(&arns.iter().map(|arn| short_name(arn)).collect::<Vec<_>>());

@@ -12,7 +12,11 @@ fn policy(statement: &str) -> String {
 }
 
 fn issue_codes(statement: &str, target: Target) -> Vec<&'static str> {
-    validate(&policy(statement), target).unwrap().iter().map(|issue| issue.code).collect()
+    validate(&policy(statement), target, Catalog::built_in())
+        .unwrap()
+        .iter()
+        .map(|issue| issue.code)
+        .collect()
 }
 
 #[test]
@@ -29,7 +33,7 @@ fn actions_of_managed_policies_are_never_invalid() {
     let text = &aws_managed::find("arn:aws:iam::aws:policy/ReadOnlyAccess").unwrap().document;
     let findings = lint_text(text, PolicyKind::Identity);
     assert!(findings.iter().any(|finding| finding.code == LintCode::UnknownAction));
-    let issues = validate(text, IDENTITY).unwrap();
+    let issues = validate(text, IDENTITY, Catalog::built_in()).unwrap();
     assert_eq!(issues.iter().find(|issue| issue.code.starts_with("INVALID_")), None);
 }
 
@@ -38,7 +42,7 @@ fn a_policy_that_does_not_parse_has_an_error() {
     let mut rejected = 0;
     for (kind, text) in triggering_policies() {
         if PolicyDocument::parse(&text, kind).is_err() {
-            let issues = validate(&text, Target::Kind(kind)).unwrap();
+            let issues = validate(&text, Target::Kind(kind), Catalog::built_in()).unwrap();
             assert!(issues.iter().any(|issue| issue.level == LintLevel::Error), "{text}");
             rejected += 1;
         }
@@ -51,7 +55,10 @@ fn a_policy_that_does_not_parse_has_an_error() {
 fn paths_and_spans_identify_the_same_json() {
     let mut compared = 0;
     for (kind, text) in triggering_policies() {
-        let (locator, issues) = (Locator::new(&text), validate(&text, Target::Kind(kind)).unwrap());
+        let (locator, issues) = (
+            Locator::new(&text),
+            validate(&text, Target::Kind(kind), Catalog::built_in()).unwrap(),
+        );
         for issue in issues.iter().filter(|issue| issue.code != "JSON_SYNTAX_ERROR") {
             for span in &issue.spans {
                 let Location { path, start, end } = locator.locate(*span);
@@ -73,7 +80,7 @@ fn paths_and_spans_identify_the_same_json() {
 #[test]
 fn positions_count_characters() {
     let text = "{\"Id\": \"é\",\n \"é\": x}";
-    let issues = validate(text, IDENTITY).unwrap();
+    let issues = validate(text, IDENTITY, Catalog::built_in()).unwrap();
     let Location { path, start, end } = Locator::new(text).locate(issues[0].spans[0]);
     assert_eq!((issues[0].code, path), ("JSON_SYNTAX_ERROR", vec![]));
     assert_eq!(start, Position { line: 2, column: 6, offset: 18 });
@@ -115,5 +122,5 @@ fn resource_type_selects_the_checks() {
 fn rejects_a_policy_that_expands_too_far() {
     let actions = [r#""*""#; 1_000].join(",");
     let text = policy(&format!(r#""Action":[{actions}],"Resource":"*""#));
-    assert_eq!(validate(&text, IDENTITY), Err(TooComplex));
+    assert_eq!(validate(&text, IDENTITY, Catalog::built_in()), Err(TooComplex));
 }

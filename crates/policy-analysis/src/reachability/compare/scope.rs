@@ -13,7 +13,8 @@ use crate::reachability::{
     who_can::allow_all_policy,
 };
 use tidegate_policy::{
-    AccountId, CompiledPolicy, ConditionEntry, PolicyDocument, PolicyKind, PolicySet, Principal, catalog::ServiceDefinitions,
+    AccountId, CompiledPolicy, ConditionEntry, PolicyDocument, PolicyKind, PolicySet, Principal,
+    catalog::ServiceDefinitions,
 };
 
 /// The callers and resources that a comparison covers.
@@ -88,7 +89,8 @@ impl CompareScope {
             owner,
             policy_must_allow: false,
             resource: None,
-            service: None, services: ServiceDefinitions::default(),
+            service: None,
+            services: ServiceDefinitions::default(),
         }
     }
 

@@ -153,7 +153,9 @@ pub(crate) fn resource_cells<'a, 'c>(
             group.push(text);
         }
     }
-    let typed = |texts: Vec<String>| texts.into_iter().map(|text| TypedResource::new(catalog, text)).collect();
+    let typed = |texts: Vec<String>| {
+        texts.into_iter().map(|text| TypedResource::new(catalog, text)).collect()
+    };
     (groups.into_values().map(typed).collect(), found.complete && exact)
 }
 

@@ -59,7 +59,7 @@ fn summarizes_services() {
     let account = account(policy, ALL);
     let member = account.member("arn:aws:iam::123456789012:user/ada").unwrap();
     let found = what_can(&account, &member);
-    let names: Vec<&str> = found.services.iter().map(|service| service.service).collect();
+    let names: Vec<&str> = found.services.iter().map(|service| &*service.service).collect();
     assert_eq!(names, ["sqs", "sts"]);
     let sqs = found.services[0].levels[&AccessLevel::Write];
     assert_eq!((sqs.full, sqs.limited), (0, 1));
@@ -67,7 +67,8 @@ fn summarizes_services() {
     let total: usize = found.services[1].levels.values().map(|level| level.total).sum();
     assert!(sts > 0 && sts < total, "{sts} {total}");
     let grant = &found.grants[0];
-    assert!(grant.actions().iter().all(|action| !action.name.starts_with("Assume")));
+    let actions = grant.actions(Catalog::built_in());
+    assert!(actions.iter().all(|action| !action.name.starts_with("Assume")));
     let root = account.member("arn:aws:iam::123456789012:root").unwrap();
     let root = what_can(&account, &root);
     assert_eq!((root.grants.len(), &root.grants[0].when), (1, &Formula::True));

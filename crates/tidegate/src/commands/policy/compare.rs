@@ -9,12 +9,15 @@ use std::{
 };
 
 use serde_json::{Value as Json, json};
-use tidegate_policy::{AccountId, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Value};
+use tidegate_policy::{
+    AccountId, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Value,
+    catalog::ServiceDefinitions,
+};
 use tidegate_policy_analysis::{
     cases::PrincipalSpec,
     reachability::{
-        AccessChange, CompareScope, Comparison, Difference, Outcome, SearchLimit, Witness, compare,
-        compare_accounts, isolate_versions,
+        AccessChange, Account, CompareScope, Comparison, Difference, Outcome, SearchLimit, Witness,
+        compare, compare_accounts, isolate_versions,
     },
 };
 
@@ -71,10 +74,15 @@ enum FailOn {
 const CHANGES: [AccessChange; 2] = [AccessChange::Widened, AccessChange::Narrowed];
 
 /// Runs the comparison.
-pub(crate) fn run(args: &CompareArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
+pub(crate) fn run(
+    args: &CompareArgs,
+    services: &ServiceDefinitions,
+    format: OutputFormat,
+) -> Result<ExitCode, BoxError> {
     let comparison = match (account::is_account(&args.old)?, account::is_account(&args.new)?) {
         (true, true) => {
             let (old, new) = (args.context.read(&args.old)?, args.context.read(&args.new)?);
+            let new = Account { services: services.clone(), ..new };
             let only = args.principal.as_deref();
             if let Some(arn) = only.filter(|a| old.member(a).is_none() && new.member(a).is_none()) {
                 return Err(
@@ -83,7 +91,7 @@ pub(crate) fn run(args: &CompareArgs, format: OutputFormat) -> Result<ExitCode, 
             }
             compare_accounts(&old, &new, only)
         }
-        (false, false) => compare_policies(args)?,
+        (false, false) => compare_policies(args, services)?,
         _ => {
             let message = "cannot compare an account with a policy";
             return Err(UsageError(message.to_owned()).into());
@@ -102,7 +110,10 @@ pub(crate) fn run(args: &CompareArgs, format: OutputFormat) -> Result<ExitCode, 
     Ok(if fails { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-fn compare_policies(args: &CompareArgs) -> Result<Comparison, BoxError> {
+fn compare_policies(
+    args: &CompareArgs,
+    services: &ServiceDefinitions,
+) -> Result<Comparison, BoxError> {
     let (old, kind) = load_version(&args.old, args.kind.map(Into::into))?;
     let (new, _) = load_version(&args.new, Some(kind))?;
     let [old, new] = isolate_versions([&old, &new], kind);
@@ -121,7 +132,7 @@ fn compare_policies(args: &CompareArgs) -> Result<Comparison, BoxError> {
             }
         }
     };
-    Ok(compare(&old, &new, &scope))
+    Ok(compare(&old, &new, &CompareScope { services: services.clone(), ..scope }))
 }
 
 /// Loads a policy, and returns its type too.

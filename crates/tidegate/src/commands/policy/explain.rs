@@ -9,7 +9,9 @@ use std::{
 
 use serde_json::{Value, json};
 use tidegate_policy::{
-    Explanation, Request, StatementEffect, StatementRef, explain,
+    Explanation, Request, StatementEffect, StatementRef,
+    catalog::ServiceDefinitions,
+    explain,
     explain::{
         Change, Check, CheckOutcome, Edit, ElementComparison, Exemption, Hint, KeySource, Line,
         LineStyle, PolicyChange, PolicyGroupResult, RequestChange, SourceRange,
@@ -39,11 +41,16 @@ pub(crate) struct ExplainArgs {
 }
 
 /// Evaluates the request and prints the explanation.
-pub(crate) fn run(args: &ExplainArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
+pub(crate) fn run(
+    args: &ExplainArgs,
+    services: &ServiceDefinitions,
+    format: OutputFormat,
+) -> Result<ExitCode, BoxError> {
     let (actions, resources) = ([args.action.clone()], [args.resource.clone()]);
     let scenario = args.scenario.to_scenario(&actions, &resources)?;
     let situation = scenario.resolve(&files::loader(PathBuf::new()))?;
     let request = situation.requests().next().ok_or("no request to evaluate")?;
+    let request = Request { services: Some(services), ..request };
     let explanation = explain(&situation.policies, &request);
     if !print_structured(format, &explanation_json(&explanation, &request))? {
         let use_color = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();

@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tidegate_policy::{AccountId, PolicyKind, PolicySource};
+use tidegate_policy::{AccountId, PolicyKind, PolicySource, catalog::ServiceDefinitions};
 use tidegate_policy_analysis::reachability::{
     Account, Exposure, ExternalAccess, ExternalAccessReport, Outcome, TrustZone, external_access,
 };
@@ -71,10 +71,11 @@ enum FailOn {
 /// Analyzes the account's roles and the given resource policies.
 pub(super) async fn run(
     args: &ExternalArgs,
+    services: &ServiceDefinitions,
     registry: Option<&Registry>,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
-    let account = load_account(args, registry).await?;
+    let account = Account { services: services.clone(), ..load_account(args, registry).await? };
     let registered = match registry {
         Some(registry) => registry.owned_by(account.id).await?,
         None => Vec::new(),

@@ -11,8 +11,11 @@ use std::{
     process::ExitCode,
 };
 
-use tidegate_policy::{LintLevel, PolicyKind};
-use tidegate_policy_analysis::{AppliedFix, Finding, apply_fixes, cases, lint_text};
+use tidegate_policy::{
+    LintCode, LintLevel, PolicyKind,
+    catalog::{Catalog, ServiceDefinitions},
+};
+use tidegate_policy_analysis::{AppliedFix, Finding, apply_fixes_with, cases, lint_text_with};
 
 use super::{
     super::{
@@ -95,13 +98,18 @@ impl LintResult {
 }
 
 /// Lints every policy. An unreadable file is reported as an error finding.
-pub(crate) fn run(args: &LintArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+pub(crate) fn run(
+    args: &LintArgs,
+    services: &ServiceDefinitions,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
     if args.fix && args.paths.iter().any(|path| path == Path::new("-")) {
         return Err(UsageError("--fix cannot be used with standard input".to_owned()).into());
     }
     let kind = args.kind.map(PolicyKind::from);
     let contains_policies =
         |_: &Path, text: &str| text.contains("Statement") || account::looks_like_export(text);
+    let catalog = &Catalog::new(services);
     let mut results = Vec::new();
     for (path, text) in files::find_each(&args.paths, "policy", contains_policies)? {
         let file = files::display_name(&path);
@@ -117,7 +125,7 @@ pub(crate) fn run(args: &LintArgs, globals: &GlobalOptions) -> Result<ExitCode, 
         match account::policies(&text) {
             Some(Ok(entry)) => results.extend(entry.into_iter().map(|entry| LintResult {
                 file: file.clone(),
-                findings: lint_text(&entry.text, entry.kind),
+                findings: lint_text_with(&entry.text, entry.kind, catalog),
                 policy: entry.name,
                 ..LintResult::default()
             })),
@@ -125,7 +133,15 @@ pub(crate) fn run(args: &LintArgs, globals: &GlobalOptions) -> Result<ExitCode, 
                 let message = Some(format!("`{file}` is not a valid account export: {cause}"));
                 results.push(LintResult { file, error: message, ..LintResult::default() });
             }
-            None => results.push(lint_file(&path, file, &text, kind, args.fix, globals.dry_run)),
+            None => results.push(lint_file(
+                &path,
+                file,
+                &text,
+                kind,
+                args.fix,
+                globals.dry_run,
+                catalog,
+            )),
         }
     }
     if let Some(path) = &args.junit {
@@ -134,6 +150,10 @@ pub(crate) fn run(args: &LintArgs, globals: &GlobalOptions) -> Result<ExitCode, 
     }
     if !print_structured(globals.output, &report::to_json(&results))? {
         print(&report::to_text(&results))?;
+        let mut findings = results.iter().flat_map(|result| &result.findings);
+        if catalog.defined().is_empty() && findings.any(|f| f.code == LintCode::UnknownService) {
+            eprintln!("note: to lint policies for your own services, pass --service or --online");
+        }
     }
     let fails = |result: &LintResult| {
         result.fails(args.fail_on.into()) || globals.dry_run && !result.amendments.is_empty()
@@ -149,6 +169,7 @@ fn lint_file(
     kind: Option<PolicyKind>,
     fix: bool,
     dry_run: bool,
+    catalog: &Catalog<'_>,
 ) -> LintResult {
     let policy = match cases::policy_text(text) {
         Ok(policy) => policy,
@@ -160,10 +181,14 @@ fn lint_file(
     let kind = kind.unwrap_or_else(|| files::infer_kind(&policy));
     // Never rewrite YAML, because finding positions refer to the converted JSON.
     if !fix || policy != text {
-        return LintResult { file, findings: lint_text(&policy, kind), ..LintResult::default() };
+        return LintResult {
+            file,
+            findings: lint_text_with(&policy, kind, catalog),
+            ..LintResult::default()
+        };
     }
-    let fixed = apply_fixes(text, kind);
-    let findings = lint_text(&fixed.text, kind);
+    let fixed = apply_fixes_with(text, kind, catalog);
+    let findings = lint_text_with(&fixed.text, kind, catalog);
     let mut result =
         LintResult { file, findings, amendments: fixed.applied, ..LintResult::default() };
     if result.amendments.is_empty() {

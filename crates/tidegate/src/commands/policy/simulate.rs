@@ -7,7 +7,8 @@ use std::{
 
 use serde_json::json;
 use tidegate_policy::{
-    Action, Value, catalog,
+    Action, Value,
+    catalog::{self, ServiceDefinitions},
     simulate::{
         self, BoundaryDetail, ContextEntry, EvalDecision, EvaluationResult, MatchedStatement,
         SimulationRequest, SimulationResponse, SimulationSource,
@@ -74,13 +75,17 @@ pub(crate) struct ContextKeysArgs {
 }
 
 /// Runs the simulation. JSON output has the same format as the AWS response.
-pub(crate) fn run(args: &SimulateArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
+pub(crate) fn run(
+    args: &SimulateArgs,
+    services: &ServiceDefinitions,
+    format: OutputFormat,
+) -> Result<ExitCode, BoxError> {
     let response = match &args.input {
         Some(path) => simulate::custom(&read_request(path)?)?,
         None => simulate_args(args)?,
     };
     for result in &response.evaluation_results {
-        if let Some(note) = unknown_action_warning(&result.eval_action_name) {
+        if let Some(note) = unknown_action_warning(&result.eval_action_name, services) {
             eprintln!("{note}");
         }
     }
@@ -140,7 +145,12 @@ fn context_entry((context_key_name, value): (String, Value)) -> ContextEntry {
 
 /// Returns a warning if the catalog has the service but not the action, which is either a typo or
 /// newer than the catalog.
-fn unknown_action_warning(action: &str) -> Option<String> {
+fn unknown_action_warning(action: &str, services: &ServiceDefinitions) -> Option<String> {
+    if let Some(definition) = services.service_of(action) {
+        return (!services.has_action(action)).then(|| {
+            format!("warning: the definition of `{}` has no action `{action}`", definition.prefix())
+        });
+    }
     let service = Action::parse(action).ok()?.service().to_owned();
     catalog::service(&service)?;
     catalog::action(action).is_none().then(|| {

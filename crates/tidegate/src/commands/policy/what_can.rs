@@ -3,10 +3,13 @@
 use std::{fmt::Write as _, process::ExitCode};
 
 use serde_json::{Map, Value, json};
-use tidegate_policy::StatementEffect;
+use tidegate_policy::{
+    StatementEffect,
+    catalog::{Catalog, ServiceDefinitions},
+};
 use tidegate_policy_analysis::reachability::{
-    Formula, Grant, LevelAccess, Outcome, ServiceAccess, StatementAccess, Verdict, WhatCan,
-    what_can,
+    Account, Formula, Grant, LevelAccess, Outcome, ServiceAccess, StatementAccess, Verdict,
+    WhatCan, what_can,
 };
 
 use super::{
@@ -28,7 +31,7 @@ pub(crate) struct WhatCanArgs {
     principal: String,
     #[command(flatten)]
     account: AccountArgs,
-    /// Expand wildcards into individual AWS actions
+    /// Expand wildcards into individual actions
     #[arg(long)]
     expand: bool,
     /// Also list what the account's resource policies in the cluster grant and deny
@@ -39,15 +42,18 @@ pub(crate) struct WhatCanArgs {
 /// Lists the principal's permissions. Exits with 2 if it has none.
 pub(super) async fn run(
     args: &WhatCanArgs,
+    services: &ServiceDefinitions,
     registry: Option<&Registry>,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
-    let account = args.account.read()?;
+    let account = Account { services: services.clone(), ..args.account.read()? };
     let member = account.member(&args.principal).ok_or_else(|| {
         UsageError(format!("`{}` is not a user or role in account {}", args.principal, account.id))
     })?;
     let found = what_can(&account, &member);
-    let mut json = to_json(&found, args.expand);
+    let catalog = Catalog::new(services);
+    let expand = args.expand.then_some(&catalog);
+    let mut json = to_json(&found, expand);
     let mut statements = Vec::new();
     if let (Some(registry), Value::Object(members)) = (registry, &mut json) {
         for resource in registry.owned_by(account.id).await? {
@@ -58,7 +64,7 @@ pub(super) async fn run(
     if !print_structured(format, &json)? {
         let has_own_table = !found.grants.is_empty() || statements.is_empty();
         if has_own_table {
-            print(&to_text(&found, args.expand)?)?;
+            print(&to_text(&found, expand)?)?;
         }
         if !statements.is_empty() {
             let separator = if has_own_table { "\n" } else { "" };
@@ -101,11 +107,11 @@ fn statements_table(statements: &[StatementAccess]) -> String {
     human::render_table(&table)
 }
 
-fn action_names(grant: &Grant) -> Vec<String> {
-    grant.actions().iter().map(ToString::to_string).collect()
+fn action_names(grant: &Grant, catalog: &Catalog<'_>) -> Vec<String> {
+    grant.actions(catalog).iter().map(ToString::to_string).collect()
 }
 
-fn to_json(found: &WhatCan, expand: bool) -> Value {
+fn to_json(found: &WhatCan, expand: Option<&Catalog<'_>>) -> Value {
     let grant = |grant: &Grant| {
         let mut entry = json!({
             "action": grant.action,
@@ -116,8 +122,8 @@ fn to_json(found: &WhatCan, expand: bool) -> Value {
             (&mut entry, verdict_json(&Verdict::from(grant.when.clone())))
         {
             members.extend(extra);
-            if expand {
-                members.insert("actions".to_owned(), action_names(grant).into());
+            if let Some(catalog) = expand {
+                members.insert("actions".to_owned(), action_names(grant, catalog).into());
             }
         }
         entry
@@ -146,7 +152,7 @@ fn to_json(found: &WhatCan, expand: bool) -> Value {
 /// Maximum number of services in text output.
 const SERVICES_MAX: usize = 40;
 
-fn to_text(found: &WhatCan, expand: bool) -> Result<String, BoxError> {
+fn to_text(found: &WhatCan, expand: Option<&Catalog<'_>>) -> Result<String, BoxError> {
     if found.grants.is_empty() {
         return Ok("no permissions\n".to_owned());
     }
@@ -154,7 +160,7 @@ fn to_text(found: &WhatCan, expand: bool) -> Result<String, BoxError> {
     for grant in &found.grants {
         let granted_by = grant.statement.as_ref().map(ToString::to_string);
         let action_list =
-            if expand { action_names(grant).join("\n") } else { grant.action.clone() };
+            expand.map_or_else(|| grant.action.clone(), |all| action_names(grant, all).join("\n"));
         let when = match &grant.when {
             Formula::True => "always".to_owned(),
             when => when.to_string(),
@@ -166,7 +172,7 @@ fn to_text(found: &WhatCan, expand: bool) -> Result<String, BoxError> {
     for service in found.services.iter().take(SERVICES_MAX) {
         for (name, level) in service.levels.iter().filter(|(_, l)| l.full + l.limited > 0) {
             services.add_row([
-                service.service.to_owned(),
+                service.service.clone(),
                 name.to_string(),
                 level.full.to_string(),
                 level.limited.to_string(),

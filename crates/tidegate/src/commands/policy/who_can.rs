@@ -8,7 +8,10 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tidegate_policy::{AccountId, PolicyKind, PolicySource};
+use tidegate_policy::{
+    AccountId, PolicyKind, PolicySource,
+    catalog::{Catalog, ServiceDefinitions},
+};
 use tidegate_policy_analysis::{
     checks::validate_action,
     reachability::{Outcome, PrincipalAccess, Target, Verdict, who_can},
@@ -62,10 +65,12 @@ pub(crate) fn policy_must_allow(resource: &str) -> bool {
 /// is unknown.
 pub(super) async fn run(
     args: &WhoCanArgs,
+    services: &ServiceDefinitions,
     registry: Option<&Registry>,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
-    validate_action(&args.action).map_err(|error| UsageError(error.to_string()))?;
+    validate_action(&args.action, &Catalog::new(services))
+        .map_err(|error| UsageError(error.to_string()))?;
     let account = args.account.read()?;
     let read = |path: &PathBuf| {
         let is_trust = args.action.to_ascii_lowercase().starts_with("sts:")

@@ -175,7 +175,10 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
 }
 
 /// Looks up a service by its namespace.
-fn find_service(cx: &Context, namespace: &str) -> Result<&'static catalog::Service<'static>, ApiError> {
+fn find_service(
+    cx: &Context,
+    namespace: &str,
+) -> Result<&'static catalog::Service<'static>, ApiError> {
     catalog::service(namespace).ok_or_else(|| {
         let operation = cx.operation().name;
         let message = format!("{operation}: the service namespace {namespace} is not known.");
