@@ -51,6 +51,7 @@ FEATURES = (
     "SignInService/PutSignInProvider",
     "SignInService/RevokeSessions",
     "InstanceService/RegisterInstance",
+    "DefinitionService/PutServiceDefinition",
     "QuarantineService/Quarantine",
     "QuarantineService/RevokeSessionsBefore",
     "DecisionService/Authorize",

@@ -13,6 +13,7 @@ use std::{
 use tidegate_client::Client;
 use tidegate_proto::{
     cluster::v1::ChangeVotersRequest,
+    definition::v1::{GetServiceDefinitionRequest, PutServiceDefinitionRequest},
     resource::v1::{AdoptResourceRequest, GetResourceRequest, PutResourcePolicyRequest, Resource},
 };
 use tokio::sync::Mutex;
@@ -51,6 +52,9 @@ async fn registered_bucket(client: &Client) -> Resource {
 async fn restore_has_all_users_and_buckets_and_does_not_affect_original() {
     let mut cluster = Cluster::running().await;
     let bucket = register_bucket(&cluster.client(1).await).await;
+    let document = r#"{"prefix":"docs","actions":{"Read":{"accessLevel":"Read"}}}"#;
+    let define = PutServiceDefinitionRequest { document: document.into(), ..Default::default() };
+    cluster.client(1).await.send(&define).await.unwrap();
     let (created, stop) = (Arc::new(Mutex::new(BTreeSet::new())), Arc::new(AtomicBool::new(false)));
     let (writer, stopped, recorded) =
         (cluster.client(1).await, Arc::clone(&stop), Arc::clone(&created));
@@ -110,6 +114,8 @@ async fn restore_has_all_users_and_buckets_and_does_not_affect_original() {
     .await;
     let drill = cluster.client_at(&address).await;
     assert_eq!(registered_bucket(&drill).await, bucket);
+    let get = GetServiceDefinitionRequest { prefix: "docs".into(), consistency: None };
+    assert_eq!(drill.send(&get).await.unwrap().definition.unwrap().document, document);
     eventually("the restored node accepts writes", async || create(&drill, "false").await.is_ok())
         .await;
     // In its config, n2 and n3 are the original cluster's nodes.

@@ -47,6 +47,11 @@ CHAINS = (
         "iam DisableOrganizationsRootSessions",
         "iam DisableOrganizationsRootCredentialsManagement",
     ),
+    (
+        "DefinitionService/PutServiceDefinition",
+        "DefinitionService/GetServiceDefinition",
+        "DefinitionService/DeleteServiceDefinition",
+    ),
     ("AuditService/CreateSink", "AuditService/DeleteSink"),
     ("SignInService/PutSignInProvider", "SignInService/DeleteSignInProvider"),
     ("ClusterService/FreezePropagation", "ClusterService/ThawPropagation"),
@@ -500,6 +505,12 @@ def only_grpc(e: Entities) -> dict:
             "secret": PASSWORD,
         },
         "AuditService/DeleteSink": lambda: {"sink_name": "hook"},
+        "DefinitionService/PutServiceDefinition": lambda: {
+            "document": '{"prefix": "docs", "actions": {"Read": {"accessLevel": "Read"}}}'
+        },
+        "DefinitionService/GetServiceDefinition": lambda: {"prefix": "docs"},
+        "DefinitionService/ListServiceDefinitions": dict,
+        "DefinitionService/DeleteServiceDefinition": lambda: {"prefix": "docs"},
         "ResourceService/ClaimResource": e.bucket,
         "ResourceService/AdoptResource": e.bucket,
         "ResourceService/ConfirmResourceClaim": lambda: e.claim("ClaimResource"),
