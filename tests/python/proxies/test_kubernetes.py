@@ -57,7 +57,9 @@ def send(cluster, body, path=PATH, node=REPLICA, method="POST") -> requests.Resp
 
 
 def message(token: str, version=V1, **spec) -> str:
-    return json.dumps({"apiVersion": version, "kind": "TokenReview", "spec": {"token": token} | spec})
+    return json.dumps(
+        {"apiVersion": version, "kind": "TokenReview", "spec": {"token": token} | spec}
+    )
 
 
 def review(cluster, token: str, **options) -> dict:
@@ -192,7 +194,9 @@ def test_kubectl_signs_in_to_a_real_api_server(cluster, iam, ada, tmp_path, monk
 
     def review_for(**spec) -> dict:
         path = f"--raw=/apis/{V1}/tokenreviews"
-        return json.loads(kubectl("create", path, "-f-", input=message(token(ada), **spec)))["status"]
+        return json.loads(kubectl("create", path, "-f-", input=message(token(ada), **spec)))[
+            "status"
+        ]
 
     with api_server(tmp_path, flags, "--authorization-mode=RBAC"):
         kubectl(

@@ -43,7 +43,7 @@ def background(log: pathlib.Path, *command) -> Iterator[subprocess.Popen]:
 
 
 @contextlib.contextmanager
-def api_server(folder: pathlib.Path) -> Iterator[None]:
+def api_server(folder: pathlib.Path, *flags: str) -> Iterator[None]:
     """Runs etcd and kube-apiserver, and adds them to the file that KUBECONFIG names."""
     etcd, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
     port, token, key = free_port(), secrets.token_hex(), folder / "service-accounts.key"
@@ -63,7 +63,7 @@ def api_server(folder: pathlib.Path) -> Iterator[None]:
             f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}",
             "--service-account-issuer=https://localhost",
             # No controller creates the default service account.
-            "--disable-admission-plugins=ServiceAccount",
+            "--disable-admission-plugins=ServiceAccount", *flags,
         ),
     ):  # fmt: skip
         server = f"--server=https://127.0.0.1:{port}", "--insecure-skip-tls-verify"

@@ -46,9 +46,11 @@ RELEASE_PAGES = {
     "docs/guides/aws-clients.md",
     "docs/guides/certificates.md",
     "docs/guides/decisions.md",
+    "docs/guides/envoy.md",
     "docs/guides/federation.md",
     "docs/guides/gateway.md",
     "docs/guides/key-rotation.md",
+    "docs/guides/kubernetes-authentication.md",
     "docs/guides/testing.md",
 }
 # `--dist loadfile` runs each test file on one worker, so the slow pages are spread over several
