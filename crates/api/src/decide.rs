@@ -13,7 +13,8 @@ mod request;
 
 use std::{sync::Arc, time::Duration};
 
-use tidegate_policy::{Budget, Exhausted, Explanation, WorkLimit};
+use tidegate_model::AccountState;
+use tidegate_policy::{AccountId, Budget, Exhausted, Explanation, WorkLimit};
 use tidegate_replica::GroupId;
 pub use tidegate_service::ExternalSubject;
 use tidegate_service::{
@@ -75,6 +76,13 @@ struct Batch {
     provider_keys: ProviderKeys,
     requests: Vec<AuthorizationRequest>,
     results: Vec<Result<AuthorizationResponse, ServiceError>>,
+}
+
+impl DecisionView {
+    /// Returns an account's state in this view.
+    pub(crate) fn account(&self, id: AccountId) -> Result<&Arc<AccountState>, ServiceError> {
+        self.view.account(id)
+    }
 }
 
 impl Api {
