@@ -16,8 +16,8 @@ use crate::{
         admin::{
             accounts, backup, cluster, development, group_time, membership, node, quotas, recovery,
         },
-        audit, decision, gateway, hardware_tokens, propagation, quarantine, resources, sign_in,
-        workload,
+        audit, decision, gateway, hardware_tokens, propagation, quarantine, resources,
+        service_definitions, sign_in, workload,
     },
 };
 
@@ -178,6 +178,12 @@ operations! {
         Tidegate PutPublicAccessBlock => unary resources::put_public_access_block, Write, Delegated;
         Tidegate GetResource => unary resources::get, Read, Delegated;
         Tidegate ListResources => unary resources::list, Read, Delegated;
+    }
+    definition.DefinitionService {
+        Tidegate PutServiceDefinition => unary service_definitions::put, Write;
+        Tidegate GetServiceDefinition => unary service_definitions::get, Read;
+        Tidegate ListServiceDefinitions => unary service_definitions::list, Read;
+        Tidegate DeleteServiceDefinition => unary service_definitions::delete, Write;
     }
     membership.MembershipService {
         Tidegate DescribeMembership => unary membership::describe, Read;

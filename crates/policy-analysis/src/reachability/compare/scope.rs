@@ -14,6 +14,7 @@ use crate::reachability::{
 };
 use tidegate_policy::{
     AccountId, CompiledPolicy, ConditionEntry, PolicyDocument, PolicyKind, PolicySet, Principal,
+    catalog::ServiceDefinitions,
 };
 
 /// The callers and resources that a comparison covers.
@@ -31,6 +32,8 @@ pub struct CompareScope {
     pub resource: Option<String>,
     /// Restricts the comparison to one service's actions, by lowercase prefix.
     pub service: Option<&'static str>,
+    /// The account's own services, whose actions and resource types appear in differences.
+    pub services: ServiceDefinitions,
 }
 
 impl CompareScope {
@@ -87,6 +90,7 @@ impl CompareScope {
             policy_must_allow: false,
             resource: None,
             service: None,
+            services: ServiceDefinitions::default(),
         }
     }
 
