@@ -171,7 +171,8 @@ fn condition() -> impl Strategy<Value = (String, &'static str, Vec<&'static str>
     ];
     const ARNS: &[&str] =
         &["arn:aws:s3:::a", "arn:aws:s3:::*", "arn:aws:*:::a", "arn:aws", "${docs:Missing}"];
-    const TAGS: &[&str] = &["aws:ResourceTag/x", "aws:resourcetag/Y"];
+    const TAG: &str = "aws:ResourceTag/x";
+    const TAGS: &[&str] = &[TAG, "aws:resourcetag/Y"];
     const KNOWN: &[&str] = &["docs:One", "docs:Many", "docs:None", "docs:Missing"];
     let of = |operators: &'static [&'static str],
               keys: &'static [&'static str],
@@ -184,7 +185,7 @@ fn condition() -> impl Strategy<Value = (String, &'static str, Vec<&'static str>
         2 => of(STRING_OPERATORS, KNOWN, STRINGS),
         4 => of(&["Bool", "Null"], TAGS, &["true", "false", "${docs:One}"]),
         4 => of(&["ArnLike", "ArnNotEquals"], TAGS, ARNS),
-        1 => of(&["NumericLessThan", "StringEquals"], &["aws:ResourceTag/x", "aws:ResourceTag/"], &["1"]),
+        1 => of(&["NumericLessThan", "StringEquals"], &[TAG, "aws:ResourceTag/"], &["1"]),
     ];
     let qualifier = select(&["", "", "ForAllValues:", "ForAnyValue:"][..]);
     (qualifier, comparison, prop::bool::weighted(0.3)).prop_map(

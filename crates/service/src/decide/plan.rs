@@ -57,18 +57,18 @@ pub fn plan_resources(
     }
     let filter = evaluation.with_external_request(|policies, request| {
         let policies = policies.unwrap_or(&resolved.policies);
-        plan::plan(policies, &Request { budget, ..*request }).map_err(to_service_error)
+        plan::plan(policies, &Request { budget, ..*request }).map_err(|e| to_service_error(&e))
     })?;
     Ok(Plan { filter, outcome })
 }
 
-fn to_service_error(error: PlanError) -> ServiceError {
+fn to_service_error(error: &PlanError) -> ServiceError {
     match error {
         PlanError::Unsupported { .. } => {
             ServiceError::new(Reason::UnsupportedPolicy, error.to_string())
         }
         PlanError::TooLarge => ServiceError::new(Reason::LimitExceeded, error.to_string()),
-        PlanError::Exhausted(exhausted) => exhausted.into(),
+        PlanError::Exhausted(exhausted) => (*exhausted).into(),
     }
 }
 
