@@ -86,7 +86,8 @@ fn principal(number: usize) -> Principal {
         4..=7 => Principal::role_session(account, "/", "r", "AROA1", "s"),
         _ => Principal::user(account, "/", "a", "AIDA1"),
     };
-    principal.with_tags([("team", "a*"), ("empty", "")])
+    // A policy's own text cannot contain characters after U+00FF.
+    principal.with_tags([("team", "a*"), ("empty", ""), ("emoji", "😀"), ("dotted", "İ")])
 }
 
 fn context() -> Context {
@@ -121,7 +122,7 @@ fn resource() -> impl Strategy<Value = String> {
         "/",
         ":",
         "\\",
-        "😀",
+        "${aws:PrincipalTag/emoji}",
         "?",
         "?*",
         "${*}",
@@ -152,7 +153,7 @@ fn condition() -> impl Strategy<Value = (String, &'static str, Vec<&'static str>
         "*\\",
         "k",
         "É",
-        "İ",
+        "${aws:PrincipalTag/dotted}",
         "${*}*",
         "${aws:PrincipalTag/team}",
         "${aws:PrincipalTag/empty}",
