@@ -1,0 +1,13 @@
+# Regenerate src/generated with `npm run generate`.
+version: v2
+clean: true
+inputs:
+  - directory: ../../proto
+    paths:
+      - ../../proto/tidegate/common
+      - ../../proto/tidegate/decision
+      - ../../proto/tidegate/propagation
+plugins:
+  - local: protoc-gen-es
+    out: src/generated
+    opt: [target=ts, import_extension=js]

@@ -1,0 +1,73 @@
+/** The HTTP/2 connection to one node. */
+
+import { isIP } from "node:net";
+import * as tls from "node:tls";
+
+import type { Transport } from "@connectrpc/connect";
+import { Http2SessionManager, createGrpcTransport } from "@connectrpc/connect-node";
+
+import { invalid } from "./errors.js";
+
+const CONNECT_TIMEOUT_MS = 3_000;
+const PING_INTERVAL_MS = 1_000;
+const PING_TIMEOUT_MS = 2_000;
+const RESPONSE_BYTES_MAX = 16 << 20;
+
+function parseEndpoint(endpoint: string): URL {
+  const url = URL.canParse(endpoint) ? new URL(endpoint) : undefined;
+  if (url?.protocol === "https:" && url.href === `${url.origin}/`) return url;
+  throw invalid(`the endpoint "${endpoint}" does not have the form https://host:port`);
+}
+
+/** Connects on demand, reconnects, and detects a hung node with pings. */
+export class Connection {
+  readonly url: URL;
+  readonly transport: Transport;
+  readonly #sessions: Http2SessionManager;
+  readonly #sockets = new Set<tls.TLSSocket>();
+
+  constructor(endpoint: string, secureContext: tls.SecureContext) {
+    this.url = parseEndpoint(endpoint);
+    this.#sessions = new Http2SessionManager(
+      this.url,
+      { pingIntervalMs: PING_INTERVAL_MS, pingTimeoutMs: PING_TIMEOUT_MS },
+      { createConnection: () => this.#connect(secureContext) },
+    );
+    this.transport = createGrpcTransport({
+      baseUrl: this.url.origin,
+      sessionManager: this.#sessions,
+      acceptCompression: [],
+      readMaxBytes: RESPONSE_BYTES_MAX,
+    });
+  }
+
+  close(): void {
+    this.#sessions.abort();
+    for (const socket of this.#sockets) socket.destroy();
+  }
+
+  #connect(secureContext: tls.SecureContext): tls.TLSSocket {
+    const host = this.url.hostname.replace(/^\[|\]$/g, "");
+    const socket = tls.connect({
+      host,
+      port: Number(this.url.port || 443),
+      ...(isIP(host) ? {} : { servername: host }),
+      secureContext,
+      ALPNProtocols: ["h2"],
+      // Overrides NODE_TLS_REJECT_UNAUTHORIZED.
+      rejectUnauthorized: true,
+    });
+    // The open stream must not keep an idle process alive. A call's timer does that while it runs.
+    socket.unref();
+    socket.ref = () => socket;
+    const onTimeout = () => socket.destroy(new Error("timed out while connecting"));
+    const timer = setTimeout(onTimeout, CONNECT_TIMEOUT_MS).unref();
+    socket.once("secureConnect", () => clearTimeout(timer));
+    socket.once("close", () => {
+      clearTimeout(timer);
+      this.#sockets.delete(socket);
+    });
+    this.#sockets.add(socket);
+    return socket;
+  }
+}

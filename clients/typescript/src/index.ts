@@ -1,0 +1,17 @@
+/**
+ * Client for Tidegate's authorization API.
+ *
+ * ```ts
+ * const tidegate = new Client();
+ * const { allowed } = await tidegate.check("docs:Read", arn, { principal });
+ * ```
+ *
+ * @packageDocumentation
+ */
+
+export { type AwsSdkClient, Client, type ClientOptions } from "./client.js";
+export { AccessDeniedError, type Reason, TidegateError } from "./errors.js";
+export type { Comparison, Filter, Plan } from "./plan.js";
+export type { CredentialSource, Credentials } from "./signer.js";
+export { type SqlCondition, type SqlOptions, toSql } from "./sql.js";
+export type * from "./types.js";
