@@ -50,7 +50,10 @@ const PENDING_MAX = 10_000;
 /** Larger checks get a call of their own, because an oversized message would end the stream. */
 const STREAM_REQUEST_SIZE_MAX = 16_384;
 const CREDENTIAL_REASONS: readonly Reason[] = [
-  "EXPIRED_TOKEN", "SESSION_REVOKED", "INVALID_CLIENT_TOKEN_ID", "SIGNATURE_DOES_NOT_MATCH",
+  "EXPIRED_TOKEN",
+  "SESSION_REVOKED",
+  "INVALID_CLIENT_TOKEN_ID",
+  "SIGNATURE_DOES_NOT_MATCH",
 ];
 const CREDENTIAL_RELOAD_MS = 1_000;
 const { authorize, batchAuthorize, explain, planResources } = pb.DecisionService.method;
@@ -361,7 +364,9 @@ export class Client {
       while (tokens.length > 0) await Promise.all(tokens.splice(-HEADER_TOKENS_MAX).map(verify));
     };
     // Concurrent calls share the work, but each has its own deadline.
-    const verifying = (this.#verifying ??= verifyAll().finally(() => (this.#verifying = undefined)));
+    const verifying = (this.#verifying ??= verifyAll().finally(
+      () => (this.#verifying = undefined),
+    ));
     return new Promise((resolve, reject) => {
       const message = "timed out while verifying consistency tokens";
       const expire = () => reject(new TidegateError("DEADLINE_EXCEEDED", message, true));

@@ -85,4 +85,3 @@ function decodeErrorInfo(bytes: Uint8Array): { reason: Reason; retryable: boolea
   }
   return reason ? { reason: reason as Reason, retryable } : undefined;
 }
-

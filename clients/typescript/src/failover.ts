@@ -64,6 +64,7 @@ export class Failover<N> {
       const excluded = new Set<Member<N>>();
       let lastError: TidegateError | undefined;
       let nodeError: TidegateError | undefined;
+      let mayRecover = false;
       let retryMs = RETRY_MS.min;
       let timer: NodeJS.Timeout | undefined;
 
@@ -97,6 +98,8 @@ export class Failover<N> {
           nodeError = result;
         } else if (!TRANSIENT.has(result.reason)) {
           return finish(result);
+        } else if (result.reason !== "UNAVAILABLE") {
+          mayRecover = true;
         }
         // A node's own reason is more informative than a connection failure.
         if (result.reason !== "UNAVAILABLE" || !lastError) lastError = result;
@@ -114,10 +117,12 @@ export class Failover<N> {
             next();
           });
         }
-        if (nodeError && active.size === 0) return finish(nodeError);
+        // Unreachable nodes do not delay an error that all the others agree on.
+        const isFinal = excluded.size === length || (active.size === 0 && !mayRecover);
+        if (nodeError && isFinal) return finish(nodeError);
         retryMs = Math.min(2 * retryMs, RETRY_MS.max);
         schedule((retryMs * (1 + Math.random())) / 2, () => {
-          if (!nodeError) tried.clear();
+          if (!nodeError || mayRecover) tried.clear();
           next();
         });
       };

@@ -25,17 +25,25 @@ export type CredentialSource = Credentials | (() => Promise<Credentials>);
 
 const REFRESH_MS_MIN = 1_000;
 const REFRESH_MS_MAX = 300_000;
-/** The time after which a provider that has not returned is called again. */
 const LOAD_TIMEOUT_MS = 30_000;
 /** Nodes accept a signature for any region. */
 const DEFAULT_REGION = "us-east-1";
+
+function withTimeout<T>(promise: Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const expire = () => reject(new Error("the provider timed out"));
+    const timer = setTimeout(expire, LOAD_TIMEOUT_MS).unref();
+    void Promise.resolve(promise)
+      .then(resolve, reject)
+      .finally(() => clearTimeout(timer));
+  });
+}
 
 export class Signer {
   readonly #source: CredentialSource;
   readonly #region: string | (() => Promise<string>);
   #credentials: Credentials | undefined;
   #loading: Promise<Credentials> | undefined;
-  #loadStart = -Infinity;
   #refreshAt = 0;
 
   constructor(source: CredentialSource | undefined, region: string | undefined) {
@@ -85,18 +93,15 @@ export class Signer {
   }
 
   #load(): Promise<Credentials> {
-    if (this.#loading && performance.now() - this.#loadStart < LOAD_TIMEOUT_MS) {
-      return this.#loading;
-    }
-    this.#loadStart = performance.now();
     this.#refreshAt = Date.now() + REFRESH_MS_MIN;
-    this.#loading = this.#fetch().finally(() => (this.#loading = undefined));
+    this.#loading ??= this.#fetch().finally(() => (this.#loading = undefined));
     return this.#loading;
   }
 
   async #fetch(): Promise<Credentials> {
     try {
-      const next = typeof this.#source === "function" ? await this.#source() : this.#source;
+      const source = this.#source;
+      const next = typeof source === "function" ? await withTimeout(source()) : source;
       if (!next.accessKeyId || !next.secretAccessKey) throw new Error("the access key is empty");
       const lifetime = (next.expiration?.getTime() ?? Infinity) - Date.now();
       const interval = Math.max(REFRESH_MS_MIN, Math.min(lifetime / 2, REFRESH_MS_MAX));

@@ -36,7 +36,7 @@ function decode(token: string): Positions | undefined {
       if (field === 1) cluster = Buffer.from(value).toString();
       if (field !== 2) continue;
       const numbers = new Map<number, bigint>();
-      for (const reader = new BinaryReader(value); reader.pos < reader.len; ) {
+      for (const reader = new BinaryReader(value); reader.pos < reader.len;) {
         numbers.set(reader.tag()[0], BigInt(reader.uint64()));
       }
       const [group, generation, index = 0n] = [1, 2, 3].map((n) => numbers.get(n) ?? 0n);
