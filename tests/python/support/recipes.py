@@ -38,6 +38,8 @@ EXCLUDED = {
     "docs/getting-started/installation.md": "packages/test_archive.py runs its commands",
     "docs/guides/kubernetes.md": "packages/test_chart.py runs its commands",
     "docs/guides/pytest.md": "packages/test_wheel.py runs its examples",
+    "docs/guides/client-typescript.md": "release/test_typescript_client.py runs it",
+    "examples/express/README.md": "clients/test_typescript.py runs it",
     "CONTRIBUTING.md": "its commands build the project and run these tests",
     "tests/python/README.md": "its commands run these tests",
 }
