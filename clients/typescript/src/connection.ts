@@ -19,6 +19,26 @@ function parseEndpoint(endpoint: string): URL {
   throw invalid(`the endpoint "${endpoint}" does not have the form https://host:port`);
 }
 
+/**
+ * Connect flushes each message before it takes the next, which would limit a stream to one check
+ * per turn of the event loop. Here, a write completes as soon as there is room for another one.
+ * Failures are still reported, through the stream's events.
+ */
+class BufferingSessionManager extends Http2SessionManager {
+  override async request(...args: Parameters<Http2SessionManager["request"]>) {
+    const stream = await super.request(...args);
+    const write = stream.write.bind(stream);
+    stream.write = (chunk: Uint8Array, ...rest: unknown[]) => {
+      const hasRoom = write(chunk);
+      const done = rest.find((argument): argument is () => void => typeof argument === "function");
+      if (done && hasRoom) queueMicrotask(done);
+      else if (done) stream.once("drain", done);
+      return hasRoom;
+    };
+    return stream;
+  }
+}
+
 /** Connects on demand, reconnects, and detects a hung node with pings. */
 export class Connection {
   readonly url: URL;
@@ -28,7 +48,7 @@ export class Connection {
 
   constructor(endpoint: string, secureContext: tls.SecureContext) {
     this.url = parseEndpoint(endpoint);
-    this.#sessions = new Http2SessionManager(
+    this.#sessions = new BufferingSessionManager(
       this.url,
       { pingIntervalMs: PING_INTERVAL_MS, pingTimeoutMs: PING_TIMEOUT_MS },
       { createConnection: () => this.#connect(secureContext) },
