@@ -257,6 +257,7 @@ impl Api {
         let (start, now) = (cluster.platform.monotonic(), cluster.platform.wall());
         let validated =
             request.validate_with_keys(&cluster.cluster_key, global_keys, keys, budget)?;
+        request.check_declared_keys(caller.state.service_definitions())?;
         let decide =
             || tidegate_service::decide(view, caller, detail_level, &validated, now, budget);
         let is_denied = |outcome: &AuthorizationResponse| !outcome.decision.is_allowed();
@@ -332,6 +333,7 @@ fn explain_with_keys(
     let global_keys = api.global_keys.for_decisions(&api.cluster);
     let validated =
         request.validate_with_keys(cx.cluster_key(), &global_keys, keys, limit.budget())?;
+    request.check_declared_keys(caller.state.service_definitions())?;
     let explain = || explain_request(view, caller, &validated, cx.now(), limit.budget());
     let is_denied = |(outcome, _): &(AuthorizationResponse, _)| !outcome.decision.is_allowed();
     limit_guesses(api, view, caller, &validated, explain, is_denied)

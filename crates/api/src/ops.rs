@@ -15,6 +15,7 @@ pub(crate) mod propagation;
 pub mod proxies;
 pub(crate) mod quarantine;
 pub(crate) mod resources;
+pub(crate) mod service_definitions;
 pub mod sign_in;
 pub(crate) mod sts;
 pub mod wire;
