@@ -86,7 +86,8 @@ fn principal(number: usize) -> Principal {
         4..=7 => Principal::role_session(account, "/", "r", "AROA1", "s"),
         _ => Principal::user(account, "/", "a", "AIDA1"),
     };
-    principal.with_tags([("team", "a*"), ("empty", "")])
+    // A policy's own text cannot contain characters after U+00FF.
+    principal.with_tags([("team", "a*"), ("empty", ""), ("emoji", "😀"), ("dotted", "İ")])
 }
 
 fn context() -> Context {
@@ -121,7 +122,7 @@ fn resource() -> impl Strategy<Value = String> {
         "/",
         ":",
         "\\",
-        "😀",
+        "${aws:PrincipalTag/emoji}",
         "?",
         "?*",
         "${*}",
@@ -152,7 +153,7 @@ fn condition() -> impl Strategy<Value = (String, &'static str, Vec<&'static str>
         "*\\",
         "k",
         "É",
-        "İ",
+        "${aws:PrincipalTag/dotted}",
         "${*}*",
         "${aws:PrincipalTag/team}",
         "${aws:PrincipalTag/empty}",
@@ -171,7 +172,8 @@ fn condition() -> impl Strategy<Value = (String, &'static str, Vec<&'static str>
     ];
     const ARNS: &[&str] =
         &["arn:aws:s3:::a", "arn:aws:s3:::*", "arn:aws:*:::a", "arn:aws", "${docs:Missing}"];
-    const TAGS: &[&str] = &["aws:ResourceTag/x", "aws:resourcetag/Y"];
+    const TAG: &str = "aws:ResourceTag/x";
+    const TAGS: &[&str] = &[TAG, "aws:resourcetag/Y"];
     const KNOWN: &[&str] = &["docs:One", "docs:Many", "docs:None", "docs:Missing"];
     let of = |operators: &'static [&'static str],
               keys: &'static [&'static str],
@@ -184,7 +186,7 @@ fn condition() -> impl Strategy<Value = (String, &'static str, Vec<&'static str>
         2 => of(STRING_OPERATORS, KNOWN, STRINGS),
         4 => of(&["Bool", "Null"], TAGS, &["true", "false", "${docs:One}"]),
         4 => of(&["ArnLike", "ArnNotEquals"], TAGS, ARNS),
-        1 => of(&["NumericLessThan", "StringEquals"], &["aws:ResourceTag/x", "aws:ResourceTag/"], &["1"]),
+        1 => of(&["NumericLessThan", "StringEquals"], &[TAG, "aws:ResourceTag/"], &["1"]),
     ];
     let qualifier = select(&["", "", "ForAllValues:", "ForAnyValue:"][..]);
     (qualifier, comparison, prop::bool::weighted(0.3)).prop_map(
