@@ -39,18 +39,23 @@ EXCLUDED = {
     "docs/guides/client-go.md": "release/test_go_client.py runs it with its program",
     "docs/guides/kubernetes.md": "packages/test_chart.py runs its commands",
     "docs/guides/pytest.md": "packages/test_wheel.py runs its examples",
+    "docs/guides/client-typescript.md": "release/test_typescript_client.py runs it",
+    "examples/express/README.md": "clients/test_typescript.py runs it",
     "CONTRIBUTING.md": "its commands build the project and run these tests",
     "tests/python/README.md": "its commands run these tests",
 }
 # Slow pages that run only in the release checks. Other suites test the features that they show.
 RELEASE_PAGES = {
+    "docs/guides/application-principals.md",
     "docs/getting-started/protect-your-application.md",
     "docs/guides/aws-clients.md",
     "docs/guides/certificates.md",
     "docs/guides/decisions.md",
+    "docs/guides/envoy.md",
     "docs/guides/federation.md",
     "docs/guides/gateway.md",
     "docs/guides/key-rotation.md",
+    "docs/guides/kubernetes-authentication.md",
     "docs/guides/testing.md",
 }
 # `--dist loadfile` runs each test file on one worker, so the slow pages are spread over several

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use tidegate_authn::{ClusterKey, IdentityToken};
-use tidegate_policy::{Budget, Context, SessionContext, Value, catalog::condition_key};
+use tidegate_policy::{
+    Budget, Context, SessionContext, Value,
+    catalog::{ConditionKey, ServiceDefinitions, condition_key},
+};
 use tidegate_service::{
     CALLER_CLAIM, ExternalSubject, ProviderKeys, Reason, STS_CLAIM, ServiceError, WebIdentity,
     open_caller_token,
@@ -94,6 +97,17 @@ impl AuthorizationRequest {
         Ok(validated)
     }
 
+    /// Checks the context against the key types that `services` declare. A definition can reject a
+    /// value, but never changes how policies evaluate it.
+    pub(super) fn check_declared_keys(
+        &self,
+        services: &ServiceDefinitions,
+    ) -> Result<(), ServiceError> {
+        self.context.iter().try_for_each(|(name, values)| {
+            services.condition_key(name).map_or(Ok(()), |key| check_values(key, values))
+        })
+    }
+
     /// Returns true if deciding the request may have to wait for an identity provider.
     pub(crate) fn has_web_identity(&self) -> bool {
         !self.web_identity_token.is_empty()
@@ -123,22 +137,27 @@ impl AuthorizationRequest {
 fn typed_value(name: &str, values: &[String]) -> Result<Value, ServiceError> {
     let key = condition_key(name);
     if let Some(key) = key {
-        let (name, expected_type) = (key.name, key.value_type);
-        if let Some(value) = values.iter().find(|value| !expected_type.accepts(value)) {
-            let quoted: String = value.chars().take(QUOTED_CHARS).collect();
-            return Err(invalid(format!(
-                "condition key {name} has type {expected_type}, but `{quoted}` is not a valid \
-                 value of that type"
-            )));
-        }
-        if !key.multivalued && values.len() > 1 {
-            return Err(invalid(format!("the condition key {name} takes one value")));
-        }
+        check_values(key, values)?;
     }
     Ok(match values {
         [one] if !key.is_some_and(|key| key.multivalued) => Value::One(one.clone()),
         many => Value::Many(many.to_vec()),
     })
+}
+
+fn check_values(key: ConditionKey<'_>, values: &[String]) -> Result<(), ServiceError> {
+    let (name, expected_type) = (key.name, key.value_type);
+    if let Some(value) = values.iter().find(|value| !expected_type.accepts(value)) {
+        let quoted: String = value.chars().take(QUOTED_CHARS).collect();
+        return Err(invalid(format!(
+            "condition key {name} has type {expected_type}, but `{quoted}` is not a valid \
+                 value of that type"
+        )));
+    }
+    if !key.multivalued && values.len() > 1 {
+        return Err(invalid(format!("the condition key {name} takes one value")));
+    }
+    Ok(())
 }
 
 #[cfg(test)]
