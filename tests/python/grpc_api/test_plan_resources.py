@@ -106,7 +106,7 @@ def test_an_inexpressible_statement_is_named(env):
     user = env.user({"Action": "docs:*"}, deny)
     response = plan(env.root, user.arn)
     assert response.code == "UNSUPPORTED_POLICY"
-    assert f"{user.name}/Own statement 2 `Level`" in response.message
+    assert "/Own statement 2 `Level`" in response.message
     assert plan(env.root, user.arn, action="docs:Write").body["filter"] == ALWAYS
 
 

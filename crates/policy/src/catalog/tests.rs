@@ -7,6 +7,7 @@ use std::{
 };
 
 use super::*;
+use crate::wildcard_matches;
 
 /// Counts the lines of one kind in the packed text.
 fn lines(kind: &str) -> usize {
