@@ -159,12 +159,9 @@ def test_forged_token_does_not_displace_others(cluster, client):
 def test_returns_to_first_node(cluster, monkeypatch):
     monkeypatch.setattr(_core, "FAILBACK_INTERVAL", 0)
     with connect(cluster, "n5", "n1") as client:
-        cluster.tidegate("--at", "n5", "cluster", "freeze")
-        try:
+        with cluster.lagging("n5"):
             client.observe(write(cluster))
             assert client.check(**READ).node == "n1"
-        finally:
-            cluster.tidegate("--at", "n5", "cluster", "thaw")
         wait_until(lambda: client.check(**READ).node == "n5", "the client is back on n5")
 
 

@@ -1,6 +1,5 @@
 """The behavior that all client libraries share. See clients/testdata/README.md."""
 
-import contextlib
 import signal
 import uuid
 
@@ -39,16 +38,6 @@ def reader(cluster):
     cluster.iam.put_user_policy(UserName=name, PolicyName="p", PolicyDocument=policy(ALLOW))
     cluster.wait_for_nodes("n5")
     return name, READ | {"principal": f"{IAM}user/{name}"}
-
-
-@contextlib.contextmanager
-def lagging(cluster, node: str):
-    """Keeps changes from taking effect on a node."""
-    cluster.tidegate("--at", node, "cluster", "freeze")
-    try:
-        yield
-    finally:
-        cluster.tidegate("--at", node, "cluster", "thaw")
 
 
 def revoke(cluster, name: str) -> str:
@@ -137,7 +126,7 @@ def test_skips_unreachable_node(driver, cluster):
 def test_never_answers_from_before_own_write(driver, cluster, reader):
     name, request = reader
     driver.ok("open", endpoints=cluster.urls("n5"))
-    with lagging(cluster, "n5"):
+    with cluster.lagging("n5"):
         assert driver.ok("check", **request, **PATIENT)["allowed"]
         driver.ok("put_user_policy", user=name, name="p", document=policy(DENY))
         short = {"timeout_ms": 100}
@@ -151,7 +140,7 @@ def test_never_answers_from_before_own_write(driver, cluster, reader):
 
 def test_token_moves_check_off_lagging_node(driver, cluster, reader):
     name, request = reader
-    with lagging(cluster, "n5"):
+    with cluster.lagging("n5"):
         revoke(cluster, name)
         driver.ok("open", endpoints=cluster.urls("n1"))
         assert not driver.ok("check", **request, **PATIENT)["allowed"]
@@ -174,7 +163,7 @@ def test_invalid_token_does_not_disable_client(driver):
 
 def test_wait_for_propagation(driver, cluster, reader):
     name, request = reader
-    with lagging(cluster, "n5"):
+    with cluster.lagging("n5"):
         token = revoke(cluster, name)
         assert "error" in driver.call("wait", token=token, timeout_ms=200)
     driver.ok("wait", token=token, **PATIENT)
@@ -184,12 +173,8 @@ def test_wait_for_propagation(driver, cluster, reader):
 
 def test_answers_while_node_is_frozen(driver, cluster):
     driver.ok("open", endpoints=cluster.urls("n5", "n4"))
-    node = cluster.process_of(driver.ok("check", **READ, **PATIENT)["node"])
-    node.send_signal(signal.SIGSTOP)
-    try:
+    with cluster.frozen(driver.ok("check", **READ, **PATIENT)["node"]):
         assert_mixed(driver.ok("concurrent", requests=MIXED, **PATIENT))
-    finally:
-        node.send_signal(signal.SIGCONT)
 
 
 def test_answers_while_node_is_killed(driver, cluster):
@@ -212,15 +197,12 @@ def test_reads_are_monotonic_across_failover(driver, cluster, reader):
     current = driver.ok("check", **READ, **PATIENT)["node"]
     other = {"n4": "n5", "n5": "n4"}[current]
     cluster.wait_for_nodes(other)
-    with lagging(cluster, other):
+    with cluster.lagging(other):
         revoke(cluster, name)
         strong = {"strong": True}
         assert not driver.ok("check", **request, consistency=strong, **PATIENT)["allowed"]
-        cluster.process_of(current).kill()
-        try:
-            assert_retryable(driver.call("check", **request, timeout_ms=500))
-        finally:
-            cluster.restart(current)
+        with cluster.frozen(current):
+            assert_retryable(driver.call("check", **request, timeout_ms=400))
     assert not driver.ok("check", **request, **PATIENT)["allowed"]
 
 

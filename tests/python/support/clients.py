@@ -1,9 +1,15 @@
 """The cluster that the client libraries are tested against."""
 
+import contextlib
 import json
+import signal
 import subprocess
 
+from botocore.exceptions import BotoCoreError, ClientError
+from google.protobuf.empty_pb2 import Empty
+
 from support.cluster import ACCOUNT, NODES, Cluster
+from support.grpc import GrpcClient
 from support.tools import REPOSITORY
 from support.wait import wait_until
 
@@ -50,8 +56,33 @@ class ClientCluster(Cluster):
     def wait_for_nodes(self, *nodes: str) -> None:
         """Waits until the nodes are ready and have every acknowledged write."""
         for node in nodes:
-            command = ("--at", node, "user", "list", "--consistency", "strong")
-            wait_until(lambda: self.tidegate(*command, code=None).returncode == 0, f"{node} is up")
+            iam = self.client("iam", node, path="/strong")
+
+            def has_caught_up():
+                with contextlib.suppress(BotoCoreError, ClientError):
+                    return iam.list_users(MaxItems=1)
+
+            wait_until(has_caught_up, f"{node} has caught up")
+
+    @contextlib.contextmanager
+    def lagging(self, node: str):
+        """Keeps changes from taking effect on a node."""
+        client, service = GrpcClient(self.profile, node), "/tidegate.cluster.v1.ClusterService/"
+        with client.channel:
+            client.call(service + "FreezePropagation", Empty(), Empty)
+            try:
+                yield
+            finally:
+                client.call(service + "ThawPropagation", Empty(), Empty)
+
+    @contextlib.contextmanager
+    def frozen(self, node: str):
+        """Suspends the process of a node, whose connections stay open."""
+        self.process_of(node).send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.process_of(node).send_signal(signal.SIGCONT)
 
     def urls(self, *nodes: str) -> list[str]:
         return [self.endpoint(node)["address"] for node in nodes]
