@@ -173,11 +173,9 @@ impl ResourceKind {
             Self::SignInProvider => info("Provider", "", ("SignInProvidersPerAccount", 20)),
             Self::UsedAssertion => info("Assertion", "", ("AssertionsPerAccount", 10_000)),
             Self::AuditSink => info("Sink", "", ("SinksPerAccount", 5)),
-            Self::ServiceDefinition => info(
-                "Service Definition",
-                "service-definition",
-                ("ServiceDefinitionsPerAccount", 50),
-            ),
+            Self::ServiceDefinition => {
+                info("Service Definition", "", ("ServiceDefinitionsPerAccount", 50))
+            }
             Self::Instance => info("Instance", "instance", ("InstancesPerAccount", 10_000)),
             Self::MfaDevice => {
                 info("VirtualMFADevice", "mfa", ("VirtualMFADevicesPerAccount", 5_000))
@@ -223,11 +221,14 @@ impl ResourceKind {
                 account.arn(crate::EntityKind::User, path, name)
             }
             Self::Instance => instance::arn(account, path, name),
+            // Policies can name only AWS's own resource types in `iam` ARNs.
+            Self::ServiceDefinition => {
+                format!("arn:{}:tidegate::{}:service/{name}", account.partition(), account.id())
+            }
             Self::InstanceProfile
             | Self::OidcProvider
             | Self::SamlProvider
             | Self::MfaDevice
-            | Self::ServiceDefinition
             | Self::ServerCertificate => {
                 let (partition, resource_type) = (account.partition(), self.info().arn);
                 format!("arn:{partition}:iam::{}:{resource_type}{path}{name}", account.id())

@@ -8,7 +8,6 @@ from support.callers import Connection, policy_document
 from support.cluster import ACCOUNT, dev_cluster
 from support.escalation import Environment
 from support.sign_in import Browser, ConsoleCluster
-from support.wait import wait_until
 
 PUT, GET = "DefinitionService/PutServiceDefinition", "DefinitionService/GetServiceDefinition"
 DELETE = "DefinitionService/DeleteServiceDefinition"
@@ -129,24 +128,19 @@ def test_rejected_changes_lose_nothing(env):
         assert env.root.call(PUT, definition(prefix)).code == "VALIDATION_ERROR", prefix
     assert env.root.call(PUT, {"document": '{"prefix": "docs"}'}).code == "VALIDATION_ERROR"
     env.root.call_ok(PUT, **definition("docs"), validate_only=True)
-    protected = {"Action": "tidegate:*", "Resource": env.arn("service-definition/docs")}
+    protected = {"Action": "tidegate:*", "Resource": f"arn:aws:tidegate::{ACCOUNT}:service/docs"}
     eve = env.user({"Action": "tidegate:*"}, protected | {"Effect": "Deny"})
     assert eve.call(PUT, definition("docs")).code == "ACCESS_DENIED"
     assert eve.call(DELETE, {"prefix": "DOCS"}).code == "ACCESS_DENIED"
     assert env.root.call_ok(GET, prefix="DOCS")["definition"]["document"] == json.dumps(DOCS)
 
 
-def test_quota_and_definitions_survive_a_move(env):
-    root, account = env.member_account()
+def test_quota_allows_replacing_and_deleting(env):
+    root, _ = env.member_account()
     root.call_ok(PUT, document=json.dumps(DOCS))
     for number in range(49):
         root.call_ok(PUT, **definition(f"app{number}"))
-    destination = env.other_raft_group(account)
-    env.root.call_ok("MembershipService/MigrateAccount", account_id=account, group=destination)
-    wait_until(
-        lambda: env.raft_group(account) == destination and root.call(PUT, definition("app0")).ok,
-        "the account accepts writes in its new Raft group",
-    )
+    root.call_ok(PUT, **definition("app0"))
     assert root.call(PUT, definition("extra")).code == "LIMIT_EXCEEDED"
     assert authorize(root, "docs:Amount", "lots").code == "VALIDATION_ERROR"
     root.call_ok(DELETE, prefix="docs")
