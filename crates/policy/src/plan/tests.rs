@@ -197,7 +197,7 @@ fn condition() -> impl Strategy<Value = (String, &'static str, Vec<&'static str>
     )
 }
 
-fn policy(kind: PolicyKind) -> impl Strategy<Value = Arc<CompiledPolicy>> {
+fn any_statement(kind: PolicyKind) -> impl Strategy<Value = Json> {
     const PRINCIPALS: &[&str] = &[
         "*",
         ACCOUNT,
@@ -212,7 +212,7 @@ fn policy(kind: PolicyKind) -> impl Strategy<Value = Arc<CompiledPolicy>> {
         vec(resource(), 1..=2),
         vec(condition(), 0..=2),
     );
-    let statement = statement.prop_map(
+    statement.prop_map(
         move |((is_deny, is_negated), action, (named, is_exempt), resources, conditions)| {
             let mut json =
                 json!({"Effect": if is_deny { "Deny" } else { "Allow" }, "Action": action});
@@ -226,8 +226,24 @@ fn policy(kind: PolicyKind) -> impl Strategy<Value = Arc<CompiledPolicy>> {
             }
             json
         },
-    );
-    vec(statement, 1..=3).prop_map(move |statements| compile(kind, &statements))
+    )
+}
+
+fn policy(kind: PolicyKind) -> impl Strategy<Value = Arc<CompiledPolicy>> {
+    vec(any_statement(kind), 1..=3).prop_map(move |statements| compile(kind, &statements))
+}
+
+/// Generates sets in which one statement decides, so that no other can hide a mistake in it.
+fn one_statement() -> impl Strategy<Value = PolicySet> {
+    any_statement(PolicyKind::Identity).prop_map(|json| {
+        let is_deny = json["Effect"] == "Deny";
+        let mut statements = vec![json];
+        if is_deny {
+            statements.push(json!({"Effect": "Allow", "Action": "*", "Resource": "*"}));
+        }
+        let identity = vec![compile(PolicyKind::Identity, &statements)];
+        PolicySet { identity, ..PolicySet::default() }
+    })
 }
 
 fn policy_set() -> impl Strategy<Value = PolicySet> {
@@ -291,12 +307,15 @@ fn every_plan_agrees_with_the_decision_on_each_resource() {
     let prefixes =
         [PREFIX, PREFIX, "arn:aws:docs::123456789012:", "arn:aws:docs::123456789012:doc/😀"];
     let owners = [None, None, None, Some(ACCOUNT), Some("210987654321")];
-    let cases =
-        (policy_set(), 0..14usize, select(prefixes.to_vec()), select(owners.to_vec()), rows());
+    let requests = prop_oneof![
+        (policy_set(), 0..14usize, select(owners.to_vec())),
+        (one_statement(), Just(8usize), Just(None::<&str>)),
+    ];
+    let cases = (requests, select(prefixes.to_vec()), rows());
     let outcomes = core::cell::RefCell::new(BTreeMap::<&str, u32>::new());
     let count = |outcome| *outcomes.borrow_mut().entry(outcome).or_default() += 1;
     let config = Config { cases: CASES, failure_persistence: None, ..Config::default() };
-    let result = TestRunner::new(config).run(&cases, |(set, number, prefix, owner, rows)| {
+    let result = TestRunner::new(config).run(&cases, |((set, number, owner), prefix, rows)| {
         let principal = principal(number);
         let request = Request {
             resource_account: owner.map(|owner| owner.parse().unwrap()),
@@ -318,16 +337,8 @@ fn every_plan_agrees_with_the_decision_on_each_resource() {
             let is_allowed = authorize(&set, &request).is_allowed();
             prop_assert_eq!(composed.authorize(&request).is_allowed(), is_allowed);
             let texts = || set.all().map(|policy| policy.text()).collect::<Vec<_>>().join("\n");
-            let is_match = matches(&filter, &name, &tags);
-            prop_assert_eq!(
-                is_match,
-                is_allowed,
-                "{:?} {:?}\n{:?}\n{}",
-                name,
-                tags,
-                filter,
-                texts()
-            );
+            let agrees = matches(&filter, &name, &tags) == is_allowed;
+            prop_assert!(agrees, "{:?} {:?}\n{:?}\n{}", name, tags, filter, texts());
             results.insert(is_allowed);
         }
         count(match filter {
@@ -344,9 +355,8 @@ fn every_plan_agrees_with_the_decision_on_each_resource() {
     assert!(result.is_ok());
     // The test would also pass if planning usually failed, or if filters selected nothing.
     let outcomes = outcomes.into_inner();
-    println!("{outcomes:?}");
     assert!(outcomes["unsupported"] < CASES * 2 / 5, "{outcomes:?}");
-    assert!(outcomes["selective"] > CASES / 6, "{outcomes:?}");
+    assert!(outcomes["selective"] > CASES / 20, "{outcomes:?}");
     assert!(outcomes["always"].min(outcomes["never"]) > CASES / 50, "{outcomes:?}");
 }
 

@@ -139,7 +139,15 @@ class Matrix:
         # NotAction never grants `tidegate:` actions, so they are named.
         others = ["tidegate:*"]
         if action.startswith("tidegate:"):
-            others = [other for other in TIDEGATE_ACTIONS if other != action]
+            # Wildcards for the other initials keep the policy within its size limit.
+            start = action[: len("tidegate:") + 1]
+            others = sorted(
+                {
+                    other if other.startswith(start) else f"{other[: len(start)]}*"
+                    for other in TIDEGATE_ACTIONS
+                    if other != action
+                }
+            )
         similar = {"Action": action, "Resource": similar_resources(resource)}
         self.grant(user, {"NotAction": action}, {"Action": others}, similar)
         response = user.call(operation, parameters)
