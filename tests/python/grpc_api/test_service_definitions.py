@@ -135,17 +135,12 @@ def test_rejected_changes_lose_nothing(env):
     assert env.root.call_ok(GET, prefix="DOCS")["definition"]["document"] == json.dumps(DOCS)
 
 
-def test_quota_allows_replacing_and_deleting(env):
+def test_deleting_a_definition_ends_its_type_checks(env):
     root, _ = env.member_account()
     root.call_ok(PUT, document=json.dumps(DOCS))
-    for number in range(49):
-        root.call_ok(PUT, **definition(f"app{number}"))
-    root.call_ok(PUT, **definition("app0"))
-    assert root.call(PUT, definition("extra")).code == "LIMIT_EXCEEDED"
     assert authorize(root, "docs:Amount", "lots").code == "VALIDATION_ERROR"
     root.call_ok(DELETE, prefix="docs")
     assert authorize(root, "docs:Amount", "lots").ok
-    root.call_ok(PUT, **definition("extra"))
 
 
 def test_console_knows_the_service(cluster, env):

@@ -1,4 +1,4 @@
-"""Service definitions move with their account to another Raft group."""
+"""The quota on service definitions, and their move to another Raft group."""
 
 import json
 
@@ -29,3 +29,16 @@ def test_definitions_move_with_their_account(cluster):
     context = [{"key": "docs:Amount", "values": ["lots"]}]
     request = {"action": "docs:Read", "resource": "*", "context": context}
     assert root.call("DecisionService/Authorize", {"request": request}).code == "VALIDATION_ERROR"
+
+
+def test_quota_allows_replacing_and_deleting(cluster):
+    root, _ = Connection(cluster).create_account("many-services")
+
+    def put(prefix: str) -> str:
+        document = json.dumps({"prefix": prefix, "actions": DOCS["actions"]})
+        return root.call("DefinitionService/PutServiceDefinition", {"document": document}).code
+
+    assert {put(f"app{number}") for number in range(50)} == {"ok"}
+    assert (put("extra"), put("app0")) == ("LIMIT_EXCEEDED", "ok")
+    root.call_ok("DefinitionService/DeleteServiceDefinition", prefix="app0")
+    assert put("extra") == "ok"
