@@ -1,16 +1,22 @@
-/** The HTTP/2 connection to one node. */
+/**
+ * The HTTP/2 connection to one node.
+ *
+ * It replaces Connect's session manager, which keeps the process alive while a stream is open and
+ * has no timeout for connecting.
+ */
 
+import * as http2 from "node:http2";
 import { isIP } from "node:net";
 import * as tls from "node:tls";
 
 import type { Transport } from "@connectrpc/connect";
-import { Http2SessionManager, createGrpcTransport } from "@connectrpc/connect-node";
+import { createGrpcTransport } from "@connectrpc/connect-node";
 
 import { invalid } from "./errors.js";
 
-const CONNECT_TIMEOUT_MS = 3_000;
 const PING_INTERVAL_MS = 1_000;
-const PING_TIMEOUT_MS = 2_000;
+/** The intervals that a node has to complete the handshake or to acknowledge a ping. */
+const SILENT_INTERVALS_MAX = 3;
 const RESPONSE_BYTES_MAX = 16 << 20;
 
 function parseEndpoint(endpoint: string): URL {
@@ -20,74 +26,97 @@ function parseEndpoint(endpoint: string): URL {
 }
 
 /**
- * Connect flushes each message before it takes the next, which would limit a stream to one check
- * per turn of the event loop. Here, a write completes as soon as there is room for another one.
- * Failures are still reported, through the stream's events.
+ * Completes a write as soon as there is room for another one. Connect waits for each write, which
+ * would otherwise limit a stream to one check per turn of the event loop. Failures are still
+ * reported, through the stream's events.
  */
-class BufferingSessionManager extends Http2SessionManager {
-  override async request(...args: Parameters<Http2SessionManager["request"]>) {
-    const stream = await super.request(...args);
-    const write = stream.write.bind(stream);
-    stream.write = (chunk: Uint8Array, ...rest: unknown[]) => {
-      const hasRoom = write(chunk);
-      const done = rest.find((argument): argument is () => void => typeof argument === "function");
-      if (done && hasRoom) queueMicrotask(done);
-      else if (done) stream.once("drain", done);
-      return hasRoom;
-    };
-    return stream;
-  }
+function bufferWrites(stream: http2.ClientHttp2Stream): void {
+  const write = stream.write.bind(stream);
+  stream.write = (chunk: Uint8Array, ...rest: unknown[]) => {
+    const hasRoom = write(chunk);
+    const done = rest.find((argument): argument is () => void => typeof argument === "function");
+    if (done && hasRoom) queueMicrotask(done);
+    else if (done) stream.once("drain", done);
+    return hasRoom;
+  };
 }
 
 /** Connects on demand, reconnects, and detects a hung node with pings. */
 export class Connection {
   readonly url: URL;
   readonly transport: Transport;
-  readonly #sessions: Http2SessionManager;
+  readonly #secureContext: tls.SecureContext;
   readonly #sockets = new Set<tls.TLSSocket>();
+  #session: http2.ClientHttp2Session | undefined;
+  #isClosed = false;
 
   constructor(endpoint: string, secureContext: tls.SecureContext) {
     this.url = parseEndpoint(endpoint);
-    this.#sessions = new BufferingSessionManager(
-      this.url,
-      { pingIntervalMs: PING_INTERVAL_MS, pingTimeoutMs: PING_TIMEOUT_MS },
-      { createConnection: () => this.#connect(secureContext) },
-    );
+    this.#secureContext = secureContext;
     this.transport = createGrpcTransport({
       baseUrl: this.url.origin,
-      sessionManager: this.#sessions,
+      sessionManager: {
+        authority: this.url.origin,
+        request: async (method, path, headers) => this.#request(method, path, headers),
+        notifyResponseByteRead() {},
+      },
       acceptCompression: [],
       readMaxBytes: RESPONSE_BYTES_MAX,
     });
   }
 
   close(): void {
-    this.#sessions.abort();
+    this.#isClosed = true;
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  #connect(secureContext: tls.SecureContext): tls.TLSSocket {
+  #request(method: string, path: string, headers: http2.OutgoingHttpHeaders) {
+    if (this.#isClosed) throw new Error("the connection is closed");
+    if (!this.#session || this.#session.closed || this.#session.destroyed) {
+      this.#session = this.#connect();
+    }
+    const stream = this.#session.request({ ...headers, ":method": method, ":path": path });
+    stream.on("error", () => {});
+    bufferWrites(stream);
+    return stream;
+  }
+
+  #connect(): http2.ClientHttp2Session {
     const host = this.url.hostname.replace(/^\[|\]$/g, "");
     const socket = tls.connect({
       host,
       port: Number(this.url.port || 443),
       ...(isIP(host) ? {} : { servername: host }),
-      secureContext,
+      secureContext: this.#secureContext,
       ALPNProtocols: ["h2"],
       // Overrides NODE_TLS_REJECT_UNAUTHORIZED.
       rejectUnauthorized: true,
     });
-    // The open stream must not keep an idle process alive. A call's timer does that while it runs.
+    const session = http2.connect(this.url, { createConnection: () => socket });
+    // Errors reach the calls through their streams.
+    socket.on("error", () => {});
+    session.on("error", () => {});
+    // An open stream must not keep an idle process alive. A call's timer does that while it runs.
     socket.unref();
-    socket.ref = () => socket;
-    const onTimeout = () => socket.destroy(new Error("timed out while connecting"));
-    const timer = setTimeout(onTimeout, CONNECT_TIMEOUT_MS).unref();
-    socket.once("secureConnect", () => clearTimeout(timer));
+    socket.once("secureConnect", () => socket.unref());
+
+    let silentIntervals = 0;
+    const keepAlive = setInterval(() => {
+      silentIntervals += 1;
+      if (silentIntervals > SILENT_INTERVALS_MAX || session.destroyed) {
+        session.destroy(new Error("the node does not respond"));
+        socket.destroy();
+      } else if (!session.connecting && !session.closed) {
+        session.ping((error) => {
+          if (!error) silentIntervals = 0;
+        });
+      }
+    }, PING_INTERVAL_MS).unref();
+    this.#sockets.add(socket);
     socket.once("close", () => {
-      clearTimeout(timer);
+      clearInterval(keepAlive);
       this.#sockets.delete(socket);
     });
-    this.#sockets.add(socket);
-    return socket;
+    return session;
   }
 }
