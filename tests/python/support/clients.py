@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import signal
 import subprocess
 
@@ -79,6 +80,8 @@ class ClientCluster(Cluster):
     def frozen(self, node: str):
         """Suspends the process of a node, whose connections stay open."""
         self.process_of(node).send_signal(signal.SIGSTOP)
+        # The signal is asynchronous: other threads can still answer until all have stopped.
+        os.waitid(os.P_PID, self.process_of(node).pid, os.WSTOPPED | os.WNOWAIT)
         try:
             yield
         finally:
