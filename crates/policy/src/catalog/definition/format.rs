@@ -9,8 +9,8 @@ use serde::{
 
 use super::ServiceDefinition;
 use crate::{
+    arn::PARTITIONS,
     catalog::{AccessLevel, ConditionKey},
-    internals::PARTITIONS,
 };
 
 const PREFIX_BYTES_MAX: usize = 32;
