@@ -200,6 +200,7 @@ impl Api {
     }
 
     fn revalidate_caller(&self, caller: &mut Caller, view: &View) -> Result<(), ServiceError> {
+        self.check_running()?;
         self.cluster.check_ready()?;
         caller.revalidate(view, self.cluster.platform.wall())
     }

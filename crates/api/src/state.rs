@@ -8,6 +8,7 @@ use tidegate_authn::{SigningKeyCache, VerifiedSignatures};
 use tidegate_cluster::Cluster;
 use tidegate_controllers::Controllers;
 use tidegate_net::tls::TlsError;
+use tidegate_service::{Reason, ServiceError};
 use tokio::sync::watch;
 
 use crate::{
@@ -70,9 +71,19 @@ impl Api {
         })
     }
 
-    /// Cancels the writes that are still running after their clients disconnected.
+    /// Cancels the writes that are still running after their clients disconnected, and ends
+    /// decision streams.
     pub fn shutdown(&self) {
         self.is_shut_down.send_replace(true);
+    }
+
+    /// Fails once [`Self::shutdown`] has been called. If the process keeps running, as it does when
+    /// a development cluster is reset, open streams outlive the node and its last view.
+    pub(crate) fn check_running(&self) -> Result<(), ServiceError> {
+        if *self.is_shut_down.borrow() {
+            return Err(ServiceError::new(Reason::NotReady, "this node has stopped"));
+        }
+        Ok(())
     }
 
     /// Resolves once [`Self::shutdown`] has been called.

@@ -8,7 +8,9 @@ import urllib.error
 import boto3
 import botocore.exceptions
 import pytest
+from botocore.credentials import Credentials
 from moto.server import ThreadedMotoServer
+from tidegate import Client, TidegateError
 
 from support.aws import assert_error
 from support.cluster import NODES
@@ -52,6 +54,19 @@ def test_reset_restores_the_seeded_state(cluster):
         iam = cluster.client("iam", keys=ADA)
         assert [user["UserName"] for user in iam.list_users()["Users"]] == ["ada"]
         iam.create_user(UserName="left-behind")
+
+
+def test_reset_ends_decision_streams(fresh):
+    iam = fresh.client("iam", path="/read-your-writes", keys=ADA, node="n1")
+    iam.create_user(UserName="app")
+    key = iam.create_access_key(UserName="app")["AccessKey"]
+    credentials = Credentials(key["AccessKeyId"], key["SecretAccessKey"])
+    address, ca = fresh.endpoint("n1")["address"], fresh.profile["ca"]
+    with Client(address, ca_bundle=ca, credentials=credentials, timeout=60) as client:
+        client.check("docs:Read", "*", consistency="strong")
+        fresh.reset()
+        with pytest.raises(TidegateError, match="INVALID_"):
+            client.check("docs:Read", "*", timeout=5)
 
 
 def test_another_partition_has_its_own_arns(fresh):
